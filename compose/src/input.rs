@@ -58,11 +58,6 @@ pub trait FileReader {
         self.is_file(path)
     }
 
-    /// Whether the path itself is a symbolic link.
-    fn is_link(&self, _path: &str) -> bool {
-        false
-    }
-
     /// The file or directory at a path, with every entry that [`is_copied`].
     ///
     /// # Errors

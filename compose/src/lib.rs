@@ -121,7 +121,8 @@ pub fn load_recorded(
 }
 
 impl From<Specs> for model::api::StackRequest {
-    fn from(Specs { networks, secrets, configs, services, bind_sources, .. }: Specs) -> Self {
-        Self { networks, secrets, configs, services, bind_sources, ..Self::default() }
+    fn from(specs: Specs) -> Self {
+        let Specs { networks, secrets, configs, services, bind_sources, project, .. } = specs;
+        Self { networks, secrets, configs, services, bind_sources, project, ..Self::default() }
     }
 }

@@ -13,7 +13,7 @@ mod profiles;
 mod record;
 mod remains;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use model::spec::{KeptContent, StackSource};
@@ -109,6 +109,7 @@ fn run<'a>(
         variable_bytes: 0,
         open: Vec::new(),
         trees: BTreeMap::new(),
+        relative_sources: BTreeSet::new(),
     };
     let made = loader.stack(input, purpose);
     (made, Problems::new(loader.problems, loader.sources))
@@ -156,6 +157,8 @@ struct Loader<'a> {
     open: Vec<String>,
     /// Trees of files that `extends` has read already.
     trees: BTreeMap<String, Node>,
+    /// The sources of bind mounts that depend on the checkout.
+    relative_sources: BTreeSet<Span>,
 }
 
 impl Loader<'_> {
@@ -214,6 +217,8 @@ impl Loader<'_> {
             Purpose::Show => spec::files_only(&source, &mut self.problems),
         };
         specs.bind_sources = spec::bind_sources::collect(&source, &place.dir, &mut self.problems);
+        let project = spec::bind_sources::project(&source, &place.dir, &self.relative_sources);
+        specs.project = Some(Box::new(project));
         check::check_specs(&specs, &file, &mut self.problems);
         self.settle_kept(&mut specs, input, &place);
         let source = match purpose {
@@ -359,6 +364,7 @@ impl Loader<'_> {
         }
         canon.node(tree, &FILE, &path);
         let home = place.lookup("HOME");
+        self.relative_sources.extend(paths::relative_sources(tree, &self.sources));
         paths::resolve(tree, &place.dir, home.as_deref());
         mounts::settle(tree, self.reader, &mut self.problems);
         env::fill_in(tree, &|name| place.lookup(name));

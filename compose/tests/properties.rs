@@ -54,6 +54,7 @@ fn in_full(mut specs: Specs) -> Specs {
         options.if_new = false;
     }
     specs.bind_sources.clear();
+    specs.project.iter_mut().for_each(|it| it.relative_mounts.clear());
     specs
 }
 

@@ -68,6 +68,18 @@ services:
 volumes: {data: {}, other: {}}
 "#;
 
+const SITE: &str = r#"
+services:
+  app:
+    image: swarm-demo/postgres:1
+    command: sleep 9999
+    init: true
+    volumes: ["./rows:/d", "./app.conf:/app.conf"]
+    deploy:
+      update_config: {monitor: 1s}
+      placement: {constraints: [node.hostname == m1]}
+"#;
+
 const ODD_FILES: &str = "echo a >linked; ln linked twin; echo b >'# odd name'; echo c >same-time
     ln -s /etc/passwd outward; ln -s /etc etc; mkfifo pipe; mknod null c 1 3; truncate -s 8M holes
     echo d >owned; chown 123:456 owned .; chmod 4750 owned; setfattr -n user.x -v y owned
@@ -179,6 +191,20 @@ fn image_volumes_with_data_stop_nothing(cluster: &TestCluster) {
     expect_rows(cluster, 1_000);
 }
 
+/// Checkouts on the server itself: a copy of the project with other configuration, then a move.
+fn relative_paths_follow_only_when_nothing_is_left_behind(cluster: &TestCluster) {
+    let deploy =
+        |checkout: &str| format!("swarmctl deploy site -c {checkout}/compose.yml --verify 0s");
+    let read = "swarmctl exec site_app.1 cat /app.conf /d/rows";
+    run(cluster, "m1", &format!("mkdir r1; echo '{SITE}' >r1/compose.yml; echo 1 >r1/app.conf"));
+    run(cluster, "m1", &format!("{}; echo old >r1/rows/rows; cp -a r1 r2", deploy("r1")));
+    run(cluster, "m1", &format!("echo new >r1/rows/rows; echo 2 >r2/app.conf; {}", deploy("r2")));
+    assert_eq!(run(cluster, "m1", read), "2\nnew");
+    run(cluster, "m1", &format!("mv r1 r3; echo 3 >r3/app.conf; {}", deploy("r3")));
+    assert_eq!(run(cluster, "m1", read), "3\nnew");
+    run(cluster, "m1", "test ! -e r1; swarmctl stack rm site");
+}
+
 mod on_real_hosts {
     use super::*;
 
@@ -210,7 +236,9 @@ mod on_real_hosts {
             "m1",
             "swarmctl node update --availability active m1; mkdir two; cp compose.yml two",
         );
-        refused(&cluster, "deploy shop -c two/compose.yml", "its data is in /var/tmp/data on w1");
+        let printed = run(&cluster, "m1", "swarmctl deploy shop -c two/compose.yml -d 2>&1");
+        assert!(printed.contains("unchanged service  shop_app"), "{printed}");
+        relative_paths_follow_only_when_nothing_is_left_behind(&cluster);
         refused(&cluster, "rebalance shop_app", "swarmctl volume move /var/tmp/data m1");
         image_volumes_with_data_stop_nothing(&cluster);
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use http::Request;
 use model::ServiceId;
 use model::wire::agent_call::{
-    ACCESS_LOG, CONNECT, ContainerPort, LOGS, MESH_PATHS, TRAFFIC, TRAFFIC_HISTORY, USAGE,
-    USAGE_HISTORY, VOLUME_SIZES,
+    ACCESS_LOG, COMPARE_PATHS, CONNECT, ContainerPort, LOGS, MESH_PATHS, TRAFFIC, TRAFFIC_HISTORY,
+    USAGE, USAGE_HISTORY, VOLUME_SIZES,
 };
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -43,6 +43,7 @@ pub(super) fn is_served(path: &str) -> bool {
         LOGS,
         TRAFFIC_HISTORY,
         MESH_PATHS,
+        COMPARE_PATHS,
     ]
     .contains(&path)
 }
@@ -79,6 +80,10 @@ pub(super) async fn serve(
         VOLUME_SIZES => {
             let sizes = super::volume_sizes::measure(engine, serde_json::from_slice(body)?).await?;
             AgentResponse::Json(serde_json::to_vec(&sizes)?)
+        }
+        COMPARE_PATHS => {
+            let found = super::compare_paths::compare_all(serde_json::from_slice(body)?).await?;
+            AgentResponse::Json(serde_json::to_vec(&found)?)
         }
         LOGS => AgentResponse::Json(serde_json::to_vec(
             &logs.search(serde_json::from_slice(body)?).await?,

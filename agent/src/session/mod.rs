@@ -6,6 +6,7 @@
 
 mod agent_call;
 pub mod call;
+mod compare_paths;
 mod stream;
 mod volume_sizes;
 

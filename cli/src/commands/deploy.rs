@@ -41,9 +41,10 @@ pub struct DeployArgs {
     /// Fail if the content of a secret or config has changed
     #[arg(long)]
     no_new_versions: bool,
-    /// Deploy even if a service leaves its data in the directory of another checkout
-    #[arg(long)]
-    accept_data_loss: bool,
+    /// Mount this checkout's relative PATH from now on, such as ./data; the stack's data stays
+    /// where it is, unused
+    #[arg(long, value_name = "PATH")]
+    relocate: Vec<String>,
     #[command(flatten)]
     build: build::BuildArgs,
     #[command(flatten)]
@@ -98,6 +99,9 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         Err(error) => return Err(error),
     };
     let mut specs = loaded.stack.specs;
+    if let Some(project) = &mut specs.project {
+        project.relocated.extend(args.relocate.iter().cloned());
+    }
     super::restart_policy::keep(client, &args.stack, &mut specs).await?;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
     let options = DeployOptions {
@@ -107,7 +111,6 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         } else {
             ChangedFiles::NewVersion
         },
-        accepts_data_loss: args.accept_data_loss,
     };
     let mut request: model::api::StackRequest = specs.into();
     request.source = loaded.source.map(Box::new);
@@ -175,6 +178,7 @@ pub async fn finish(
     wait: &wait::WaitArgs,
 ) -> anyhow::Result<()> {
     crate::warnings::print(&reply.warnings);
+    super::kept_paths::note(reply.kept_paths.iter().flatten());
     for change in &reply.changes {
         let word = match change.action {
             StackAction::Create => "created",
@@ -248,11 +252,8 @@ async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode
     let mut specs = loaded.stack.specs;
     super::restart_policy::keep(client, &args.stack, &mut specs).await?;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
-    let options = DeployOptions {
-        prune: Some(Prune::All),
-        changed_files: ChangedFiles::NewVersion,
-        accepts_data_loss: true,
-    };
+    let options =
+        DeployOptions { prune: Some(Prune::All), changed_files: ChangedFiles::NewVersion };
     let plan = plan::plan(client, &args.stack, specs.into(), options, &logins).await?;
     Ok(ExitCode::from(u8::from(show(&plan, args.format)?)))
 }
@@ -264,6 +265,7 @@ async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode
 pub fn show(plan: &plan::DeployPlan, format: plan::PlanFormat) -> anyhow::Result<bool> {
     impact::warn(plan.warnings());
     impact::warn(&plan.impacts);
+    super::kept_paths::note(&plan.kept_paths);
     print!("{}", plan.show(format)?);
     Ok(!plan.is_empty())
 }
@@ -285,11 +287,7 @@ mod tests {
             [("--plan", "prune=0"), ("--prune", "prune=1"), ("--prune=all", "prune=all")]
         {
             let prune = Line::try_parse_from(["deploy", flag, "shop"]).expect("valid").args.prune;
-            let options = DeployOptions {
-                prune,
-                changed_files: ChangedFiles::NewVersion,
-                accepts_data_loss: false,
-            };
+            let options = DeployOptions { prune, changed_files: ChangedFiles::NewVersion };
             assert_eq!(options.query(), query);
         }
     }

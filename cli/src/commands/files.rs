@@ -256,10 +256,6 @@ impl FileReader for DiskReader {
         super::copies::has_content(path)
     }
 
-    fn is_link(&self, path: &str) -> bool {
-        std::path::Path::new(path).is_symlink()
-    }
-
     fn archive(&self, path: &str) -> Result<model::archive::Archive, ReadError> {
         super::copies::archive(path)
     }

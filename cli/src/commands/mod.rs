@@ -31,6 +31,7 @@ pub mod impact;
 pub mod ingress;
 pub mod inspect;
 pub mod job;
+mod kept_paths;
 pub mod lock;
 pub mod login;
 pub mod logs;

@@ -44,6 +44,8 @@ pub struct DeployPlan {
     warnings: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) impacts: Vec<Impact>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) kept_paths: BTreeMap<String, String>,
 }
 
 /// The planned action for one object.
@@ -89,7 +91,9 @@ pub async fn send(
 ) -> Result<StackReply, CallError> {
     let headers = logins.headers();
     let headers: Vec<(&str, &str)> = headers.iter().map(|(name, it)| (*name, &**it)).collect();
-    super::copies::check_support(request, client.post_with(path, &headers, request).await?)
+    let reply = client.post_with(path, &headers, request).await?;
+    super::kept_paths::check_support(request, &reply)?;
+    super::copies::check_support(request, reply)
 }
 
 /// Computes what rolling back to a revision would change.
@@ -151,7 +155,6 @@ pub enum ChangedFiles {
 pub struct DeployOptions {
     pub prune: Option<Prune>,
     pub changed_files: ChangedFiles,
-    pub accepts_data_loss: bool,
 }
 
 impl DeployOptions {
@@ -163,10 +166,9 @@ impl DeployOptions {
             Some(Prune::Services) => "1",
             Some(Prune::All) => "all",
         };
-        let loss = if self.accepts_data_loss { "&acceptDataLoss=1" } else { "" };
         match self.changed_files {
-            ChangedFiles::NewVersion => format!("prune={prune}{loss}"),
-            ChangedFiles::Refuse => format!("prune={prune}{loss}&changedFiles=refuse"),
+            ChangedFiles::NewVersion => format!("prune={prune}"),
+            ChangedFiles::Refuse => format!("prune={prune}&changedFiles=refuse"),
         }
     }
 }
@@ -195,7 +197,8 @@ impl CurrentObjects {
                 && change.action == StackAction::Update
                 && change.replaced_tasks.is_none()
         };
-        let wanted = with_versions(wanted, &reply.changes);
+        let kept_paths = reply.kept_paths.unwrap_or_default();
+        let wanted = super::kept_paths::apply(with_versions(wanted, &reply.changes), &kept_paths);
         let mut warnings = reply.warnings;
         if reply.changes.iter().any(is_unknown) {
             warnings.push(OLDER_MANAGERS.to_owned());
@@ -206,6 +209,7 @@ impl CurrentObjects {
             changes: reply.changes.into_iter().map(|c| self.change(c, &wanted)).collect(),
             warnings,
             impacts: reply.impacts,
+            kept_paths,
         }
     }
 

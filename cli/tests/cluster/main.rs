@@ -3,6 +3,7 @@
 mod automation;
 mod backup;
 mod builds;
+mod checkouts;
 mod data_loss;
 mod docs;
 mod engine;

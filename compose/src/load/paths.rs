@@ -1,6 +1,7 @@
 //! Makes the paths of one file absolute while its base directory is known.
 
 use crate::path::{absolute, is_windows};
+use crate::source::{Sources, Span};
 use crate::yaml::{Map, Node, Value};
 
 /// Resolves every path below `tree` that names something on this machine or on the nodes.
@@ -43,6 +44,23 @@ pub(super) fn resolve(tree: &mut Node, dir: &str, home: Option<&str>) {
         }
         set(item, "project_directory", dir, home);
     }
+}
+
+/// The sources of bind mounts that depend on the checkout: `./data`, and `$PWD/data` too.
+pub(super) fn relative_sources(tree: &Node, sources: &Sources) -> Vec<Span> {
+    let services = tree.get("services").and_then(Node::as_map).into_iter().flatten();
+    let mounts = services.filter_map(|(_, it)| it.node.get("volumes")).flat_map(Node::items);
+    let binds = mounts.filter(|it| it.str("type") == Some("bind"));
+    let is_relative = |node: &&Node| {
+        let Span { source, start, end } = node.span;
+        let written = sources.get(source).and_then(|it| it.text.get(start as usize..end as usize));
+        let written = written.unwrap_or_default().trim_start_matches(['"', '\'']);
+        node.as_str().is_some_and(|it| !it.starts_with(['/', '~']))
+            || ["$PWD/", "$PWD:", "${PWD}", "${PWD:", "${PWD-"]
+                .iter()
+                .any(|it| written.starts_with(it))
+    };
+    binds.filter_map(|it| it.get("source")).filter(is_relative).map(|it| it.span).collect()
 }
 
 fn things<'n>(file: &'n mut Map, section: &str) -> impl Iterator<Item = &'n mut Node> {

@@ -268,10 +268,6 @@ impl FileReader for KeptMounts<'_> {
         self.deployed.source.filled_mounts.contains(path) || self.reader.has_content(path)
     }
 
-    fn is_link(&self, path: &str) -> bool {
-        self.reader.is_link(path)
-    }
-
     fn archive(&self, path: &str) -> Result<Archive, ReadError> {
         let source = self.deployed.source;
         if !source.filled_mounts.contains(path) || is_replaced(self.reader, source, path) {

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::archive::{self, Archive, MAX_BYTES};
-use model::spec::{BindSource, BindUse, CopyPolicy};
+use model::spec::{BindSource, BindUse, CopyPolicy, Project};
 
 use super::{SpecSource, flag, string};
 use crate::input::ReadError;
 use crate::problem::{Problem, Severity};
+use crate::source::Span;
 use crate::yaml::Node;
 
 /// A bind mount of a service: its own, or through `volumes_from`.
@@ -47,10 +48,6 @@ pub(crate) fn collect(
     let mut sources = Vec::new();
     for (path, uses) in by_source {
         let mut source = BindSource { path: relative(project, path), ..BindSource::default() };
-        let ancestors = std::iter::successors(Some(path), |it| Some(crate::path::parent(it)));
-        source.is_link = ancestors
-            .take_while(|it| !contains(it, project))
-            .any(|it| contains(project, it) && input.reader.is_link(it));
         let mut private = None;
         if uses.iter().any(|(_, copy)| copy.wants_copy()) {
             let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);
@@ -70,6 +67,25 @@ pub(crate) fn collect(
         sources.push(source);
     }
     sources
+}
+
+/// `relative` has the places of the sources that were written relative to the project.
+pub(crate) fn project(
+    input: &SpecSource<'_>,
+    directory: &str,
+    relative: &BTreeSet<Span>,
+) -> Project {
+    let mut project = Project { directory: directory.to_owned(), ..Project::default() };
+    for Bind { name, mount, .. } in binds(input) {
+        if mount.get("source").is_some_and(|it| relative.contains(&it.span)) {
+            let targets = project.relative_mounts.entry(input.scoped(name)).or_default();
+            targets.insert(string(mount, "target"));
+        }
+    }
+    let volumes = input.section("volumes").into_iter().flatten();
+    let own = volumes.map(|(_, entry)| &entry.node).filter(|it| !super::is_external(it));
+    project.named_volumes = own.filter_map(|it| it.str("name")).map(str::to_owned).collect();
+    project
 }
 
 fn binds<'a>(input: &'a SpecSource<'_>) -> Vec<Bind<'a>> {

@@ -23,7 +23,7 @@ mod service;
 use std::cell::Cell;
 
 use model::spec::{
-    BindSource, ConfigSpec, Labels, NetworkSpec, STACK_LABEL, SecretSpec, ServiceSpec,
+    BindSource, ConfigSpec, Labels, NetworkSpec, Project, STACK_LABEL, SecretSpec, ServiceSpec,
 };
 
 pub use crate::document::is_external;
@@ -40,6 +40,7 @@ pub struct Specs {
     pub configs: Vec<ConfigSpec>,
     pub services: Vec<ServiceSpec>,
     pub bind_sources: Vec<BindSource>,
+    pub project: Option<Box<Project>>,
     pub external: External,
     /// The services that run once only because their file does not show that they are servers.
     pub assumed_one_shots: Vec<String>,

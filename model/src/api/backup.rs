@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Moment, StackChange};
-use crate::object::{StackHistory, Volume};
+use crate::object::{StackData, StackHistory, Volume};
 use crate::spec::{
     Availability, ClusterSpec, ConfigSpec, Labels, NetworkSpec, Role, SecretSpec, ServiceSpec,
     nullable,
@@ -48,6 +48,8 @@ pub struct Backup {
     pub services: Vec<BackupService>,
     #[serde(deserialize_with = "nullable")]
     pub stacks: Vec<StackHistory>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    pub stack_data: Vec<StackData>,
     /// The hosts on which services have written data; not the data itself.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Volume>,

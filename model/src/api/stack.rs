@@ -26,6 +26,10 @@ pub struct StackReply {
     /// Only in a dry run: the services that would be down or parted from their data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub impacts: Vec<Impact>,
+    /// By relative path: the hosts' paths that are mounted instead of this checkout's. Absent from
+    /// managers before 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_paths: Option<BTreeMap<String, String>>,
 }
 
 /// One object of the stack.

@@ -17,9 +17,6 @@ pub struct BindSource {
     /// Why it cannot be copied.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub problem: String,
-    /// It is, or lies below, a symbolic link in the project, as the `data` of a release directory.
-    #[serde(skip_serializing_if = "super::is_false")]
-    pub is_link: bool,
     pub mounts: Vec<BindUse>,
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{BindSource, ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, nullable};
+use super::{BindSource, ConfigSpec, NetworkSpec, Project, SecretSpec, ServiceSpec, nullable};
 
 /// The body of `POST /stacks/{name}`: everything that the stack should consist of.
 ///
@@ -28,6 +28,9 @@ pub struct StackRequest {
     /// Stored from feature level 3 on, and hidden from read-only clients. Older managers ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<Box<StackSource>>,
+    /// Never stored. Managers before 0.3.0 ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project: Option<Box<Project>>,
     /// Never stored.
     #[serde(skip_serializing_if = "KeptContent::is_empty")]
     pub kept: KeptContent,
@@ -40,6 +43,7 @@ impl StackRequest {
         let mut request = self.clone();
         request.secrets.iter_mut().for_each(|secret| secret.data.clear());
         request.bind_sources.clear();
+        request.project = None;
         request
     }
 

@@ -8,8 +8,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{UsageRange, UsageSample};
+use crate::object::VolumeContent;
 use crate::storage::VolumeName;
-use crate::{ServiceId, TaskId};
+use crate::{Millis, ServiceId, TaskId};
 
 /// The pause between two samples of an agent.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
@@ -32,6 +33,8 @@ pub const MESH_PATHS: &str = "/_swarm/mesh-paths";
 pub const CONNECT: &str = "/_swarm/connect";
 /// Takes a list of [`VolumeName`]; responds with [`VolumeSizes`].
 pub const VOLUME_SIZES: &str = "/_swarm/volume-sizes";
+/// Takes a list of [`PathPair`]; responds with a [`PathComparison`] for each.
+pub const COMPARE_PATHS: &str = "/_swarm/compare-paths";
 
 /// Bytes on disk. What could not be measured in time is left out.
 pub type VolumeSizes = BTreeMap<VolumeName, u64>;
@@ -61,4 +64,33 @@ pub struct UsageQuery {
 pub struct ContainerPort {
     pub container: String,
     pub port: u16,
+}
+
+/// Where a stack has a file or directory, and where another checkout has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathPair {
+    pub old: String,
+    pub new: String,
+    /// Older files at `old` came with its checkout. Not a time, because clocks differ.
+    pub age: Option<Millis>,
+}
+
+/// What a node has at the paths of a [`PathPair`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathComparison {
+    pub old: OldPath,
+    pub new: VolumeContent,
+}
+
+/// What a service would leave at the old path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OldPath {
+    Missing,
+    /// Both paths lead to one file or directory.
+    Same,
+    /// Nothing but what came with the checkout.
+    Unwritten,
+    /// Also if it cannot be read.
+    Written,
 }

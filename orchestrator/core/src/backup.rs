@@ -48,6 +48,7 @@ pub fn take(state: &State) -> Backup {
             })
             .collect(),
         stacks: state.stacks().map(|stack| (**stack).clone()).collect(),
+        stack_data: state.all_stack_data().cloned().collect(),
         repositories: state.repositories().map(|it| it.spec.clone()).collect(),
         notification_channels: state.channels().map(|channel| channel.spec.clone()).collect(),
         identity_providers: state.providers().map(|it| (**it).clone()).collect(),

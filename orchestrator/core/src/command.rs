@@ -25,7 +25,7 @@ use model::level::supported;
 use model::lifecycle::Desired;
 use model::object::{
     AutomationStatus, DeployOutcome, NodeDescription, NodeState, NodeTrust, Restarts, Revision,
-    RollbackCause, Rollout, Slot, Task, TemplateVersion, Version, Volume,
+    RollbackCause, Rollout, Slot, StackData, Task, TemplateVersion, Version, Volume,
 };
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
@@ -212,6 +212,12 @@ pub enum Command {
         outcome: Option<DeployOutcome>,
         /// Values of secrets are dropped if there are any.
         request: Box<StackRequest>,
+    },
+    /// Replaces the record of a stack's data.
+    RecordStackData {
+        data: Box<StackData>,
+        /// Paths that other stacks lose to it.
+        taken: Vec<String>,
     },
     /// Deletes the revisions of a stack.
     ForgetStack {

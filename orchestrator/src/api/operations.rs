@@ -80,7 +80,7 @@ pub(super) fn is_visible(state: &state::State, spec: &OperationSpec) -> bool {
             caller.sees_service(state, &replica.service)
         }
         _ if spec.volumes.is_empty() => caller.permissions.views_all(),
-        _ => spec.volumes.iter().all(|it| caller.sees_stack(ownership::of_name(state, &it.0))),
+        _ => spec.volumes.iter().all(|it| caller.sees_stack(ownership::of_volume(state, &it.0))),
     }
 }
 

@@ -529,6 +529,9 @@ impl ClusterApi for Memory {
             if request.path == model::wire::volumes::CALL {
                 return Ok(volumes::serve_call(body).await);
             }
+            if request.path == model::wire::agent_call::COMPARE_PATHS {
+                return Ok(volumes::compare_paths(body).await);
+            }
             if let Some(stream) = self.serve_volumes(node, &request) {
                 return Ok(stream);
             }

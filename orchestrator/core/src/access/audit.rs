@@ -38,7 +38,7 @@ pub fn describe(state: &State, mut record: AuditRecord, command: Option<&Command
         .clone_into(&mut record.object);
     let stack = match noun {
         "stack" => Some(name),
-        "volume" => ownership::of_name(state, name),
+        "volume" => ownership::of_volume(state, name),
         _ => found.and_then(|it| ownership::of_object(state, it)),
     };
     stack.unwrap_or_default().clone_into(&mut record.stack);

@@ -15,10 +15,10 @@ use model::spec::{Labels, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec, VE
 use super::allow_list::Needs;
 use super::ownership;
 use super::references::StackScope;
-use crate::State;
 use crate::admission::Refusal;
-use crate::admission::stack::stack_of;
+use crate::admission::stack::{may_be_replaced, stack_of};
 use crate::command::{Command, ObjectRef, OneOffChange, ServiceChange, VolumeChange};
+use crate::{State, stack_data};
 
 /// Collects all problems of one request. Each public method returns them in one line, as
 /// [`Refusal::Forbidden`].
@@ -75,10 +75,16 @@ impl<'a> Authorizer<'a> {
                 let old = state.config_named(&spec.name).map(|it| ObjectRef::Config(it.id));
                 this.declared(stack, GrantKind::Config, &spec.name, old);
             }
+            let (data, project) = (stack_data::of(state, stack), stack_data::project_of(request));
             for spec in &request.services {
                 let old = state.service_named(&spec.name).map(|it| ObjectRef::Service(it.id));
                 this.declared(stack, GrantKind::Service, &spec.name, old);
-                this.service_spec(stack, &without_copies(spec, request));
+                let mut settled = without_copies(spec, request);
+                // The second check sees which path these get.
+                if let Some(container) = &mut settled.task_template.container_spec {
+                    container.mounts.retain(|it| !may_be_replaced(&data, &project, &spec.name, it));
+                }
+                this.service_spec(stack, &settled);
             }
         })
     }
@@ -143,6 +149,9 @@ impl<'a> Authorizer<'a> {
             | Command::ForgetStack { name }
             | Command::RecordOutcome { stack: name, .. } => {
                 self.deploys(&format!("stack {name}"), Some(name));
+            }
+            Command::RecordStackData { data, .. } => {
+                self.deploys(&format!("stack {}", data.stack), Some(&data.stack));
             }
             Command::CreateService { spec, .. } => self.create_service(spec),
             Command::UpdateService { id, change, .. } => self.update_service(*id, change),

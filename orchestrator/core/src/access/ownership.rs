@@ -1,7 +1,8 @@
 //! Which stack an object belongs to, and who sees it.
 //!
-//! The stack's label decides. A secret, config, network or volume without one belongs to the stack
-//! that it is named after: `shop_password` is of `shop`, but outlives `stack rm`.
+//! The stack's label decides. A secret, config or network without one belongs to the stack that it
+//! is named after: `shop_password` is of `shop`, but outlives `stack rm`. So does a volume that no
+//! stack has declared.
 
 use model::access::{AccessRole, Grant, GrantKind, Permissions, matches_pattern};
 use model::object::Service;
@@ -29,6 +30,12 @@ pub fn of_name<'a>(state: &State, name: &'a str) -> Option<&'a str> {
             || state.tokens().flat_map(|it| it.roles.stacks()).chain(mapped).any(|it| it == stack)
     };
     Some(prefixes.rfind(is_known).unwrap_or(shortest))
+}
+
+/// The stack that has declared the volume, or else the one that it is named after.
+#[must_use]
+pub fn of_volume<'a>(state: &State, name: &'a str) -> Option<&'a str> {
+    crate::stack_data::owners_of_volume(state, name).pop().or_else(|| of_name(state, name))
 }
 
 /// Whether `name` is named after `stack`, which need not exist yet.

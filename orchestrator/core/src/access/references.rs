@@ -130,6 +130,10 @@ impl StackScope<'_> {
             _ => None,
         });
         name.is_some_and(|name| {
+            let owners = crate::stack_data::owners_of_volume(self.state, &name);
+            if !owners.is_empty() {
+                return owners.contains(&self.stack);
+            }
             let mounts =
                 |it: &Service| it.spec.task_template.mounts().any(|mount| mount.source == name);
             ownership::is_named_after(self.state, &name, self.stack)

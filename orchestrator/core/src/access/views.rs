@@ -74,5 +74,5 @@ pub fn volume(state: &State, permissions: &Permissions, copy: &mut VolumeCopy) -
         id.parse().is_ok_and(|id| is_visible(state, permissions, ObjectRef::Task(id)))
     });
     !copy.services.is_empty()
-        || permissions.allows(AccessRole::Viewer, ownership::of_name(state, &copy.name))
+        || permissions.allows(AccessRole::Viewer, ownership::of_volume(state, &copy.name))
 }

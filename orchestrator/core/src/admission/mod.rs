@@ -218,6 +218,7 @@ fn admit_command(
         | Command::OneOff(_)
         | Command::Audit(_)
         | Command::RecordStack { .. }
+        | Command::RecordStackData { .. }
         | Command::RecordServed { .. }
         | Command::RecordOutcome { .. }
         | Command::ForgetStack { .. }

@@ -185,7 +185,7 @@ impl<'a> RecordWriter<'a> {
     }
 }
 
-/// The stack that a volume is named after; empty if there is none.
+/// The stack that a volume belongs to; empty if there is none.
 fn stack_of<'a>(state: &State, name: &'a VolumeName) -> &'a str {
-    ownership::of_name(state, &name.0).filter(|_| !name.is_directory()).unwrap_or("")
+    ownership::of_volume(state, &name.0).filter(|_| !name.is_directory()).unwrap_or("")
 }

@@ -147,6 +147,7 @@ impl Transaction<'_> {
             | Command::MoveTasks { .. }
             | Command::ReleaseLease { .. }
             | Command::RecordStack { .. }
+            | Command::RecordStackData { .. }
             | Command::RecordServed { .. }
             | Command::RecordOutcome { .. }
             | Command::ForgetStack { .. }
@@ -253,6 +254,7 @@ impl Transaction<'_> {
                 self.record_outcome(stack, *number, *outcome);
                 Ok(Response::Done)
             }
+            Command::RecordStackData { data, taken } => Ok(self.record_stack_data(data, taken)),
             Command::ForgetStack { name } => self.forget_stack(name),
             Command::ForgetVolume { name, node } => self.forget_volume(name, *node),
             Command::Volumes(change) => self.change_volumes(change),

@@ -33,7 +33,7 @@ macro_rules! digest {
             // Every field is named, so that a new one cannot be forgotten.
             let State {
                 revision, clock, level, cluster, $($all,)+ pools, stacks, leases: _, volumes: _,
-                operations: _, repositories: _, access, audit, cursors, index: _,
+                operations: _, repositories: _, access, audit, cursors, index: _, stack_data,
             } = state;
             let last = std::mem::replace(&mut self.last, state.clone());
             $(self.map(stringify!($one), &last.$all, $all);)+
@@ -42,6 +42,7 @@ macro_rules! digest {
             self.map("removed node", &last.access.removed_nodes, removed_nodes);
             self.map("audit", &last.audit.records, &audit.records);
             self.map("stack", &last.stacks, stacks);
+            self.map("stack data", &last.stack_data, stack_data);
             for (id, old, new) in changes(&last.pools, pools) {
                 self.pool(&id.to_string(), old.map(AsRef::as_ref), new.map(AsRef::as_ref));
             }
@@ -108,6 +109,9 @@ impl State {
         }));
         names.extend(differing(&self.stacks, &other.stacks, |it| {
             (format!("stack {}", it.name), it.newest().map(|newest| newest.request.clone()))
+        }));
+        names.extend(differing(&self.stack_data, &other.stack_data, |it| {
+            (format!("stack {}", it.stack), it.clone())
         }));
         names.extend(differing(&self.repositories, &other.repositories, |it| {
             (format!("repository {}", it.spec.name), it.spec.clone())

@@ -47,7 +47,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use model::lease::Lease;
-use model::object::{self, Cluster, Revision, StackHistory, Volume};
+use model::object::{self, Cluster, Revision, StackData, StackHistory, Volume};
 use model::{FeatureLevel, NetworkId, Timestamp, id};
 
 use crate::kinds::object_kinds;
@@ -81,6 +81,7 @@ macro_rules! state {
             $($all: Map<id::$id, Arc<object::$kind>>,)+
             pools: Map<NetworkId, Arc<AddressPool>>,
             stacks: Map<String, Arc<StackHistory>>,
+            stack_data: Map<String, Arc<StackData>>,
             /// By service name. Empty below level 3.
             leases: Map<String, Lease>,
             volumes: Map<volumes::VolumeKey, Arc<Volume>>,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use model::access::AuditRecord;
 use model::lease::Lease;
-use model::object::{self, Cluster, Revision, StackHistory, Volume};
+use model::object::{self, Cluster, Revision, StackData, StackHistory, Volume};
 use model::{FeatureLevel, NetworkId, Timestamp};
 
 use super::access::AccessState;
@@ -46,6 +46,8 @@ macro_rules! snapshot {
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             stacks: Vec<Arc<StackHistory>>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            stack_data: Vec<Arc<StackData>>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
             leases: Vec<(String, Lease)>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             volumes: Vec<Arc<Volume>>,
@@ -72,6 +74,7 @@ macro_rules! snapshot {
                     $($all: state.$all.values().cloned().collect(),)+
                     pools: state.pools.iter().map(|(id, pool)| (*id, pool.clone())).collect(),
                     stacks: state.stacks.values().cloned().collect(),
+                    stack_data: state.stack_data.values().cloned().collect(),
                     leases: state.leases().map(|(name, lease)| (name.to_owned(), lease)).collect(),
                     volumes: state.volumes.values().cloned().collect(),
                     operations: state.operations.values().cloned().collect(),
@@ -93,6 +96,7 @@ macro_rules! snapshot {
                     $($all: self.$all.into_iter().map(|o| (o.id, o)).collect(),)+
                     pools: self.pools.into_iter().collect(),
                     stacks: self.stacks.into_iter().map(|o| (o.name.clone(), o)).collect(),
+                    stack_data: self.stack_data.into_iter().map(|o| (o.stack.clone(), o)).collect(),
                     leases: self.leases.into_iter().collect(),
                     volumes: volumes.collect(),
                     operations: self.operations.into_iter().map(|o| (o.number, o)).collect(),

@@ -1,6 +1,6 @@
-//! Commands about the revisions of stacks.
+//! Commands about the revisions of stacks, and the records of their data.
 //!
-//! How many are kept is bounded by number and by size, for each stack and for stacks that are gone:
+//! How many revisions are kept is bounded by number and by size, for each stack and for stacks that are gone:
 //! the history is a convenience and must not fill the managers' memory. The revision that last served
 //! is kept beyond those bounds.
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use model::Timestamp;
 use model::api::StackRequest;
-use model::object::{DeployOutcome, StackHistory, StackRevision};
+use model::object::{DeployOutcome, StackData, StackHistory, StackRevision};
 
 use super::State;
 use super::transaction::Transaction;
@@ -39,6 +39,15 @@ impl State {
     #[must_use]
     pub fn next_stack_revision(&self, name: &str) -> u64 {
         self.stack(name).and_then(|s| s.newest()).map_or(1, |r| r.number + 1)
+    }
+
+    /// The stored record of a stack's data. [`crate::stack_data::of`] also covers stacks without one.
+    pub(crate) fn stack_data(&self, name: &str) -> Option<&StackData> {
+        self.stack_data.get(name).map(AsRef::as_ref)
+    }
+
+    pub(crate) fn all_stack_data(&self) -> impl Iterator<Item = &StackData> {
+        self.stack_data.values().map(AsRef::as_ref)
     }
 }
 
@@ -112,6 +121,18 @@ impl Transaction<'_> {
         let history = StackHistory { name: name.to_owned(), revisions };
         self.state.stacks.insert(name.to_owned(), Arc::new(history));
         true
+    }
+
+    pub(super) fn record_stack_data(&mut self, data: &StackData, taken: &[String]) -> Response {
+        for (name, other) in &self.state.stack_data.clone() {
+            if other.directories.values().any(|it| taken.contains(&it.path)) {
+                let mut other = StackData::clone(other);
+                other.directories.retain(|_, it| !taken.contains(&it.path));
+                self.state.stack_data.insert(name.clone(), Arc::new(other));
+            }
+        }
+        self.state.stack_data.insert(data.stack.clone(), Arc::new(data.clone()));
+        Response::Done
     }
 
     pub(super) fn forget_stack(&mut self, name: &str) -> Result<Response, CommandError> {

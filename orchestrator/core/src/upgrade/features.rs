@@ -68,6 +68,7 @@ features! {
 
     EmptiedVolumes(V4, "noticing that a host has emptied a volume with a backup");
     Operations(V4, "drains and recoveries as operations");
+    StackData(V4, "the record of a stack's directories and volumes", Command::RecordStackData { .. });
 }
 
 impl Feature {

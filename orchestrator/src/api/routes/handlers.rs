@@ -206,12 +206,7 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
         }
         StackList => serve(route, stacks::list, "List stacks").returns::<Vec<api::StackSummary>>(),
         StackDeploy => serve(route, stacks::deploy, "Deploy a stack, whole or not at all")
-            .query(&[
-                flag("dryRun"),
-                text("prune"),
-                one_of("changedFiles", &["version", "refuse"]),
-                flag("acceptDataLoss"),
-            ])
+            .query(&[flag("dryRun"), text("prune"), one_of("changedFiles", &["version", "refuse"])])
             .takes::<api::StackRequest>()
             .returns::<api::StackReply>(),
         StackRemove => serve(route, stacks::remove, "Remove a stack")

@@ -8,10 +8,11 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use model::api::{StackReply, StackRequest, StackSummary};
+use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use orchestrator_core::admission::Refusal;
 pub(super) use orchestrator_core::admission::stack::services_of;
 use orchestrator_core::admission::stack::{
-    self, ChangedFiles, DeployOptions, Prune, StackPlan, no_such_stack, stack_of,
+    self, ChangedFiles, DeployOptions, PathComparisons, Prune, StackPlan, no_such_stack, stack_of,
 };
 use orchestrator_core::command::CommandError;
 use orchestrator_core::state;
@@ -21,6 +22,7 @@ use super::error::{ApiError, json};
 use super::request::{JsonBody, Params, logins};
 use super::write::context;
 use super::{Api, caller, impact, render};
+use crate::backend::node_call::{self, NodeCall};
 
 /// How often a deploy is replanned after concurrent writes.
 const MAX_ATTEMPTS: usize = 5;
@@ -74,7 +76,7 @@ pub(super) async fn deploy(
 ) -> Result<Response, ApiError> {
     let options = DeployOptions {
         logins: logins(&headers),
-        accepts_data_loss: params.flag("acceptDataLoss"),
+        comparisons: compare_paths(&api, &name, &request).await?,
         prune: match params.text("prune") {
             "all" => Prune::All,
             _ if params.flag("prune") => Prune::Services,
@@ -94,6 +96,27 @@ pub(super) async fn deploy(
         stack::deploy(state, &name, &request, &options, context())
     };
     run(&api, &name, params.flag("dryRun"), plan).await
+}
+
+/// Asks the nodes what a deploy from another checkout would leave behind.
+async fn compare_paths(
+    api: &Api,
+    name: &str,
+    request: &StackRequest,
+) -> Result<PathComparisons, ApiError> {
+    let state = api.read().await?;
+    let pairs = stack::paths_to_compare(&state, name, request, context().now);
+    if !pairs.is_empty() {
+        caller::current().authorizer(&state).deploy(name, request)?;
+    }
+    let (nodes, call) =
+        (pairs.keys().copied().collect(), |node| NodeCall::post(COMPARE_PATHS, &pairs[&node]));
+    let (answers, _): (Vec<(_, Vec<PathComparison>)>, _) =
+        node_call::fetch_each(&*api.0.cluster, &state, nodes, node_call::TIMEOUT, call).await;
+    let answers = answers.into_iter().flat_map(|(node, found)| {
+        pairs[&node].iter().map(move |pair| (node, pair.old.clone())).zip(found)
+    });
+    Ok(answers.collect())
 }
 
 pub(super) async fn remove(
@@ -120,15 +143,23 @@ async fn run(
     let mut refused = None;
     for _ in 0..MAX_ATTEMPTS {
         let state = api.read().await?;
-        let StackPlan { changes, warnings, revision, batch, is_final, after } = plan(&state)?;
+        let StackPlan { changes, warnings, kept_paths, revision, batch, is_final, after } =
+            plan(&state)?;
         if let Some(batch) = batch.as_ref().filter(|_| dry_run) {
             caller::current().authorizer(&state).admitted(batch.commands())?;
         }
         let revision = if dry_run { current(&state, name) } else { revision };
         let impacts =
             if dry_run { impact::of_deploy(state, after, &changes).await? } else { Vec::new() };
-        let mut reply =
-            StackReply { name: name.to_owned(), dry_run, revision, changes, warnings, impacts };
+        let mut reply = StackReply {
+            name: name.to_owned(),
+            dry_run,
+            revision,
+            changes,
+            warnings,
+            impacts,
+            kept_paths: Some(kept_paths),
+        };
         let Some(batch) = batch.filter(|_| !dry_run) else {
             return Ok(json(StatusCode::OK, &reply));
         };

@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, stream};
 use model::NodeId;
 use model::object::{OperationOutcome, VolumeContent};
 use model::storage::VolumeName;
-use model::wire::agent_call::{VOLUME_SIZES, VolumeSizes};
+use model::wire::agent_call::{OldPath, PathComparison, PathPair, VOLUME_SIZES, VolumeSizes};
 use model::wire::inventory::Inventory;
 use model::wire::session::{StreamHead, StreamRequest};
 use model::wire::volumes::{JobStatus, VolumeCall};
@@ -109,6 +109,18 @@ pub(super) async fn serve_call(mut body: RequestBody) -> NodeStream {
         _ => json!([]),
     };
     respond(200, &response)
+}
+
+/// Every node has this machine's paths, and whatever exists there has been written to.
+pub(super) async fn compare_paths(mut body: RequestBody) -> NodeStream {
+    let pairs: Option<Vec<PathPair>> =
+        body.next().await.and_then(|it| serde_json::from_slice(&it.ok()?).ok());
+    let exists = |path: &str| std::path::Path::new(path).exists();
+    let found = pairs.iter().flatten().map(|pair| PathComparison {
+        old: if exists(&pair.old) { OldPath::Written } else { OldPath::Missing },
+        new: if exists(&pair.new) { VolumeContent::Data } else { VolumeContent::Missing },
+    });
+    respond(200, &json!(Vec::from_iter(found)))
 }
 
 fn respond(status: u16, body: &Value) -> NodeStream {

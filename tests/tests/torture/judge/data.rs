@@ -187,7 +187,7 @@ mod tests {
             (&["empty_data w1", "at m1 init"], 4),
             (&["swarmctl node rm --force w1"], 0),
             (&["swarmctl volume forget /home/shop/redis --node w1"], 0),
-            (&["deploy shop --accept-data-loss"], 0),
+            (&["swarmctl rebalance shop_redis --accept-data-loss"], 0),
         ] {
             assert_eq!(required_after(commands), required, "{commands:?}");
         }

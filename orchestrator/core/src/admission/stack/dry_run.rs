@@ -1,6 +1,6 @@
 //! Plans the commands that reconcile a stack, trying each on a copy of the state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{StackAction, StackChange, StackRequest};
 use model::object::{DeployOutcome, Revision, RollbackCause};
@@ -17,7 +17,7 @@ use crate::progress::outdated_tasks;
 pub(super) struct DryRun {
     pub(super) state: State,
     /// A stack may change only the objects with its label, a backup all.
-    source: Source,
+    pub(super) source: Source,
     pub(super) context: Context,
     /// Services are updated as by a rollback: without a trial, and by their rollback config.
     pub(super) is_rollback: bool,
@@ -30,6 +30,9 @@ pub(super) struct DryRun {
     pub(super) commands: Vec<Command>,
     /// Replaces the source of the newest revision, which goes on and so gets no verdict.
     pub(super) amendment: Option<Command>,
+    /// Store which data belongs to the stack, and get no verdict either.
+    pub(super) data_records: Vec<Command>,
+    pub(super) kept_paths: BTreeMap<String, String>,
     /// Commands that are not shown as changes in the plan.
     silent: Vec<Command>,
     pub(super) changes: Vec<StackChange>,
@@ -48,6 +51,8 @@ impl DryRun {
             first: Vec::new(),
             commands: Vec::new(),
             amendment: None,
+            data_records: Vec::new(),
+            kept_paths: BTreeMap::new(),
             silent: Vec::new(),
             changes: Vec::new(),
             warnings: Vec::new(),

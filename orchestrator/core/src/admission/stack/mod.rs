@@ -6,8 +6,8 @@
 //! tried on a copy of the state first, so a dry run, a rejection and a deployment come from the
 //! same code, and nothing is written unless all of it can be.
 
-mod checkouts;
 mod copies;
+mod directories;
 mod dry_run;
 mod files;
 mod networks;
@@ -17,10 +17,12 @@ mod restore;
 mod restore_volumes;
 pub mod revisions;
 mod route_changes;
+mod sharing;
 mod source;
 mod unused;
 mod versions;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::api::{StackAction, StackChange, StackRequest};
@@ -28,13 +30,15 @@ use model::object::{Service, StackRevision};
 use model::spec::{Labels, STACK_LABEL};
 
 pub use super::versions::stack_of;
+pub(crate) use directories::may_be_replaced;
+pub use directories::{PathComparisons, paths_to_compare};
 pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
 pub use versions::ChangedFiles;
 
 use super::{Admitted, Context, Logins, Refusal, Source, label_routes};
 use crate::command::{Batch, CommandError, Response};
 use crate::upgrade::Feature;
-use crate::{State, outcomes};
+use crate::{State, outcomes, stack_data};
 use dry_run::DryRun;
 
 /// Which objects of a stack are removed if the request lacks them.
@@ -53,8 +57,7 @@ pub struct DeployOptions {
     pub prune: Prune,
     pub changed_files: ChangedFiles,
     pub logins: Logins,
-    /// Services may leave their directories for those of another checkout.
-    pub accepts_data_loss: bool,
+    pub comparisons: PathComparisons,
 }
 
 /// What a request does to a stack.
@@ -62,6 +65,8 @@ pub struct DeployOptions {
 pub struct StackPlan {
     pub changes: Vec<StackChange>,
     pub warnings: Vec<String>,
+    /// By relative path: the hosts' paths that are mounted instead of the request's.
+    pub kept_paths: BTreeMap<String, String>,
     /// The stack's newest revision afterwards.
     pub revision: Option<u64>,
     /// The atomic batch to propose; `None` if there is nothing to do.
@@ -84,12 +89,16 @@ pub fn deploy(
     context: Context,
 ) -> Result<StackPlan, Refusal> {
     check_name(name)?;
-    let (sent, mut request) = (request, request.clone());
+    let (before, project) = (stack_data::of(state, name), stack_data::project_of(request));
+    let (written, mut request) = (sharing::written_paths(&project, request), request.clone());
     label(&mut request, name);
     let mut run = DryRun::new(state, Source::Stack, context);
     run.limit_source(&mut request);
     run.fill_kept(name, &mut request);
     run.verdict()?;
+    let mut data = run.place_directories(&before, &project, &mut request, &options.comparisons);
+    let taken = run.claim_directories((&before, &mut data), &project, &written);
+    run.claim_volumes(&mut data, &project, &request);
     let copies = run.copy_mounts(name, &mut request);
     let deployed = run.deploy(name, &request, options);
     run.note_copies(copies);
@@ -100,9 +109,7 @@ pub fn deploy(
         run.problems = [routers.problems, changes.problems].concat();
         run.warnings.extend([routers.warnings, changes.warnings].concat());
     }
-    if !options.accepts_data_loss {
-        run.problems.extend(checkouts::problems(state, &run.state, name, sent));
-    }
+    run.record_data(data, taken);
     run.record(name, &deployed, None);
     finish(state, name, run)
 }
@@ -135,7 +142,9 @@ pub fn roll_back(
         run.is_rollback = true;
         run.spared = one_shots::spared(state, name, &target.request, context.now);
     }
-    let deployed = run.deploy(name, &target.request, &options);
+    let mut request = target.request.clone();
+    run.follow_moves(name, &mut request);
+    let deployed = run.deploy(name, &request, &options);
     run.record(name, &deployed, Some(target.number));
     finish(state, name, run)
 }
@@ -146,6 +155,7 @@ pub fn roll_back(
 /// When a service outside the stack uses one of its objects.
 pub fn remove(state: &State, name: &str, context: Context) -> Result<StackPlan, Refusal> {
     let mut run = DryRun::new(state, Source::Stack, context);
+    run.record_data(stack_data::of(state, name), Vec::new());
     run.remove(name);
     finish(state, name, run)
 }
@@ -155,13 +165,14 @@ fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> 
     let (revision, is_final) = (run.revision(name), run.first.is_empty());
     let mut commands = if is_final { run.commands } else { run.first };
     outcomes::add_verdict(state, name, &mut commands, run.context.now);
-    commands.extend(run.amendment.filter(|_| is_final));
+    commands.extend(run.amendment.into_iter().chain(run.data_records).filter(|_| is_final));
     // A batch with a base is atomic.
     let base = Some(state.revision());
     let batch = (!commands.is_empty()).then_some(Admitted(Batch { commands, base }));
     Ok(StackPlan {
         changes: run.changes,
         warnings: run.warnings,
+        kept_paths: run.kept_paths,
         revision,
         batch,
         is_final,

@@ -85,6 +85,7 @@ pub fn restore(
     hosts(&mut run, backup);
     settings(&mut run, backup);
     histories(&mut run, backup, there);
+    stack_data(&mut run, state, backup);
     run.commands.extend(accounts);
     channels(&mut run, state, backup, there);
     repositories(&mut run, state, backup);
@@ -311,6 +312,25 @@ fn settings(run: &mut DryRun, backup: &Backup) {
     if cluster.spec != spec {
         let command = Command::update_cluster(cluster.meta.version, spec);
         run.try_one(StackAction::Update, ObjectKind::Cluster, &backup.spec.name, command);
+    }
+}
+
+/// The records must agree with the restored services, also if the backup is from before there were any.
+fn stack_data(run: &mut DryRun, state: &State, backup: &Backup) {
+    if !backup.stack_data.is_empty() && !state.has(Feature::StackData) {
+        let steps = crate::upgrade::remaining_steps(state);
+        return run.warnings.push(format!(
+            "the places of the stacks' relative paths are left out; to keep them, first {steps}"
+        ));
+    }
+    let outdated = backup.stacks.iter().filter(|history| {
+        state.stack_data(&history.name).is_some()
+            && backup.stack_data.iter().all(|it| it.stack != history.name)
+    });
+    let all =
+        backup.stack_data.iter().cloned().chain(outdated.map(crate::stack_data::of_revisions));
+    for data in all.filter(|it| state.stack_data(&it.stack) != Some(it)) {
+        run.commands.push(Command::RecordStackData { data: Box::new(data), taken: Vec::new() });
     }
 }
 
