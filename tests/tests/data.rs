@@ -238,9 +238,9 @@ mod on_real_hosts {
         );
         let printed = run(&cluster, "m1", "swarmctl deploy shop -c two/compose.yml -d 2>&1");
         assert!(printed.contains("unchanged service  shop_app"), "{printed}");
-        relative_paths_follow_only_when_nothing_is_left_behind(&cluster);
         refused(&cluster, "rebalance shop_app", "swarmctl volume move /var/tmp/data m1");
         image_volumes_with_data_stop_nothing(&cluster);
+        relative_paths_follow_only_when_nothing_is_left_behind(&cluster);
 
         run(&cluster, "w1", "echo old >data/rows");
         run(&cluster, "m1", "swarmctl volume backup shop_app; swarmctl repository backup offsite");
