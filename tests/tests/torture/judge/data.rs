@@ -179,7 +179,7 @@ mod tests {
             (&["swarmctl volume forget /home/shop/redis --node w1"], 0),
             (&["swarmctl volume use /home/shop/redis --node w1"], 9),
             (&["swarmctl volume use /home/shop/redis --node w2"], 0),
-            (&["deploy shop --accept-data-loss"], 0),
+            (&["swarmctl rebalance shop_redis --accept-data-loss"], 0),
         ] {
             assert_eq!(required_after(commands), required, "{commands:?}");
         }
