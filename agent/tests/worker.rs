@@ -117,6 +117,7 @@ fn task(n: u128, image: &str, desired: Desired) -> TaskOrder {
         labels: BTreeMap::new(),
         registry_auth: None,
         service_labels: BTreeMap::new(),
+        keeps_volumes: false,
     }
 }
 

@@ -354,3 +354,16 @@ networks:
     let expected = ["3:12", "5:5", "11:17", "12:23", "12:29", "13:7", "16:2"];
     assert_eq!(places, expected.map(|place| format!("compose.yml:{place}")), "{lines:#?}");
 }
+
+#[test]
+fn volumes_from_refuses_anonymous_volumes() {
+    for (volumes, is_refused) in [("[/code]", true), ("[]", true), ("['/a:/code', /own]", false)] {
+        let text = format!(
+            "services:\n  store: {{image: a, volumes: {volumes}}}\n  \
+             user: {{image: a, volumes: [/own], volumes_from: [store]}}\n"
+        );
+        let problems =
+            read_with(&text, &MemoryReader::default(), &[]).err().map(|it| it.to_string());
+        assert_eq!(problems.map(|it| it.contains("cannot be shared")), is_refused.then_some(true));
+    }
+}

@@ -74,6 +74,9 @@ pub fn stored_report(report: &TaskReport, level: FeatureLevel) -> TaskReport {
         }
         _ => container,
     });
+    if let Some(container) = report.container.as_mut().filter(|_| level < FeatureLevel::V4) {
+        container.anonymous_volumes.clear();
+    }
     report
 }
 

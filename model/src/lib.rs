@@ -10,6 +10,7 @@
 //! them differ), [`metrics`] (what is measured).
 
 pub mod access;
+pub mod anonymous;
 pub mod api;
 pub mod api_routes;
 pub mod archive;

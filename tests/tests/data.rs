@@ -38,7 +38,7 @@ volumes: {data: {}, files: {}}
 secrets: {key: {file: password}}
 "#;
 
-/// Only `app` has its data where a backup finds it. The VOLUME of its image stays empty.
+/// Only `app` has its data in the volume that its file names. The VOLUME of its image stays empty.
 const TRAPS: &str = r#"
 services:
   app:
@@ -53,8 +53,15 @@ services:
     image: swarm-demo/redis:1
     volumes: ["other:/other"]
     deploy:
+      update_config: {monitor: 1s, order: start-first}
+      x-backup: {repository: offsite, schedule: "@every 87600h", mode: stop}
+  notes:
+    image: swarm-demo/redis:1
+    command: sleep 9999
+    init: true
+    volumes: [/notes]
+    deploy:
       update_config: {monitor: 1s}
-      x-backup: {repository: offsite, schedule: "@every 20s", mode: stop}
   db:
     image: swarm-demo/postgres:1
     volumes: ["data:/var/lib/postgresql"]
@@ -159,24 +166,26 @@ fn shared_with_images() -> Result<tempfile::TempDir> {
     Ok(shared)
 }
 
-fn image_volumes_with_data_stop_nothing(cluster: &TestCluster) {
-    let tasks = run(cluster, "m1", "swarmctl ps -q");
-    refused(cluster, "volume backup shop_cache", "shop_cache.1 has data in /data");
-    refused(cluster, "volume move shop_data m1", "has data in /var/lib/postgresql/data");
-    refused(cluster, "node drain --with-data w1", "nothing was changed");
-    refused(cluster, "volume backup shop_db", "the dump was saved, but");
-    refused(cluster, "status", "The backup of shop_db.1 failed");
-    refused(cluster, "volume restore shop_db", "has data in /var/lib/postgresql/data");
-    refused(cluster, "volume restore shop_db --into trial", "wrote to /var/lib/postgresql/data");
-    until(cluster, "swarmctl status", "shop_cache.1 has data in /data");
-    assert_eq!(run(cluster, "m1", "swarmctl ps -q"), tasks);
-    let mount_properly = "sed -i 's,:/var/lib/postgresql,&/data,' compose.yml";
-    run(cluster, "m1", &format!("{mount_properly}; swarmctl deploy shop -c compose.yml -d"));
-    // Its backups go on failing, which `status` would report after the recovery.
-    run(cluster, "m1", "swarmctl service rm shop_cache");
-    until(cluster, &sql("select * from t"), "does not exist");
+fn anonymous_volumes_are_kept(cluster: &TestCluster) {
+    let write = "swarmctl exec shop_cache.1 redis-cli set key value";
+    let read = "swarmctl exec shop_cache.1 redis-cli get key";
+    until(cluster, write, "OK");
+    run(cluster, "m1", "swarmctl exec shop_notes.1 touch /data/of-image /notes/of-file");
+    run(cluster, "m1", "swarmctl restart shop_cache shop_notes");
+    until(cluster, read, "value");
+    run(cluster, "m1", "swarmctl exec shop_notes.1 ls /data/of-image /notes/of-file");
+    refused(cluster, "node drain --with-data w1", "shop_notes.1 has data in /data, /notes");
+    let plan = run(cluster, "m1", "swarmctl node drain --plan w1 2>&1 || true");
+    assert!(plan.contains("anonymous volumes: /data and /notes on w1"), "{plan}");
+    run(cluster, "m1", "swarmctl service rm shop_notes");
+
+    run(cluster, "m1", "swarmctl volume move shop_other m1; swarmctl volume backup shop_cache");
+    until(cluster, read, "value");
+    run(cluster, "m1", &format!("swarmctl volume backup shop_db; {}", sql("delete from t")));
     run(cluster, "m1", "swarmctl volume restore shop_db");
     expect_rows(cluster, 1_000);
+    // No dump includes its empty volume, which the recovery would report.
+    run(cluster, "m1", "swarmctl service rm shop_db");
 }
 
 mod on_real_hosts {
@@ -212,15 +221,19 @@ mod on_real_hosts {
         );
         refused(&cluster, "deploy shop -c two/compose.yml", "its data is in /var/tmp/data on w1");
         refused(&cluster, "rebalance shop_app", "swarmctl volume move /var/tmp/data m1");
-        image_volumes_with_data_stop_nothing(&cluster);
+        anonymous_volumes_are_kept(&cluster);
 
         run(&cluster, "w1", "echo old >data/rows");
         run(&cluster, "m1", "swarmctl volume backup shop_app; swarmctl repository backup offsite");
         run(&cluster, "w1", "echo new >data/rows; swarmctl leave --force");
         run(&cluster, "m1", "swarmctl leave --force");
+        for host in ["m1", "w1"] {
+            run(&cluster, host, "docker volume rm shop_other shop_cache.1.anonymous.data");
+        }
         cluster.run(&["up", "--managers", "1", "--workers", "1"]);
         drill(&cluster, "Recover", &repository);
         assert_eq!(run(&cluster, "m1", "swarmctl exec shop_app.1 cat /d/rows"), "new");
+        until(&cluster, "swarmctl exec shop_cache.1 redis-cli get key", "value");
         Ok(())
     }
 

@@ -43,6 +43,12 @@ services:
     links: ['web:front']
     env_file: app.env
     configs: [site]
+  # Its data is in an anonymous volume, at the path of a database.
+  store:
+    image: PROBE
+    command: [serve, --port, '8000']
+    volumes: [/var/lib/mysql]
+    deploy: {placement: {constraints: [node.hostname == w1]}, update_config: {monitor: 1s}}
 configs:
   site: {file: app.env}
 secrets:
@@ -50,6 +56,9 @@ secrets:
 volumes:
   data:
 ";
+
+/// A file in the running container of `store`.
+const STORED: &str = "$(docker ps -qf name=app_store):/var/lib/mysql/row";
 
 const LONG_HOSTNAME: &str = "{{.Service.Name}}-{{.Task.Slot}}-{{.Node.Hostname}}.internal.example";
 
@@ -230,6 +239,7 @@ fn upgrade_from(release: &str) {
         assert!(refusal.to_string().contains("runs an older version"), "{refusal}");
     }
     let before = (containers(&cluster), objects(&cluster));
+    cluster.exec("w1", &["sh", "-ec", &format!("docker cp /etc/hostname {STORED}")]);
 
     wait_for_shop(&cluster);
     let over = AtomicBool::new(false);
@@ -267,6 +277,10 @@ fn upgrade_from(release: &str) {
     let deploy = ["deploy", "app", "-c", &file, "--resolve-image", "never"];
     let output = cluster.swarmctl("m1", &deploy).expect("it deploys");
     assert_eq!(containers(&cluster), before.0, "the first deploy replaces nothing: {output}");
+    cluster.swarmctl("m1", &["restart", "app_store"]).expect("restarted");
+    let named = "/var/lib/docker/volumes/app_store.1.anonymous.var.lib.mysql/_data/row";
+    cluster
+        .exec("w1", &["sh", "-ec", &format!("docker cp {STORED} /tmp/row; cmp /tmp/row {named}")]);
 
     install(&old, &place);
     cluster.run(&["restart", "agent", "m3"]);

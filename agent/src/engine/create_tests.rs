@@ -40,6 +40,7 @@ fn order(spec: Value) -> TaskOrder {
         labels: Labels::from([("com.docker.swarm.task.id".into(), Id(1).to_string())]),
         registry_auth: None,
         service_labels: Labels::new(),
+        keeps_volumes: false,
     }
 }
 

@@ -417,6 +417,7 @@ mod tests {
                 registry_auth: None,
                 template: model::object::TemplateVersion::default(),
                 service_labels: [("tier".to_owned(), "front".to_owned())].into(),
+                keeps_volumes: false,
             };
             let mut orders = Orders::default();
             orders.secrets.insert(secret, self::order("aGk=", None));

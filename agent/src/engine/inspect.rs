@@ -11,7 +11,7 @@ use agent_core::worker::{
 use jiff::Timestamp;
 use model::legacy_status::decode_warning;
 use model::spec::{PortConfig, Protocol, PublishMode};
-use model::{NodeId, TaskId};
+use model::{NodeId, TaskId, anonymous};
 use serde_json::Value;
 
 use super::health_check::HealthCheck;
@@ -62,6 +62,10 @@ impl ContainerState {
             warning,
             created_directories,
             writable_mounts: writable_mounts(document),
+            anonymous_volumes: anonymous::of_container(document)
+                .into_iter()
+                .map(|it| it.path)
+                .collect(),
         };
         let text = |place: &str| document.pointer(place).and_then(Value::as_str).unwrap_or("");
         let networks = document.pointer("/NetworkSettings/Networks").and_then(Value::as_object);
@@ -169,7 +173,7 @@ fn shadowed_mount(document: &Value) -> Option<String> {
         let source = mount["Source"].as_str().filter(|it| !it.is_empty())?;
         (target != Path::new(path) && mount["ReadOnly"] != true).then(|| {
             format!(
-                "data in {path} is lost with the task, because the image's VOLUME there hides \
+                "data in {path} goes to an anonymous volume, because the image's VOLUME there hides \
                  {source}: save the data, then mount a volume at {path}"
             )
         })

@@ -1,13 +1,13 @@
-//! Finds out whether a container has written to the anonymous volumes of its image.
+//! Finds out whether a container or its predecessors have written to its anonymous volumes.
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use http::Method;
 use jiff::Timestamp;
-use model::wire::volumes::image_volumes;
-use serde_json::Value;
+use model::anonymous::of_container;
+use serde_json::{Value, json};
 use transport::client::encoded;
 use walkdir::WalkDir;
 
@@ -21,20 +21,37 @@ pub(super) async fn written(engine: &Engine, container: &str) -> Result<Vec<Stri
     blocking(move || written_by(&inspected)).await
 }
 
+/// Beside a volume's files, if they came from an earlier container. It has their [`first_use`].
+pub(super) fn first_use_file(directory: &str) -> PathBuf {
+    Path::new(directory).with_file_name("swarmctl-first-use")
+}
+
+/// When the first container with the files in `directory` was created and started.
+pub(super) fn first_use(container: &Value, directory: &str) -> Value {
+    match std::fs::read(first_use_file(directory)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            json!([container["Created"], container["State"]["StartedAt"]])
+        }
+        // Without the times, every file counts.
+        read => read.ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default(),
+    }
+}
+
 /// The engine copies the image's files with their times before it starts the container. The next
 /// container gets those again, so they do not count.
 fn written_by(container: &Value) -> io::Result<Vec<String>> {
-    let time = |at: &Value| at.as_str().and_then(|it| it.parse::<Timestamp>().ok());
-    let (created, started) = (time(&container["Created"]), time(&container["State"]["StartedAt"]));
-    let is_written = |file: &std::fs::Metadata| {
-        let at = |seconds, nanos: i64| Timestamp::new(seconds, nanos as i32).ok();
-        at(file.mtime(), file.mtime_nsec()) >= created
-            || at(file.ctime(), file.ctime_nsec()) > started
-    };
     let mut found = Vec::new();
-    for (path, source) in image_volumes(container) {
-        if has_file(source.as_ref(), is_written)? {
-            found.push(path.to_owned());
+    for volume in of_container(container) {
+        let times = first_use(container, &volume.directory);
+        let [created, started] =
+            [0, 1].map(|at| times[at].as_str().and_then(|it| it.parse::<Timestamp>().ok()));
+        let is_written = |file: &std::fs::Metadata| {
+            let at = |seconds, nanos: i64| Timestamp::new(seconds, nanos as i32).ok();
+            at(file.mtime(), file.mtime_nsec()) >= created
+                || at(file.ctime(), file.ctime_nsec()) > started
+        };
+        if has_file(volume.directory.as_ref(), is_written)? {
+            found.push(volume.path);
         }
     }
     Ok(found)
@@ -61,8 +78,6 @@ pub(super) fn has_file(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -74,14 +89,14 @@ mod tests {
             if name != "empty" {
                 std::fs::write(source.join("below/file"), "x").expect("written");
             }
-            json!({"Type": "volume", "Source": source, "Destination": format!("/{name}")})
+            json!({"Name": "0".repeat(64), "Driver": "local", "Source": source, "Destination": format!("/{name}")})
         });
         let (past, future) = ("2000-01-01T00:00:00Z", "2999-01-01T00:00:00Z");
         for (created, started, count) in [(past, future, 1), (future, past, 1), (future, future, 0)]
         {
             let container = json!({
                 "Created": created, "State": {"StartedAt": started}, "Mounts": mounts,
-                "HostConfig": {"Mounts": [{"Target": "/declared/"}]},
+                "HostConfig": {"Mounts": [{"Source": "0".repeat(64), "Target": "/declared/"}]},
             });
             assert_eq!(written_by(&container).expect("readable"), ["/full"][..count]);
         }

@@ -3,6 +3,7 @@
 //! New data is assembled beside its volume (`staging`), by rsync (`pull`) or restic (`restore`), and
 //! takes the volume's place by a rename. Nothing here writes into a volume or deletes one.
 
+pub(crate) mod anonymous;
 mod backup;
 mod commands;
 mod engine;

@@ -6,6 +6,7 @@ use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, Tas
 use model::NetworkId;
 use model::spec::{Hook, NetworkAttachmentConfig};
 use model::wire::orders::{Orders, TaskOrder};
+use model::wire::volumes::JobError;
 use tokio::time::timeout;
 
 use super::identity::ContainerIdentity;
@@ -13,6 +14,7 @@ use super::{WorkerTools, observed};
 use crate::engine::create::{self, CreateInputs};
 use crate::engine::resources::{self, KnownTasks};
 use crate::engine::{ContainerRuntime, ContainerState, EngineError, ImageRequest};
+use crate::volumes::anonymous::SlotVolumes;
 
 /// Why a step did not succeed.
 enum StepError {
@@ -27,6 +29,16 @@ impl From<EngineError> for StepError {
             EngineError::Away { .. } | EngineError::Silent(_) => {
                 StepError::Unknown(error.to_string())
             }
+        }
+    }
+}
+
+impl From<JobError> for StepError {
+    fn from(error: JobError) -> Self {
+        if error.is_transient {
+            StepError::Unknown(error.message)
+        } else {
+            StepError::Refused(error.message)
         }
     }
 }
@@ -92,6 +104,7 @@ async fn act(
         }
         TaskStep::Create => Ok(After::Inspected(Some(make(tools, orders, order()?).await?))),
         TaskStep::Start { container } => {
+            SlotVolumes::of(&tools.engine, order()?).inherit(orders, container).await?;
             match start(tools, order()?, container).await {
                 // To a prune on the engine, the network of a container that has not started looks unused.
                 Err(StepError::Refused(why)) if is_network_missing(&why) => {
@@ -119,6 +132,10 @@ async fn act(
         TaskStep::Kill { container } => {
             engine.kill(container).await?;
             Ok(After::Inspected(engine.inspect(container).await?))
+        }
+        TaskStep::KeepData { container } => {
+            SlotVolumes::of(&tools.engine, order()?).keep(container).await?;
+            Ok(After::NotLooked)
         }
         TaskStep::Remove { container } => {
             if let Some(container) = container {
@@ -206,8 +223,9 @@ async fn make(
         .map_err(|error| StepError::Refused(chain(&error)))?;
     let socket = tools.socket.clone();
     let given = CreateInputs { networks, files, socket, known: known_tasks(tools, order) };
+    let named = SlotVolumes::of(&tools.engine, order).named().await?;
     let mut made =
-        create::container(order, &given).map_err(|error| StepError::Refused(error.to_string()))?;
+        create::container(&named, &given).map_err(|error| StepError::Refused(error.to_string()))?;
     if model::lease::of(&order.spec).is_some() {
         tools.files.mount_lease(&mut made).map_err(|error| StepError::Refused(chain(&error)))?;
     }

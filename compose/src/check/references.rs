@@ -61,6 +61,12 @@ impl Check<'_> {
                     Some("use a named volume".to_owned());
             } else {
                 self.defined("services", other, from.span, &key.index(index));
+                if let Some(path) = self.anonymous_volume(service, other) {
+                    let message =
+                        format!("the anonymous volume of `{other}` at {path} cannot be shared");
+                    self.error(from.span, &key.index(index), message).help =
+                        Some(format!("mount a named volume there in `{other}`"));
+                }
             }
         }
         let key = path.key("links");
@@ -75,6 +81,24 @@ impl Check<'_> {
                 problem.help = help;
             }
         }
+    }
+
+    /// Where `service` would get an anonymous volume of `other`. Of a service without mounts, only
+    /// those of its image can be meant.
+    fn anonymous_volume(&self, service: &Node, other: &str) -> Option<String> {
+        let other = &self.section("services")?.get(other)?.node;
+        let mounts = |it| items(it, "volumes").map(|(_, mount)| mount);
+        if mounts(other).next().is_none() {
+            return Some("its image's VOLUME".to_owned());
+        }
+        let anonymous = mounts(other).filter(|it| {
+            it.str("type").is_none_or(|kind| kind == "volume")
+                && it.str("source").is_none_or(str::is_empty)
+        });
+        let mut paths = anonymous.filter_map(|it| it.str("target"));
+        paths
+            .find(|path| mounts(service).all(|own| own.str("target") != Some(path)))
+            .map(str::to_owned)
     }
 
     /// Links whose names lead nowhere.

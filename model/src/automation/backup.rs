@@ -58,6 +58,21 @@ impl BackupPolicy {
         Errors::none_in(|errors| BackupPolicy::parse(spec, errors))
     }
 
+    /// Includes a database's [formerly anonymous](crate::anonymous) volume.
+    pub fn cover(&mut self, database: &Mount) {
+        let BackupMode::Dump { restore, .. } = &self.mode else {
+            return self.mounts.push(database.clone());
+        };
+        // A dump stands for one volume. A configuration file may keep the data in the spec's own.
+        let is_meant = |it: &Mount| {
+            let (own, other) = (Path::new(&it.target), Path::new(&database.target));
+            restore.contains(&it.target) && !own.starts_with(other) && !other.starts_with(own)
+        };
+        if !self.mounts.iter().any(is_meant) {
+            self.mounts = vec![database.clone()];
+        }
+    }
+
     pub(super) fn parse(spec: &ServiceSpec, errors: &mut Errors) -> Option<BackupPolicy> {
         let labels = &spec.labels;
         BACKUP.keys(labels).next()?;

@@ -96,8 +96,20 @@ const SERVERS: &[&str] = &[
     "redis-server",
     "valkey-server",
 ];
-/// Images of databases that hold their data in memory. Their server is `NAME-server`.
-const IN_MEMORY: &[&str] = &["keydb", "redis", "valkey"];
+/// Programs for which a database's image is used without its server, as are the [`CLIENTS`].
+const TOOLS: &[&str] = &[
+    "mariadb",
+    "mariadb-dump",
+    "mongodump",
+    "mysql",
+    "mysqldump",
+    "pg_dump",
+    "pg_dumpall",
+    "psql",
+    "redis-sentinel",
+    "sleep",
+    "tail",
+];
 /// These count only in a health check: in a command they wait for another service.
 const CLIENTS: &[&str] = &[
     "etcdctl",
@@ -116,12 +128,7 @@ pub(super) fn data_directory<'a>(container: &'a ContainerSpec, mount: &Mount) ->
     let target = Path::new(&mount.target);
     let command = words(container.command.iter().chain(&container.args));
     let is_database = runs_database(container, &command);
-    let is_flag =
-        |word: &str| FLAGS.contains(&word) || is_database && GENERIC_FLAGS.contains(&word);
-    let of_flags = command.windows(2).filter(|pair| is_flag(pair[0])).map(|pair| pair[1]);
-    let variables = container.env.iter().filter_map(|line| line.split_once('='));
-    let of_variables = variables.filter(|(name, _)| VARIABLES.contains(name)).map(|(_, path)| path);
-    let mut configured = of_flags.chain(of_variables);
+    let mut configured = configured(container, &command).into_iter();
     if let Some(directory) = configured.find(|path| innermost(container, path) == Some(target)) {
         // A shell variable is how replicas get directories of their own in one volume.
         return Path::new(directory).strip_prefix(target).ok().filter(|_| !directory.contains('$'));
@@ -130,29 +137,40 @@ pub(super) fn data_directory<'a>(container: &'a ContainerSpec, mount: &Mount) ->
     (is_well_known(target) || is_database && is_generic).then_some(Path::new(""))
 }
 
-/// Whether the container's server holds data in memory, which it writes to `path` when it stops.
-/// `process` is its command line with what the image adds, followed by those of its processes.
-pub fn saves_on_stop(container: &ContainerSpec, process: &[String], path: &str) -> bool {
-    let (command, own) =
-        (words(process.iter()), words(container.command.iter().chain(&container.args)));
-    let mut servers = command.iter().filter_map(|word| base_name(word).strip_suffix("-server"));
-    let is_default = own.first().is_none_or(|it| it.starts_with('-') || it.ends_with(".conf"));
-    let is_server = servers.any(|name| IN_MEMORY.contains(&name))
-        || is_default && IN_MEMORY.contains(&image_name(container));
-    let is_other = |it: &Path| it.is_absolute() && !it.starts_with(path);
-    let has_other_directory =
-        command.windows(2).any(|it| it[0] == "--dir" && is_other(it[1].as_ref()));
-    // The last `--save` counts: a word of its own, or within a script or the line of a process, which
-    // lacks an empty argument.
-    let mut values =
-        process.iter().enumerate().filter_map(|(at, it)| match it.rsplit_once("--save")? {
-            ("", "") => process.get(at + 1).map(String::as_str),
-            (_, rest) => Some(rest.trim_start()),
-        });
-    let never_saves = values.next_back().is_some_and(|value| {
-        value.is_empty() || ["''", r#""""#, "--"].iter().any(|it| value.starts_with(it))
-    });
-    path == "/data" && is_server && !has_other_directory && !never_saves
+/// The data directories that arguments and variables name.
+fn configured<'a>(container: &'a ContainerSpec, command: &[&'a str]) -> Vec<&'a str> {
+    let is_database = runs_database(container, command);
+    let is_flag =
+        |word: &str| FLAGS.contains(&word) || is_database && GENERIC_FLAGS.contains(&word);
+    let of_flags = command.windows(2).filter(|pair| is_flag(pair[0])).map(|pair| pair[1]);
+    let variables = container.env.iter().filter_map(|line| line.split_once('='));
+    let of_variables = variables.filter(|(name, _)| VARIABLES.contains(name)).map(|(_, path)| path);
+    of_flags.chain(of_variables).collect()
+}
+
+/// Whether the server is set up to leave the mount empty, although its image declares a `VOLUME`.
+pub(super) fn is_unused(container: &ContainerSpec, mount: &Mount) -> bool {
+    let target = Path::new(&mount.target);
+    let command = words(container.command.iter().chain(&container.args));
+    let configured = configured(container, &command);
+    let is_elsewhere = |it: &&str| it.starts_with('/') && innermost(container, it) != Some(target);
+    if configured.is_empty() {
+        target == Path::new("/data/configdb") && !command.contains(&"--configsvr")
+    } else {
+        configured.iter().all(is_elsewhere)
+    }
+}
+
+/// Whether the command names a tool, and nothing that could start a server.
+pub(super) fn runs_only_tools(container: &ContainerSpec) -> bool {
+    let command = words(container.command.iter().chain(&container.args));
+    // After an option, `postgres` or `mysql` is a host or a user.
+    let is_value =
+        |at: usize| at > 0 && command[at - 1].starts_with('-') && command[at - 1] != "-c";
+    let programs = command.iter().enumerate().filter(|(at, _)| !is_value(*at));
+    let programs = Vec::from_iter(programs.map(|(_, word)| base_name(word)));
+    programs.iter().any(|it| TOOLS.contains(it) || CLIENTS.contains(it))
+        && !programs.iter().any(|it| SERVERS.contains(it) || it.ends_with(".sh"))
 }
 
 fn is_well_known(target: &Path) -> bool {

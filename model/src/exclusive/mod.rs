@@ -10,7 +10,6 @@ mod tests;
 
 use std::path::PathBuf;
 
-pub use self::databases::saves_on_stop;
 use crate::spec::{ContainerSpec, Mount, TaskSpec};
 use crate::storage::{VolumeName, data_path};
 
@@ -81,6 +80,24 @@ pub fn exclusive_mounts(task: &TaskSpec) -> impl Iterator<Item = &Mount> {
 pub fn claims(task: &TaskSpec) -> impl Iterator<Item = (&Mount, WriteClaim)> {
     task.mounts()
         .filter_map(move |mount| Some((mount, claim(task.container_spec.as_ref()?, mount)?)))
+}
+
+/// Whether the mount is a local volume that is declared exclusive, or in which a database would
+/// keep its data.
+pub(crate) fn keeps_data_in(container: &ContainerSpec, mount: &Mount) -> bool {
+    mount.is_local_volume()
+        && claim(container, mount).is_some_and(|claim| match claim.exclusivity {
+            Exclusivity::Shared => false,
+            Exclusivity::Database => !databases::is_unused(container, mount),
+            Exclusivity::Declared => true,
+        })
+}
+
+/// Whether the task uses a database's image as a client, and declares nothing else for `target`.
+pub(crate) fn runs_only_tools(task: &TaskSpec, target: &str) -> bool {
+    let container = task.container_spec.as_ref();
+    container
+        .is_some_and(|it| !it.labels.contains_key(&label(target)) && databases::runs_only_tools(it))
 }
 
 fn claim(container: &ContainerSpec, mount: &Mount) -> Option<WriteClaim> {

@@ -88,36 +88,3 @@ fn backup_tool_at_database_path_does_not_conflict() {
     assert!(claim("mysql:8").conflicts_with(&claim("mariadb")));
     assert!(claim("acme/db:1").conflicts_with(&claim("acme/db:2")));
 }
-
-#[test]
-fn only_a_server_in_memory_fills_an_unmounted_directory_when_it_stops() {
-    let mounts =
-        serde_json::json!([{"Type": "volume", "Source": "db", "Target": "/var/lib/redis"}]);
-    for (image, args, saves) in [
-        ("redis:7", &[][..], true),
-        ("valkey/valkey:8", &["--requirepass", "x"], true),
-        ("own:1", &[], true),
-        ("redis:7", &["sleep", "9"], false),
-        ("redis:7", &["--dir", "/var/lib/redis"], false),
-        ("redis:7", &["--dir", "/data/"], true),
-        ("redis:7", &["--dir", "."], true),
-        ("redis:7", &["/etc/redis.conf"], true),
-        ("own:1", &["sh", "-c", "redis-server --save ''"], false),
-        ("redis:7", &["--save", ""], false),
-        (
-            "redis:7",
-            &["--save", "", "/sbin/docker-init -- redis-server --save", "redis-server *:6379"],
-            false,
-        ),
-        ("redis:7", &["--save", "", "--save", "900", "1"], true),
-        // As the engine lists them: the container's command, then its processes.
-        ("own:1", &["/start.sh", "/bin/sh /start.sh", "redis-server *:6379"], true),
-        ("own:1", &["/start.sh", "/bin/sh /start.sh", "redis-cli monitor"], false),
-    ] {
-        let container = serde_json::json!({"Image": image, "Args": args, "Mounts": mounts});
-        let container = serde_json::from_value(container).expect("a container");
-        let command = if args.is_empty() { &["redis-server"] } else { args };
-        let process = Vec::from_iter(command.iter().map(|it| (*it).to_owned()));
-        assert_eq!(super::saves_on_stop(&container, &process, "/data"), saves, "{image} {args:?}");
-    }
-}

@@ -50,6 +50,13 @@ pub struct Service {
 }
 
 impl Service {
+    /// The task of its current template. Unlike that of its spec, it has the
+    /// [formerly anonymous](crate::anonymous) volumes.
+    #[must_use]
+    pub fn task(&self) -> &TaskSpec {
+        self.templates.get(&self.template).map_or(&self.spec.task_template, |it| &it.task)
+    }
+
     /// Whether tasks of this template are up to date. The restart policy is always read from the
     /// current template, so changing it does not replace running tasks.
     #[must_use]
@@ -82,6 +89,9 @@ pub struct Template {
     pub host_ports: Vec<PortConfig>,
     /// Labels of the service that the container carries (the stack's name).
     pub stack: Option<String>,
+    /// The mounts of the spec, if `task` also has [formerly anonymous](crate::anonymous) volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared_mounts: Option<Vec<Mount>>,
 }
 
 impl Template {
@@ -108,6 +118,7 @@ impl Template {
             task,
             host_ports: ports.iter().filter(|p| p.publish_mode.is_host()).cloned().collect(),
             stack: spec.stack().map(str::to_owned),
+            declared_mounts: None,
         }
     }
 
@@ -116,6 +127,12 @@ impl Template {
     /// to the cluster's DNS, not to containers.
     #[must_use]
     pub fn makes_the_same(&self, other: &Template) -> bool {
+        if let Some(declared) = self.as_declared() {
+            return declared.makes_the_same(other);
+        }
+        if let Some(declared) = other.as_declared() {
+            return self.makes_the_same(&declared);
+        }
         let TaskSpec {
             container_spec,
             resources,

@@ -138,6 +138,9 @@ pub struct ContainerStatus {
     /// It can write to a volume, which may come from its image's `VOLUME` and not from its spec.
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub has_writable_volume: bool,
+    /// The paths of its [anonymous volumes](crate::anonymous), also of those that have a name by now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub anonymous_volumes: Vec<String>,
     /// Describes how the container deviates from its spec; usually empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,

@@ -86,6 +86,9 @@ pub struct ClusterOrder {
     /// Present from feature level 3 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inventory: Option<super::inventory::InventoryOrder>,
+    /// The managers record the anonymous volumes in reports of tasks.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub records_anonymous_volumes: bool,
     /// Present while the cluster uses WireGuard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh: Option<MeshOrder>,
@@ -136,6 +139,9 @@ pub struct TaskOrder {
     /// The service's labels, if the task has a templated secret or config that may use them.
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     pub service_labels: Labels,
+    /// Its [anonymous volumes](crate::anonymous) belong to its slot. Those of a job's task do not.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub keeps_volumes: bool,
 }
 
 /// One network with this node's part in it.

@@ -3,10 +3,7 @@
 //! Long work is a job, which the leader starts and polls. It survives a change of leader, and ends
 //! when nobody has asked for a while. Every job may be repeated.
 
-use std::path::Path;
-
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::api::TransferProgress;
 use crate::automation::Retention;
@@ -41,7 +38,7 @@ pub enum VolumeCall {
         since: Option<i64>,
         is_final: bool,
     },
-    /// Returns the paths of those [`image_volumes`] in which the container has written files.
+    /// Returns the paths of the container's anonymous volumes to which files have been written.
     WrittenImageVolumes {
         container: String,
     },
@@ -241,20 +238,4 @@ pub struct Survey {
     pub changed: Option<Vec<String>>,
     /// Those of the engine's volume.
     pub labels: Labels,
-}
-
-/// The anonymous volumes that an inspected container has only because of its image's `VOLUME`: the
-/// path of each in the container, and on the host.
-#[must_use]
-pub fn image_volumes(container: &Value) -> Vec<(&str, &str)> {
-    let requested = || container["HostConfig"]["Mounts"].as_array().into_iter().flatten();
-    let mounts = container["Mounts"].as_array().into_iter().flatten();
-    mounts
-        .filter(|it| it["Type"] == "volume")
-        .filter_map(|it| Some((it["Destination"].as_str()?, it["Source"].as_str()?)))
-        .filter(|(path, _)| {
-            let mut targets = requested().filter_map(|it| it["Target"].as_str());
-            targets.all(|target| Path::new(target) != Path::new(path))
-        })
-        .collect()
 }

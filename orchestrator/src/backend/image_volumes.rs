@@ -1,4 +1,4 @@
-//! Asks nodes whether tasks have data in their images' anonymous volumes. The rules are in
+//! Asks nodes whether tasks have data in anonymous volumes. The rules are in
 //! [`orchestrator_core::volumes::image_volumes`].
 
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use model::NodeId;
 use model::object::Task;
-use model::wire::volumes::{CALL, JobError, VolumeCall, image_volumes};
+use model::wire::volumes::{CALL, JobError, VolumeCall};
 use orchestrator_core::diagnosis::describe::slot_name;
 use orchestrator_core::state;
-use orchestrator_core::volumes::image_volumes as rules;
+use orchestrator_core::volumes::image_volumes::{self as rules, Coverage};
 use orchestrator_core::volumes::operations::is_ready;
 use serde_json::Value;
 use transport::client::encoded;
@@ -22,7 +22,7 @@ use super::node_call::NodeCall;
 /// For one task, on a busy node.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Fails if one of the tasks has such data, or its node is ready and does not say. One line a task.
+/// Fails if one of the tasks has such data, or its node is ready and does not say.
 pub(crate) async fn check(
     cluster: &dyn ClusterApi,
     state: &state::State,
@@ -33,12 +33,12 @@ pub(crate) async fn check(
         let node = task.node.filter(|it| is_ready(state, *it));
         let Some((node, container)) = node.zip(rules::container(state, task)) else { continue };
         let name = slot_name(state, task);
-        let asked = tokio::time::timeout(TIMEOUT, with_data(cluster, state, task, node, container));
-        match asked.await.unwrap_or_else(|_| Err(ApiError::unavailable("no response"))) {
-            Ok(paths) if paths.is_empty() => {}
-            Ok(paths) => {
-                problems.push(rules::describe(&name, &paths));
-                is_transient = false;
+        let asked = problems_of(cluster, state, task, node, container);
+        let asked = tokio::time::timeout(TIMEOUT, asked).await;
+        match asked.unwrap_or_else(|_| Err(ApiError::unavailable("no response"))) {
+            Ok(found) => {
+                is_transient &= found.is_empty();
+                problems.extend(found);
             }
             Err(error) if error.status == StatusCode::NOT_FOUND => {}
             Err(error) => problems.push(format!(
@@ -55,7 +55,7 @@ pub(crate) async fn check(
 }
 
 /// The engine is asked first, so that an older agent fails only tasks that have such volumes.
-async fn with_data(
+async fn problems_of(
     cluster: &dyn ClusterApi,
     state: &state::State,
     task: &Task,
@@ -64,27 +64,19 @@ async fn with_data(
 ) -> Result<Vec<String>, ApiError> {
     let inspect = NodeCall::get(&format!("/containers/{}/json", encoded(container)));
     let inspected: Value = inspect.json(cluster, node).await?;
-    let all = image_volumes(&inspected).into_iter().map(|(path, _)| path.to_owned());
-    let mut paths = Vec::from_iter(all.filter(|it| rules::is_for_data(it)));
+    let (name, mut problems, mut paths) = (slot_name(state, task), Vec::new(), Vec::new());
+    for volume in model::anonymous::of_container(&inspected) {
+        match rules::coverage(state, task, &name, &volume) {
+            Coverage::Complete => {}
+            Coverage::IfUnwritten => paths.push(volume.path),
+            Coverage::Database(problem) => problems.push(problem),
+        }
+    }
     if !paths.is_empty() {
         let call = VolumeCall::WrittenImageVolumes { container: container.to_owned() };
         let written: Vec<String> = NodeCall::post(CALL, &call).json(cluster, node).await?;
-        let arguments = inspected["Args"].as_array().into_iter().flatten();
-        // A script may start the server.
-        let top = NodeCall::get(&format!("/containers/{}/top", encoded(container)));
-        let top: Value = match top.json(cluster, node).await {
-            // The container has ended.
-            Err(error) if error.status == StatusCode::CONFLICT => Value::Null,
-            listed => listed?,
-        };
-        let rows = top["Processes"].as_array().into_iter().flatten();
-        let running = rows.filter_map(|row| row.as_array()?.last());
-        let process = [&inspected["Path"]].into_iter().chain(arguments).chain(running);
-        let process = process.filter_map(Value::as_str);
-        let process = Vec::from_iter(process.map(str::to_owned));
-        paths.retain(|it| {
-            written.contains(it) || rules::is_filled_on_stop(state, task, &process, it)
-        });
+        paths.retain(|it| written.contains(it));
     }
-    Ok(paths)
+    problems.extend((!paths.is_empty()).then(|| rules::describe(&name, &paths)));
+    Ok(problems)
 }

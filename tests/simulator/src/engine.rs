@@ -74,6 +74,7 @@ impl SimEngine {
             | TaskStep::Drain { .. }
             | TaskStep::Stop { .. }
             | TaskStep::Kill { .. }
+            | TaskStep::KeepData { .. }
             | TaskStep::Remove { .. } => StepOutcome::Done(Some(self.observed(task))),
         }
     }
@@ -91,6 +92,7 @@ impl SimEngine {
             | TaskStep::Drain { .. }
             | TaskStep::Stop { .. }
             | TaskStep::Kill { .. }
+            | TaskStep::KeepData { .. }
             | TaskStep::Remove { .. }
             | TaskStep::Abandon => false,
         }
@@ -133,6 +135,7 @@ impl SimEngine {
                     warning: String::new(),
                     created_directories: Vec::new(),
                     writable_mounts: volumes.into_iter().map(WritableMount::Volume).collect(),
+                    anonymous_volumes: Vec::new(),
                 });
             }
             TaskStep::Start { .. } => {
@@ -151,6 +154,7 @@ impl SimEngine {
                     }
                 }
             }
+            TaskStep::KeepData { .. } => {}
             TaskStep::Stop { .. } => self.end(task, 143),
             TaskStep::Kill { .. } => self.end(task, 137),
             TaskStep::Remove { .. } => {

@@ -28,6 +28,7 @@ impl SimCluster {
             TaskStep::Inspect
             | TaskStep::Hook { .. }
             | TaskStep::Kill { .. }
+            | TaskStep::KeepData { .. }
             | TaskStep::Remove { .. }
             | TaskStep::Abandon => self.random.range(2, 60),
         }

@@ -143,7 +143,7 @@ impl Run {
     /// Restores a snapshot into a new volume, and asks a server that runs on it.
     fn read_backup(&self, subject: &Subject, snapshot: &str) -> Result<BTreeSet<u64>> {
         let (service, host) = (&subject.service, &subject.ledger.host);
-        let (name, mount_point) = (service.name(), service.mount_point());
+        let (name, mount_point) = (service.name(), service.data_directory());
         let (image, command) = (service.image(), service.command());
         let line = format!("rehearse {host} {name} {snapshot} {mount_point} {image} {command}");
         let address = self.shell.address(host, service.target_port());

@@ -120,14 +120,20 @@ put_disk_back() { # manager that is off, archive of `backup --disk`
 }
 
 rehearse() { # host, service, snapshot, mount point, image, command...: serves a backup on the host's own ports
-  swarmctl volume restore "$2" --snapshot "$3" --into "rehearsal-$3" --node "$1" &&
-    engine "$1" run --detach --name rehearsal --network host --env POSTGRES_HOST_AUTH_METHOD=trust \
-      --volume "rehearsal-$3:$4" --volume "$SHARED/app.py:/app.py:ro" "${@:5}" >/dev/null
+  local volume
+  swarmctl volume restore "$2" --snapshot "$3" --into "rehearsal-$3" --node "$1" || return
+  # If the snapshot has two volumes, the data is in that of the image.
+  volume=$(engine "$1" volume ls --quiet | grep "^rehearsal-$3_.*\.anonymous\.") || volume=rehearsal-$3
+  engine "$1" run --detach --name rehearsal --network host --env POSTGRES_HOST_AUTH_METHOD=trust \
+    --volume "$volume:$4" --volume "$SHARED/app.py:/app.py:ro" "${@:5}" >/dev/null
 }
 
 end_rehearsal() { # host, snapshot
+  local volume
   engine "$1" rm --force --volumes rehearsal
-  engine "$1" volume rm "rehearsal-$2"
+  for volume in $(engine "$1" volume ls --quiet --filter "name=rehearsal-$2"); do
+    engine "$1" volume rm "$volume"
+  done
 }
 
 specs() { # all that users have asked the cluster for

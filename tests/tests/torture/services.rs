@@ -130,12 +130,15 @@ impl Service {
         }
     }
 
-    pub fn mount_point(&self) -> &'static str {
+    pub fn data_directory(&self) -> &'static str {
+        if self.app == App::Postgres { "/var/lib/postgresql/data" } else { "/data" }
+    }
+
+    fn mount_point(&self) -> &'static str {
         match (self.app, self.storage) {
             (App::Postgres, Storage::Image) => "/var/lib/postgresql",
-            (App::Postgres, _) => "/var/lib/postgresql/data",
             (_, Storage::Image) => "/etc/redis",
-            _ => "/data",
+            _ => self.data_directory(),
         }
     }
 

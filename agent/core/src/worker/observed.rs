@@ -33,6 +33,8 @@ pub struct ObservedContainer {
     /// The directories of the host that were created for it.
     pub created_directories: Vec<String>,
     pub writable_mounts: Vec<WritableMount>,
+    /// The paths of its [anonymous volumes](model::anonymous).
+    pub anonymous_volumes: Vec<String>,
 }
 
 /// Where a container is in its life.

@@ -133,6 +133,7 @@ impl SimHost {
                     warning: String::new(),
                     created_directories: Vec::new(),
                     writable_mounts,
+                    anonymous_volumes: Vec::new(),
                 });
             }
             TaskStep::Start { container } => {
@@ -165,6 +166,7 @@ impl SimHost {
             | TaskStep::Pull
             | TaskStep::Hook { .. }
             | TaskStep::Drain { .. }
+            | TaskStep::KeepData { .. }
             | TaskStep::Abandon => {}
         }
     }

@@ -30,6 +30,8 @@ pub enum TaskStep {
     Stop { container: String, grace: Option<Millis> },
     /// Kill at once: stopping has not helped.
     Kill { container: String },
+    /// Move the data of a database from the anonymous volumes of its ended container to named ones.
+    KeepData { container: String },
     /// Remove the container, its anonymous volumes and its secret and config files.
     Remove { container: Option<String> },
     /// Cancel the pull in flight; it ends with [`StepOutcome::Abandoned`].
@@ -69,6 +71,7 @@ impl TaskStep {
             TaskStep::Drain { .. } => "drain",
             TaskStep::Stop { .. } => "stop",
             TaskStep::Kill { .. } => "kill",
+            TaskStep::KeepData { .. } => "keep-data",
             TaskStep::Remove { .. } => "remove",
             TaskStep::Abandon => "abandon",
         }

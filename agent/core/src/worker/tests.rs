@@ -37,6 +37,7 @@ pub(super) fn order(id: TaskId, desired: Desired) -> TaskOrder {
         labels: model::spec::Labels::new(),
         registry_auth: None,
         service_labels: model::spec::Labels::new(),
+        keeps_volumes: false,
     }
 }
 
@@ -53,6 +54,7 @@ fn container(phase: ContainerPhase) -> ObservedContainer {
         warning: String::new(),
         created_directories: Vec::new(),
         writable_mounts: Vec::new(),
+        anonymous_volumes: Vec::new(),
     }
 }
 
@@ -134,6 +136,21 @@ fn a_task_is_pulled_created_started_and_then_runs() {
     assert_eq!(one.state(), TaskState::Running);
     assert_eq!(one.report().container.expect("a container").pid, 42);
     assert_eq!(one.step(), None);
+}
+
+#[test]
+fn end_of_a_database_is_reported_only_after_its_data_is_kept() {
+    let mut one = One::started(running(ContainerHealth::Unchecked));
+    one.order().keeps_volumes = true;
+    one.order().desired = Desired::Remove;
+    let anonymous_volumes = vec![String::from("/var/lib/mysql")];
+    let ended = Observed::Present(ObservedContainer { anonymous_volumes, ..container(exit(0)) });
+    one.take("stop", StepOutcome::Done(Some(ended)));
+    one.take("keep-data", StepOutcome::Refused(String::from("disk full")));
+    assert!(!one.state().is_terminal() && one.report().message.contains("disk full"));
+    one.now = one.now + Millis(1_000);
+    one.take("keep-data", StepOutcome::Done(None));
+    one.take("remove", StepOutcome::Done(None));
 }
 
 #[test]

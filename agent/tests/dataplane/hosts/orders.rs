@@ -154,5 +154,6 @@ pub fn task(id: TaskId, address: Ipv4Addr) -> TaskOrder {
         labels: Labels::new(),
         registry_auth: None,
         service_labels: Labels::new(),
+        keeps_volumes: false,
     }
 }

@@ -120,6 +120,7 @@ fn validate(
     takeover::map_node_ids(state, spec);
     if let Some(old) = old.filter(|_| source != Source::Backup) {
         takeover::keep_tasks(state, old, spec);
+        takeover::keep_databases(&old.spec, spec);
     }
     let dropped = drop_invalid_labels(state, spec, source);
     super::cronjob::keep_replicas(state, spec, old, source);

@@ -55,6 +55,19 @@ pub(super) fn keep_tasks(state: &State, service: &Service, new: &mut ServiceSpec
     }
 }
 
+/// Keeps the former anonymous volume of a database through every update.
+pub(super) fn keep_databases(old: &ServiceSpec, new: &mut ServiceSpec) {
+    let mut unnamed = old.clone();
+    takeover::unname_volumes(&mut unnamed);
+    for mount in old.task_template.mounts() {
+        if unnamed.task_template.mounts().all(|it| it != mount)
+            && model::anonymous::is_database(&new.task_template, &mount.target)
+        {
+            takeover::name_volume(new, &mount.target, &mount.source);
+        }
+    }
+}
+
 fn name_protocols(spec: &mut ServiceSpec) {
     for port in spec.endpoint_spec.iter_mut().flat_map(|it| &mut it.ports) {
         port.protocol = port.protocol.effective();
@@ -143,4 +156,25 @@ pub fn claim_volumes(
     let others =
         Vec::from_iter(others.map(|it| Volume { last_used: it.modified, ..(**it).clone() }));
     Ok(Command::RestoreVolumes { volumes: [others, volumes].concat() })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn updates_keep_only_the_renamed_volume_of_a_database() {
+        let spec = json!({"TaskTemplate": {"ContainerSpec": {"Image": "redis:7"}}});
+        let file: ServiceSpec = serde_json::from_value(spec).expect("a spec");
+        let (mut old, mut expected) = (file.clone(), file.clone());
+        takeover::name_volume(&mut old, "/cache", "one");
+        takeover::name_volume(&mut old, "/data", "two");
+        takeover::name_volume(&mut expected, "/data", "two");
+        for (old, mut new) in [(&old, file.clone()), (&expected, file), (&old, expected.clone())] {
+            keep_databases(old, &mut new);
+            assert_eq!(new, expected);
+        }
+    }
 }

@@ -59,7 +59,15 @@ fn is_written_from_several_nodes(spec: &ServiceSpec, mount: &Mount) -> bool {
 /// # Errors
 /// [`CommandError::Invalid`].
 pub fn exclusive_canary(spec: &ServiceSpec, old: Option<&Service>) -> Result<(), CommandError> {
-    let Some(mount) = exclusive_mounts(&spec.task_template).next() else { return Ok(()) };
+    let named = old
+        .and_then(|it| it.templates.get(&it.template))
+        .into_iter()
+        .flat_map(|it| it.named_mounts());
+    let mut named =
+        named.filter(|it| model::anonymous::is_database(&spec.task_template, &it.target));
+    let Some(mount) = exclusive_mounts(&spec.task_template).next().or(named.next()) else {
+        return Ok(());
+    };
     let is_unchanged = old.is_some_and(|old| {
         Canary::of(&old.spec).is_some()
             && Template::of(&old.spec, None).makes_the_same(&Template::of(spec, None))

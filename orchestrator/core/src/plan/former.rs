@@ -10,6 +10,7 @@ use super::builder::PlanBuilder;
 use super::scheduler::Scheduler;
 use super::slots::is_lost;
 use super::volumes::with_volumes;
+use crate::volumes::image_volumes;
 
 /// That node, whose room is then taken, or why the task has to wait for it. None: it may go to any node.
 pub(super) fn place<'a>(
@@ -20,6 +21,21 @@ pub(super) fn place<'a>(
 ) -> Option<Result<NodeId, Reason>> {
     lost(plan_builder, service, template, slot)
         .or_else(|| with_volumes(plan_builder, service, template, slot))
+        .or_else(|| with_anonymous_volumes(plan_builder, service, template, slot).map(Ok))
+}
+
+/// Only the predecessor's node can pass its anonymous volumes on. No task waits for that.
+fn with_anonymous_volumes<'a>(
+    plan_builder: &mut PlanBuilder<'a>,
+    service: &'a Service,
+    template: &'a Template,
+    slot: Slot,
+) -> Option<NodeId> {
+    let state = plan_builder.state;
+    let before = state.tasks_in(service.id, slot).filter(|it| it.node.is_some()).last()?;
+    let has_any = service.job.is_none() && !image_volumes::paths(service, before).is_empty();
+    let node = before.node.filter(|_| has_any && !before.leaves)?;
+    Scheduler::only(plan_builder, service, template, node).ok()
 }
 
 /// The service wants a lost node to be waited for, and its time is not over.

@@ -123,7 +123,7 @@ fn candidates(
         nodes.retain(|node| !refused.contains(node));
     }
     // Among copies that the cluster cannot tell apart, a writer takes the one with the newest files.
-    let writes = service.spec.task_template.mounts().any(|mount| mount.is_writable_data());
+    let writes = service.task().mounts().any(|mount| mount.is_writable_data());
     let copies = location.required.first().filter(|_| writes).into_iter().flat_map(|it| &it.copies);
     let modified: BTreeMap<_, _> = copies.map(|it| (it.node, it.modified)).collect();
     let mut nodes = Vec::from_iter(nodes);

@@ -18,6 +18,7 @@ use crate::State;
 use crate::command::ObjectRef;
 use crate::state::overlay_networks;
 use crate::stateful::is_single_replica;
+use crate::upgrade::Feature;
 
 pub(super) fn node(state: &State, node: &Node) -> NodeOrder {
     let mut labels = node.spec.labels.clone();
@@ -50,6 +51,7 @@ pub(super) fn cluster(state: &State) -> ClusterOrder {
         },
         ingress: IngressSettings::labels_for_nodes(&cluster.spec.labels),
         inventory: state.inventory_order(),
+        records_anonymous_volumes: state.has(Feature::AnonymousVolumes),
         mesh: cluster.mesh.as_ref().map(|mesh| mesh.order.clone()),
     }
 }

@@ -261,8 +261,12 @@ impl Transaction<'_> {
                 self.state.audit.append(record);
                 Ok(Response::Done)
             }
-            Command::RestoreVolumes { volumes } => self.restore_volumes(volumes),
+            Command::RestoreVolumes { volumes } => {
+                self.name_found_volumes(volumes.iter().map(|it| &it.name));
+                self.restore_volumes(volumes)
+            }
             Command::ReportVolumes { node, changes, is_complete } => {
+                self.name_found_volumes(changes.volumes.keys());
                 self.report_volumes(*node, changes, *is_complete)
             }
             Command::Report { node, statuses } => self.report(*node, statuses),

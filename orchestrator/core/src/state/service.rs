@@ -155,6 +155,7 @@ impl Transaction<'_> {
 
     /// Stores a service whose spec is new.
     fn put_with_spec(&mut self, mut service: Service) {
+        self.keep_named_volumes(&mut service);
         released::status::derive(&mut service, self.state.level);
         self.put_service(service);
     }
@@ -179,7 +180,8 @@ impl Transaction<'_> {
         }
         // A template that tasks still have is reused, so a rollback replaces only the tasks that
         // were updated.
-        let known = service.templates.iter().rev().find(|(_, known)| ***known == template);
+        let is_same = |known: &Template| *known.as_declared().as_ref().unwrap_or(known) == template;
+        let known = service.templates.iter().rev().find(|(_, known)| is_same(known));
         let version = known.map(|(v, _)| *v);
         let keeps_template = version == Some(service.template);
         let has_same_tasks = keeps_template && service.spec.mode.kind() == spec.mode.kind();

@@ -281,6 +281,7 @@ impl Transaction<'_> {
             return;
         }
         let report = legacy_status::stored_report(report, self.level);
+        self.name_reported_volumes(task, &report);
         let mut new = task.clone();
         let status = &mut new.status;
         status.state = to;

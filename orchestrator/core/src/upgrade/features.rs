@@ -66,6 +66,7 @@ features! {
     VolumeOperations(V3, "moves and backups of volumes", Command::Volumes(_));
     VolumeRecords(V3, "the records of volumes");
 
+    AnonymousVolumes(V4, "the records of anonymous volumes");
     EmptiedVolumes(V4, "noticing that a host has emptied a volume with a backup");
     Operations(V4, "drains and recoveries as operations");
 }

@@ -77,7 +77,7 @@ impl BackupTarget<'_> {
 
     /// Whether a database keeps its data in what is saved, so that an empty snapshot is no backup.
     pub(crate) fn is_database(&self) -> bool {
-        exclusive_mounts(&self.service.spec.task_template)
+        exclusive_mounts(self.service.task())
             .any(|mount| self.policy.mounts.iter().any(|it| it.target == mount.target))
     }
 

@@ -1,13 +1,36 @@
-//! Says when the anonymous volumes of an image's `VOLUME` hold data that would be lost.
+//! Says when [anonymous volumes](model::anonymous) hold data that no backup or move includes.
 //!
-//! They end with their task, and no backup or move includes them. Only the task's node knows what
-//! is in them, so the shell asks it. A path that the spec mounts anonymously is declared disposable.
+//! Only the task's node knows what is in them, so the shell asks it.
 
-use model::object::{Slot, Task};
+use model::anonymous::{AnonymousVolume, is_database};
+use model::object::{Service, Slot, Task, Template};
 
 use super::{Policy, mounts};
 use crate::State;
 use crate::english::few;
+
+/// Stands for the paths that an older agent or cluster does not tell.
+const UNKNOWN_PATH: &str = "the image's VOLUME";
+
+/// Where the task has anonymous volumes that the managers have not named.
+pub(crate) fn paths<'a>(service: &'a Service, task: &'a Task) -> Vec<&'a str> {
+    let both = service.templates.get(&task.template).zip(task.status.container.as_ref());
+    let Some((template, container)) = both else { return Vec::new() };
+    let in_spec = || template.task.mounts().filter(|it| it.r#type == "volume" && !it.read_only);
+    let mut paths = Vec::from_iter(container.anonymous_volumes.iter().map(String::as_str));
+    if paths.is_empty() {
+        paths.extend(in_spec().filter(|it| it.source.is_empty()).map(|it| it.target.as_str()));
+    }
+    if paths.is_empty() && container.has_writable_volume && in_spec().next().is_none() {
+        return vec![UNKNOWN_PATH];
+    }
+    paths.retain(|path| is_for_data(path) && !is_named(template, path));
+    paths
+}
+
+fn is_named(template: &Template, path: &str) -> bool {
+    template.named_mounts().any(|it| it.target.trim_end_matches('/') == path)
+}
 
 /// The container of a task that may have such data, and is not meant to start afresh.
 #[must_use]
@@ -22,27 +45,60 @@ pub fn container<'a>(state: &State, task: &'a Task) -> Option<&'a str> {
 }
 
 /// Whether files there can be data, unlike those of `/tmp` or `/var/log`.
-#[must_use]
-pub fn is_for_data(path: &str) -> bool {
+fn is_for_data(path: &str) -> bool {
     mounts::directory(path).is_some()
 }
 
-/// Whether it counts even while it is empty. `process` is the container's command line.
-#[must_use]
-pub fn is_filled_on_stop(state: &State, task: &Task, process: &[String], path: &str) -> bool {
-    let template = state.service(task.service).and_then(|it| it.templates.get(&task.template));
-    let container = template.and_then(|it| it.task.container_spec.as_ref());
-    container.is_some_and(|it| model::exclusive::saves_on_stop(it, process, path))
+/// What an operation has to make of one anonymous volume.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Coverage {
+    /// It is a named volume by now, or holds no data.
+    Complete,
+    /// It stands in the way if something has been written to it.
+    IfUnwritten,
+    /// It stands in the way even while it is empty, because a server may write when it stops.
+    Database(String),
 }
 
-/// The problem, and the ways out.
+/// Judges a volume of the task's container. `task_name` is for the refusal.
+#[must_use]
+pub fn coverage(state: &State, task: &Task, task_name: &str, volume: &AnonymousVolume) -> Coverage {
+    let service = state.service(task.service);
+    let Some((service, template)) =
+        service.and_then(|it| Some((it, it.templates.get(&task.template)?)))
+    else {
+        return Coverage::IfUnwritten;
+    };
+    let path = &volume.path;
+    let is_mounted = template
+        .task
+        .mounts()
+        .any(|it| !it.source.is_empty() && it.target.trim_end_matches('/') == path);
+    if is_mounted && volume.is_named() || !is_for_data(path) {
+        return Coverage::Complete;
+    }
+    if !is_mounted && !is_database(&template.task, path) {
+        return Coverage::IfUnwritten;
+    }
+    let is_reported =
+        task.status.container.as_ref().is_some_and(|it| it.anonymous_volumes.contains(path));
+    let remedy = if is_reported {
+        format!("`swarmctl restart {}` keeps the data, in a named volume", service.spec.name)
+    } else {
+        "Upgrade its node, and run `swarmctl cluster finalize`".to_owned()
+    };
+    Coverage::Database(format!(
+        "{task_name} has data in {path}, an anonymous volume that backups and moves do not include yet. {remedy}"
+    ))
+}
+
+/// The problem with volumes that have been written to, and the ways out.
 #[must_use]
 pub fn describe(task_name: &str, paths: &[String]) -> String {
     let paths = few(paths);
     format!(
-        "{task_name} has data in {paths}, an anonymous volume of its image that is lost when the \
-         task stops. Save the data with the program's own dump (Redis has it only in memory until \
-         `redis-cli save`) and copy that out with `swarmctl cp`. Then mount a named volume at \
-         exactly that path, and put the data back. If it is disposable, list the bare path under the service's `volumes`"
+        "{task_name} has data in {paths}, an anonymous volume that backups and moves do not include. \
+         Copy the data out with `swarmctl cp`, mount a named volume at exactly that path, and put \
+         the data back. If it is disposable, mount a tmpfs there"
     )
 }

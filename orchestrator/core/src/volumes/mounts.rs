@@ -96,7 +96,7 @@ pub(crate) fn is_exclusive(state: &State, volume: &Volume) -> bool {
         let Some(service) = state.service_named(&claim.service) else { return false };
         let value =
             |word: &str| placeholders::value(word, service, Slot::Replica(claim.slot), node);
-        exclusive_mounts(&service.spec.task_template)
+        exclusive_mounts(service.task())
             .filter_map(|mount| expand(&mount.source, value))
             .any(|name| directory(&name).unwrap_or(VolumeName(name)) == volume.name)
     })

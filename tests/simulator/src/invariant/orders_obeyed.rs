@@ -107,6 +107,7 @@ pub(super) fn check(
         | TaskStep::Drain { .. }
         | TaskStep::Stop { .. }
         | TaskStep::Kill { .. }
+        | TaskStep::KeepData { .. }
         | TaskStep::Remove { .. }
         | TaskStep::Abandon => {}
     }

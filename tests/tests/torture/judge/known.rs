@@ -2,16 +2,10 @@
 
 use super::data::OnAnotherHost;
 use super::{Finding, Rule};
-use crate::services::Storage;
 
 type Cause = (&'static str, fn(&Finding) -> bool);
 
 const CAUSES: &[Cause] = &[
-    ("data in an image's VOLUME ends with its task", |it| {
-        let is_guarded = is_step(it, REFUSE_IMAGE_VOLUMES) && !it.step.contains("during");
-        let is_in_image = it.service.as_ref().is_some_and(|it| it.storage == Storage::Image);
-        it.rule == Rule::Writes && is_in_image && !is_guarded
-    }),
     ("older state of the managers starts a service on its copy from before a move", |it| {
         it.error.is::<OnAnotherHost>() && is_step(it, &["restore-disk", "recover"])
     }),
@@ -33,20 +27,6 @@ const CAUSES: &[Cause] = &[
     ("a problem that keeps returning is not announced", |it| {
         it.rule == Rule::Status && is_step(it, &["flapping-link"])
     }),
-];
-
-/// The steps whose command must refuse to stop a task that has data in its image's `VOLUME`.
-const REFUSE_IMAGE_VOLUMES: &[&str] = &[
-    "first-backups",
-    "backup",
-    "scheduled-backup",
-    "move",
-    "cancel",
-    "restore",
-    "restore-elsewhere",
-    "drain-with-data",
-    "rebalance",
-    "rebalance-all",
 ];
 
 fn is_step(finding: &Finding, names: &[&str]) -> bool {

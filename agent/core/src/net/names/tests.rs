@@ -156,6 +156,7 @@ fn task(id: u128) -> TaskOrder {
         labels: Labels::new(),
         registry_auth: None,
         service_labels: Labels::new(),
+        keeps_volumes: false,
     }
 }
 

@@ -43,6 +43,7 @@ pub(super) struct TaskProgress {
     pub away: super::engine_away::EngineAway,
     pulled: bool,
     drained: bool,
+    has_kept_data: bool,
     abandoned: bool,
     /// Steps in a row that got no answer, or a refusal that cannot last.
     tries: u32,
@@ -106,6 +107,7 @@ impl TaskProgress {
             | TaskStep::Hook { .. }
             | TaskStep::Stop { .. }
             | TaskStep::Kill { .. }
+            | TaskStep::KeepData { .. }
             | TaskStep::Remove { .. }
             | TaskStep::Abandon => {}
         }
@@ -182,7 +184,7 @@ impl TaskProgress {
         if std::mem::take(&mut self.needs_inspect) || self.observed == Observed::Unknown {
             return NextAction::Step(TaskStep::Inspect);
         }
-        self.note_container();
+        self.note_container(orders);
         let ended = self.kept.state.is_terminal();
         match self.observed.clone() {
             Observed::Unknown => NextAction::Nothing,
@@ -202,6 +204,16 @@ impl TaskProgress {
                         self.drain(order, orders).map_or(next, NextAction::Step)
                     }
                     ContainerPhase::Ended(exit) => {
+                        // Before the end is reported, which lets successors, backups and removal go ahead.
+                        let is_database = |path: &String| {
+                            order.is_some_and(|it| it.database_volume(path).is_some())
+                        };
+                        if !ended
+                            && !self.has_kept_data
+                            && container.anonymous_volumes.iter().any(is_database)
+                        {
+                            return NextAction::Step(TaskStep::KeepData { container: id });
+                        }
                         if order.is_some_and(|o| model::lease::has_expired(&o.spec, exit.code)) {
                             let why = "its lease expired: no manager renewed it in time";
                             self.end(TaskState::Shutdown, "lease expired", why, now);
@@ -229,9 +241,14 @@ impl TaskProgress {
     }
 
     /// Copies the container's observed state into the report.
-    fn note_container(&mut self) {
+    fn note_container(&mut self, orders: &Orders) {
         if let Observed::Present(container) = &self.observed {
-            let status = Some(ContainerStatus { failing: self.is_failing(), ..container.status() });
+            let mut status = ContainerStatus { failing: self.is_failing(), ..container.status() };
+            // So the report changes, and is sent again, when the managers begin to record them.
+            if orders.cluster.records_anonymous_volumes {
+                status.anonymous_volumes.clone_from(&container.anonymous_volumes);
+            }
+            let status = Some(status);
             if self.kept.container != status {
                 self.kept.container = status;
                 self.dirty = true;

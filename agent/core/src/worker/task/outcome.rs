@@ -31,6 +31,7 @@ impl TaskProgress {
         match step {
             TaskStep::Pull => self.pulled = true,
             TaskStep::Drain { .. } => self.drained = true,
+            TaskStep::KeepData { .. } => self.has_kept_data = true,
             TaskStep::Create | TaskStep::Start { .. } | TaskStep::Inspect => {}
             TaskStep::Hook { hook: HookPoint::PostStart(n), .. } => {
                 self.kept.post_start_done = n + 1
@@ -47,6 +48,7 @@ impl TaskProgress {
                 TaskStep::Pull
                 | TaskStep::Drain { .. }
                 | TaskStep::Hook { .. }
+                | TaskStep::KeepData { .. }
                 | TaskStep::Remove { .. }
                 | TaskStep::Abandon,
             ) => {}
@@ -72,6 +74,10 @@ impl TaskProgress {
                 self.break_off(format!("post-start command {} failed: {why}", n + 1));
             }
             TaskStep::Drain { .. } => self.drained = true,
+            TaskStep::KeepData { .. } => {
+                self.note(&format!("cannot keep the data of its anonymous volume: {why}"));
+                self.try_later(now);
+            }
             // A failed farewell does not keep a container alive.
             TaskStep::Hook { hook: HookPoint::PreStop(n), .. } => self.kept.pre_stop_done = n + 1,
             TaskStep::Inspect

@@ -108,11 +108,13 @@ fn update_names_data_left_behind() {
 }
 
 #[test]
-fn replacement_loses_only_anonymous_volumes() {
+fn only_a_new_image_leaves_anonymous_volumes_behind() {
     for (volume, expected) in [("data", vec![]), ("", vec![DataLeftBehind])] {
         let mut spec = db(1, volume);
-        let world = cluster(1, &spec);
+        let world = cluster(2, &spec);
         spec["TaskTemplate"]["ForceUpdate"] = json!(1);
+        expect(&world, vec![update(spec.clone())], &[], "");
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!("db:2");
         expect(&world, vec![update(spec)], &expected, "");
     }
 }

@@ -11,7 +11,9 @@ use model::storage::VolumeName;
 
 use super::{ServiceView, hostname, is_live};
 use crate::english::few;
-use crate::volumes::{self, Policy, location, mounts};
+use crate::exclusive::is_exclusive;
+use crate::upgrade::Feature;
+use crate::volumes::{self, Policy, image_volumes, location, mounts};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
@@ -118,7 +120,7 @@ fn cause(
     }
 }
 
-/// The task's anonymous volumes, if the change ends it.
+/// The task's anonymous volumes, if the change ends it and its successor does not get them.
 fn anonymous(
     old: ServiceView<'_>,
     new: ServiceView<'_>,
@@ -132,16 +134,20 @@ fn anonymous(
     if stays || is_disposable || task.status.running_since.is_none() {
         return None;
     }
-    let host = hostname(old.state, task.node?);
-    let in_spec = || template.task.mounts().filter(|it| it.r#type == "volume" && !it.read_only);
-    let targets: Vec<&str> =
-        in_spec().filter(|it| it.source.is_empty()).map(|it| it.target.as_str()).collect();
-    if !targets.is_empty() {
-        return Some(format!("{} on {host}", targets.join(" and ")));
-    }
-    let is_from_image =
-        task.status.container.as_ref()?.has_writable_volume && in_spec().next().is_none();
-    is_from_image.then(|| format!("the image's VOLUME on {host}"))
+    let node = old.state.node(task.node?)?;
+    let image = |it: &Template| it.task.container_spec.as_ref().map(|it| it.image.clone());
+    let next = new.state.tasks_in(new.service.id, task.slot).filter(|it| is_live(it)).last();
+    let is_passed_on = next.is_some_and(|it| it.node == task.node)
+        && new.service.templates.get(&new.service.template).is_some_and(|it| {
+            image(it) == image(template)
+                && (!new.service.spec.effective_update().starts_first()
+                    && new.service.settings.canary.is_none()
+                    || is_exclusive(new.service, new.service.template))
+        })
+        && node.description.level.is_some_and(|it| Feature::AnonymousVolumes.is_in(it));
+    let paths = image_volumes::paths(old.service, task);
+    (!is_passed_on && !paths.is_empty())
+        .then(|| format!("{} on {}", paths.join(" and "), node.description.hostname))
 }
 
 fn describe(view: ServiceView<'_>, cause: Cause, data: &str) -> Impact {

@@ -1,5 +1,6 @@
 //! Example-based tests of the planner.
 
+mod anonymous;
 mod changes;
 mod disruption;
 mod exclusive;

@@ -228,7 +228,12 @@ fn volumes_on_file_servers_and_in_memory_bind_no_task() {
                 "DriverConfig":{{{options}}}}}}}]}}}}"#
         );
         let task = serde_json::from_str(&text).expect("a task spec");
-        let template = model::object::Template { task, host_ports: Vec::new(), stack: None };
+        let template = model::object::Template {
+            task,
+            host_ports: Vec::new(),
+            stack: None,
+            declared_mounts: None,
+        };
         volumes::local_volumes(&template).count()
     };
     assert_eq!(mount(r#""Name":"rexray""#), 0);

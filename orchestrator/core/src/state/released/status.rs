@@ -55,6 +55,11 @@ pub(in crate::state) fn derive(service: &mut Service, level: FeatureLevel) {
         return;
     }
     service.settings = AutomationSettings::of(&service.spec);
+    if let Some(policy) = &mut service.settings.backup {
+        let named =
+            service.templates.get(&service.template).into_iter().flat_map(|it| it.named_mounts());
+        named.for_each(|mount| std::sync::Arc::make_mut(policy).cover(mount));
+    }
     if level == FeatureLevel::V2 {
         service.automation = AutomationState {
             status: status_label::read(&service.spec),

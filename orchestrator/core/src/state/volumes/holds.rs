@@ -72,7 +72,7 @@ impl State {
 
     /// Whether an operation holds a volume that the service mounts.
     pub(crate) fn is_service_held(&self, service: &Service) -> bool {
-        service.spec.task_template.mounts().next().is_some()
+        service.task().mounts().next().is_some()
             && self
                 .holds()
                 .flat_map(|it| &it.spec.volumes)

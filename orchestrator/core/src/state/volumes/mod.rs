@@ -3,6 +3,7 @@
 //! `claims` keeps them in step with tasks, `inventory` with what nodes report and users give up.
 //! `operations` applies moves, backups and restores, and `holds` keeps tasks away from their volumes.
 
+mod anonymous;
 mod claims;
 mod holds;
 mod inventory;

@@ -1,0 +1,287 @@
+//! Passes the data of [anonymous volumes](model::anonymous) from a slot's container to its next.
+//!
+//! A database gets a named volume when its container is created. Any other volume belongs to one
+//! container and is deleted with it, but its directory is first renamed into the volume of the
+//! successor. So no two containers share one, and none is left over. The same rename brings the
+//! database of a container from an older agent into its named volume.
+//!
+//! A volume that has given its data away is empty, so every step may be repeated.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use http::Method;
+use jiff::Timestamp;
+use model::Desired;
+use model::anonymous::{AnonymousVolume, of_container, with_volume};
+use model::spec::{Labels, STACK_LABEL};
+use model::storage::VolumeName;
+use model::wire::orders::{Orders, TaskOrder};
+use model::wire::volumes::JobError;
+use serde_json::{Value, json};
+use transport::client::encoded;
+
+use super::engine::Engine;
+use super::error::{Result, VolumeError, blocking, permanent, transient};
+use super::image_volumes::{first_use, first_use_file};
+use super::staging::remove_tree;
+use crate::engine::{ContainerRuntime, labels};
+
+/// The end of a container and the start of its successor may both want to move a database.
+static DATABASES: Mutex<()> = Mutex::new(());
+
+/// The anonymous volumes of one task's slot on this node.
+pub(crate) struct SlotVolumes<'a> {
+    engine: Engine,
+    order: &'a TaskOrder,
+}
+
+impl<'a> SlotVolumes<'a> {
+    pub(crate) fn of(engine: &Arc<dyn ContainerRuntime>, order: &'a TaskOrder) -> Self {
+        SlotVolumes { engine: Engine(engine.clone()), order }
+    }
+
+    /// The order, with a name for each anonymous volume that holds a database.
+    pub(crate) async fn named(&self) -> std::result::Result<TaskOrder, JobError> {
+        let mut order = self.order.clone();
+        let Some(container) =
+            self.order.spec.container_spec.as_ref().filter(|_| order.keeps_volumes)
+        else {
+            return Ok(order);
+        };
+        let path = format!("/images/{}/json", container.image);
+        let image =
+            self.engine.find(Method::GET, &path).await.map_err(|it| it.0)?.unwrap_or_default();
+        let of_image = image["Config"]["Volumes"].as_object().into_iter().flat_map(|it| it.keys());
+        for path in of_image.chain(container.mounts.iter().map(|it| &it.target)) {
+            let path = path.trim_end_matches('/');
+            if let Some(name) = order.database_volume(path)
+                && let Some(spec) = with_volume(&order.spec, path, &name, order.stack.as_deref())
+            {
+                order.spec = Arc::new(spec);
+            }
+        }
+        Ok(order)
+    }
+
+    /// Gives a container that is about to start the data of its predecessor.
+    pub(crate) async fn inherit(
+        &self,
+        orders: &Orders,
+        container: &str,
+    ) -> std::result::Result<(), JobError> {
+        if !self.order.keeps_volumes {
+            return Ok(());
+        }
+        self.inherit_all(orders, container).await.map_err(|it| it.0)
+    }
+
+    /// Moves the databases of a container that has just ended into their named volumes.
+    pub(crate) async fn keep(&self, container: &str) -> std::result::Result<(), JobError> {
+        self.keep_all(container).await.map_err(|it| it.0)
+    }
+
+    async fn inspect(&self, container: &str) -> Result<Value> {
+        let path = format!("/containers/{}/json", encoded(container));
+        Ok(self.engine.find(Method::GET, &path).await?.unwrap_or_default())
+    }
+
+    /// The slot's other containers, newest first. Those of an earlier service of its name count.
+    async fn others(&self) -> Result<Vec<Value>> {
+        let service = format!("com.docker.swarm.service.name={}", self.order.service_name);
+        let filters = json!({"label": [labels::TASK, service]}).to_string();
+        let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
+        let listed = self.engine.find(Method::GET, &path).await?.unwrap_or_default();
+        let slot = self.order.name.rsplit_once('.').map(|it| it.0);
+        let mut found = Vec::new();
+        for container in listed.as_array().into_iter().flatten() {
+            let name = container["Labels"][labels::NAME].as_str().unwrap_or_default();
+            if name != self.order.name
+                && name.rsplit_once('.').map(|it| it.0) == slot
+                && container["Names"][0] == format!("/{name}")
+            {
+                found.push(self.inspect(container["Id"].as_str().unwrap_or_default()).await?);
+            }
+        }
+        Ok(found)
+    }
+
+    async fn inherit_all(&self, orders: &Orders, container: &str) -> Result<()> {
+        let own = self.inspect(container).await?;
+        let volumes = of_container(&own);
+        if volumes.is_empty() || own["State"]["Status"] != "created" {
+            return Ok(());
+        }
+        let others = self.others().await?;
+        for volume in volumes {
+            let at_path = |other| {
+                Some((other, of_container(other).into_iter().find(|it| it.path == volume.path)?))
+            };
+            // A start that failed has taken the data too.
+            let earlier = others.iter().filter_map(at_path).filter(|(other, it)| {
+                other["State"]["Status"] != "created" || first_use_file(&it.directory).exists()
+            });
+            let earlier = Vec::from_iter(earlier);
+            if !volume.is_named() {
+                let service =
+                    |it: &Value| it["Config"]["Labels"]["com.docker.swarm.service.id"].clone();
+                // Another image must find its own files there.
+                let same = earlier.into_iter().find(|(other, it)| {
+                    !it.is_named()
+                        && other["Image"] == own["Image"]
+                        && service(other) == service(&own)
+                });
+                if let Some((other, from)) = same.filter(|(other, _)| !is_running(other)) {
+                    let used = first_use(other, &from.directory).to_string();
+                    blocking(move || pass_on(&from, &volume, &used)).await?;
+                }
+            } else if self.order.database_volume(&volume.path).as_ref() == Some(&volume.name) {
+                if let Some((other, _)) = earlier.iter().find(|(other, _)| is_running(other)) {
+                    return Err(in_use(orders, other, &volume.path));
+                }
+                // Its task may have ended under an older agent.
+                if let Some((_, from)) = earlier.into_iter().next().filter(|it| !it.1.is_named()) {
+                    blocking(move || fill(from.directory.as_ref(), volume.directory.as_ref()))
+                        .await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn keep_all(&self, container: &str) -> Result<()> {
+        let own = self.inspect(container).await?;
+        for volume in of_container(&own) {
+            let Some(name) =
+                self.order.database_volume(&volume.path).filter(|_| !volume.is_named())
+            else {
+                continue;
+            };
+            let labels =
+                Labels::from_iter(self.order.stack.clone().map(|it| (STACK_LABEL.to_owned(), it)));
+            let mut to = self.engine.ensure(&VolumeName(name.clone()), &labels).await?;
+            let from = PathBuf::from(volume.directory);
+            if !has_entries(&from)? {
+                continue;
+            }
+            // Either this data or that of the named volume is older. It is set aside, not deleted.
+            let is_outdated = self.others().await?.iter().any(|other| {
+                ran_until(other) > ran_until(&own).or(Some(Timestamp::now()))
+                    && of_container(other).iter().any(|it| it.path == volume.path)
+            });
+            if is_outdated || has_entries(&to)? {
+                let id = container.get(..12).unwrap_or(container);
+                let aside = VolumeName(format!("{name}-replaced-{id}"));
+                let aside = self.engine.ensure(&aside, &Labels::new()).await?;
+                if is_outdated {
+                    to = aside;
+                } else {
+                    let to = to.clone();
+                    blocking(move || fill(&to, &aside)).await?;
+                }
+            }
+            let source = from.clone();
+            blocking(move || fill(&source, &to)).await?;
+            if has_entries(&from)? {
+                return Err(permanent(format!("volume {name} is not empty")));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_running(container: &Value) -> bool {
+    container["State"]["Running"] == true
+}
+
+/// `None` if it never ran, or a power loss left no record.
+fn ran_until(container: &Value) -> Option<Timestamp> {
+    if is_running(container) {
+        return Some(Timestamp::MAX);
+    }
+    let end = container["State"]["FinishedAt"].as_str()?.parse().ok();
+    end.filter(|it| *it > Timestamp::UNIX_EPOCH)
+}
+
+/// The managers keep two servers apart only once they know of the volume.
+fn in_use(orders: &Orders, other: &Value, path: &str) -> VolumeError {
+    let label = |key: &str| other["Config"]["Labels"][key].as_str().unwrap_or_default();
+    let order = label(labels::TASK).parse().ok().and_then(|id| orders.tasks.get(&id));
+    let problem = format!("task {} still uses the database in {path}", label(labels::NAME));
+    if order.is_none_or(|it| it.desired > Desired::Running) {
+        transient(problem)
+    } else {
+        permanent(format!("{problem}; update with the order stop-first"))
+    }
+}
+
+/// Replaces the image's files in a new container's volume.
+fn pass_on(from: &AnonymousVolume, to: &AnonymousVolume, first_use: &str) -> io::Result<()> {
+    match has_entries(from.directory.as_ref()) {
+        Ok(true) => {}
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        // Empty, or just removed with its container.
+        Ok(false) | Err(_) => return Ok(()),
+    }
+    let care = crate::disk::Care::Durable;
+    crate::disk::write(&first_use_file(&to.directory), first_use.as_bytes(), care)?;
+    remove_tree(to.directory.as_ref())?;
+    rename(from.directory.as_ref(), to.directory.as_ref())
+}
+
+/// Moves a database, unless `to` has content.
+fn fill(from: &Path, to: &Path) -> io::Result<()> {
+    let _turn = DATABASES.lock().unwrap_or_else(PoisonError::into_inner);
+    if has_entries(from)? && !has_entries(to)? { rename(from, to) } else { Ok(()) }
+}
+
+/// Leaves an empty directory behind, because the engine expects one.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    fs::create_dir(from)?;
+    // A new volume's directory is new too.
+    from.ancestors()
+        .take(2)
+        .chain(to.ancestors().take(3))
+        .try_for_each(|it| File::open(it)?.sync_all())
+}
+
+/// A crash may have left a volume without its directory. One that cannot be seen at all may be full.
+fn has_entries(directory: &Path) -> io::Result<bool> {
+    match fs::read_dir(directory) {
+        Err(error)
+            if error.kind() == io::ErrorKind::NotFound
+                && directory.parent().is_some_and(Path::is_dir) =>
+        {
+            Ok(false)
+        }
+        entries => Ok(entries?.next().is_some()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_moves_lose_nothing() -> io::Result<()> {
+        let home = tempfile::tempdir()?;
+        let [old, new, named] = ["old", "new", "named"].map(|name| {
+            let directory = home.path().join(name).join("_data");
+            fs::create_dir_all(&directory).expect("created");
+            fs::write(directory.join(name), "").expect("written");
+            let (path, name) = (String::new(), String::new());
+            AnonymousVolume { path, name, directory: directory.display().to_string() }
+        });
+        let has = |it: &AnonymousVolume, file| Path::new(&it.directory).join(file).exists();
+        for _ in 0..2 {
+            pass_on(&old, &new, "{}")?;
+            assert!(has(&new, "old") && !has(&new, "new") && !has(&old, "old"));
+        }
+        fill(new.directory.as_ref(), named.directory.as_ref())?;
+        assert!(has(&new, "old") && has(&named, "named"));
+        Ok(())
+    }
+}

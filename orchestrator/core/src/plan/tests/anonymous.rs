@@ -1,0 +1,121 @@
+//! Anonymous volumes: that of a database ties its slot to a node, and the others only attract it.
+
+use model::object::{RepositoryAccess, RepositorySpec};
+use model::spec::{Availability, LOCAL_VOLUMES_LABEL};
+use model::{FeatureLevel, Millis};
+use serde_json::{Value, json};
+
+use crate::State;
+use crate::command::VolumeChange;
+use crate::test_kit::{SECOND, TestCluster, web};
+use crate::volumes::backups;
+
+const LONG: Millis = Millis::from_secs(60);
+
+fn spec(image: &str, labels: &Value) -> String {
+    let mounts = json!([{"Type": "volume", "Source": "other", "Target": "/other"}]);
+    let mounts = if labels.get("swarmctl.backup.schedule").is_some() { mounts } else { json!([]) };
+    let task = json!({"ContainerSpec": {"Image": image, "Mounts": mounts}});
+    json!({"Name": "db", "Labels": labels, "TaskTemplate": task}).to_string()
+}
+
+/// It runs on `w1`, the busiest node, whose agent has reported a volume at `/data`.
+fn on_w1(level: FeatureLevel, spec: &str) -> TestCluster {
+    let mut world = TestCluster::at_level(level, 2);
+    for node in ["m1", "w2"] {
+        world.edit_node(node, |spec| spec.availability = Availability::Pause);
+    }
+    let (url, password) = ("/backups".to_owned(), "x".repeat(12));
+    let access = RepositoryAccess { url, password, ..RepositoryAccess::default() };
+    let repository = RepositorySpec { name: "offsite".into(), access, schedule: "@yearly".into() };
+    world.client(VolumeChange::SetRepository(repository).into()).expect("added");
+    world.create(spec);
+    world.create(&web(4));
+    world.settle();
+    for node in ["m1", "w2"] {
+        world.edit_node(node, |spec| spec.availability = Availability::Active);
+    }
+    world.describe(&world.newest("db", 1), |container| {
+        container.has_writable_volume = true;
+        container.anonymous_volumes = vec!["/data".to_owned()];
+    });
+    world.settle();
+    world
+}
+
+fn is_on_w1(world: &TestCluster) -> bool {
+    world.running("db").contains("w1")
+}
+
+#[test]
+fn database_gets_its_volume_without_a_restart_and_waits_for_it() {
+    let spec = spec("redis:7", &json!({}));
+    let mut world = on_w1(FeatureLevel::LATEST, &spec);
+    let first = world.newest("db", 1).id;
+    world.update("db", |_| {});
+    world.advance(LONG);
+    assert_eq!(world.state.tasks_of(world.newest("db", 1).service).count(), 1);
+    let order = &world.told("w1").tasks[&first];
+    let sources = Vec::from_iter(order.spec.mounts().map(|it| it.source.clone()));
+    assert_eq!(sources, ["db.1.anonymous.data"]);
+    assert_eq!(order.database_volume("/data").as_ref(), sources.first());
+
+    world.update("db", |spec| {
+        spec.task_template.container_spec.as_mut().expect("a container").image = "redis:8".into();
+    });
+    world.advance(LONG);
+    assert!(is_on_w1(&world) && world.newest("db", 1).id != first, "{}", world.show("db"));
+    world.drain("w1");
+    world.advance(LONG);
+    assert_eq!(world.running("db"), "");
+    world.remove("db");
+    world.advance(LONG);
+    world.create(&spec);
+    world.advance(LONG);
+    assert_eq!(world.running("db"), "");
+    world.edit_node("w1", |spec| spec.availability = Availability::Active);
+    world.advance(LONG);
+    assert!(is_on_w1(&world), "{}", world.show("db"));
+}
+
+#[test]
+fn cache_and_other_volumes_stay_on_their_node_but_fail_over() {
+    for (level, image, labels) in [
+        (FeatureLevel::LATEST, "redis:7", json!({LOCAL_VOLUMES_LABEL: "move"})),
+        (FeatureLevel::LATEST, "app:1", json!({})),
+        (FeatureLevel::V3, "redis:7", json!({})),
+    ] {
+        let mut world = on_w1(level, &spec(image, &labels));
+        world.kill("db", 1, 1);
+        world.advance(LONG);
+        assert!(is_on_w1(&world), "{image}: {}", world.show("db"));
+        world.silence("w1");
+        world.advance(LONG);
+        assert!(!is_on_w1(&world) && !world.running("db").is_empty(), "{}", world.show("db"));
+    }
+}
+
+#[test]
+fn backups_include_the_database() {
+    const NAME: &str = "db.1.anonymous.data";
+    let volumes = |state: &State| {
+        Vec::from_iter(backups::all_targets(state).flat_map(|it| it.volumes).map(|it| it.0))
+    };
+    for (restore, expected) in [
+        (None, &["other", NAME][..]),
+        (Some("cat >/data/dump.rdb"), &[NAME]),
+        (Some("cat >/other/dump.rdb"), &["other"]),
+    ] {
+        let mut labels = json!({
+            "swarmctl.backup.repository": "offsite", "swarmctl.backup.schedule": "@daily",
+            "swarmctl.backup.mode": if restore.is_some() { "dump" } else { "stop" },
+        });
+        if let Some(restore) = restore {
+            labels["swarmctl.backup.dump"] = json!("save");
+            labels["swarmctl.backup.restore"] = json!(restore);
+        }
+        let mut world = on_w1(FeatureLevel::LATEST, &spec("redis:7", &labels));
+        world.advance(SECOND);
+        assert_eq!(volumes(&world.state), expected);
+    }
+}
