@@ -56,6 +56,9 @@ x-database: &database
     start_interval: 500ms
   deploy:
     replicas: 1
+    labels:
+      # Sample data: start empty on another host, instead of waiting for a lost one.
+      swarmctl.local-volumes: move
     update_config:
       # Never two at a time on the same data.
       order: stop-first
