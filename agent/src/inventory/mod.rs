@@ -208,7 +208,9 @@ async fn update_generations(
             let latest = orders.borrow().clone()?;
             let (order, host) = (latest.node.copies.get(name), (latest.cluster.id, latest.node.id));
             is_left_over = found.is_left_over(order, host);
-            found.ordered(order?, host)
+            // An empty directory may yet be replaced by that of an anonymous volume.
+            let is_data = || found.stamp.is_some() || has_content(path.as_ref()).unwrap_or(false);
+            found.ordered(order?, host).filter(|_| is_data())
         });
         if is_left_over && !has_content(path.as_ref())? {
             crate::generations::replace(path.as_ref(), None)?;

@@ -34,7 +34,8 @@ fn compare(pair: &PathPair, now: SystemTime) -> PathComparison {
         _ if since.is_some_and(|since| is_older(old, since)) => OldPath::Unwritten,
         _ => OldPath::Written,
     };
-    PathComparison { old, new: content(new) }
+    let data = crate::generations::update(new, |_| None).ok().flatten().map(|it| it.data);
+    PathComparison { old, new: content(new), data }
 }
 
 fn content(path: &Path) -> VolumeContent {

@@ -80,6 +80,9 @@ pub struct PathPair {
 pub struct PathComparison {
     pub old: OldPath,
     pub new: VolumeContent,
+    /// Which data the new path has, if it has a [generation](crate::generation).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<crate::Id>,
 }
 
 /// What a service would leave at the old path.

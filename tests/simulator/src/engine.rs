@@ -76,6 +76,7 @@ impl SimEngine {
             | TaskStep::Drain { .. }
             | TaskStep::Stop { .. }
             | TaskStep::Kill { .. }
+            | TaskStep::KeepData { .. }
             | TaskStep::Remove { .. } => StepOutcome::Done(Some(self.observed(task))),
         }
     }
@@ -93,6 +94,7 @@ impl SimEngine {
             | TaskStep::Drain { .. }
             | TaskStep::Stop { .. }
             | TaskStep::Kill { .. }
+            | TaskStep::KeepData { .. }
             | TaskStep::Remove { .. }
             | TaskStep::Abandon => false,
         }
@@ -135,6 +137,7 @@ impl SimEngine {
                     warning: String::new(),
                     created_directories: Vec::new(),
                     writable_mounts: volumes.into_iter().map(WritableMount::Volume).collect(),
+                    anonymous_volumes: Vec::new(),
                 });
             }
             TaskStep::Start { .. } => {
@@ -153,6 +156,7 @@ impl SimEngine {
                     }
                 }
             }
+            TaskStep::KeepData { .. } => {}
             TaskStep::Stop { .. } => self.end(task, 143),
             TaskStep::Kill { .. } => self.end(task, 137),
             TaskStep::Remove { .. } => {

@@ -55,6 +55,7 @@ pub(super) fn cluster(state: &State) -> ClusterOrder {
         },
         ingress: IngressSettings::labels_for_nodes(&cluster.spec.labels),
         inventory: state.inventory_order(),
+        records_anonymous_volumes: state.has(Feature::AnonymousVolumes),
         mesh: cluster.mesh.as_ref().map(|mesh| mesh.order.clone()),
     }
 }

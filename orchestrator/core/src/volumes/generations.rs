@@ -57,7 +57,7 @@ fn is_one_database(state: &State, one: &Volume, other: &Volume) -> bool {
         };
         mounts::replicas(service) <= Some(1)
             && !Policy::of(&service.spec.labels).is_some_and(Policy::leaves_data)
-            && exclusive_mounts(&service.spec.task_template).any(|it| is_its_data(&it.source))
+            && exclusive_mounts(service.task()).any(|it| is_its_data(&it.source))
             && selects(one)
             && selects(other)
     })

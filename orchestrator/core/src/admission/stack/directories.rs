@@ -14,6 +14,7 @@ use std::path::Path;
 use model::api::StackRequest;
 use model::object::{StackData, StackDirectory, Task, VolumeContent};
 use model::spec::{BindOptions, Mount, Project, ServiceSpec};
+use model::storage::VolumeName;
 use model::wire::agent_call::{OldPath, PathComparison, PathPair};
 use model::{NodeId, Timestamp};
 
@@ -189,7 +190,16 @@ impl DryRun {
             let mut copies = state.volumes().filter(|it| contains(fixed_part(&old), &it.name.0));
             copies.all(|it| it.content == VolumeContent::Empty)
         };
+        // A README is not the moved data of a directory whose disk has merely failed to mount.
+        let copies =
+            state.volumes_named(&VolumeName(old.clone())).filter(|_| known.since.is_none());
+        let expected = Vec::from_iter(copies.filter_map(|it| Some(it.expected()?.data)));
         let has_successor = |it: &PathComparison| match (it.old, it.new) {
+            (OldPath::Missing | OldPath::Unwritten, VolumeContent::Data)
+                if !expected.is_empty() =>
+            {
+                it.data.is_some_and(|data| expected.contains(&data))
+            }
             (OldPath::Same, _) | (_, VolumeContent::Data) => true,
             (OldPath::Missing, VolumeContent::Empty) => was_empty(),
             _ => false,

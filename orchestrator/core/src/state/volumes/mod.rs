@@ -4,6 +4,7 @@
 //! `generations` applies which data they find there, and users' choices among copies.
 //! `operations` applies moves, backups and restores, and `holds` keeps tasks away from their volumes.
 
+mod anonymous;
 mod claims;
 mod generations;
 mod holds;

@@ -13,11 +13,14 @@ use crate::admission::{Admitted, Context, Logins, Refusal};
 use crate::command::AccessChange;
 use crate::test_kit::TestCluster;
 
-const KEPT: Option<PathComparison> = Some(PathComparison { old: OldPath::Written, new: Missing });
-const COPIED: Option<PathComparison> = Some(PathComparison { old: OldPath::Written, new: Data });
-const MOVED: Option<PathComparison> = Some(PathComparison { old: OldPath::Missing, new: Data });
+const KEPT: Option<PathComparison> =
+    Some(PathComparison { old: OldPath::Written, new: Missing, data: None });
+const COPIED: Option<PathComparison> =
+    Some(PathComparison { old: OldPath::Written, new: Data, data: None });
+const MOVED: Option<PathComparison> =
+    Some(PathComparison { old: OldPath::Missing, new: Data, data: None });
 const RELEASED: Option<PathComparison> =
-    Some(PathComparison { old: OldPath::Unwritten, new: Data });
+    Some(PathComparison { old: OldPath::Unwritten, new: Data, data: None });
 
 /// One service. A path that ends in `+` has content in the checkout, one in `:ro` is read-only.
 fn request(stack: &str, checkout: &str, paths: &[&str]) -> StackRequest {
@@ -215,9 +218,29 @@ fn moved_project_takes_its_record_along_also_through_a_rollback() {
 }
 
 #[test]
+fn vanished_data_is_replaced_only_by_a_directory_with_its_generation() {
+    let mut world = deployed(&["./data"]);
+    let (name, node) = (model::storage::VolumeName("/a/one/data".to_owned()), world.node("w1"));
+    let generation = model::generation::Generation { data: model::Id(7), ..Default::default() };
+    let changes = Box::new(model::wire::inventory::Inventory {
+        scan: world.state.volume_scan().number,
+        engine_id: None,
+        volumes: [(name.clone(), Data.into())].into(),
+        generations: [(name, Some(generation))].into(),
+    });
+    let report = crate::Command::ReportVolumes { node, changes, is_complete: true };
+    world.propose(report).expect("written");
+    deploy(&mut world, &shop("/b/two", &["./data+"]), MOVED);
+    assert_eq!(sources(&world), ["/a/one/data"]);
+    let moved = MOVED.map(|it| PathComparison { data: Some(model::Id(7)), ..it });
+    deploy(&mut world, &shop("/b/two", &["./data+"]), moved);
+    assert_eq!(sources(&world), ["/b/two/data"]);
+}
+
+#[test]
 fn vanished_data_is_not_replaced_by_nothing() {
     let mut world = deployed(&["./data"]);
-    let gone = Some(PathComparison { old: OldPath::Missing, new: Missing });
+    let gone = Some(PathComparison { old: OldPath::Missing, new: Missing, data: None });
     assert_changes_no_service(&mut world, &shop("/b/two", &["./data"]), gone);
 }
 
