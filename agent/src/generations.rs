@@ -36,7 +36,7 @@ pub(crate) fn update(
     let lock = &LOCKS[(metadata.ino() % LOCKS.len() as u64) as usize];
     let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
     let born = metadata.created().ok().and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
-    let found = FoundCopy {
+    let mut found = FoundCopy {
         stamp: read(&directory)?,
         directory: format!("{}:{}", metadata.ino(), born.unwrap_or_default().as_nanos()),
         unused_id: model::Id(rand::random()),
@@ -49,7 +49,8 @@ pub(crate) fn update(
             .map_err(|error| tracing::warn!(%path, %error, "cannot record the generation"))
             .is_ok()
     });
-    Ok(written.or(found.stamp).map(|it| it.generation))
+    found.stamp = written.or(found.stamp);
+    Ok(found.generation())
 }
 
 /// Gives the directory a generation that was not written in it, such as a snapshot's, or none.

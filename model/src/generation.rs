@@ -26,6 +26,10 @@ pub struct Generation {
     /// The data was moved or restored elsewhere, so this copy is an old one.
     #[serde(default, skip_serializing_if = "is_false")]
     pub is_retired: bool,
+    /// Something else than a move has copied it from the timeline's directory, perhaps while a
+    /// writer ran there. So that run does not count.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub is_copied: bool,
     pub writer: DataWriter,
 }
 
@@ -63,12 +67,26 @@ impl Generation {
         self.has_reached(other.timeline)
     }
 
+    /// Whether `other` has no write that this copy lacks. A timeline without a run has added none.
+    #[must_use]
+    pub fn has_writes_of(&self, other: &Generation) -> bool {
+        let mut all = other.ancestors.iter().chain([&other.timeline]);
+        self.has_reached(*all.rfind(|it| it.runs > 0).unwrap_or(&other.timeline))
+    }
+
+    /// Whether it can stand in for `other` in its place: also as a copy of it, as on a new disk.
+    #[must_use]
+    pub fn continues(&self, other: &Generation) -> bool {
+        let runs = other.timeline.runs.saturating_sub(self.is_copied.into());
+        self.has_reached(Timeline { runs, ..other.timeline })
+    }
+
     /// Goes on in a timeline of its own, in another directory.
     #[must_use]
     pub fn branched(mut self, id: Id) -> Generation {
         self.ancestors.push(std::mem::replace(&mut self.timeline, Timeline { id, runs: 0 }));
         self.ancestors.drain(..self.ancestors.len().saturating_sub(MAX_ANCESTORS));
-        Generation { is_retired: false, ..self }
+        Generation { is_retired: false, is_copied: false, ..self }
     }
 
     /// That of a snapshot, which lacks what the current writer writes afterwards.

@@ -41,8 +41,14 @@ pub enum StartObstacle {
 }
 
 impl FoundCopy {
-    fn generation(&self) -> Option<&Generation> {
-        self.stamp.as_ref().map(|it| &it.generation)
+    /// That of the files, which is less than the stamp says if it was copied here with them.
+    #[must_use]
+    pub fn generation(&self) -> Option<Generation> {
+        let Stamp { generation, directory } = self.stamp.clone()?;
+        if directory == self.directory {
+            return Some(generation);
+        }
+        Some(Generation { is_copied: true, ..generation.of_snapshot() })
     }
 
     /// Checks the copy for a container that is about to start. Returns the stamp to write first.
@@ -80,12 +86,12 @@ impl FoundCopy {
             (CopyOrder::Keep { known, is_chosen: true, .. }, Some(found))
                 if found.is_retired && *known == Some(found.timeline) =>
             {
-                self.installed()
+                Some(self.stamp_of(found.branched(self.unused_id)))
             }
             // Any other timeline may be newer than what the managers remember.
             (CopyOrder::Retire { timeline }, found)
-                if found.map(|it| it.timeline.id) == *timeline
-                    && found.is_none_or(|it| !it.is_retired) =>
+                if found.as_ref().map(|it| it.timeline.id) == *timeline
+                    && found.as_ref().is_none_or(|it| !it.is_retired) =>
             {
                 let mut stamp = self
                     .stamp
@@ -108,22 +114,26 @@ impl FoundCopy {
     /// The stamp of data that a move or a restore has brought here.
     #[must_use]
     pub fn installed(&self) -> Option<Stamp> {
-        let generation = self.generation()?.clone().branched(self.unused_id);
-        Some(Stamp { generation, directory: self.directory.clone() })
+        Some(self.stamp_of(self.stamp.clone()?.generation.branched(self.unused_id)))
+    }
+
+    fn stamp_of(&self, generation: Generation) -> Stamp {
+        Stamp { generation, directory: self.directory.clone() }
     }
 
     fn written_by(&self, owner: &Replica, host: Host) -> Stamp {
-        let own = self.stamp.clone().filter(|it| it.directory == self.directory);
-        let continued = own.filter(|it| !it.generation.is_retired).or_else(|| self.installed());
-        let mut generation = continued.map(|it| it.generation).unwrap_or_else(|| Generation {
-            data: self.unused_id,
-            timeline: Timeline { id: self.unused_id, runs: 0 },
-            ..Generation::default()
-        });
+        let id = self.unused_id;
+        let mut generation = match self.generation() {
+            Some(found) if found.is_retired || found.is_copied => found.branched(id),
+            Some(found) => found,
+            None => {
+                Generation { data: id, timeline: Timeline { id, runs: 0 }, ..Default::default() }
+            }
+        };
         generation.timeline.runs += 1;
         generation.writer =
             DataWriter { owner: owner.clone(), cluster: host.0, node: host.1, since: self.now };
-        Stamp { generation, directory: self.directory.clone() }
+        self.stamp_of(generation)
     }
 }
 
@@ -153,7 +163,10 @@ mod tests {
         assert_eq!(second.generation.timeline, Timeline { id: Id(1), runs: 2 });
         let copied = start(&found(Some(&second), "b", 3), &order).expect("a copy of it");
         assert_eq!(copied.generation.timeline, Timeline { id: Id(3), runs: 1 });
-        assert!(copied.generation.includes(&second.generation));
+        assert!(copied.generation.includes(&first.generation));
+        assert!(!copied.generation.includes(&second.generation), "its source may have run on");
+        let moved = found(Some(&second), "b", 4).installed().expect("a stamp");
+        assert!(moved.generation.includes(&second.generation));
     }
 
     #[test]

@@ -181,6 +181,10 @@ async fn replace(
         context.engine.0.expect_volume(&name.0);
     }
     let kept = context.engine.locate(&aside).await?.map(|it| it.path).filter(|it| it.exists());
+    // Under another name it is no old copy, and may be mounted.
+    if let Some(kept) = kept.clone() {
+        blocking(move || crate::generations::replace(&kept, None)).await?;
+    }
     // A new volume's directory is new too.
     for renamed in [kept.clone(), Some(path)].into_iter().flatten() {
         blocking(move || renamed.ancestors().take(3).try_for_each(|it| File::open(it)?.sync_all()))

@@ -50,6 +50,9 @@ pub struct Cluster {
     pub volumes: BTreeMap<String, VolumeNodes>,
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub volume_scan: super::VolumeScan,
+    /// The latest nodes that were removed with data which a user gave up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub given_up_nodes: Vec<crate::NodeId>,
     /// Empty below level 3, where secrets hold the same.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub acme: AcmeState,

@@ -39,6 +39,9 @@ pub struct Volume {
     /// The generation that should be there, while something else is. No task starts with it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks: Option<Generation>,
+    /// Its service was stopped until the latest scan, which may therefore find other data there.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub was_stopped: bool,
 }
 
 /// What a node last reported of a volume.

@@ -48,7 +48,7 @@ pub(super) async fn restore(
     let mut reply = RestoreReply { dry_run, changes: plan.changes, warnings: plan.warnings };
     if !dry_run {
         let responses = commit(&api, plan.batches, plan.commands).await?;
-        stack::write_ids(&mut reply.changes, &responses);
+        stack::write_ids(&mut reply.changes, &responses[plan.preliminary..]);
     }
     Ok(json(StatusCode::OK, &reply))
 }

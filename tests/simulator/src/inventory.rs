@@ -52,8 +52,7 @@ impl SimCluster {
             let stamp = found.ordered(copy, (orders.cluster.id, orders.node.id));
             known.engine.stamps.extend(stamp.map(|it| (name.0.clone(), it)));
         }
-        let generation =
-            |name: &String| known.engine.stamps.get(name).map(|it| it.generation.clone());
+        let generation = |name: &String| known.found_copy(name, Id(0)).generation();
         let listed = known.engine.volumes.iter().filter(|_| known.engine_up);
         let inventory = Inventory {
             scan: order.scan,

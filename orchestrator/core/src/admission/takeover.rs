@@ -140,6 +140,7 @@ pub fn claim_volumes(
                 superseded: false,
                 generation: None,
                 lacks: None,
+                was_stopped: false,
                 claims: vec![VolumeClaim {
                     service: name.clone(),
                     slot,

@@ -165,7 +165,8 @@ pub(super) fn step(
             let listed = facts.snapshots(reader, &spec.access)??;
             let name =
                 &requests::choose_snapshot(listed, CLUSTER_SUBJECT, &spec.snapshot, "")?.repository;
-            let backup = with_access(backup, name, &spec.access);
+            let mut backup = with_access(backup, name, &spec.access);
+            recovery::expect_snapshots(&mut backup, listed);
             let objects = restore(state, &backup, RestoreMode::Resume, jobs(spec), context)?;
             let batches = objects.batches.into_iter().map(Admitted::into_batch);
             let done = record(operation, StepResult::Done(Default::default()));

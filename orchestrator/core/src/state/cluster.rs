@@ -62,6 +62,7 @@ impl Transaction<'_> {
             unlock_key: start.unlock_key.clone(),
             volumes: std::collections::BTreeMap::new(),
             volume_scan: model::object::VolumeScan::default(),
+            given_up_nodes: Vec::new(),
             acme: model::object::AcmeState::default(),
             notifications: model::object::Notifications::default(),
         });

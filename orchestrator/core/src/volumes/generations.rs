@@ -33,15 +33,17 @@ fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
     let Some(theirs) = &other.generation else {
         return is_unused && is_one_database(state, own, other);
     };
-    // The record of a removed node is dropped only when a user gives its data up.
-    let was_given_up = state.is_written_here(theirs) && theirs.writer.node != other.node;
+    let was_given_up = state.is_written_here(theirs)
+        && state.cluster().is_some_and(|it| it.given_up_nodes.contains(&theirs.writer.node));
     let is_same_data = own.is_owned_by(&theirs.writer.owner)
         || own.generation.as_ref().map_or(is_unused, |ours| {
             let (one, other) = (&ours.writer.owner, &theirs.writer.owner);
             // One replica may have been filled from another.
             one.slot == other.slot && (ours.data == theirs.data || one.service == other.service)
         });
-    is_same_data && !was_given_up && own.generation.as_ref().is_none_or(|it| !it.includes(theirs))
+    is_same_data
+        && !was_given_up
+        && own.generation.as_ref().is_none_or(|it| !it.has_writes_of(theirs))
 }
 
 /// Whether a single database could start on either. Other directories, such as configuration that
@@ -139,8 +141,13 @@ fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
             Vec::from_iter(all.iter().map(describe)).join(" and ")
         ),
         format!(
-            "Compare them; `swarmctl volume ls` has their sizes.{} No file is deleted.",
-            String::from_iter(all.iter().map(choice))
+            "Compare them; `swarmctl volume ls` has their sizes.{} No file is deleted.{}",
+            String::from_iter(all.iter().map(choice)),
+            if users(state, own).is_empty() {
+                ""
+            } else {
+                " To change the copy, first scale its services to 0."
+            }
         ),
     ))
 }

@@ -238,12 +238,33 @@ fn check_restored(
     ))
 }
 
-/// Whether the snapshot is of a later generation than the cluster's backup, and than the copy.
+/// Whether the snapshot has writes that the copy lacks. One from before the cluster's backup may
+/// have been given up by a restore.
 fn is_behind(backup: &Backup, copy: &Volume, snapshot: &BackupSnapshot) -> bool {
     let known = copy.generation.as_ref().zip(snapshot.generations.get(&copy.name.0));
     known.is_some_and(|(found, newest)| {
-        !found.includes(newest) && saved_generations(backup, copy).any(|it| newest.includes(it))
+        let is_as_saved = snapshot.time.0 < backup.created_at.0
+            && saved_generations(backup, copy).any(|it| found.includes(it));
+        !found.includes(newest) && !is_as_saved
     })
+}
+
+/// Lets the backup's records expect what the lost cluster has saved since, so that no service
+/// starts on a surviving copy which lacks that.
+pub fn expect_snapshots(backup: &mut Backup, snapshots: &[BackupSnapshot]) {
+    let later = snapshots
+        .iter()
+        .filter(|it| it.cluster_id == backup.cluster_id && it.time.0 >= backup.created_at.0);
+    for volume in &mut backup.volumes {
+        let all =
+            later.clone().filter_map(|it| Some((it.time.0, it.generations.get(&volume.name.0)?)));
+        let own = all.filter(|(_, it)| volume.is_owned_by(&it.writer.owner));
+        if let Some((_, newest)) = own.max_by_key(|it| it.0)
+            && volume.expected().is_none_or(|it| !it.includes(newest))
+        {
+            (volume.generation, volume.lacks) = (Some(newest.clone()), None);
+        }
+    }
 }
 
 fn saved_generations<'a>(

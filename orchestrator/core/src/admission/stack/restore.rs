@@ -44,6 +44,8 @@ pub struct RestorePlan {
     pub batches: Vec<Admitted>,
     /// How many commands they have in all.
     pub commands: usize,
+    /// How many of them come before that of the first change.
+    pub preliminary: usize,
 }
 
 /// Plans a restore.
@@ -93,6 +95,7 @@ pub fn restore(
     let volumes = super::restore_volumes::commands(&mut run, backup);
     // First, so that no task is placed without them if the restore takes several entries. Again at the
     // end, which ties them to the restored services.
+    let preliminary = volumes.len();
     run.commands.splice(0..0, volumes.clone());
     run.commands.extend(volumes);
     run.verdict()?;
@@ -100,7 +103,7 @@ pub fn restore(
     let chunks = chunks(run.commands);
     let base = (chunks.len() == 1).then_some(state.revision());
     let batches = chunks.into_iter().map(|commands| Admitted(Batch { commands, base })).collect();
-    Ok(RestorePlan { changes: run.changes, warnings: run.warnings, batches, commands })
+    Ok(RestorePlan { changes: run.changes, warnings: run.warnings, batches, commands, preliminary })
 }
 
 /// Restores the secrets. Returns the commands for the ACME accounts among them.

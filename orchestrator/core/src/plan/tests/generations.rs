@@ -97,7 +97,7 @@ fn plan(world: &TestCluster, saved: &Backup, newest: Generation) -> Result<DataP
         &world.state,
         saved,
         &targets[0],
-        &[BackupSnapshot { generations, ..snapshot() }],
+        &[BackupSnapshot { generations, time: saved.created_at, ..snapshot() }],
     )
 }
 
@@ -255,11 +255,12 @@ fn update_does_not_stop_a_task_whose_successor_would_wait_for_a_choice() {
 fn older_copy_and_copy_that_was_given_up_hold_nothing() {
     let mut world = database(|it| written_on(it, "w1", begun(1, 3)));
     let given_up = written_on(&world, "w2", begun(2, 1));
+    let own = written_on(&world, "w1", begun(1, 3));
+    list(&mut world, &[("w1", Some(own.clone())), ("w2", Some(given_up.clone()))]);
     world
         .propose(Command::RemoveNode { id: world.node("w2"), force: Force::Yes })
         .expect("removed");
     world.join("w3", 4);
-    let own = written_on(&world, "w1", begun(1, 3));
     list(&mut world, &[("w1", Some(own)), ("m1", Some(begun(1, 2))), ("w3", Some(given_up))]);
     crash(&mut world);
     assert_eq!(world.running("db"), "1 running w1");
@@ -289,6 +290,65 @@ fn replaced_files_pass_for_a_stopped_service_and_for_one_without_database_or_bac
     world.update("db", |spec| spec.labels.clear());
     list(&mut world, &[("w1", None)]);
     assert!(matches!(order(&world, "w1"), Some(CopyOrder::Keep { known: None, .. })));
+}
+
+#[test]
+fn copy_of_a_node_that_older_state_does_not_know_is_a_rival() {
+    let mut world = database(|it| written_on(it, "w1", begun(1, 3)));
+    let mut restored = written_on(&world, "w2", moved(begun(1, 2)));
+    restored.writer.node = model::NodeId(Id(5));
+    let own = written_on(&world, "w1", begun(1, 3));
+    list(&mut world, &[("w1", Some(own)), ("w2", Some(restored))]);
+    crash(&mut world);
+    assert!(why(&world).contains("has different copies"));
+}
+
+#[test]
+fn data_that_went_back_in_time_passes_neither_after_a_stop_nor_after_a_removal() {
+    for is_backed_up in [true, false] {
+        let mut world = database(|it| written_on(it, "w1", begun(1, 4)));
+        let older = [("w1", Some(written_on(&world, "w1", begun(1, 2))))];
+        world.update("db", |spec| spec.labels.retain(|_, _| is_backed_up));
+        scale(&mut world, 0);
+        list(&mut world, &older);
+        assert_eq!(order(&world, "w1"), Some(CopyOrder::Refuse));
+        world.remove("db");
+        world.advance(Millis::from_secs(60));
+        deploy(&mut world, &[volume(false)], &[("w1", "data", Data)]);
+        list(&mut world, &older);
+        assert!(why(&world).contains("is older than the data"));
+    }
+}
+
+#[test]
+fn copy_to_a_new_disk_stands_in_for_its_source() {
+    let mut world = database(|_| begun(1, 4));
+    let copied = Generation { is_copied: true, ..begun(1, 4).of_snapshot() };
+    list(&mut world, &[("w1", Some(copied.clone()))]);
+    list(&mut world, &[("w1", Some(moved(copied)))]);
+    assert!(matches!(order(&world, "w1"), Some(CopyOrder::Keep { .. })));
+}
+
+#[test]
+fn recovery_holds_a_copy_that_was_replaced_by_a_restore_elsewhere() {
+    let (mut saved, restored) = (lost_cluster(), moved(begun(1, 2).of_snapshot()));
+    let generations = [("data".to_owned(), restored.clone().of_snapshot())].into();
+    let newest = BackupSnapshot { generations, time: saved.created_at, ..snapshot() };
+    recovery::expect_snapshots(&mut saved, &[newest]);
+    let mut world = recovered(&saved, &[("w1", Some(begun(1, 2)))]);
+    assert_eq!(world.running("db"), "");
+    assert!(plan(&world, &saved, restored.clone()).is_err_and(|it| it.contains("volume restore")));
+    list(&mut world, &[("w1", Some(begun(1, 2))), ("w2", Some(restored))]);
+    assert_eq!(world.running("db"), "1 running w2");
+}
+
+#[test]
+fn recovery_follows_a_move_whose_source_is_gone_and_shelves_retired_copies() {
+    let saved = lost_cluster();
+    let copies = [("w2", Some(moved(begun(1, 2)))), ("m1", Some(retired(begun(1, 9))))];
+    let world = recovered(&saved, &copies);
+    assert_eq!(world.running("db"), "1 running w2");
+    assert!(matches!(order(&world, "m1"), Some(CopyOrder::Retire { .. })));
 }
 
 #[test]

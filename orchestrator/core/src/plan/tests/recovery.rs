@@ -312,3 +312,15 @@ fn recovery_does_not_choose_between_clusters() {
     );
     assert_eq!(choose(&world.state, &all, "c").expect("named").id, "c3");
 }
+
+#[test]
+fn restore_with_volumes_reports_the_ids_of_its_services() {
+    let (saved, mut world) = (lost_cluster(&[volume(false)], &[DATA]), new_cluster(&[DATA]));
+    let context = Context::simulated(world.now);
+    let mut plan =
+        restore(&world.state, &saved, RestoreMode::Refuse, Jobs::Leave, context).expect("a plan");
+    let responses = world.entry(plan.batches.remove(0).into_batch()).responses;
+    crate::admission::stack::write_ids(&mut plan.changes, &responses[plan.preliminary..]);
+    let db = world.state.service_named("db").expect("restored");
+    assert!(plan.changes.iter().any(|it| it.name == "db" && it.id == db.id.to_string()));
+}

@@ -1,6 +1,7 @@
 //! Applies the generations that nodes find on their copies, and users' choices among copies.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use model::NodeId;
 use model::generation::Generation;
@@ -14,6 +15,8 @@ use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
 use crate::volumes::generations::{displaced, leaves_data};
 use crate::volumes::{has_vanished, mounts};
+
+const MAX_GIVEN_UP: usize = 256;
 
 impl State {
     /// Whether a task of this cluster was the last to start on the copy.
@@ -35,7 +38,7 @@ impl State {
     ) -> impl Iterator<Item = (VolumeName, Option<Generation>)> {
         let all = inventory.generations.iter().filter(|_| self.counts_generations(inventory));
         all.filter(move |(name, found)| match self.volume(name, node) {
-            Some(known) => known.generation != **found,
+            Some(known) => known.generation != **found || known.was_stopped,
             None => found.is_some() && reports.contains_key(*name),
         })
         .map(|(name, found)| (name.clone(), found.clone()))
@@ -47,7 +50,8 @@ impl State {
         }
         for (name, found) in &changes.generations {
             let Some(known) = self.volume(name, node) else { continue };
-            let mut volume = Volume { generation: found.clone(), ..Volume::clone(known) };
+            let mut volume =
+                Volume { generation: found.clone(), was_stopped: false, ..Volume::clone(known) };
             let timeline = known.generation.as_ref().map(|it| it.timeline.id);
             // Managers whose state has been lost have put data there again.
             if known.superseded
@@ -67,24 +71,31 @@ impl State {
     fn lacked(&self, known: &Volume, found: Option<&Generation>) -> Option<Generation> {
         if let Some(retired) = found.filter(|it| it.is_retired) {
             let is_chosen = known.lacks.is_none() && known.generation.as_ref() == found;
-            return (!is_chosen).then(|| Generation { is_retired: false, ..retired.clone() });
+            let newest = known.expected().filter(|it| it.includes(retired)).unwrap_or(retired);
+            return (!is_chosen).then(|| Generation { is_retired: false, ..newest.clone() });
         }
         let expected = known.expected()?;
-        // Pipelines replace directories of code and configuration all the time.
-        let is_replaceable = !mounts::is_exclusive(self, known)
-            && !self.is_backed_up(known)
-            && found.is_none_or(|it| self.is_written_here(it));
-        let mut services = known.writers().filter_map(|it| self.service_named(&it.service));
-        let is_accepted = found.is_some_and(|it| it.includes(expected))
-            || is_replaceable
-            || leaves_data(self, known)
-            // Its node has dropped the former cluster's stamp. Had it been emptied, it would be missing.
-            || (known.content == VolumeContent::Empty && !self.is_written_here(expected))
-            || (self.may_be_swapped(known) && services.all(|it| is_stopped(it)));
+        let is_precious = mounts::is_exclusive(self, known) || self.is_backed_up(known);
+        let is_accepted = match found {
+            Some(found) if found.continues(expected) => true,
+            _ if leaves_data(self, known) => true,
+            // Pipelines replace directories of code and configuration, also with earlier ones.
+            Some(found) if found.data == expected.data => {
+                known.name.is_directory() && !is_precious && self.may_be_swapped(known)
+            }
+            _ => {
+                let mut services = known.writers().filter_map(|it| self.service_named(&it.service));
+                let was_stopped = known.was_stopped || services.all(|it| is_stopped(it));
+                (was_stopped && self.may_be_swapped(known))
+                    || (!is_precious && known.lacks.is_none() && found.is_none_or(|it| self.is_written_here(it)))
+                    // Its node has dropped a former cluster's stamp. Had it been emptied, it would be missing.
+                    || (known.content == VolumeContent::Empty && !self.is_written_here(expected))
+            }
+        };
         (!is_accepted).then(|| expected.clone())
     }
 
-    /// Whoever has stopped a service in this cluster may put other data in its place, by hand.
+    /// Whether the data is intact and was last used in this cluster, so that a user knows what is there.
     fn may_be_swapped(&self, copy: &Volume) -> bool {
         copy.lacks.is_none()
             && copy.generation.as_ref().is_some_and(|it| !it.is_retired && self.is_written_here(it))
@@ -98,7 +109,18 @@ impl State {
                 && it.writers().all(|claim| !claim.in_use)
         });
         for copy in Vec::from_iter(copies.cloned()) {
-            self.put_volume(Volume { generation: None, ..Volume::clone(&copy) });
+            self.put_volume(Volume { was_stopped: true, ..Volume::clone(&copy) });
+        }
+    }
+
+    /// Should the host return, what this node has written there rivals nothing.
+    pub(super) fn note_given_up(&mut self, node: NodeId) {
+        let is_recorded = self.has(Feature::Generations);
+        if let Some(cluster) = self.cluster.as_mut().filter(|_| is_recorded) {
+            let all = &mut Arc::make_mut(cluster).given_up_nodes;
+            all.retain(|it| *it != node);
+            all.push(node);
+            all.drain(..all.len().saturating_sub(MAX_GIVEN_UP));
         }
     }
 
@@ -108,6 +130,21 @@ impl State {
             if let Some(new) = self.successor(&old).cloned() {
                 self.replace_copies(new, &[&*old]);
             }
+        }
+        if self.volumes_named(name).any(|it| it.is_intact() && it.writers().next().is_some()) {
+            self.shelve_retired(name);
+        }
+    }
+
+    /// No task waits any longer for the data that has replaced the unclaimed retired copies.
+    pub(super) fn shelve_retired(&mut self, name: &VolumeName) {
+        let retired = self.volumes_named(name).filter(|it| {
+            it.lacks.is_some()
+                && it.claims.is_empty()
+                && it.generation.as_ref().is_some_and(|it| it.is_retired)
+        });
+        for copy in Vec::from_iter(retired.cloned()) {
+            self.mark_superseded(&copy);
         }
     }
 
@@ -120,12 +157,12 @@ impl State {
         let heirs = Vec::from_iter(self.volumes_named(&old.name).filter_map(|copy| {
             let found = copy.generation.as_ref()?;
             let is_present = self.node(copy.node)?.status.state != NodeState::Disconnected;
-            // Another cluster may have been a drill. On the same timeline and another engine it is
-            // a plain copy, which may lack writes.
+            let is_free = copy.claims.iter().all(|it| old.claim(&it.service, it.slot).is_some());
+            // Another cluster may have been a drill, and a plain copy lacks what its source wrote later.
             let is_heir = found.includes(expected)
                 && found.writer.cluster == expected.writer.cluster
-                && (found.timeline.id != expected.timeline.id || copy.engine_id == old.engine_id)
-                && (is_unclaimed || copy.claims.is_empty() && old.is_owned_by(&found.writer.owner));
+                && !found.is_copied
+                && (is_unclaimed || is_free && old.is_owned_by(&found.writer.owner));
             (copy.node != old.node && is_present && copy.is_spare() && is_heir)
                 .then_some((&**copy, found))
         }));

@@ -254,6 +254,9 @@ impl State {
     /// A node has been removed. Only force gives its data up.
     pub(in crate::state) fn release_volumes(&mut self, node: NodeId, force: Force) {
         for volume in self.volumes_on(node).cloned().collect::<Vec<_>>() {
+            if force == Force::Yes && volume.holds_data() {
+                self.note_given_up(node);
+            }
             if force == Force::Yes || !volume.holds_data() {
                 self.drop_volume(&volume.name, node);
             }
@@ -378,7 +381,9 @@ impl Transaction<'_> {
             self.replan_node(node);
         } else {
             self.state.drop_volume(name, node);
+            self.state.note_given_up(node);
         }
+        self.state.shelve_retired(name);
         Ok(Response::Done)
     }
 
@@ -387,7 +392,7 @@ impl Transaction<'_> {
         volumes: &[Volume],
     ) -> Result<Response, CommandError> {
         for saved in volumes {
-            let mut volume = saved.clone();
+            let mut volume = Volume { was_stopped: false, ..saved.clone() };
             if !self.state.has(Feature::Generations) {
                 (volume.generation, volume.lacks) = (None, None);
             }

@@ -170,6 +170,7 @@ impl State {
             claims: Vec::new(),
             generation: None,
             lacks: None,
+            was_stopped: false,
         };
         self.volume(name, node.id).map_or_else(blank, |known| Volume::clone(known))
     }
@@ -187,7 +188,7 @@ impl State {
             (volume.copied_at, volume.forgotten) = (None, false);
         }
         let is_retired = volume.generation.as_ref().is_some_and(|it| it.is_retired);
-        if volume.forgotten || !(is_needed || is_retired) {
+        if volume.forgotten || !(is_needed || is_retired || volume.content == VolumeContent::Data) {
             volume.lacks = None;
         }
         volume.superseded = volume.forgotten && (volume.superseded || is_retired);

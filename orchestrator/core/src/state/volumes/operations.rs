@@ -97,7 +97,7 @@ impl State {
         self.mark_superseded(old);
     }
 
-    fn mark_superseded(&mut self, old: &Volume) {
+    pub(super) fn mark_superseded(&mut self, old: &Volume) {
         self.drop_volume(&old.name, old.node);
         if self.node(old.node).is_some() {
             self.put_volume(Volume {
