@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use agent_core::generations::{FoundCopy, Stamp};
-use model::generation::Generation;
+use model::object::generation::Generation;
 use rustix::fs::{Mode, OFlags, XattrFlags, fgetxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 

@@ -21,7 +21,6 @@ pub mod disruption;
 pub mod duration;
 pub mod exclusive;
 pub mod features;
-pub mod generation;
 pub mod id;
 pub mod json;
 pub mod lease;

@@ -3,8 +3,8 @@
 //! Managers may be restored from a backup, and files change without them. So a container starts
 //! only on the generation that the managers know of, or on one that descends from it.
 
-use model::generation::{DataWriter, Generation, Timeline};
 use model::object::Replica;
+use model::object::generation::{DataWriter, Generation, Timeline};
 use model::wire::inventory::CopyOrder;
 use model::{ClusterId, Id, NodeId};
 use serde::{Deserialize, Serialize};

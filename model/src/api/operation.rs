@@ -147,7 +147,7 @@ pub struct BackupSnapshot {
     pub dump_owner: Option<Vec<u32>>,
     /// By volume. Snapshots of releases before 0.3.0 have none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub generations: BTreeMap<String, crate::generation::Generation>,
+    pub generations: BTreeMap<String, crate::object::generation::Generation>,
     pub bytes: u64,
 }
 

@@ -6,6 +6,7 @@
 mod acme;
 mod automation;
 mod cluster;
+pub mod generation;
 mod network;
 mod node;
 mod notifications;

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::generation::Generation;
 use super::{Replica, Revision};
-use crate::generation::Generation;
 use crate::storage::VolumeName;
 use crate::{NodeId, ServiceId, Timestamp};
 

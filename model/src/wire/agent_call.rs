@@ -80,7 +80,7 @@ pub struct PathPair {
 pub struct PathComparison {
     pub old: OldPath,
     pub new: VolumeContent,
-    /// Which data the new path has, if it has a [generation](crate::generation).
+    /// Which data the new path has, if it has a [generation](crate::object::generation).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<crate::Id>,
 }

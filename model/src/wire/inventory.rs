@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::generation::{Generation, Timeline};
+use crate::object::generation::{Generation, Timeline};
 use crate::object::{Replica, VolumeContent};
 use crate::storage::VolumeName;
 use crate::{Id, Timestamp};

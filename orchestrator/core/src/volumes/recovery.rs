@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot, VolumeNodeState, VolumeRestoreRequest};
 use model::automation::BACKUP;
-use model::generation::Generation;
+use model::object::generation::Generation;
 use model::object::{
     Node, Operation, OperationKind, OperationPhase, OperationSpec, Replica, Volume, VolumeClaim,
     VolumeContent,

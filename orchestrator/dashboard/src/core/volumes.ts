@@ -47,6 +47,7 @@ export const details = ({ name, copy, engine }: VolumeRow, now: number): string 
   copy?.Shared && "shared storage",
   engine?.CreatedAt && `created ${since(engine.CreatedAt, now)} ago`,
   copy ? copy.Forgotten && (copy.Superseded ? "old copy" : "forgotten") : "untracked",
+  copy?.InDoubt && "in doubt",
   copy?.BackedUpBy && (copy.LastBackup ? `last backup ${since(copy.LastBackup, now)} ago` : "no backup yet"),
 ]);
 

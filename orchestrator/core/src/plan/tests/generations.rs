@@ -1,9 +1,9 @@
 //! Placement and recovery by the generations that nodes find on their copies.
 
 use model::api::{Backup, BackupSnapshot};
-use model::generation::{DataWriter, Generation, Timeline};
 use model::object::Replica;
 use model::object::VolumeContent::Data;
+use model::object::generation::{DataWriter, Generation, Timeline};
 use model::spec::ServiceMode;
 use model::storage::VolumeName;
 use model::wire::inventory::{CopyOrder, Inventory};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::NodeId;
-use model::generation::Generation;
+use model::object::generation::Generation;
 use model::object::{NodeState, Service, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};

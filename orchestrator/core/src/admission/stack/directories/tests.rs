@@ -221,7 +221,8 @@ fn moved_project_takes_its_record_along_also_through_a_rollback() {
 fn vanished_data_is_replaced_only_by_a_directory_with_its_generation() {
     let mut world = deployed(&["./data"]);
     let (name, node) = (model::storage::VolumeName("/a/one/data".to_owned()), world.node("m1"));
-    let generation = model::generation::Generation { data: model::Id(7), ..Default::default() };
+    let generation =
+        model::object::generation::Generation { data: model::Id(7), ..Default::default() };
     let changes = Box::new(model::wire::inventory::Inventory {
         scan: world.state.volume_scan().number,
         engine_id: None,

@@ -6,7 +6,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::object::Replica;
+use super::Replica;
 use crate::spec::is_false;
 use crate::{ClusterId, Id, NodeId, Timestamp};
 
