@@ -30,6 +30,7 @@ use crate::session::{self, Session, SessionState};
 use crate::supervise::{Orchestrator, RunningManager};
 use crate::task_logs::TaskLogs;
 use crate::transport::{Identity, LeaderLink};
+use crate::volumes::anonymous::SlotVolumes;
 use crate::worker::{self, OrderSources, SharedReports, WorkerTools};
 
 /// After a failed renewal. It starts short, because a change of role or authority waits for one.
@@ -240,9 +241,34 @@ impl RunningNode {
         {
             tracing::warn!(%error, "cannot disconnect every standalone container");
         }
+        if tokio::time::timeout(limit, self.stop_unnamed_databases()).await.is_err() {
+            tracing::warn!("not every database in an anonymous volume has stopped in time");
+        }
         self.order_store.close();
         if tokio::time::timeout(limit, self.worker.empty()).await.is_err() {
             tracing::warn!("not every container could be removed in time");
+        }
+    }
+
+    /// The worker moves such data into its named volume only while it has the task's order.
+    async fn stop_unnamed_databases(&self) {
+        let Some(orders) = self.order_store.latest().borrow().clone() else { return };
+        let (engine, store) = (&self.parts.engine, &self.parts.local_store);
+        for (task, record) in store.tasks() {
+            let Some((order, container)) = orders.tasks.get(&task).zip(record.container) else {
+                continue;
+            };
+            if record.state.is_terminal()
+                || !SlotVolumes::of(engine, order).has_unnamed_database(&container.id).await
+            {
+                continue;
+            }
+            let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+            while store.tasks().get(&task).is_some_and(|it| !it.state.is_terminal()) {
+                // A failure is tried again.
+                let _ = engine.stop(&container.id, None).await;
+                backoff.pause().await;
+            }
         }
     }
 

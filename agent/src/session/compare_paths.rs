@@ -34,8 +34,13 @@ fn compare(pair: &PathPair, now: SystemTime) -> PathComparison {
         _ if since.is_some_and(|since| is_older(old, since)) => OldPath::Unwritten,
         _ => OldPath::Written,
     };
-    let data = crate::generations::update(new, |_| None).ok().flatten().map(|it| it.data);
-    PathComparison { old, new: content(new), data }
+    let mut timeline = None;
+    // A file has none.
+    let _ = crate::generations::update(new, |found| {
+        timeline = found.stamp.as_ref().map(|it| it.generation.timeline);
+        None
+    });
+    PathComparison { old, new: content(new), timeline }
 }
 
 fn content(path: &Path) -> VolumeContent {

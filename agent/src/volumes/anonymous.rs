@@ -28,6 +28,7 @@ use super::error::{Result, VolumeError, blocking, permanent, transient};
 use super::image_volumes::{first_use, first_use_file};
 use super::staging::remove_tree;
 use crate::engine::{ContainerRuntime, labels};
+use crate::generations;
 
 /// The end of a container and the start of its successor may both want to move a database.
 static DATABASES: Mutex<()> = Mutex::new(());
@@ -82,6 +83,12 @@ impl<'a> SlotVolumes<'a> {
     /// Moves the databases of a container that has just ended into their named volumes.
     pub(crate) async fn keep(&self, container: &str) -> std::result::Result<(), JobError> {
         self.keep_all(container).await.map_err(|it| it.0)
+    }
+
+    /// Whether removing the container without [`SlotVolumes::keep`] would delete a database.
+    pub(crate) async fn has_unnamed_database(&self, container: &str) -> bool {
+        let all = of_container(&self.inspect(container).await.unwrap_or_default());
+        all.iter().any(|it| !it.is_named() && self.order.database_volume(&it.path).is_some())
     }
 
     async fn inspect(&self, container: &str) -> Result<Value> {
@@ -181,8 +188,14 @@ impl<'a> SlotVolumes<'a> {
                 if is_outdated {
                     to = aside;
                 } else {
-                    let to = to.clone();
-                    blocking(move || fill(&to, &aside)).await?;
+                    let (from, to) = (from.clone(), to.clone());
+                    blocking(move || {
+                        // The managers expect the generation of what is displaced.
+                        let displaced = generations::update(&to, |_| None).unwrap_or_default();
+                        generations::replace(&from, displaced)?;
+                        fill(&to, &aside)
+                    })
+                    .await?;
                 }
             }
             let source = from.clone();

@@ -80,9 +80,10 @@ pub struct PathPair {
 pub struct PathComparison {
     pub old: OldPath,
     pub new: VolumeContent,
-    /// Which data the new path has, if it has a [generation](crate::object::generation).
+    /// Of the [generation](crate::object::generation) at the new path. A move to another file
+    /// system makes a copy, so this counts the run during which it was copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub data: Option<crate::Id>,
+    pub timeline: Option<crate::object::generation::Timeline>,
 }
 
 /// What a service would leave at the old path.

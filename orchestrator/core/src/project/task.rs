@@ -66,7 +66,7 @@ impl TaskSource {
             host_ports: template.host_ports.clone(),
             labels,
             registry_auth: service.registry_auth.clone(),
-            keeps_volumes: service.job.is_none(),
+            keeps_volumes: crate::volumes::keeps_anonymous_volumes(service),
             service_labels: if *has_templates {
                 service.spec.labels.clone()
             } else {

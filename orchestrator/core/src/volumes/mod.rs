@@ -69,6 +69,11 @@ pub fn has_records(state: &State) -> bool {
     state.has(Feature::VolumeRecords)
 }
 
+/// The tasks of a job start afresh. So do those of a cache, which must not return to stale entries.
+pub(crate) fn keeps_anonymous_volumes(service: &Service) -> bool {
+    service.job.is_none() && Policy::of(&service.spec.labels) != Some(Policy::Move)
+}
+
 /// The named volumes of the template whose data is on the node's own disks.
 pub fn local_volumes(template: &Template) -> impl Iterator<Item = &str> {
     let container = template.task.container_spec.as_ref();

@@ -119,7 +119,7 @@ pub(super) async fn compare_paths(mut body: RequestBody) -> NodeStream {
     let found = pairs.iter().flatten().map(|pair| PathComparison {
         old: if exists(&pair.old) { OldPath::Written } else { OldPath::Missing },
         new: if exists(&pair.new) { VolumeContent::Data } else { VolumeContent::Missing },
-        data: None,
+        timeline: None,
     });
     respond(200, &json!(Vec::from_iter(found)))
 }

@@ -190,15 +190,17 @@ impl DryRun {
             let mut copies = state.volumes().filter(|it| contains(fixed_part(&old), &it.name.0));
             copies.all(|it| it.content == VolumeContent::Empty)
         };
-        // A README is not the moved data of a directory whose disk has merely failed to mount.
+        // Neither a README nor an older copy is the moved data of a directory that is not mounted.
         let copies =
             state.volumes_named(&VolumeName(old.clone())).filter(|_| known.since.is_none());
-        let expected = Vec::from_iter(copies.filter_map(|it| Some(it.expected()?.data)));
+        let expected = Vec::from_iter(copies.filter_map(|it| Some(it.expected()?.timeline)));
         let has_successor = |it: &PathComparison| match (it.old, it.new) {
             (OldPath::Missing | OldPath::Unwritten, VolumeContent::Data)
                 if !expected.is_empty() =>
             {
-                it.data.is_some_and(|data| expected.contains(&data))
+                it.timeline.is_some_and(|found| {
+                    expected.iter().any(|it| it.id == found.id && it.runs <= found.runs)
+                })
             }
             (OldPath::Same, _) | (_, VolumeContent::Data) => true,
             (OldPath::Missing, VolumeContent::Empty) => was_empty(),
@@ -226,6 +228,14 @@ impl DryRun {
             self.problems.push(format!(
                 "{relative} of this stack is {old}, and this checkout has content of its own there. \
                  To tell which is meant, {silent} must be up, and as new as the managers. {choice}"
+            ));
+        } else if !expected.is_empty()
+            && found.iter().any(|it| it.old == OldPath::Missing && it.new == VolumeContent::Data)
+        {
+            self.problems.push(format!(
+                "{relative} of this stack is {old}, which is gone, and {new} has older or other \
+                 data. Put the data back at either path. To use whatever {new} has, deploy with \
+                 --relocate {relative}"
             ));
         } else if !state.has(Feature::StackData) {
             self.problems.push(format!(

@@ -65,6 +65,18 @@ pub(super) fn compare(old: ServiceView<'_>, new: ServiceView<'_>) -> Vec<Impact>
         .collect()
 }
 
+/// For a service that is removed while another is created, which may be its new name. A formerly
+/// anonymous volume is named after its service, so it does not follow.
+pub(super) fn of_renamed(old: ServiceView<'_>) -> Option<Impact> {
+    let template = old.service.templates.get(&old.service.template)?;
+    let mut written = written_by(old, template, Slot::Replica(1)).into_iter();
+    let (name, node) = written.find(|it| model::anonymous::parse(&it.0.0).is_some())?;
+    let (service, host) = (&old.service.spec.name, hostname(old.state, node));
+    let summary = format!("{service} is removed, and no other service gets its {name} on {host}.");
+    let remedy = "The data stays there. To go on with it, mount that volume as an external one.";
+    Some(old.impact(ImpactKind::DataLeftBehind, summary, remedy))
+}
+
 /// The local data that the slot has written to, with its node.
 pub(super) fn written_by(
     view: ServiceView<'_>,

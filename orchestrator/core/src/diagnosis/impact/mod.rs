@@ -106,6 +106,10 @@ pub fn assess(before: &State, after: State, scope: &Scope, now: Timestamp) -> Ve
             _ => planned.insert(*id),
         };
     }
+    if scope.services.iter().any(|id| before.service(*id).is_none()) {
+        let removed = scope.services.iter().filter(|id| ServiceView::of(&after, **id).is_none());
+        impacts.extend(removed.filter_map(|id| data::of_renamed(ServiceView::of(before, *id)?)));
+    }
     if at_risk.is_empty() {
         return impacts;
     }

@@ -119,3 +119,11 @@ fn backups_include_the_database() {
         assert_eq!(volumes(&world.state), expected);
     }
 }
+
+#[test]
+fn cache_gets_no_volume_that_it_could_return_to() {
+    let labels = json!({LOCAL_VOLUMES_LABEL: "move"});
+    let world = on_w1(FeatureLevel::LATEST, &spec("redis:7", &labels));
+    let order = &world.told("w1").tasks[&world.newest("db", 1).id];
+    assert_eq!((order.database_volume("/data"), world.state.volumes().count()), (None, 0));
+}

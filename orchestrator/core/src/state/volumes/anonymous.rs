@@ -16,11 +16,12 @@ use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
 use crate::volumes::mounts;
 
-/// Returns whether a template has changed. A job's tasks start afresh.
+/// Returns whether a template has changed.
 fn name_volumes(service: &mut Service, paths: &BTreeSet<String>) -> bool {
     let is_global = mounts::replicas(service).is_none();
+    let is_kept = crate::volumes::keeps_anonymous_volumes(service);
     let mut has_changed = false;
-    for path in paths.iter().filter(|_| service.job.is_none()) {
+    for path in paths.iter().filter(|_| is_kept) {
         for template in service.templates.values_mut() {
             has_changed |= Arc::make_mut(template).name_volume(&service.spec.name, is_global, path);
         }

@@ -3,6 +3,7 @@
 use model::FeatureLevel;
 use model::access::{AccessRole, Grant, GrantKind, GrantsUpdate, Permissions, RoleBinding};
 use model::object::VolumeContent::{Data, Missing};
+use model::object::generation::{Generation, Timeline};
 use model::spec::STACK_LABEL;
 use serde_json::{Value, json};
 
@@ -14,13 +15,13 @@ use crate::command::AccessChange;
 use crate::test_kit::TestCluster;
 
 const KEPT: Option<PathComparison> =
-    Some(PathComparison { old: OldPath::Written, new: Missing, data: None });
+    Some(PathComparison { old: OldPath::Written, new: Missing, timeline: None });
 const COPIED: Option<PathComparison> =
-    Some(PathComparison { old: OldPath::Written, new: Data, data: None });
+    Some(PathComparison { old: OldPath::Written, new: Data, timeline: None });
 const MOVED: Option<PathComparison> =
-    Some(PathComparison { old: OldPath::Missing, new: Data, data: None });
+    Some(PathComparison { old: OldPath::Missing, new: Data, timeline: None });
 const RELEASED: Option<PathComparison> =
-    Some(PathComparison { old: OldPath::Unwritten, new: Data, data: None });
+    Some(PathComparison { old: OldPath::Unwritten, new: Data, timeline: None });
 
 /// One service. A path that ends in `+` has content in the checkout, one in `:ro` is read-only.
 fn request(stack: &str, checkout: &str, paths: &[&str]) -> StackRequest {
@@ -221,8 +222,8 @@ fn moved_project_takes_its_record_along_also_through_a_rollback() {
 fn vanished_data_is_replaced_only_by_a_directory_with_its_generation() {
     let mut world = deployed(&["./data"]);
     let (name, node) = (model::storage::VolumeName("/a/one/data".to_owned()), world.node("m1"));
-    let generation =
-        model::object::generation::Generation { data: model::Id(7), ..Default::default() };
+    let timeline = Timeline { id: model::Id(7), runs: 3 };
+    let generation = Generation { timeline, ..Default::default() };
     let changes = Box::new(model::wire::inventory::Inventory {
         scan: world.state.volume_scan().number,
         engine_id: None,
@@ -231,17 +232,20 @@ fn vanished_data_is_replaced_only_by_a_directory_with_its_generation() {
     });
     let report = crate::Command::ReportVolumes { node, changes, is_complete: true };
     world.propose(report).expect("written");
-    deploy(&mut world, &shop("/b/two", &["./data+"]), MOVED);
-    assert_eq!(sources(&world), ["/a/one/data"]);
-    let moved = MOVED.map(|it| PathComparison { data: Some(model::Id(7)), ..it });
-    deploy(&mut world, &shop("/b/two", &["./data+"]), moved);
+    let moved = |timeline| MOVED.map(|it| PathComparison { timeline, ..it });
+    for other in [None, Some(Timeline { runs: 2, ..timeline })] {
+        let refusal =
+            plan(&world, &shop("/b/two", &["./data+"]), moved(other)).expect_err("refused");
+        assert!(refusal.to_string().contains("has older or other data"), "{refusal}");
+    }
+    deploy(&mut world, &shop("/b/two", &["./data+"]), moved(Some(timeline)));
     assert_eq!(sources(&world), ["/b/two/data"]);
 }
 
 #[test]
 fn vanished_data_is_not_replaced_by_nothing() {
     let mut world = deployed(&["./data"]);
-    let gone = Some(PathComparison { old: OldPath::Missing, new: Missing, data: None });
+    let gone = Some(PathComparison { old: OldPath::Missing, new: Missing, timeline: None });
     assert_changes_no_service(&mut world, &shop("/b/two", &["./data"]), gone);
 }
 
