@@ -134,7 +134,16 @@ impl FollowedUpdate {
         });
         let is_intact =
             |task: &Arc<Task>| !self.has_failed(world, task) && self.may_stay(world, task);
-        is_unchanged && self.tasks.iter().all(|id| state.task(*id).is_some_and(is_intact))
+        // A move, backup or restore stops all that mount its volumes, whatever the update allows.
+        let is_held = state.operations().any(|it| {
+            let mut mounts = was.spec.task_template.mounts();
+            mounts.any(|mount| it.spec.volumes.iter().any(|name| name.0 == mount.source))
+                && (it.holds_volumes()
+                    || it.step.phase.is_final() && it.since >= was.meta.updated_at)
+        });
+        is_unchanged
+            && !is_held
+            && self.tasks.iter().all(|id| state.task(*id).is_some_and(is_intact))
     }
 
     fn has_failed(&self, world: &SimCluster, task: &Task) -> bool {

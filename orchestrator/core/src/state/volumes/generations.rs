@@ -1,6 +1,6 @@
 //! Applies the generations that nodes find on their copies, and users' choices among copies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::NodeId;
@@ -113,13 +113,18 @@ impl State {
         }
     }
 
-    /// Should the host return, what this node has written there rivals nothing.
-    pub(super) fn note_given_up(&mut self, node: NodeId) {
+    /// Drops the record of a removed node's copy. Should the host return, that copy rivals nothing.
+    pub(super) fn give_up(&mut self, copy: &Volume) {
+        self.drop_volume(&copy.name, copy.node);
+        // The host may have been another node when a task last started there.
+        let written = copy.generation.as_ref().filter(|it| !it.is_copied && it.timeline.runs > 0);
+        let nodes =
+            BTreeSet::from_iter(written.map(|it| it.writer.node).into_iter().chain([copy.node]));
         let is_recorded = self.has(Feature::Generations);
         if let Some(cluster) = self.cluster.as_mut().filter(|_| is_recorded) {
             let all = &mut Arc::make_mut(cluster).given_up_nodes;
-            all.retain(|it| *it != node);
-            all.push(node);
+            all.retain(|it| !nodes.contains(it));
+            all.extend(nodes);
             all.drain(..all.len().saturating_sub(MAX_GIVEN_UP));
         }
     }

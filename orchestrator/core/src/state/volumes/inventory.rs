@@ -254,11 +254,8 @@ impl State {
     /// A node has been removed. Only force gives its data up.
     pub(in crate::state) fn release_volumes(&mut self, node: NodeId, force: Force) {
         for volume in self.volumes_on(node).cloned().collect::<Vec<_>>() {
-            if force == Force::Yes && volume.holds_data() {
-                self.note_given_up(node);
-            }
             if force == Force::Yes || !volume.holds_data() {
-                self.drop_volume(&volume.name, node);
+                self.give_up(&volume);
             }
         }
     }
@@ -380,8 +377,7 @@ impl Transaction<'_> {
             });
             self.replan_node(node);
         } else {
-            self.state.drop_volume(name, node);
-            self.state.note_given_up(node);
+            self.state.give_up(&old);
         }
         self.state.shelve_retired(name);
         Ok(Response::Done)
