@@ -99,19 +99,29 @@ pub(crate) fn doubt(state: &State, own: &Volume) -> Option<(String, String)> {
 /// The same, if its node has something else in its place.
 pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)> {
     let lacks = copy.lacks.as_ref()?;
+    let restore = restore_advice(state, copy).map(|it| format!(" {it}")).unwrap_or_default();
+    let go_on = format!("To go on with what is there now: {}.", use_command(copy));
     let (what, first) = match &copy.generation {
         Some(found) if found.is_retired => {
             ("is an old copy: its data was moved or restored to another host", "Let that host join")
+        }
+        // As after an earlier recovery, or a drill. Going back to a snapshot would lose those writes.
+        Some(found) if found.data == lacks.data && !lacks.has_writes_of(found) => {
+            let what = "has writes that the managers do not know of, and may lack others";
+            if found.ancestors.iter().any(|it| it.id == lacks.timeline.id) {
+                let summary = format!("{} on {} {what}", copy.name, copy.hostname);
+                return Some((summary, format!("{go_on}{restore}")));
+            }
+            (what, "Let the host with the other copy join")
         }
         Some(found) if found.data == lacks.data => {
             ("is older than the data that was there", "Put the newer data back")
         }
         _ => ("has other files than the data that was there", "Put the data back"),
     };
-    let restore = restore_advice(state, copy).map(|it| format!(" {it}")).unwrap_or_default();
     Some((
         format!("{} on {} {what}", copy.name, copy.hostname),
-        format!("{first}.{restore} To go on with what is there now: {}.", use_command(copy)),
+        format!("{first}.{restore} {go_on}"),
     ))
 }
 

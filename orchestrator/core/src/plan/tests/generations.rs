@@ -194,6 +194,15 @@ fn recovery_names_a_surviving_copy_that_its_snapshot_is_ahead_of() {
 }
 
 #[test]
+fn second_recovery_offers_first_what_was_written_since_the_first() {
+    let (saved, restored) = (lost_cluster(), moved(begun(1, 2).of_snapshot()));
+    let world = recovered(&saved, &[("w1", Some(restored))]);
+    let refusal = plan(&world, &saved, begun(1, 2)).expect_err("it may be a drill's");
+    assert!(!refusal.contains("older"), "{refusal}");
+    assert!(refusal.find("volume use") < refusal.find("volume restore"), "{refusal}");
+}
+
+#[test]
 fn recovery_does_not_take_the_copy_of_a_drill() {
     let (saved, mut drill) = (lost_cluster(), moved(begun(1, 2)));
     drill.writer.cluster = ClusterId(Id(78));
