@@ -26,7 +26,7 @@ static LOCKS: [Mutex<()>; 64] = [const { Mutex::new(()) }; 64];
 /// A stamp that cannot be written, as on a full disk, is logged and leaves the old one in place.
 ///
 /// # Errors
-/// If it is no directory, or its file system has no such attributes.
+/// If the path is not a directory, or its file system lacks extended attributes.
 pub(crate) fn update(
     path: &Path,
     decide: impl FnOnce(&FoundCopy) -> Option<Stamp>,

@@ -173,7 +173,7 @@ impl Template {
         self.task.mounts().filter(move |it| declared.is_some_and(|all| !all.contains(it)))
     }
 
-    /// As its spec had it; `None` if there is no difference.
+    /// The template without the added mounts; `None` if it has none.
     #[must_use]
     pub fn as_declared(&self) -> Option<Template> {
         self.declared_mounts.as_ref()?;

@@ -55,7 +55,7 @@ impl Prober {
         found.map(|(path, it)| (path, it.unwrap_or(VolumeContent::Unknown.into()))).collect()
     }
 
-    /// Leaves out the paths that are no directories. `None` for one that is silent or unreadable.
+    /// Omits paths that are not directories. `None` for one that times out or cannot be read.
     pub(super) async fn visit<T: Send + 'static>(
         &mut self,
         mut paths: Vec<String>,

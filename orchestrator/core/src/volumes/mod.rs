@@ -2,8 +2,9 @@
 //!
 //! The state has a record for each copy, from agents' inventories and from the tasks that were
 //! assigned (`state/volumes`). `mounts` says what a task needs, `location` where it may therefore
-//! run, `generations` which copies are out of the question, and `describe` why it waits. Below feature level 3 there are no records, and
-//! `released::task_volumes` answers from those of tasks.
+//! run, `generations` which copies are stale or in conflict, and `describe` why it waits.
+//! Below feature level 3 there are no records, and `released::task_volumes` answers from those of
+//! tasks.
 
 pub mod backups;
 pub mod catalog;

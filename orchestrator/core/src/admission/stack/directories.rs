@@ -96,7 +96,7 @@ impl DryRun {
                 continue;
             }
             mount.source.clone_from(path);
-            // It came with the first checkout, so an empty one is no substitute.
+            // It came with the first checkout, so a node must not create an empty one.
             if data.directories.get(&relative).is_some_and(|it| it.since.is_some()) {
                 require_existing(mount);
             }

@@ -39,7 +39,7 @@ pub fn copy_to_forget(
 /// The copy that a user names. `node` may be empty.
 ///
 /// # Errors
-/// Unless exactly one copy is meant.
+/// If no copy matches, or several do.
 pub fn one_copy(
     state: &State,
     name: &VolumeName,
