@@ -265,6 +265,16 @@ fn only_sound_and_whole_backups_count(cluster: &TestCluster) {
     assert!(back_up("").ends_with(", verified"));
 }
 
+/// As if the volume had a disk of its own.
+fn mount_point_is_restored_in_place(cluster: &TestCluster) {
+    let mount =
+        format!("mount --bind {FILES} {FILES}; echo changed >{FILES}/rows; touch {FILES}/new");
+    run(cluster, "m1", &format!("{mount}; swarmctl volume restore shop_files"));
+    let read = "swarmctl exec shop_files.1 sh -c 'ls -A /data; tail -n 1 /data/rows'";
+    assert_eq!(run(cluster, "m1", read), "rows\n30000");
+    run(cluster, "m1", "grep -x changed /var/lib/docker/volumes/shop_files-replaced-*/_data/rows");
+}
+
 fn snapshots_outlive_their_stack(cluster: &TestCluster) {
     run(cluster, "m1", "swarmctl exec shop_dump.1 sh -c 'echo dumped >/data/rows'");
     assert!(run(cluster, "m1", "swarmctl volume backup shop_dump").ends_with(", verified"));
@@ -304,6 +314,7 @@ mod on_real_hosts {
         run(&cluster, "m1", &format!("cp {path}/compose.yml .; docker load <$(ls {path}/*redis*)"));
         drill(&cluster, "Prepare", &shared.path().join("repository"));
         only_sound_and_whole_backups_count(&cluster);
+        mount_point_is_restored_in_place(&cluster);
         snapshots_outlive_their_stack(&cluster);
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! This node's part in moves, backups and restores of volumes; see [`model::wire::volumes`].
 //!
 //! New data is assembled beside its volume (`staging`), by rsync (`pull`) or restic (`restore`), and
-//! takes the volume's place by a rename. Nothing here writes into a volume or deletes one.
+//! takes the volume's place by a rename. Only `mount_point` writes into a volume, and nothing deletes one.
 
 pub(crate) mod anonymous;
 mod backup;
@@ -11,6 +11,7 @@ mod error;
 mod image_volumes;
 mod images;
 mod jobs;
+mod mount_point;
 mod process_group;
 mod program;
 mod pull;

@@ -79,6 +79,15 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
             let loader = job.loader.as_ref();
             load_dump(context, loader, &snapshot, &restored, &data, Priority::Normal).await?;
         }
+        if let Some(directory) = job.database_directories.get(name)
+            && !data.join(directory).is_symlink()
+            && !has_content(&data.join(directory))?
+        {
+            return Err(permanent(format!(
+                "the snapshot has nothing in {} of {name}, so the database would start empty. Give the service the version and data directory that it had then, or restore with --into NAME",
+                directory.display()
+            )));
+        }
         blocking(move || crate::generations::replace(&data, generation)).await?;
         flush(&staging.0).await?;
         staging.mark_ready(&Labels::new()).await?;

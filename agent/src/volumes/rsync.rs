@@ -88,6 +88,20 @@ pub(super) fn serve(volume: &Path) -> Result<UnixStream> {
     Ok(UnixStream::from_std(ours)?)
 }
 
+/// Makes `to` a copy of a directory of this host, but for its generation.
+pub(super) async fn mirror(from: &Path, to: &Path) -> Result<()> {
+    let mut rsync = Program::new("rsync", Signal::SIGKILL)?;
+    rsync
+        .command
+        .args(OPTIONS.split(' '))
+        .args(["--delete", "--ignore-times", "--sparse", "--exclude=/lost+found"])
+        // Any filter of attributes replaces rsync's own, which leaves ACLs to `--acls`.
+        .args(["--filter=-x trusted.swarmctl.*", "--filter=-x system.*"])
+        .args([from.join(""), to.join("")]);
+    let exit = rsync.spawn()?.finish(|_| ()).await?;
+    if exit.code == Some(0) { Ok(()) } else { Err(permanent(summary(&exit.errors))) }
+}
+
 /// Makes `to` a copy of the operation's volume with this index. `on_progress` gets the bytes so far.
 pub(super) async fn copy(
     context: &Context,

@@ -5,7 +5,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use agent_core::generations::FoundCopy;
@@ -16,6 +16,7 @@ use model::storage::{STAGING_PREFIX, VolumeName};
 
 use super::Context;
 use super::error::{Result, blocking, permanent, transient};
+use super::mount_point::{self, is_mount_point};
 
 /// Bytes that are left free for the host's services.
 const RESERVE: u64 = 256 << 20;
@@ -55,13 +56,9 @@ impl Staging {
         };
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
-        let device = path.metadata()?.dev();
-        if current
-            .and_then(|it| it.metadata().ok())
-            .is_some_and(|it| it.dev() != device || !it.is_dir())
-        {
+        if current.is_some_and(|it| it.exists() && !it.is_dir()) {
             return Err(permanent(format!(
-                "{name} is a mount point or a file here, so it cannot be replaced; keep data in a directory below the mount point. `volume restore --into NAME` puts a backup into a new volume, from which you can copy it"
+                "{name} is a file here; remove it, or choose another node"
             )));
         }
         Ok(Staging(path))
@@ -142,6 +139,11 @@ pub(super) async fn install(context: &Context, volumes: &[VolumeName]) -> Result
                 )));
             }
             context.engine.check_unused(name).await?;
+            if let Some(old) = context.engine.locate(name).await?.filter(|_| !has_begun)
+                && is_mount_point(&old.path, staging)
+            {
+                mount_point::check_room(&old.path, staging).await?;
+            }
         }
         Ok(())
     };
@@ -170,12 +172,18 @@ async fn replace(
     if staging.data().exists() {
         let data = staging.data();
         // Its file system may have no attributes.
-        let _ = blocking(move || crate::generations::update(&data, FoundCopy::installed)).await;
-        // Not on another thread, where a rename could overlap the clean-up of a cancelled job.
-        if has_entries(&path)? {
-            fs::rename(&path, context.engine.ensure(&aside, &Labels::new()).await?)?;
+        let generation =
+            blocking(move || crate::generations::update(&data, FoundCopy::installed)).await;
+        let aside = async { context.engine.ensure(&aside, &Labels::new()).await };
+        if is_mount_point(&path, staging) {
+            mount_point::overwrite(&path, staging, generation.ok().flatten(), aside).await?;
+        } else {
+            // Not on another thread, where a rename could overlap the clean-up of a cancelled job.
+            if has_entries(&path)? {
+                fs::rename(&path, aside.await?)?;
+            }
+            fs::rename(staging.data(), &path)?;
         }
-        fs::rename(staging.data(), &path)?;
     }
     if !name.is_directory() {
         context.engine.0.expect_volume(&name.0);

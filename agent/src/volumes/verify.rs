@@ -16,7 +16,7 @@ use super::{Context, commands, images, within};
 
 const SPACE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What says nothing about the snapshot leaves it as uploaded.
+/// What says nothing about the snapshot leaves it as uploaded, unless the one before it was broken.
 pub(super) async fn run(context: &Context, job: VerifyJob) -> Result<OperationOutcome> {
     // The dump is in the repository now, and an earlier run of this job may have left files.
     let directory = empty_scratch(context, "verify").await?;
@@ -36,6 +36,13 @@ pub(super) async fn run(context: &Context, job: VerifyJob) -> Result<OperationOu
         Ok(Ok(())) => (SnapshotState::Verified, String::new()),
         Ok(Err(error)) if error.0.is_transient => return Err(error),
         Ok(Err(error)) => (SnapshotState::Broken, error.0.message),
+        Err(why) if job.is_required => {
+            let why = why.0.message;
+            (
+                SnapshotState::Broken,
+                format!("the one before it was, and this one could not be tried: {why}"),
+            )
+        }
         Err(why) => (SnapshotState::Uploaded, format!("it was not verified: {}", why.0.message)),
     };
     commands::remove_container(context).await?;

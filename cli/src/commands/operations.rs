@@ -35,7 +35,7 @@ pub struct FormatArgs {
 pub struct DetachArgs {
     /// Print the operation's number and do not wait
     #[arg(short, long)]
-    detach: bool,
+    pub detach: bool,
 }
 
 /// The description, and the services that will be stopped.

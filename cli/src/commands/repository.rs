@@ -151,7 +151,7 @@ pub async fn run(client: &Client, command: &RepositoryCommand) -> anyhow::Result
         }
         RepositoryCommand::Ls(args) => print(&printed(&args.format, &all, &table(&all))?),
         RepositoryCommand::Snapshots { name, format } => {
-            backups::list(client, &path(name, "/snapshots"), format).await
+            backups::list(client, &path(name, "/snapshots?all=1"), format).await
         }
         RepositoryCommand::Backup(args) => {
             follow(client, client.post(&path(&args.name, "/backup"), &()).await?, &args.detach)

@@ -128,6 +128,19 @@ pub fn database_directories(
     Some((directory, after))
 }
 
+/// Where below the root of the mount's volume a database is certain to look.
+#[must_use]
+pub fn database_subdirectory(task: &TaskSpec, mount: &Mount) -> Option<PathBuf> {
+    let container = task.container_spec.as_ref()?;
+    let image = container.image.trim_start_matches("docker.io/").trim_start_matches("library/");
+    let is_certain =
+        image.starts_with("postgres:") || !databases::configured_directories(container).is_empty();
+    let (directory, _) = database_directories(task, mount, task).filter(|_| is_certain)?;
+    let subpath = mount.volume_options.as_ref().map_or("", |it| it.subpath.trim_start_matches('/'));
+    let below = Path::new(subpath).join(directory.strip_prefix(&mount.target).ok()?);
+    below.to_str().is_some_and(|it| !it.is_empty() && !it.contains("{{")).then_some(below)
+}
+
 /// Whether the mount is a local volume that is declared exclusive, or in which a database would
 /// keep its data.
 fn keeps_data_in(container: &ContainerSpec, mount: &Mount) -> bool {

@@ -4,6 +4,7 @@
 //! when nobody has asked for a while. Every job may be repeated.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -148,6 +149,9 @@ pub struct FetchJob {
     /// Without a loader, the volume gets a dump as a file.
     #[serde(default)]
     pub accepts_dump_file: bool,
+    /// Where in these volumes the service's database looks. Without files there it would start empty.
+    #[serde(default)]
+    pub database_directories: BTreeMap<VolumeName, PathBuf>,
 }
 
 /// Restores a new snapshot into a scratch volume. Returns `outcome` with its state.
@@ -157,6 +161,8 @@ pub struct VerifyJob {
     pub outcome: OperationOutcome,
     pub loader: Option<DumpLoader>,
     pub check: Option<ContainerCommand>,
+    /// The backup fails if this node cannot try it.
+    pub is_required: bool,
     pub timeout: Millis,
 }
 

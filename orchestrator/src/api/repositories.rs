@@ -86,9 +86,16 @@ pub(super) async fn remove(
 pub(super) async fn snapshots(
     State(api): State<Api>,
     Path(name): Path<String>,
+    params: Params,
 ) -> Result<Response, ApiError> {
     let access = access(&*api.read().await?, &name)?;
-    Ok(json(StatusCode::OK, &snapshots_in(&api, &access).await?))
+    Ok(listed(snapshots_in(&api, &access).await?, &params))
+}
+
+/// Clients of 0.2.0 take every snapshot for a good one.
+pub(super) fn listed(mut snapshots: Vec<BackupSnapshot>, params: &Params) -> Response {
+    snapshots.retain(|it| it.state.is_good() || params.flag("all"));
+    json(StatusCode::OK, &snapshots)
 }
 
 pub(super) async fn check(

@@ -115,7 +115,7 @@ pub(super) async fn snapshots(
         return if found.is_empty() {
             Err(refusal.into())
         } else {
-            Ok(json(StatusCode::OK, &found))
+            Ok(repositories::listed(found, &params))
         };
     }
     let (targets, mut found) = (targets(&state, name)?, Vec::new());
@@ -132,7 +132,7 @@ pub(super) async fn snapshots(
                 .filter(|it| same.iter().any(|target| target.replica.to_string() == it.subject)),
         );
     }
-    Ok(json(StatusCode::OK, &found))
+    Ok(repositories::listed(found, &params))
 }
 
 pub(super) async fn restore(
@@ -143,6 +143,11 @@ pub(super) async fn restore(
     let targets = requests::targets(&state, &wish.name);
     let target = match targets.as_deref() {
         Ok([target]) => Some(target),
+        Ok(several)
+            if let Some(it) = several.iter().find(|it| it.replica.to_string() == wish.from) =>
+        {
+            Some(it)
+        }
         Ok(several) => {
             let replicas = Vec::from_iter(several.iter().map(|it| it.replica.to_string()));
             return Err(ApiError::bad_request(format!(

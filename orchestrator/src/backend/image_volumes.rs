@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use model::NodeId;
 use model::object::Task;
+use model::storage::data_path;
 use model::wire::volumes::{CALL, JobError, VolumeCall};
 use orchestrator_core::diagnosis::describe::slot_name;
 use orchestrator_core::state;
@@ -70,6 +71,19 @@ async fn problems_of(
             Coverage::Complete => {}
             Coverage::IfUnwritten => paths.push(volume.path),
             Coverage::Database(problem) => problems.push(problem),
+        }
+    }
+    for (volume, device) in rules::devices(state, task) {
+        let inspect = NodeCall::get(&format!("/volumes/{}", encoded(&volume)));
+        let found: Value = inspect.json(cluster, node).await?;
+        let place = found["Options"]["device"]
+            .as_str()
+            .or(found["Mountpoint"].as_str())
+            .unwrap_or_default();
+        if data_path(place) != data_path(&device) {
+            problems.push(format!(
+                "{name} has its data in {place}, and not in {device}, because volume {volume} has kept its first options. Put those back into driver_opts, or copy the data and give the volume a new name"
+            ));
         }
     }
     if !paths.is_empty() {

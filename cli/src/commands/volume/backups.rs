@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 use model::api::{BackupSnapshot, OperationStatus, VolumeRestoreRequest};
+use model::object::SnapshotState;
 
 use crate::ago::ago;
 use crate::client::{Client, encoded};
@@ -73,13 +74,21 @@ pub(super) async fn back_up(client: &Client, args: &BackupArgs) -> anyhow::Resul
         "/cluster-volumes/backup?name={}&verify={verify}&accept_data_loss={accept_data_loss}",
         encoded(&subject.name)
     );
-    follow(client, client.post(&path, &()).await.map_err(needs_newer_managers)?, &args.detach).await
+    let begun: Vec<OperationStatus> =
+        client.post(&path, &()).await.map_err(needs_newer_managers)?;
+    follow(client, begun.clone(), &args.detach).await?;
+    for OperationStatus { id, .. } in begun.iter().filter(|_| *verify && !args.detach.detach) {
+        let OperationStatus { outcome, .. } = client.get(&format!("/operations/{id}")).await?;
+        let why = printable(&outcome.reason);
+        anyhow::ensure!(outcome.state == SnapshotState::Verified, "the backup is saved, but {why}");
+    }
+    Ok(())
 }
 
 pub(super) async fn snapshots(client: &Client, args: &SnapshotsArgs) -> anyhow::Result<()> {
     list(
         client,
-        &format!("/cluster-volumes/snapshots?name={}", encoded(&args.subject.name)),
+        &format!("/cluster-volumes/snapshots?all=1&name={}", encoded(&args.subject.name)),
         &args.format,
     )
     .await

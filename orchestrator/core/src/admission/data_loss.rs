@@ -29,6 +29,7 @@ pub(super) struct Loss {
     mount: Mount,
     /// The new spec has it too.
     is_mounted: bool,
+    is_database: bool,
     /// Each with its host.
     copies: BTreeMap<VolumeName, String>,
     /// The source and the path in the container of what the service would use instead.
@@ -64,14 +65,15 @@ pub(super) fn find(
         copies.retain(|name, _| accepted.split(',').all(|it| it.trim() != name.0));
         if !copies.is_empty() {
             let is_mounted = will_be.task.mounts().any(|it| it.source == mount.source);
-            losses.push(Loss { mount: mount.clone(), is_mounted, copies, instead });
+            let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
+            losses.push(Loss { mount: mount.clone(), is_mounted, is_database, copies, instead });
         }
     }
     losses
 }
 
-/// For a service that a deploy drops while it creates others. One of the same image is its new
-/// name. While the old one stays, only a formerly anonymous volume counts, which no file names.
+/// For a service that a deploy drops while it creates others. One of the same image, or with data
+/// at the same path, is its new name. While the old one stays, only a formerly anonymous volume counts, which no file names.
 pub(super) fn of_renamed(
     state: &State,
     old: &Service,
@@ -81,7 +83,14 @@ pub(super) fn of_renamed(
     let image = |task: &TaskSpec| {
         task.container_spec.as_ref().map(|it| model::exclusive::image_name(it).to_owned())
     };
-    let heirs = created.iter().filter(|it| image(&it.task_template) == image(old.task()));
+    let paths = |task: &TaskSpec| {
+        let data = task.mounts().filter(|it| it.is_writable_data());
+        BTreeSet::from_iter(data.filter_map(|it| mounts::directory(&it.target)))
+    };
+    let heirs = created.iter().filter(|it| {
+        image(&it.task_template) == image(old.task())
+            || !paths(&it.task_template).is_disjoint(&paths(old.task()))
+    });
     let judged = heirs.map(|heir| {
         let mut losses = find(state, old, heir, &|_, _| false);
         losses.retain(|it| is_removed || model::anonymous::parse(&it.mount.source).is_some());
@@ -126,15 +135,17 @@ impl Loss {
             );
         }
         let change = if *source == self.mount.source || source.is_empty() {
-            format!("its database would look in {path}, and not find it there")
+            format!("it would look in {path}, and not find it there")
         } else {
             format!("it would have {source} at {path} instead")
         };
-        let way = if *source == self.mount.source {
+        let way = if *source == self.mount.source && self.is_database {
             format!(
                 "leave the mount at {target} and the data directory as they are; a new major \
                  version needs the database's own upgrade, or a dump"
             )
+        } else if *source == self.mount.source {
+            format!("leave the mount at {target}")
         } else if self.mount.r#type == "volume" {
             format!(
                 "mount that volume at {target}; in a Compose file, declare it with `name: {name}` \
@@ -170,15 +181,16 @@ struct MountChange<'a> {
 }
 
 impl MountChange<'_> {
-    /// What the service would use in place of the mount's data, unless that is the same data. Only
-    /// a database is known to need a mount that is dropped, or that moves to another path.
+    /// What the service would use in place of the mount's data, unless that is the same data.
     fn displacement(&self, expand: &dyn Fn(&str) -> String) -> Option<(String, PathBuf)> {
         let (from, candidates) =
             match database_directories(&self.was.task, self.mount, self.will_be) {
                 Some(directories) => directories,
                 None => {
                     let target = PathBuf::from(&self.mount.target);
-                    self.replacement()?;
+                    if self.replacement().is_none() && !self.is_still_needed() {
+                        return None;
+                    }
                     (target.clone(), vec![target])
                 }
             };
@@ -193,11 +205,27 @@ impl MountChange<'_> {
         Some((source.unwrap_or_default(), path))
     }
 
-    /// A new volume inside of the mount, which hides what the service has written there.
+    /// Whether the program will look for a mount that is dropped, or moves to another path. It does
+    /// unless something that may tell it otherwise changes too, or a tmpfs takes the place.
+    fn is_still_needed(&self) -> bool {
+        let program = |task: &TaskSpec| {
+            let it = task.container_spec.clone()?;
+            let image = model::exclusive::image_name(&it).to_owned();
+            Some((image, it.command, it.args, it.env, it.configs, it.dir))
+        };
+        let cover = innermost_mount(self.will_be, Path::new(&self.mount.target));
+        mounts::directory(&self.mount.target).is_some()
+            && cover.is_none_or(Mount::is_writable_data)
+            && program(&self.was.task) == program(self.will_be)
+    }
+
+    /// A new volume or empty directory inside of the mount, which hides what the service has written there.
     fn cover(&self) -> Option<(String, PathBuf)> {
         let new = self.will_be.mounts().find(|it| {
-            it.is_local_volume()
+            (it.is_local_volume()
+                || it.bind_options.as_ref().is_some_and(|it| it.create_mountpoint))
                 && it.is_writable_data()
+                && !Path::new(&it.source).starts_with(&self.mount.source)
                 && model::anonymous::parse(&it.source).is_none()
                 && mounts::directory(&it.target).is_some()
                 && Path::new(&it.target) != Path::new(&self.mount.target)
@@ -224,7 +252,7 @@ impl MountChange<'_> {
         let mut own = self.was.clone();
         own.task.container_spec.iter_mut().for_each(|it| it.mounts = vec![self.mount.clone()]);
         let slots: BTreeSet<Slot> = match mounts::replicas(old) {
-            Some(count) => (0..=count.max(1)).map(Slot::Replica).collect(),
+            Some(_) => &volumes::slots::current(state, old) | &[Slot::Replica(0)].into(),
             None => state.tasks_of(old.id).filter(|it| it.has_run()).map(|it| it.slot).collect(),
         };
         let mut lost = BTreeMap::new();
@@ -268,10 +296,14 @@ impl MountChange<'_> {
                 .generation
                 .as_ref()
                 .is_none_or(|it| it.timeline.marks == 0 && it.ancestors.is_empty())
-            && self.replacement().is_some_and(is_prepared)
+            && self.replacement().is_none_or(is_prepared)
             && self.old.settings.backup.is_none()
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
-        has_never_worked || is_configuration || copy.content == VolumeContent::Shared
+        // As when a mount is corrected that was at the wrong path.
+        let was_unused = copy.content == VolumeContent::Empty
+            && self.replacement().is_none()
+            && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
+        has_never_worked || was_unused || is_configuration || copy.content == VolumeContent::Shared
     }
 }
 

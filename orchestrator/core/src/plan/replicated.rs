@@ -3,18 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::NodeId;
 use model::object::{Slot, TemplateVersion};
-use model::{Millis, NodeId, Timestamp};
 
 use super::rollout;
 use super::service::remove;
 use super::service_plan::{ServicePlan, TaskStart};
 use super::slots::SlotView;
 use crate::volumes;
-
-/// Data made within this time counts as equally old, so that replicas that were deployed together
-/// go from the highest number down, whichever of them started first.
-const SAME_AGE: Millis = Millis::from_secs(60);
 
 /// Returns the slots that remain, without the settled ones. With `stable` the update is held, and new slots get that template.
 pub(super) fn plan<'a>(
@@ -34,8 +30,14 @@ pub(super) fn plan<'a>(
     }
     let missing = wanted.saturating_sub(kept.len());
     let taken: BTreeSet<Slot> = kept.iter().map(|v| v.slot).collect();
-    let free = work.cache.unsettled_from(1).filter(|slot| !taken.contains(slot));
-    let free: BTreeSet<Slot> = free.take(missing).collect();
+    // After a stop, a removal or a recovery, it goes on with the data that scaling down had kept.
+    let mut former = Vec::new();
+    if missing as u64 == replicas {
+        former = volumes::slots::with_data(work.plan_builder.state, work.service);
+    }
+    let free =
+        work.cache.unsettled_from(1).filter(|it| !taken.contains(it) && !former.contains(it));
+    let free: BTreeSet<Slot> = former.iter().copied().chain(free).take(missing).collect();
     let filled: Vec<&SlotView<'a>> = views.iter().filter(|v| free.contains(&v.slot)).collect();
     match stable {
         Some(_) => rollout::hold(work, &kept),
@@ -76,33 +78,18 @@ fn surplus(work: &ServicePlan<'_, '_>, held: &[&SlotView<'_>], number: usize) ->
     }
     ranked.sort_unstable();
     let without_data = ranked.into_iter().rev().map(|(_, _, slot)| slot);
-    without_data.chain(newest_first(with_data)).take(number).collect()
-}
-
-fn newest_first(mut slots: Vec<(Timestamp, Slot)>) -> impl Iterator<Item = Slot> {
-    slots.sort_unstable();
-    let mut first_of_age: Option<Timestamp> = None;
-    for (since, _) in &mut slots {
-        *since = first_of_age.filter(|first| *first + SAME_AGE >= *since).unwrap_or(*since);
-        first_of_age = Some(*since);
-    }
-    slots.sort_unstable();
-    slots.into_iter().rev().map(|(_, slot)| slot)
+    without_data
+        .chain(volumes::slots::oldest_first(with_data).into_iter().rev())
+        .take(number)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use model::Millis;
     use model::spec::ServiceMode;
 
-    use super::*;
     use crate::test_kit::{TestCluster, web};
-
-    #[test]
-    fn newer_data_goes_first_and_equally_old_data_by_number() {
-        let slots = [(900_000, 1), (3_000, 2), (1_000, 3), (2_000, 4)];
-        let slots = slots.map(|(since, number)| (Timestamp(since), Slot::Replica(number)));
-        assert!(newest_first(slots.to_vec()).eq([1, 4, 3, 2].map(Slot::Replica)));
-    }
 
     #[test]
     fn scale_down_keeps_waiting_slot_with_oldest_data() {

@@ -13,7 +13,7 @@ use model::spec::Mount;
 use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
-use super::{location, mounts};
+use super::{location, mounts, slots};
 use crate::State;
 use crate::upgrade::Feature;
 
@@ -27,7 +27,7 @@ pub struct BackupTarget<'a> {
     pub volumes: Vec<VolumeName>,
 }
 
-/// Replicas that share a copy count once. A service that is scaled to 0 keeps all that have data.
+/// Replicas that share a copy count once.
 #[must_use]
 pub fn targets<'a>(state: &State, service: &'a Service) -> Vec<BackupTarget<'a>> {
     let policy = service.settings.backup.as_deref().filter(|_| service.removed.is_none());
@@ -36,11 +36,8 @@ pub fn targets<'a>(state: &State, service: &'a Service) -> Vec<BackupTarget<'a>>
         return Vec::new();
     };
     let mut found: Vec<BackupTarget<'a>> = Vec::new();
-    let has_data =
-        |slot: &u64| *slot == 1 || !state.claims_of(&service.spec.name, *slot).is_empty();
-    let count = mounts::replicas(service).filter(|it| *it > 0);
-    for number in (1..).take_while(|it| count.map_or_else(|| has_data(it), |count| *it <= count)) {
-        let slot = Slot::Replica(number);
+    for slot in slots::current(state, service) {
+        let Slot::Replica(number) = slot else { continue };
         let mut claims = location::own_claims(state, service, &saved, slot);
         claims.retain(|(_, claim)| claim.since.is_some());
         let node = claims.first().map(|(copy, _)| copy.node);

@@ -102,3 +102,11 @@ pub fn describe(task_name: &str, paths: &[String]) -> String {
          the data back. If it is disposable, mount a tmpfs there"
     )
 }
+
+/// The task's volumes that stand for a directory, each with that directory. An engine ignores it
+/// for a volume that exists, whose data is then not where backups and moves look.
+#[must_use]
+pub fn devices(state: &State, task: &Task) -> Vec<(String, String)> {
+    let all = mounts::of_task(state, task).into_iter().filter(|it| it.writes);
+    all.filter_map(|it| Some((it.name.0, it.device?.0))).collect()
+}

@@ -17,6 +17,7 @@ pub mod operations;
 pub mod recovery;
 pub mod requests;
 pub mod restores;
+pub(crate) mod slots;
 
 use std::sync::Arc;
 

@@ -46,7 +46,7 @@ pub fn check(state: &State, change: &VolumeChange) -> Result<(), Refusal> {
                 format!("{} is backed up to {name}; change its x-backup first", it.spec.name)
             }));
         }
-        VolumeChange::Begin(spec) if state.active_operations().any(|it| it.spec == *spec) => {}
+        VolumeChange::Begin(spec) if state.equal_operation(spec).is_some() => {}
         VolumeChange::Begin(spec) => problems = start_problems(state, spec),
         VolumeChange::Step { number, step, result: StepResult::Cancelled } => {
             if step.phase.is_final() {

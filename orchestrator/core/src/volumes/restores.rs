@@ -1,11 +1,11 @@
 //! Chooses the snapshot of a restore, the volumes that it fills, and the node.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
-use model::object::{Node, OperationKind, OperationSpec, Replica};
+use model::object::{Node, OperationKind, OperationSpec, Replica, Service};
 use model::storage::VolumeName;
 
 use crate::State;
@@ -285,9 +285,38 @@ fn replaced(
             "that would also replace {}; to restore them together, name {replica}. Otherwise {INTO}",
             few(&others)
         ))
+    } else if let Some((name, other)) = volumes
+        .iter()
+        .filter(|it| !is_named(it))
+        .find_map(|it| Some((it, neighbour(state, target, it)?)))
+    {
+        Err(format!(
+            "that would also replace what {other} keeps in its own part of {name}; to restore all of it, name {} with --from {replica}. Otherwise {INTO}",
+            name.0
+        ))
     } else {
         Ok((volumes, saved_as))
     }
+}
+
+/// Another service with data in the volume that the target does not mount, as with `subpath`.
+fn neighbour<'a>(
+    state: &'a State,
+    target: &BackupTarget<'_>,
+    name: &VolumeName,
+) -> Option<&'a str> {
+    let copy =
+        state.volume(name, target.node?).filter(|it| it.is_intact() && is_ready(state, it.node))?;
+    let parts = |service: &Service| {
+        let mounts = service.task().mounts().filter(|it| it.source == name.0);
+        Vec::from_iter(
+            mounts.map(|it| PathBuf::from(it.volume_options.as_ref().map_or("", |it| &it.subpath))),
+        )
+    };
+    let own = parts(target.service);
+    let mut others = copy.writers().filter_map(|it| state.service_named(&it.service));
+    let is_apart = |part: &PathBuf| !own.is_empty() && own.iter().all(|it| !part.starts_with(it));
+    others.find(|it| parts(it).iter().any(is_apart)).map(|it| &*it.spec.name)
 }
 
 /// For the target's volumes, those of the snapshot that were at the same mount point. Snapshots of

@@ -385,7 +385,7 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
             .query(&[text("name").required(), flag("verify"), flag("accept_data_loss")])
             .returns::<Vec<api::OperationStatus>>(),
         VolumeSnapshots => serve(route, volume_operations::snapshots, "List a service's snapshots")
-            .query(&[text("name").required()])
+            .query(&[text("name").required(), flag("all")])
             .returns::<Vec<api::BackupSnapshot>>(),
         VolumeRestore => serve(route, volume_operations::restore, "Restore a snapshot")
             .takes::<api::VolumeRestoreRequest>()
@@ -409,6 +409,7 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
         RepositoryRemove => serve(route, repositories::remove, "Forget a repository").status(204),
         RepositorySnapshots => {
             serve(route, repositories::snapshots, "List a repository's snapshots")
+                .query(&[flag("all")])
                 .returns::<Vec<api::BackupSnapshot>>()
         }
         RepositoryCheck => serve(route, repositories::check, "Check and prune a repository")

@@ -104,6 +104,10 @@ fn update_and_deploy_refuse_other_data_without_consent() {
         ("app a:/d b:/e", "app b:/d a:/e", "volume a"),
         ("app a:/d/e", "app b:/d", "volume a"),
         ("app a:/d", "app a:/d b:/d/uploads", "volume a"),
+        ("app a:/d", "app a:/d /b+:/d/uploads", "volume a"),
+        ("app a:/d", "app:2 a:/e", "volume a"),
+        ("app a:/d b:/e", "app b:/e", "volume a"),
+        ("app a:/d/uploads b:/d", "app b:/d", "volume a"),
         ("app a:/d", "app a{{.Task.Slot}}:/d", "volume a"),
         ("app /a+:/d", "app /given:/d", "directory /a"),
         ("app /given:/d", "app /b+:/d", "directory /given"),
@@ -139,10 +143,11 @@ fn update_and_deploy_refuse_other_data_without_consent() {
 fn ordinary_changes_pass() {
     for (old, new) in [
         ("app a:/d", "app:2 a:/d b:/e"),
-        ("app a:/cache b:/d", "app b:/d"),
-        ("app a:/d/cache b:/d", "app b:/d"),
+        ("app a:/uploads b:/d", "app b:/d STORAGE=s3"),
+        ("app /given:/src", "app"),
+        ("app a:/d", "app a:/d /given:/d/theme"),
         ("app a:/cache", "app tmpfs:/cache"),
-        ("app a:/d", "app a:/e"),
+        ("app a:/d", "app a:/e DATA=/e"),
         ("app a:/var/log/app", "app b:/var/log/app"),
         ("app /given:/conf", "app /next:/conf"),
         ("app /a/b+:/d/b", "app /a+:/d"),
@@ -152,7 +157,6 @@ fn ordinary_changes_pass() {
         ("postgres:17 a:PG/data", "postgres:18 a:PG/data PGDATA=PG/data"),
         ("postgres:17 a:PG/data", "postgres:17 a:/pg PGDATA=/pg"),
         ("postgres a:/pg PGDATA=/pg", "postgres a:PG/data"),
-        ("postgres:17 a:PG/data b:/backups", "postgres:17 a:PG/data"),
         ("redis:7", "redis:8 a:/other"),
         ("redis", "redis db.1.anonymous.data:/data"),
     ] {
@@ -246,6 +250,8 @@ fn service_is_not_renamed_together_with_its_volume() {
         deploy(&mut running(FeatureLevel::LATEST, "app a:/d"), &[spec("new", line)], &options)
     };
     assert!(renamed("app b:/d", Prune::Services).is_err_and(|it| it.contains("volume a on m1")));
+    renamed("fork b:/d", Prune::Services).expect_err("its image has another name too");
+    renamed("other b:/e", Prune::Services).expect("another service");
     renamed("app a:/d", Prune::Services).expect("the same data");
     renamed("app b:/d", Prune::Nothing).expect("a second service");
 }
@@ -269,5 +275,14 @@ fn directory_whose_files_have_changed_or_moved_is_no_configuration() {
             .propose(Command::ReportVolumes { node, changes, is_complete: true })
             .expect("written");
         assert_eq!(update(&world, spec("db", "app /next:/d"), false).is_ok(), passes);
+    }
+}
+
+#[test]
+fn empty_volume_may_be_dropped_or_moved() {
+    let mut world = running(FeatureLevel::LATEST, "app a:/wrong");
+    report(&mut world, "a", VolumeContent::Empty);
+    for new in ["app a:/right", "app"] {
+        assert_eq!(update(&world, spec("db", new), false), Ok(()), "{new}");
     }
 }

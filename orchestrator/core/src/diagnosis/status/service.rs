@@ -99,8 +99,11 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         conflicts.chain(backups).map(|(summary, remedy)| problem(Warning, summary, remedy)),
     );
     found.extend(without_backup(state, service));
-    let vanished = volumes::vanished(state, service).into_iter();
-    found.extend(vanished.map(|(summary, remedy)| problem(Critical, summary, remedy)));
+    let mut vanished = volumes::vanished(state, service);
+    vanished.retain(|(_, remedy)| {
+        found.iter().all(|it| it.remedy != *remedy || it.severity != Critical)
+    });
+    found.extend(vanished.into_iter().map(|(summary, remedy)| problem(Critical, summary, remedy)));
     let warnings = warnings(state, service).into_iter().take(3);
     found.extend(warnings.map(|text| problem(Warning, format!("{name}: {text}."), "")));
     found

@@ -246,6 +246,20 @@ fn finalizing_keeps_places_of_level_2() {
 }
 
 #[test]
+fn stopped_service_waits_for_a_volume_that_was_missing_when_the_upgrade_was_finalized() {
+    let mut world = TestCluster::at_level(FeatureLevel::V2, 2);
+    create(&mut world, "db", 1, volume(false), &["node.hostname==w1"]);
+    world.settle();
+    pin(&mut world, "w1", 0);
+    world.advance(Millis::from_secs(15));
+    world.propose(Command::RaiseLevel { to: FeatureLevel::LATEST }).expect("finalized");
+    scan(&mut world, &[]);
+    pin(&mut world, "w2", 1);
+    scan(&mut world, &[]);
+    assert!(why(&world).contains("w1"), "{}", world.show("db"));
+}
+
+#[test]
 fn emptied_directory_stops_only_a_database() {
     for (target, waits) in [("/var/lib/mysql", true), ("/spool", false)] {
         let mut world = cluster();

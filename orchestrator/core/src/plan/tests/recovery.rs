@@ -162,6 +162,31 @@ fn lost_data_comes_from_the_snapshot_that_its_replica_had_gone_back_to() {
 }
 
 #[test]
+fn volume_that_two_services_back_up_comes_from_the_newer_snapshot() {
+    let mut lost = cluster();
+    deploy(&mut lost, &[volume(false)], &[DATA]);
+    let mut worker = json!(lost.state.service_named("db").expect("db").spec);
+    worker["Name"] = json!("worker");
+    lost.create(&worker.to_string());
+    scan(&mut lost, &[DATA]);
+    let saved = Backup { cluster_id: "lost".into(), ..backup::take(&lost.state) };
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[]);
+    for (older, newer) in [("db.1", "worker.1"), ("worker.1", "db.1")] {
+        let all = [(older, 1), (newer, 2)].map(|(subject, time)| BackupSnapshot {
+            subject: subject.into(),
+            time: model::api::Moment(model::Timestamp(time)),
+            ..snapshot()
+        });
+        let plans = [older, newer].map(|name| {
+            let targets = requests::targets(&world.state, name).expect("a target");
+            recovery::plan(&world.state, &saved, &targets[0], &all)
+        });
+        assert!(matches!(plans, [Ok(DataPlan::Nothing), Ok(DataPlan::Restore(_))]), "{plans:?}");
+    }
+}
+
+#[test]
 fn service_whose_later_snapshot_has_another_volume_is_named() {
     let saved = lost_cluster(&[volume(false)], &[DATA]);
     let mut world = restored(&saved, &[]);

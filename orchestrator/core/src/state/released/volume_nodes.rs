@@ -4,14 +4,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::object::{Service, Slot, Task, VolumeClaim, VolumeNodes};
+use model::object::{
+    Service, Slot, Task, Template, Volume, VolumeClaim, VolumeContent, VolumeNodes,
+};
 use model::storage::VolumeName;
 use model::{FeatureLevel, NodeId};
 
 use super::task_volumes::{self, volumes_of};
 use crate::state::State;
 use crate::state::transaction::Transaction;
-use crate::volumes::{created_names, mounts};
+use crate::volumes::{created_names, local_volumes, mounts};
 
 /// The maximum number of services remembered; the oldest is evicted first.
 const MAX_SERVICES: usize = 4_096;
@@ -68,6 +70,21 @@ impl Transaction<'_> {
     }
 }
 
+/// Whether the service is stopped, and the slot's containers on the node have had all of the template's volumes.
+fn has_had_volumes(
+    state: &State,
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+    node: NodeId,
+) -> bool {
+    let tasks = || state.tasks_in(service.id, slot);
+    let known = state.cluster().and_then(|it| it.volumes.get(&service.spec.name));
+    let mut had = BTreeSet::from_iter(known.into_iter().flat_map(|it| &it.volumes).map(|it| &**it));
+    had.extend(tasks().filter(|it| it.node == Some(node)).flat_map(|it| volumes_of(service, it)));
+    mounts::replicas(service) == Some(0) && local_volumes(template).all(|it| had.contains(it))
+}
+
 impl State {
     /// The level has risen to one with records of volumes.
     pub(super) fn migrate_volumes(&mut self) {
@@ -98,6 +115,8 @@ impl State {
         if let Some(node) = home.and_then(|id| before.node(id)) {
             let there = before.tasks_in(service.id, slot).filter(|task| task.node == home);
             let created: Vec<VolumeName> = there.flat_map(|it| created_names(it)).collect();
+            let was_created = self.level >= FeatureLevel::V4
+                && has_had_volumes(before, service, template, slot, node.id);
             for mount in mounts::of(service, template, slot, Some(&**node)) {
                 let claim = VolumeClaim {
                     service: service.spec.name.clone(),
@@ -110,6 +129,15 @@ impl State {
                 };
                 if !mount.name.is_directory() || created.contains(&mount.name) {
                     self.add_migrated(&mount.name, node.id, claim);
+                }
+                // If the first inventory lacks it, it has vanished.
+                if was_created
+                    && mount.writes
+                    && !mount.name.is_directory()
+                    && mount.device.is_none()
+                {
+                    let known = self.volume_or_new(&mount.name, node);
+                    self.put_volume(Volume { content: VolumeContent::Empty, ..known });
                 }
             }
         }

@@ -11,6 +11,7 @@ mod holds;
 mod inventory;
 mod operations;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -108,6 +109,12 @@ impl State {
         let keys = keys.take_while(|key| key.0 == service && key.1 == slot);
         let volumes = keys.filter_map(|key| self.volumes.get(&key.2));
         volumes.filter_map(|volume| Some((&**volume, volume.claim(service, slot)?))).collect()
+    }
+
+    /// The service's slots that have a claim.
+    pub(crate) fn claiming_slots(&self, service: &str) -> BTreeSet<u64> {
+        let keys = self.index.volumes.by_slot.range((service.to_owned(), 0, FIRST_KEY)..);
+        keys.take_while(|key| key.0 == service).map(|key| key.1).collect()
     }
 
     /// The vanished and replaced copies that the service wrote to.

@@ -34,6 +34,18 @@ impl State {
         self.operations().filter(|it| !it.step.phase.is_final())
     }
 
+    /// The one that a repeated request joins. A backup that has begun lacks what was written since.
+    pub(crate) fn equal_operation(&self, spec: &OperationSpec) -> Option<&Arc<Operation>> {
+        let must_be_new = self.has(Feature::VerifiedBackups)
+            && matches!(
+                spec.kind,
+                OperationKind::Backup { .. } | OperationKind::ClusterBackup { .. }
+            );
+        self.active_operations().find(|it| {
+            it.spec == *spec && (!must_be_new || it.step.phase == OperationPhase::Queued)
+        })
+    }
+
     /// The operation of this number.
     #[must_use]
     pub fn operation(&self, number: u64) -> Option<&Arc<Operation>> {
@@ -161,7 +173,7 @@ impl Transaction<'_> {
     fn begin_operation(&mut self, spec: &OperationSpec, parent: Option<&Operation>) -> Response {
         let created =
             |number: u64| Response::Created { id: Id(number.into()), warnings: Vec::new() };
-        if let Some(same) = self.state.active_operations().find(|it| it.spec == *spec) {
+        if let Some(same) = self.state.equal_operation(spec) {
             return created(same.number);
         }
         let number = self.state.operations.get_max().map_or(1, |(last, _)| last + 1);

@@ -71,6 +71,16 @@ fn backups_are_verified_until_one_passes_and_then_monthly() {
 }
 
 #[test]
+fn backup_after_a_broken_one_counts_only_if_it_is_verified() {
+    for (before, expected) in [(SnapshotState::Uploaded, false), (SnapshotState::Broken, true)] {
+        let mut world = cluster();
+        back_up(&mut world, before);
+        let job = job_at(&mut world, Verifying);
+        assert!(matches!(job, VolumeJob::Verify(it) if it.is_required == expected));
+    }
+}
+
+#[test]
 fn suspect_or_broken_backup_is_a_problem_until_a_good_one_follows() {
     for (state, advice) in
         [(SnapshotState::Suspect, "--accept-data-loss"), (SnapshotState::Broken, "under x-backup")]
@@ -317,8 +327,8 @@ fn cluster_is_backed_up_after_a_service_has_switched_to_other_data() {
     }
 }
 
-#[test]
-fn stopped_service_has_a_backup_for_each_replica_with_data() {
+/// `ring` has two replicas with a volume each.
+fn ring() -> TestCluster {
     let mut world = cluster();
     let labels = &world.state.service_named("db").expect("db").spec.labels;
     let mounts = [json!({"Type": "volume", "Source": "v{{.Task.Slot}}", "Target": "/v"})];
@@ -327,7 +337,81 @@ fn stopped_service_has_a_backup_for_each_replica_with_data() {
     let spec = json!({"Name": "ring", "Labels": labels, "Mode": mode, "TaskTemplate": task});
     world.create(&spec.to_string());
     world.advance(Millis::from_secs(30));
-    world.update("ring", |spec| spec.mode = model::spec::ServiceMode::replicated(0));
-    world.advance(Millis::from_secs(30));
-    assert_eq!(requests::targets(&world.state, "ring").expect("targets").len(), 2);
+    world
+}
+
+/// Returns the slots that are backed up then.
+fn scale_ring(world: &mut TestCluster, replicas: u64) -> Vec<u64> {
+    world.update("ring", |spec| spec.mode = model::spec::ServiceMode::replicated(replicas));
+    world.advance(Millis::from_secs(90));
+    let targets = requests::targets(&world.state, "ring").expect("targets");
+    targets.iter().map(|it| it.replica.slot).collect()
+}
+
+#[test]
+fn stopped_service_has_a_backup_for_each_replica_with_data() {
+    assert_eq!(scale_ring(&mut ring(), 0), [1, 2]);
+}
+
+#[test]
+fn replica_that_scaling_down_has_kept_is_backed_up_and_starts_again() {
+    let mut world = ring();
+    scale_ring(&mut world, 0);
+    let name = model::storage::VolumeName("v1".into());
+    let node = world.state.volumes_named(&name).next().expect("a copy").node;
+    world.propose(crate::command::Command::ForgetVolume { name, node }).expect("forgotten");
+    scale_ring(&mut world, 2);
+    assert_eq!(scale_ring(&mut world, 1), [2]);
+    scale_ring(&mut world, 0);
+    assert_eq!(scale_ring(&mut world, 1), [2]);
+    assert!(world.running("ring").starts_with("2 running"));
+}
+
+#[test]
+fn request_joins_only_a_backup_that_has_not_begun() {
+    let mut world = cluster();
+    for _ in 0..2 {
+        begin(&mut world, backup);
+    }
+    assert_eq!(last(&world).number, 1);
+    run_until(&mut world, Verifying);
+    begin(&mut world, backup);
+    assert_eq!(finish(&mut world, 2, 1), Queued);
+}
+
+#[test]
+fn restore_of_a_service_spares_the_subpath_of_another() {
+    let mut world = cluster();
+    for name in ["db", "reader"] {
+        world.update(name, |spec| {
+            spec.labels.insert(model::spec::ACCEPT_DATA_LOSS_LABEL.into(), "wal".into());
+            let container = spec.task_template.container_spec.as_mut().expect("a container");
+            let mount = container.mounts.last_mut().expect("wal");
+            mount.volume_options.get_or_insert_default().subpath = name.into();
+        });
+    }
+    let volumes = [("wal".to_owned(), String::new())].into();
+    let snapshot = BackupSnapshot { volumes, ..Default::default() };
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let [of_service, of_volume] = ["db", "wal"].map(|name| {
+        let request = VolumeRestoreRequest { name: name.into(), ..Default::default() };
+        restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request)
+    });
+    assert!(of_service.is_err_and(|it| it.to_string().contains("what reader keeps")));
+    of_volume.expect("all of it was asked for");
+}
+
+#[test]
+fn restore_must_fill_the_directory_in_which_the_database_looks() {
+    let mut world = cluster();
+    begin(&mut world, |it| restore(it, &["data", "wal"]));
+    world.update("db", |spec| {
+        let container = spec.task_template.container_spec.as_mut().expect("a container");
+        container.env = vec!["PGDATA=/data/pg".into()];
+    });
+    let keys = jobs::Keys { node_password: str::to_owned, seal: |_, _| Ok(String::new()) };
+    let Ok(VolumeJob::Fetch(job)) = jobs::build(&world.state, &last(&world), keys) else {
+        panic!("another job")
+    };
+    assert_eq!(json!(job.database_directories), json!({"data": "pg"}));
 }

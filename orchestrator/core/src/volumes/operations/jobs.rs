@@ -1,14 +1,16 @@
 //! The job that an operation's node gets for the current step.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use model::automation::{BackupMode, BackupPolicy, Retention};
+use model::exclusive::database_subdirectory;
 use model::object::OperationPhase::{
     Checking, Completing, Dumping, Installing, Syncing, Verifying,
 };
 use model::object::{
     Operation, OperationKind, OperationSpec, Replica, RepositoryAccess, Service, Slot,
-    VolumeContent,
+    SnapshotState, VolumeContent,
 };
 use model::storage::VolumeName;
 use model::wire::volumes::{
@@ -88,6 +90,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJ
     };
     let options = spec.kind.backup_options();
     let outcome = operation.outcome.clone();
+    let record = spec.kind.subject().and_then(|it| state.repository(repository)?.record(&it));
     Ok(match (&spec.kind, phase) {
         _ if phase.is_final() => VolumeJob::CleanUp { volumes },
         (OperationKind::Revert | OperationKind::Drain { .. } | OperationKind::Recovery(_), _) => {
@@ -125,6 +128,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJ
                 outcome,
                 loader: loader(state, replica, spec.node),
                 check: check.map(|it| ContainerCommand { directory, ..it }),
+                is_required: record.is_some_and(|it| it.state == SnapshotState::Broken),
                 timeout: policy.timeout.max(MIN_VERIFY_TIMEOUT),
             })
         }
@@ -136,9 +140,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJ
                 retention: policy.retention,
                 is_manual: options.is_some_and(|it| it.is_manual),
                 comparison: options.filter(|it| !it.accepts_loss).map(|_| {
-                    let record = state.repository(repository).zip(spec.kind.subject());
-                    let restored = record.and_then(|(it, of)| it.record(&of)?.restored.clone());
-                    let restored = restored.map(|it| it.id);
+                    let restored = record.and_then(|it| Some(it.restored.as_ref()?.id.clone()));
                     Comparison { max_shrink: policy.max_shrink, restored }
                 }),
             }
@@ -184,6 +186,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJ
                 images: images(state, spec),
                 loader: loader(state, replica, spec.node),
                 accepts_dump_file: rehearsal.is_some(),
+                database_directories: database_directories(state, &spec.kind, replica),
                 absent: Vec::from_iter(volumes.into_iter().filter(|name| {
                     state
                         .volume(name, spec.node)
@@ -260,10 +263,25 @@ fn command(
 }
 
 fn mount_points(state: &State, kind: &OperationKind) -> BTreeMap<VolumeName, String> {
-    let OperationKind::Backup { replica, .. } = kind else { return BTreeMap::new() };
+    let (OperationKind::Backup { replica, .. } | OperationKind::Restore { replica, .. }) = kind
+    else {
+        return BTreeMap::new();
+    };
     let targets = state.service_named(&replica.service).map(|it| backups::targets(state, it));
     let own = targets.into_iter().flatten().find(|it| it.replica == *replica);
     own.map(|it| it.mount_points(state)).unwrap_or_default()
+}
+
+fn database_directories(
+    state: &State,
+    kind: &OperationKind,
+    of: &Replica,
+) -> BTreeMap<VolumeName, PathBuf> {
+    let found = mount_points(state, kind).into_iter().filter_map(|(name, point)| {
+        let task = state.service_named(&of.service)?.task();
+        Some((name, database_subdirectory(task, task.mounts().find(|it| it.target == point)?)?))
+    });
+    found.collect()
 }
 
 /// The images that the operation's node may ask for. A cluster's backup takes those that no registry

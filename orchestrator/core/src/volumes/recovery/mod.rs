@@ -28,7 +28,8 @@ use crate::volumes::{catalog, generations};
 /// What a replica needs.
 #[derive(Debug, PartialEq)]
 pub enum DataPlan {
-    /// Its data has survived or has been restored, or there is no snapshot that it lacks.
+    /// Its data has survived or has been restored, another service restores it, or there is no
+    /// snapshot that it lacks.
     Nothing,
     /// The restore of this number is under way.
     Follow(u64),
@@ -55,6 +56,9 @@ pub fn plan(
         return check_restored(state, backup, target, snapshots).map(|()| DataPlan::Nothing);
     };
     check_gone(state, lost)?;
+    if is_left_to_another(state, backup, target, lost, snapshots) {
+        return Ok(DataPlan::Nothing);
+    }
     let snapshot = restored_snapshot(backup, snapshots, replica)
         .unwrap_or_else(|| newest_snapshot(snapshots, replica, &backup.cluster_id))
         .map_err(|it| format!("{replica}: {it}. To start empty: {}", forget_command(lost)))?;
@@ -106,6 +110,27 @@ pub fn plan(
             let command = restore_command(target, snapshot);
             format!("{replica} was not restored: {why}. To restore it yourself: {command}")
         })
+}
+
+/// Whether another service that backs the same copy up has saved or restored it later.
+fn is_left_to_another(
+    state: &State,
+    backup: &Backup,
+    target: &BackupTarget<'_>,
+    lost: &Volume,
+    snapshots: &[BackupSnapshot],
+) -> bool {
+    let rank = |it: &BackupTarget<'_>| {
+        let saved = last_snapshot(snapshots, &it.replica, &backup.cluster_id).map(|it| it.time.0);
+        saved.max(backup.restored.get(&it.replica.to_string()).map(|it| it.at))
+    };
+    let services = lost.writers().filter_map(|it| state.service_named(&it.service));
+    services.flat_map(|it| targets(state, it)).any(|other| {
+        other.policy.repository == target.policy.repository
+            && other.node == target.node
+            && other.volumes.contains(&lost.name)
+            && rank(&other) > rank(target)
+    })
 }
 
 /// The snapshot that the replica had gone back to, if it has made none since.
