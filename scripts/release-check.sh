@@ -48,7 +48,7 @@ flock --nonblock 9 || refuse "another run is using this checkout"
 # The caller's settings could narrow a suite, or point it at the programs of another commit.
 # Those that `make help` shows are taken from there.
 # shellcheck disable=SC2046
-unset MAKEFLAGS OLD MANAGERS SHOP_LAB "${!SWARMCTL_@}" $(sed -n 's/^[a-z-]*:.*##//p' Makefile | grep -oP '\b[A-Z_]+(?==)')
+unset MAKEFLAGS GNUMAKEFLAGS CARGO RAFT_SEEDS OLD MANAGERS SHOP_LAB "${!SWARMCTL_@}" $(sed -n 's/^[a-z-]*:.*##//p' Makefile | grep -oP '\b[A-Z_]+(?==)')
 
 result_of() { # suite: prints its result, a tab and its seconds
   cat "$results/$1.result" 2>/dev/null || printf 'not run\t\n'
@@ -61,6 +61,7 @@ has_passed() { # suite
 run() { # suite
   local log=$results/$1.log began=$SECONDS result=passed
   echo "== $1: $log"
+  [ "$(result_of "$1" | cut -f1)" != failed ] || mv "$log" "$results/$1.failed.log"
   # This stands if the machine goes down.
   printf 'interrupted\t\n' >"$results/$1.result"
   # In a process group of its own, so that a signal can be passed on to all of it.
@@ -90,6 +91,10 @@ table() {
     done
   }
   printf '\n%s of %s suites have passed\n' "$passed" "${#names[@]}"
+  for name in "${names[@]}"; do
+    ! has_passed "$name" || [ ! -e "$results/$name.failed.log" ] ||
+      echo "$name had failed at this commit, so it may be flaky: $results/$name.failed.log"
+  done
 }
 
 interrupt() {

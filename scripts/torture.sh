@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs seeded commands and faults on lab hosts, and prints the judge's verdicts: docs/torture.md.
 #
-#   SEEDS    such as 7, 1-4 or 3,10-12 [default: four random ones]
+#   SEEDS    such as 7, 1-4 or 3,10-12 [default: four random ones, or with CI=true those of the commit]
 #   STEPS    for each seed [default: 40]
 #   JOBS     labs at a time [default: 2]
 #   BINS     a directory with the programs to test [default: this checkout's]
@@ -17,6 +17,8 @@ die() {
 
 [ "$(id -u)" -eq 0 ] || die "lab hosts need root"
 first=$((RANDOM * 32768 + RANDOM))
+# A release check that is repeated must meet the same faults again.
+[ "${CI:-}" != true ] || first=$((16#$(git -C "$(dirname "$0")" rev-parse --short=7 HEAD)))
 seeds=${SEEDS:-$first-$((first + 3))} jobs=${JOBS:-2}
 export SWARMCTL_STEPS=${STEPS:-40}
 [[ $seeds =~ ^[0-9]+(-[0-9]+)?(,[0-9]+(-[0-9]+)?)*$ ]] || die "SEEDS is such as 7, 1-4 or 3,10-12, not '$seeds'"

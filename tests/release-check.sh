@@ -52,7 +52,7 @@ grep -q 'the reason' "target/release-check/$(git rev-parse HEAD)/second.log" || 
 echo 'echo "skipped: a::b: no nft"' >../second
 expect 1 secondlong 'second skipped tests'
 rm ../second
-expect 0 secondlong '3 of 3'
+expect 0 secondlong '3 of 3*second had failed'
 expect 0 '' '3 of 3'
 
 # A new commit has no results, and the caller cannot narrow a suite.

@@ -94,7 +94,7 @@ impl Run {
             let snapshot = text("/Outcome/Snapshot").to_owned();
             if subject.ledger.backups.iter().all(|it| it.snapshot != snapshot) {
                 let began_ms = text("/CreatedAt").parse::<jiff::Timestamp>()?.as_millisecond();
-                let backup = Backup { snapshot, began_ms };
+                let backup = Backup { snapshot, began_ms, seen_ms: now_ms() };
                 subject.unverified.push((backup.clone(), !subject.ledger.has_consent()));
                 subject.ledger.backups.push(backup);
             }
@@ -118,7 +118,9 @@ impl Run {
             outcome = outcome.context(format!("it now runs on {}", ledger.host));
         }
         println!("  {} on {} has {} rows", service.name(), ledger.host, stored.len());
+        let undone = ledger.check_undone(&acknowledged, &stored);
         self.judge(Rule::Writes, Some(&service), outcome);
+        self.judge(Rule::ExitCodes, Some(&service), undone);
 
         for (backup, has_known_content) in unverified {
             let subject = &self.subjects[index];

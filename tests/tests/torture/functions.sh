@@ -43,8 +43,8 @@ empty_data() { # host: its volumes and directories stay, without their files
 }
 
 add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }
-newest_cluster_snapshot() {
-  restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag of=cluster,complete | jq -r 'last.id'
+newest_snapshot() { # `cluster`, or a replica
+  restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag "of=$1,complete" | jq -r 'last.id'
 }
 # Steps call it after they have changed a node's identity, which an older disk would not know.
 back_up_disk() { at m1 backup --force --disk ../m1.tar.gz; }
@@ -70,20 +70,31 @@ volume_of() { # service: its named volume, or the path of its directory
   if grep -q "\./${1#*_}:" "${1%_*}/compose.yml"; then echo "$PWD/${1/_//}"; else echo "$1"; fi
 }
 
+path_of() { # host, service: where the host has that
+  local volume=$(volume_of "$2")
+  if [[ $volume == /* ]]; then echo "$volume"; else engine "$1" volume inspect --format '{{.Mountpoint}}' "$volume"; fi
+}
+
+target_of() { # service: where its container has that
+  swarmctl service inspect --format json "$1" | grep -oP '"Target": ?"\K/(data|var/lib|etc/redis)[^"]*' | head -1
+}
+
+has_begun() { swarmctl volume operations --format json | jq -e "any(.ID == $1 and .Phase != \"queued\")"; }
+
 # These ask the engines, so that the cluster's own account is not the evidence.
 
 containers() { # service: the host and id of each one that runs
   local host
   for host in $HOSTS_UP; do
-    engine "$host" ps --filter "label=com.docker.swarm.service.name=$1" --format "$host {{.ID}}"
+    engine "$host" ps --filter "label=com.docker.swarm.service.name=$1" --format "$host {{.ID}}" || return
   done
 }
 host_of() { containers "$1" | sed -n '1s/ .*//p'; }
 ids_of() { containers "$1" | cut -d' ' -f2 | sort | paste -sd,; }
-runs() { [ "$(containers "$1" | wc -l)" = "$2" ]; }
-runs_on() { [ "$(containers "$1" | cut -d' ' -f1)" = "$2" ]; }
-replaced() { ! containers "$1" | grep -E "${2//,/|}" && ! runs "$1" 0; } # service, former ids
-is_empty() { ! engine "$1" ps --filter label=com.docker.swarm.task.id --format '{{.Names}}' | grep .; }
+runs() { all=$(containers "$1") && [ "$(grep -c . <<<"$all")" = "$2" ]; }
+runs_on() { all=$(containers "$1") && [ "$(cut -d' ' -f1 <<<"$all")" = "$2" ]; }
+replaced() { all=$(containers "$1") && [ -n "$all" ] && ! grep -E "${2//,/|}" <<<"$all"; } # service, former ids
+is_empty() { all=$(engine "$1" ps --filter label=com.docker.swarm.task.id --format '{{.Names}}') && ! grep . <<<"$all"; }
 
 other_than() { # host, 1 or 2: which of the others
   tr ' ' '\n' <<<"$HOSTS_UP" | grep -vx "$1" | sed -n "$2p"
@@ -106,7 +117,7 @@ open_firewall() { on "$1" 'nft delete table inet torture'; }
 flap() { # host, seconds: its link is down for 25 s in every 32
   local deadline=$((SECONDS + $2))
   while ((SECONDS < deadline)); do
-    lab partition "$1"
+    lab partition "$1" || return
     sleep $(($2 < 25 ? $2 : 25))
     lab heal
     sleep 7
@@ -114,8 +125,7 @@ flap() { # host, seconds: its link is down for 25 s in every 32
 }
 
 fill_disk() { # host
-  on "$1" 'fallocate -l "$(df --output=avail -B1 /var | tail -n 1)" /var/filler; cat /dev/zero >>/var/filler'
-  return 0
+  on "$1" 'fallocate -l "$(df --output=avail -B1 /var | tail -n 1)" /var/filler; cat /dev/zero >>/var/filler' 2>&1 | grep 'No space left'
 }
 
 put_disk_back() { # manager that is off, archive of `backup --disk`

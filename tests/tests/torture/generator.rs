@@ -124,6 +124,7 @@ fn lists(script: &Script, random: &mut Random) -> BTreeMap<&'static str, Vec<Str
         ("manager", managers),
         ("stack", script.stacks()),
         ("service", names(Service::has_data)),
+        ("mounted", names(|it| matches!(it.storage, Storage::Volume | Storage::Directory))),
         ("saved", names(|it| it.backup != Backup::None)),
         ("encrypt", vec![pick(random, &["", "--encrypt"]).to_owned()]),
     ])

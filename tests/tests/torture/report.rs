@@ -19,11 +19,12 @@ pub fn write(
 ) -> Result<(String, bool)> {
     let count = |of: fn(&Subject) -> usize| run.subjects.iter().map(of).sum::<usize>();
     let mut verdict = format!(
-        "{title}: {} of {} steps, {} acknowledged writes, {} good backups\n",
+        "{title}: {} of {} steps, {} acknowledged writes, {} good backups, {} failed commands\n",
         run.steps.len(),
         script.steps.len(),
         count(|it| it.client.acknowledged().len()),
         count(|it| it.ledger.backups.len()),
+        run.failed_commands,
     );
     for finding in &run.findings {
         verdict += &match known::cause(finding) {

@@ -1,5 +1,6 @@
 //! Runs a script's lines under load, and takes what happens to the judge.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::sleep;
@@ -17,7 +18,7 @@ use crate::judge::{Finding, Rule, health, known};
 use crate::monitor::Monitor;
 use crate::script::{Expectation, Line, Script, Step};
 use crate::services::Service;
-use crate::shell::Shell;
+use crate::shell::{LINE_TIMEOUT, Shell};
 
 /// A service with its visitors and the account of its data.
 pub struct Subject {
@@ -40,6 +41,9 @@ pub struct Run {
     background: Vec<(String, Running)>,
     /// The output of the last command, if it failed.
     error: String,
+    is_following_advice: bool,
+    /// Commands that have failed without having to. If they are many, a run has tested little.
+    pub failed_commands: usize,
 }
 
 impl Run {
@@ -64,6 +68,8 @@ impl Run {
             checked_ms: now_ms(),
             background,
             error,
+            is_following_advice: false,
+            failed_commands: 0,
         };
         run.direct_visitors();
         Ok(run)
@@ -139,7 +145,10 @@ impl Run {
 
     pub fn follow(&mut self, advice: &str) -> Result<()> {
         println!("$ {advice} # as advised");
-        self.command(advice, None)
+        self.is_following_advice = true;
+        let outcome = self.command(advice, None);
+        self.is_following_advice = false;
+        outcome
     }
 
     fn command(&mut self, text: &str, expectation: Option<Expectation>) -> Result<()> {
@@ -153,7 +162,9 @@ impl Run {
         if takes_hosts_away {
             self.track_hosts(&words);
         }
+        let began_ms = now_ms();
         let exit = Running::start(self.shell.command(text), String::new())?.wait()?;
+        let done = (is_alone && exit.code == Some(0)).then(|| began_ms..now_ms());
         self.track_hosts(&words);
 
         let failure = |what: &str| Err(anyhow!("`{text}` {what}: {}", last_line(&exit)));
@@ -172,17 +183,26 @@ impl Run {
                 let outcome = outcome.map_err(|it| it.context(format!("`{text}` exited with 0")));
                 self.judge(Rule::ExitCodes, None, outcome);
             }
+            (None | Some(Expectation::Postcondition(_)), false) => {
+                self.failed_commands += usize::from(is_judged);
+            }
             _ => {}
         }
-        self.ended(text, exit);
+        self.ended(text, exit, done);
         Ok(())
     }
 
-    fn ended(&mut self, text: &str, exit: Exit) {
+    fn ended(&mut self, text: &str, exit: Exit, done: Option<Range<i64>>) {
+        if exit.output.contains("panicked at") || exit.took >= LINE_TIMEOUT {
+            let error = anyhow!("`{text}` crashed or did not end: {}", last_line(&exit));
+            self.judge(Rule::ExitCodes, None, Err(error));
+        }
         if !is_refusal(&exit) {
             let words: Vec<_> = text.split_whitespace().collect();
             for Subject { service, ledger, .. } in &mut self.subjects {
-                ledger.note(service, &words);
+                if !self.is_following_advice || ledger.has_lost_data() {
+                    ledger.note(service, &words, done.as_ref());
+                }
             }
         }
         self.error = if exit.code == Some(0) { String::new() } else { exit.output };
@@ -190,7 +210,7 @@ impl Run {
 
     fn wait_for_background(&mut self) -> Result<()> {
         while let Some((text, command)) = self.background.pop() {
-            self.ended(&text, command.wait()?);
+            self.ended(&text, command.wait()?, None);
         }
         Ok(())
     }

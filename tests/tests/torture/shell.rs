@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_tests::cluster::{TestCluster, text_of};
@@ -16,7 +17,7 @@ use crate::services::{APP_SOURCE, compose_file};
 pub const FUNCTIONS: &str = include_str!("functions.sh");
 
 /// Longer than any command's own timeout.
-const LINE_TIMEOUT: &str = "420";
+pub const LINE_TIMEOUT: Duration = Duration::from_secs(420);
 /// Room for the images, the data with its old copies, and a rehearsal.
 const DISK_SIZE: &str = "3G";
 
@@ -143,7 +144,7 @@ impl Shell {
 
     pub fn command(&self, line: &str) -> Command {
         let mut command = Command::new("timeout");
-        command.args(["--signal=KILL", LINE_TIMEOUT, "bash", "-c", line]);
+        command.args(["--signal=KILL", &LINE_TIMEOUT.as_secs().to_string(), "bash", "-c", line]);
         for name in
             ["DOCKER_HOST", "DOCKER_CONFIG", "SWARMCTL_CONTEXT", "VISUAL", "VERSION", "IMAGE"]
         {

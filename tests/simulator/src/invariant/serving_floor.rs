@@ -138,6 +138,7 @@ impl FollowedUpdate {
         let is_held = state.operations().any(|it| {
             let mut mounts = was.spec.task_template.mounts();
             mounts.any(|mount| it.spec.volumes.iter().any(|name| name.0 == mount.source))
+                && it.spec.kind.phases().contains(&model::object::OperationPhase::Stopping)
                 && (it.holds_volumes()
                     || it.step.phase.is_final() && it.since >= was.meta.updated_at)
         });

@@ -4,6 +4,7 @@
 //! loss is one finding, and the run goes on.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use anyhow::{Result, ensure};
 
@@ -16,6 +17,8 @@ type Ids = BTreeSet<u64>;
 pub struct Backup {
     pub snapshot: String,
     pub began_ms: i64,
+    /// When it was known to have ended.
+    pub seen_ms: i64,
 }
 
 /// The account of one service's data.
@@ -26,8 +29,10 @@ pub struct Ledger {
     /// Those that were reported as good, the oldest first.
     pub backups: Vec<Backup>,
     is_wiped: bool,
-    /// Until the next check, writes from this time on may be gone.
-    given_up_from_ms: Option<i64>,
+    /// The writes of these times may be gone at the next check.
+    given_up: Vec<Range<i64>>,
+    /// And these must be, because a restore has succeeded.
+    undone: Range<i64>,
     /// At each check.
     missing: Vec<(i64, Ids)>,
 }
@@ -38,7 +43,10 @@ fn value_of<'a>(words: &[&'a str], flag: &str) -> Option<&'a str> {
 
 impl Ledger {
     /// Takes note of what a command that was not refused gives up. A warning is not consent.
-    pub fn note(&mut self, service: &Service, words: &[&str]) {
+    ///
+    /// `done` is when it ran, if it has succeeded undisturbed. Otherwise it may take effect later.
+    pub fn note(&mut self, service: &Service, words: &[&str], done: Option<&Range<i64>>) {
+        let end_ms = done.map_or(i64::MAX, |it| it.end);
         let has = |phrase: &str| {
             let phrase: Vec<_> = phrase.split(' ').collect();
             words.windows(phrase.len()).any(|it| it == phrase)
@@ -58,22 +66,25 @@ impl Ledger {
             self.is_wiped |= is_on_its_host;
         } else if has("init") && !has("--force-new-cluster") && self.is_wiped {
             // A new cluster without the disk can have the newest backup at best.
-            self.give_up_from(self.backups.last().map_or(i64::MIN, |it| it.began_ms));
+            self.given_up.push(self.backups.last().map_or(i64::MIN, |it| it.began_ms)..end_ms);
         } else if has("volume restore") && is_named && !has("--into") {
             let id = value_of(words, "--snapshot").unwrap_or_default();
             if let Some(backup) = self.backups.iter().rfind(|it| it.snapshot.starts_with(id)) {
-                self.give_up_from(backup.began_ms);
+                self.given_up.push(backup.began_ms..end_ms);
+                self.undone = done.map(|it| backup.seen_ms..it.start).unwrap_or_default();
                 self.host.clear();
             }
         } else if (is_named && (accepts_loss || drops_copy || takes_other_copy))
             || (has("node rm") && has("--force") && is_on_its_host)
         {
-            self.give_up_from(i64::MIN);
+            // A task that still has its data may serve until it hears of this.
+            self.given_up.push(i64::MIN..if self.is_wiped { end_ms } else { i64::MAX });
         }
     }
 
-    fn give_up_from(&mut self, time_ms: i64) {
-        self.given_up_from_ms = Some(self.given_up_from_ms.map_or(time_ms, |it| it.min(time_ms)));
+    /// Advice that gives data up is a fault of the product, unless that data is gone already.
+    pub fn has_lost_data(&self) -> bool {
+        self.is_wiped || self.has_consent()
     }
 
     /// What the service had to have at that time.
@@ -91,13 +102,27 @@ impl Ledger {
         stored: &Ids,
     ) -> Result<()> {
         let mut required = self.required_at(now_ms, acknowledged);
-        if let Some(from_ms) = self.given_up_from_ms.take() {
-            required = &required & &self.required_at(from_ms, acknowledged);
+        for span in std::mem::take(&mut self.given_up) {
+            for it in
+                acknowledged.iter().filter(|it| it.ended_ms >= span.start && it.sent_ms < span.end)
+            {
+                required.remove(&it.id);
+            }
         }
         self.is_wiped = false;
         let ids = acknowledged.iter().map(|it| it.id);
         self.missing.push((now_ms, ids.filter(|id| !stored.contains(id)).collect()));
         check_has(&required, stored)
+    }
+
+    /// A restore that has exited with 0 has taken back what was written after its backup.
+    pub fn check_undone(&mut self, acknowledged: &[Write], stored: &Ids) -> Result<()> {
+        let span = std::mem::take(&mut self.undone);
+        let is_later = |it: &&Write| span.contains(&it.sent_ms) && span.contains(&it.ended_ms);
+        let left =
+            acknowledged.iter().filter(is_later).filter(|it| stored.contains(&it.id)).count();
+        ensure!(left == 0, "a restore exited with 0, and left {left} writes from after its backup");
+        Ok(())
     }
 
     /// The second rule, with what a server finds in the restored backup.
@@ -112,7 +137,7 @@ impl Ledger {
 
     /// While this holds, it is not known what a backup that begins must have.
     pub fn has_consent(&self) -> bool {
-        self.given_up_from_ms.is_some()
+        !self.given_up.is_empty()
     }
 }
 
@@ -138,7 +163,7 @@ mod tests {
     }
 
     fn backup() -> Backup {
-        Backup { snapshot: "abcd".into(), began_ms: 5 }
+        Backup { snapshot: "abcd".into(), began_ms: 5, seen_ms: 6 }
     }
 
     /// How many of the first writes a service on w1 must still have after these commands.
@@ -148,7 +173,7 @@ mod tests {
             let mut ledger =
                 Ledger { host: "w1".into(), backups: vec![backup()], ..Ledger::default() };
             for command in commands {
-                ledger.note(&service, &command.split(' ').collect::<Vec<_>>());
+                ledger.note(&service, &command.split(' ').collect::<Vec<_>>(), None);
             }
             ledger.check_service(10, &writes(), &(1..=*count).collect()).is_ok()
         };
@@ -189,6 +214,22 @@ mod tests {
             (&["swarmctl service update --label-add swarmctl.accept-data-loss=x shop_redis"], 0),
         ] {
             assert_eq!(required_after(commands), required, "{commands:?}");
+        }
+    }
+
+    #[test]
+    fn successful_restore_takes_back_earlier_writes_and_no_later_ones() {
+        let service = Service::parse("shop redis directory stop").expect("a service");
+        for (more, passes) in [(&[9][..], true), (&[], false), (&[6, 9], false)] {
+            let mut ledger = Ledger { backups: vec![backup()], ..Ledger::default() };
+            ledger.note(&service, &["volume", "restore", "shop_redis"], Some(&(7..9)));
+            let stored = (1..=4).chain(more.iter().copied()).collect();
+            let kept = ledger.check_service(10, &writes(), &stored);
+            assert_eq!(
+                kept.and(ledger.check_undone(&writes(), &stored)).is_ok(),
+                passes,
+                "{more:?}"
+            );
         }
     }
 

@@ -59,6 +59,7 @@ pub fn check_outages(
 pub fn check_rest(writes: &[Write], status: &Status) -> Result<()> {
     let has_worked =
         sent_in(writes, status.at_ms - REST_MS, status.at_ms).all(|it| it.is_acknowledged);
+    ensure!(status.health.is_some(), "all hosts are up, and status does not answer");
     ensure!(
         !has_worked || status.critical.is_empty(),
         "all has worked for {} s, and status is critical: {}",
@@ -108,7 +109,12 @@ mod tests {
 
     #[test]
     fn critical_status_needs_a_recent_failure() {
-        let status = Status { at_ms: 299_000, critical: vec!["down".into()], ..Status::default() };
+        let status = Status {
+            at_ms: 299_000,
+            health: Some("critical".into()),
+            critical: vec!["down".into()],
+            ..Status::default()
+        };
         assert!(check_rest(&writes(|it| it == 200), &status).is_err());
         assert!(check_rest(&writes(|it| it == 280), &status).is_ok());
     }

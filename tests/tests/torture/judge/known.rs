@@ -7,12 +7,15 @@ type Cause = (&'static str, fn(&Finding) -> bool);
 const CAUSES: &[Cause] = &[
     ("a deploy is not judged by the answers of its tasks", |it| {
         it.rule == Rule::ExitCodes
+            && it.error.to_string().ends_with("exited with 0")
             && ["BEHAVIOUR=errors", "BEHAVIOUR=hang"]
                 .iter()
                 .any(|text| it.error.to_string().contains(text))
     }),
     ("status does not look at failed requests", |it| {
-        it.rule == Rule::Status && is_step(it, &["release-that-fails-requests"])
+        it.rule == Rule::Status
+            && is_step(it, &["release-that-fails-requests"])
+            && it.service.as_ref().is_some_and(|it| !it.has_data())
     }),
     ("no probe takes the path inside WireGuard", |it| {
         it.rule == Rule::Status && is_step(it, &["firewall", "closed-port"])
