@@ -13,6 +13,7 @@ use super::mounts::{self, DataMount};
 use super::{Policy, generations};
 use crate::State;
 use crate::node_filter::TaskRequirements;
+use crate::upgrade::Feature;
 
 /// Where a slot's data is.
 #[derive(Default)]
@@ -67,6 +68,16 @@ pub(crate) fn of<'a>(
     let mut own = own_claims(state, service, template, slot);
     // A reader follows the writers.
     own.retain(|(_, claim)| claim.writes);
+    let mut wanted = mounts::of(service, template, slot, None);
+    let all = wanted.clone();
+    for mount in all.iter().filter(|_| state.has(Feature::KeptData)) {
+        if let Some(copy) = stand_in(state, &service.spec.name, number, mount, &all) {
+            // A volume's directory is among the mounts too.
+            search.require(Vec::from_iter(mount.device.is_none().then_some(copy)), Vec::new());
+            own.retain(|(it, _)| it.name != mount.name);
+            wanted.retain(|it| it.name != mount.name);
+        }
+    }
     for (volume, _) in own.iter().filter(|(_, claim)| !claim.released) {
         search.require(vec![*volume], Vec::new());
         // Once a task has run with it, neither copy has everything, and waiting gains nothing.
@@ -76,7 +87,7 @@ pub(crate) fn of<'a>(
             required.nodes.remove(&volume.node);
         }
     }
-    for mount in mounts::of(service, template, slot, None) {
+    for mount in wanted {
         if own.iter().all(|(volume, _)| volume.name != mount.name)
             && !has_shared_device(state, &mount)
         {
@@ -84,6 +95,25 @@ pub(crate) fn of<'a>(
         }
     }
     search.found
+}
+
+/// The slot's copy that has the mount's data under another name: the directory behind a volume, or
+/// one inside or around a directory, which the slot has mounted in its place since.
+fn stand_in<'a>(
+    state: &'a State,
+    service: &str,
+    slot: u64,
+    mount: &DataMount,
+    all: &[DataMount],
+) -> Option<&'a Volume> {
+    let name = mount.device.as_ref().unwrap_or(&mount.name);
+    let related = state.claims_of(service, slot).into_iter().filter(|(it, claim)| {
+        let is_former = (it.name.contains(name) || name.contains(&it.name))
+            && all.iter().all(|other| other.name != it.name);
+        claim.writes && claim.since.is_some() && (it.name == *name || is_former && it.is_intact())
+    });
+    let (copy, claim) = related.max_by_key(|(_, claim)| claim.generation)?;
+    (copy.name != mount.name && !claim.released).then_some(copy)
 }
 
 /// A copy that a host brought along when it joined, with files newer than those of `own` and than
@@ -164,6 +194,16 @@ impl<'a> Search<'a, '_> {
         if written.is_empty() && !shared.is_empty() {
             return self.require_any(mount, shared, true);
         }
+        if written.is_empty() && mount.name.is_directory() && state.has(Feature::KeptData) {
+            let nested = self.nested_in_stack(mount);
+            let around = select(&nested, |it| {
+                it.name.contains(&mount.name) && it.claims.iter().any(|it| it.writes)
+            });
+            if !mount.writes && !around.is_empty() {
+                return self.require(around, Vec::new());
+            }
+            self.found.preferred.extend(nested.iter().map(|it| it.node));
+        }
         let claims = all.iter().flat_map(|it| &it.claims);
         let siblings = claims.filter(|it| it.service == service.spec.name && it.slot != slot);
         let initial_replicas = siblings.map(|it| it.initial_replicas).max();
@@ -207,6 +247,22 @@ impl<'a> Search<'a, '_> {
         if mount.creates || !self.found.preferred.is_empty() {
             self.found.followers.extend(followers);
         }
+    }
+
+    /// The directories inside or around the mount that the stack's other services use, on nodes where
+    /// the task may run.
+    fn nested_in_stack(&self, mount: &DataMount) -> Vec<&'a Volume> {
+        let (state, stack) = (self.state, self.service.spec.stack());
+        let is_of_stack = |claim: &VolumeClaim| {
+            let other = state.service_named(&claim.service).filter(|it| it.id != self.service.id);
+            stack.is_some() && other.is_some_and(|it| it.spec.stack() == stack)
+        };
+        let nested = state.nested_volumes(&mount.name).filter(|it| {
+            !state.services_mounting(&it.name).is_empty()
+                && it.claims.iter().any(is_of_stack)
+                && state.node(it.node).is_some_and(|node| self.requirements.selects(node))
+        });
+        nested.collect()
     }
 
     /// Whether the slot may start a copy beside those of the service's other slots.

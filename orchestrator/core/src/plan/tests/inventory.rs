@@ -375,3 +375,38 @@ fn member_of_the_same_name_is_not_the_successor_of_one_that_leaves() {
     assert!(world.state.volume(&data, leaver).is_some_and(|it| it.claim("db", 1).is_some()));
     assert!(world.state.volume(&data, namesake).is_some_and(|it| it.claims.is_empty()));
 }
+
+#[test]
+fn mount_that_is_widened_or_narrowed_stays_with_the_written_directory() {
+    let (inner, outer) = (("/shop/up", "/d/up"), ("/shop", "/d"));
+    for (old, new) in [(inner, outer), (outer, inner)] {
+        let mut world = cluster();
+        create(&mut world, "db", 1, json!({"Type": "bind", "Source": old.0, "Target": old.1}), &[]);
+        scan(&mut world, &[("w1", old.0, Data)]);
+        world.update("db", |spec| {
+            let mount = &mut spec.task_template.container_spec.as_mut().expect("one").mounts[0];
+            (mount.source, mount.target) = (new.0.into(), new.1.into());
+        });
+        scan(&mut world, &[("w1", new.0, Empty), ("w2", new.0, Data)]);
+        assert_eq!(world.running("db"), "1 running w1", "{new:?}");
+    }
+}
+
+#[test]
+fn reader_of_a_subdirectory_runs_with_the_writer_of_its_stack() {
+    let (app, proxy) = (("app", "/shop", false), ("proxy", "/shop/public", true));
+    for order in [[app, proxy], [proxy, app]] {
+        let mut world = cluster();
+        for (name, source, read_only) in order {
+            let mut mount = directory();
+            (mount["Source"], mount["ReadOnly"]) = (json!(source), json!(read_only));
+            let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}});
+            let labels = json!({"com.docker.stack.namespace": "s"});
+            world
+                .create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+        }
+        scan(&mut world, &[]);
+        assert!(world.running("app").starts_with("1 running"));
+        assert_eq!(world.running("app"), world.running("proxy"));
+    }
+}

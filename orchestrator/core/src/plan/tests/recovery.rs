@@ -187,6 +187,22 @@ fn volume_that_two_services_back_up_comes_from_the_newer_snapshot() {
 }
 
 #[test]
+fn volume_that_stands_for_a_directory_comes_back_with_it() {
+    let mut mount = volume(false);
+    mount["VolumeOptions"] =
+        json!({"DriverConfig": {"Options": {"type": "none", "o": "bind", "device": "/shop"}}});
+    let saved = lost_cluster(&[mount], &[SHOP, DATA]);
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[]);
+    let Ok(DataPlan::Restore(spec)) = plan(&world, &saved) else { panic!("it is lost") };
+    world.client(VolumeChange::Begin(spec).into()).expect("begun");
+    finish_operation(&mut world);
+    scan(&mut world, &[SHOP]);
+    assert_eq!(world.running("db"), "1 running w1");
+    assert_eq!(recovery::uncovered(&world.state, &saved), [""; 0]);
+}
+
+#[test]
 fn service_whose_later_snapshot_has_another_volume_is_named() {
     let saved = lost_cluster(&[volume(false)], &[DATA]);
     let mut world = restored(&saved, &[]);

@@ -97,6 +97,18 @@ impl State {
         self.volumes.range(range).map(|(_, volume)| volume)
     }
 
+    /// The copies of the directories around this one and inside of it.
+    pub(crate) fn nested_volumes<'a>(
+        &'a self,
+        name: &VolumeName,
+    ) -> impl Iterator<Item = &'a Volume> {
+        let parents = name.0.match_indices('/').map(|(at, _)| VolumeName(name.0[..at].to_owned()));
+        // `0` is the character after the slash.
+        let [first, end] = ["/", "0"].map(|it| (VolumeName([&name.0, it].concat()), FIRST_KEY.1));
+        let inside = self.volumes.range(first..end).map(|(_, it)| it);
+        parents.flat_map(|it| self.volumes_named(&it)).chain(inside).map(AsRef::as_ref)
+    }
+
     /// The copies on a node, by name.
     pub fn volumes_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Volume>> {
         let keys = self.index.volumes.by_node.range((node, VolumeName(String::new()))..);
