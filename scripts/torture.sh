@@ -61,7 +61,7 @@ run() { # name
   SWARMCTL_SEED=${1#seed-} SWARMCTL_REPORT=$report "$program" --nocapture commands_and_faults &>"$report/log.txt" &
   pid=$!
   trap 'abandon $pid; exit 255' INT TERM
-  ! wait $pid || touch "$report/passed"
+  ! wait $pid || [ ! -e "$report/verdict.txt" ] || touch "$report/passed"
   cat "$report/verdict.txt" 2>/dev/null || { echo "$1 did not run to its end:"; tail -n 5 "$report/log.txt"; }
 }
 export -f abandon run

@@ -13,7 +13,7 @@ use sample_services::timeline::Period;
 use crate::advice;
 use crate::clients::{Client, now_ms};
 use crate::judge::data::{Backup, Ledger};
-use crate::judge::exit_codes::is_refusal;
+use crate::judge::exit_codes::{has_failed_harmlessly, is_refusal};
 use crate::judge::{Finding, Rule, health, known};
 use crate::monitor::Monitor;
 use crate::script::{Expectation, Line, Script, Step};
@@ -101,6 +101,7 @@ impl Run {
             step_number: self.steps.len(),
             step: self.steps.last().map(|it| it.what.clone()).unwrap_or_default(),
             service: service.cloned(),
+            is_encrypted: self.shell.output("is_encrypted").is_ok(),
             error,
         };
         println!("{}: {finding}", if known::cause(&finding).is_some() { "KNOWN" } else { "FOUND" });
@@ -175,7 +176,11 @@ impl Run {
         }
         match (expectation, exit.code == Some(0)) {
             (Some(Expectation::Required), false) => return failure("failed"),
-            (Some(Expectation::Refused), true) => {
+            // A fault that does not happen tests nothing.
+            (_, false) if matches!(program, Some("lab" | "firewall" | "flap" | "fill_disk")) => {
+                return failure("failed");
+            }
+            (Some(Expectation::Refused), _) if !is_refusal(&exit) => {
                 self.judge(Rule::ExitCodes, None, failure("was not refused"));
             }
             (Some(Expectation::Postcondition(line)), true) => {
@@ -197,7 +202,7 @@ impl Run {
             let error = anyhow!("`{text}` crashed or did not end: {}", last_line(&exit));
             self.judge(Rule::ExitCodes, None, Err(error));
         }
-        if !is_refusal(&exit) {
+        if !is_refusal(&exit) && !has_failed_harmlessly(&exit) {
             let words: Vec<_> = text.split_whitespace().collect();
             for Subject { service, ledger, .. } in &mut self.subjects {
                 if !self.is_following_advice || ledger.has_lost_data() {

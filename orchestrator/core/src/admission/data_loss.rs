@@ -194,6 +194,15 @@ impl MountChange<'_> {
                     (target.clone(), vec![target])
                 }
             };
+        // Under the same name too, nodes that lack the volume would create the other kind.
+        let is_remote = |it: &Mount| {
+            it.r#type == "volume" && it.source == self.mount.source && !it.is_local_volume()
+        };
+        if self.mount.is_local_volume()
+            && innermost_mount(self.will_be, &from).is_some_and(is_remote)
+        {
+            return Some(("a volume of a file server or driver".to_owned(), from));
+        }
         let before = places(&self.was.task, &from, expand);
         let mut after = candidates.iter().flat_map(|it| places(self.will_be, it, expand));
         if after.any(|new| before.iter().any(|old| *old == new || (self.follows)(old, &new))) {

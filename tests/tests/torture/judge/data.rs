@@ -3,7 +3,7 @@
 //! Writes that are missing at a check, with or without consent, are not asked for again. So one
 //! loss is one finding, and the run goes on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
@@ -28,6 +28,8 @@ pub struct Ledger {
     pub host: String,
     /// Those that were reported as good, the oldest first.
     pub backups: Vec<Backup>,
+    /// When it was last read on each host. An old copy there has all that was written before.
+    read_ms: BTreeMap<String, i64>,
     is_wiped: bool,
     /// The writes of these times may be gone at the next check.
     given_up: Vec<Range<i64>>,
@@ -55,9 +57,7 @@ impl Ledger {
         let is_on_its_host = words.contains(&self.host.as_str());
         let has_label = words.iter().any(|it| it.starts_with("swarmctl.accept-data-loss="));
         // That of a backup is about older snapshots.
-        let accepts_loss = (has("--accept-data-loss") && !has("volume backup"))
-            || has_label
-            || has("--use-old-copy");
+        let accepts_loss = (has("--accept-data-loss") && !has("volume backup")) || has_label;
         let takes_other_copy = has("volume use") && !is_on_its_host;
         let drops_copy =
             (has("volume forget") || has("volume rm")) && (is_on_its_host || !has("--node"));
@@ -74,6 +74,9 @@ impl Ledger {
                 self.undone = done.map(|it| backup.seen_ms..it.start).unwrap_or_default();
                 self.host.clear();
             }
+        } else if is_named && has("--use-old-copy") {
+            let read_ms = words.iter().find_map(|it| self.read_ms.get(*it));
+            self.given_up.push(read_ms.copied().unwrap_or(i64::MIN)..end_ms);
         } else if (is_named && (accepts_loss || drops_copy || takes_other_copy))
             || (has("node rm") && has("--force") && is_on_its_host)
         {
@@ -110,6 +113,7 @@ impl Ledger {
             }
         }
         self.is_wiped = false;
+        self.read_ms.insert(self.host.clone(), now_ms);
         let ids = acknowledged.iter().map(|it| it.id);
         self.missing.push((now_ms, ids.filter(|id| !stored.contains(id)).collect()));
         check_has(&required, stored)

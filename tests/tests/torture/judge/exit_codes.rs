@@ -23,3 +23,9 @@ pub fn is_refusal(exit: &Exit) -> bool {
         code => code == Some(2),
     }
 }
+
+/// A restore that fails before it replaces anything has given nothing up.
+pub fn has_failed_harmlessly(exit: &Exit) -> bool {
+    exit.output.lines().any(|it| it.starts_with("swarmctl: the restore") && it.contains(" failed:"))
+        && !exit.output.contains("putting the data in place")
+}

@@ -40,11 +40,13 @@ pub fn check_outages(
         let during = |length_ms: i64| {
             record.statuses.iter().filter(move |it| (to_ms - length_ms..=to_ms).contains(&it.at_ms))
         };
-        if !during(OUTAGE_MS).all(|it| it.health.is_some() && it.wanted.contains(service)) {
+        let judged =
+            during(OUTAGE_MS).filter(|it| it.health.is_some() && it.wanted.contains(service));
+        if 10 * judged.count() < 9 * during(OUTAGE_MS).count() {
             continue;
         }
         ensure!(
-            during(PART_MS).any(|it| !it.is_exit_code_zero),
+            during(PART_MS).any(|it| it.health.is_some() && !it.is_exit_code_zero),
             "most requests failed for two minutes, and status exited with 0"
         );
         ensure!(

@@ -18,7 +18,7 @@ const CAUSES: &[Cause] = &[
             && it.service.as_ref().is_some_and(|it| !it.has_data())
     }),
     ("no probe takes the path inside WireGuard", |it| {
-        it.rule == Rule::Status && is_step(it, &["firewall", "closed-port"])
+        it.rule == Rule::Status && it.is_encrypted && is_step(it, &["firewall", "closed-port"])
     }),
     ("a problem that keeps returning is not announced", |it| {
         it.rule == Rule::Status && is_step(it, &["flapping-link"])

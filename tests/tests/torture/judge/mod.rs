@@ -27,12 +27,13 @@ pub struct Finding {
     /// Such as "move" or "move, during power-loss".
     pub step: String,
     pub service: Option<Service>,
+    pub is_encrypted: bool,
     pub error: anyhow::Error,
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { rule, step_number, step, service, error } = self;
+        let Self { rule, step_number, step, service, error, .. } = self;
         let rule = match rule {
             Rule::Writes => "lost writes",
             Rule::Backups => "bad backup",

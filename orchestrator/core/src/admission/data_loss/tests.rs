@@ -286,3 +286,13 @@ fn empty_volume_may_be_dropped_or_moved() {
         assert_eq!(update(&world, spec("db", new), false), Ok(()), "{new}");
     }
 }
+
+#[test]
+fn volume_does_not_become_one_of_a_file_server_unasked() {
+    let mut new = spec("db", "app a:/d");
+    let options = json!({"type": "nfs", "o": "addr=192.0.2.1", "device": ":/a"});
+    new["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] =
+        json!({"DriverConfig": {"Options": options}});
+    let refusal = update(&running(FeatureLevel::LATEST, "app a:/d"), new, false);
+    assert!(refusal.is_err_and(|it| it.contains("volume a on m1")));
+}
