@@ -4,11 +4,12 @@
 //! them, in memory only. A step is caused by the order, a call to the engine by the step.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use agent_core::worker::TaskEffect;
 use model::TaskId;
 use model::wire::orders::OrdersDelta;
+use parking_lot::Mutex;
 use telemetry::{Span, SpanKind, TraceContext};
 
 /// The instrumentation scope of the spans.
@@ -19,16 +20,12 @@ const SCOPE: &str = "agent";
 pub struct Causes(Arc<Mutex<BTreeMap<TaskId, TraceContext>>>);
 
 impl Causes {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, TraceContext>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records the trace contexts of a delta. An order without one clears the previous context.
     pub(crate) fn take(&self, delta: &OrdersDelta) {
         if !telemetry::is_on() {
             return;
         }
-        let mut causes = self.lock();
+        let mut causes = self.0.lock();
         for task in delta.tasks.gone.iter().chain(delta.tasks.set.keys()) {
             causes.remove(task);
         }
@@ -46,7 +43,7 @@ impl Causes {
         if !telemetry::is_on() {
             return Span::none();
         }
-        let Some(cause) = self.lock().get(&effect.task).copied() else { return Span::none() };
+        let Some(cause) = self.0.lock().get(&effect.task).copied() else { return Span::none() };
         let mut span =
             Span::of(cause, SCOPE, format!("task {}", effect.step.name()), SpanKind::Consumer);
         span.set("swarm.task.id", effect.task.to_string());

@@ -10,7 +10,6 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use axum::http::{HeaderMap, Method};
@@ -21,6 +20,7 @@ use model::{ServiceId, TaskId};
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch, Command};
 use orchestrator_core::progress::judge;
+use parking_lot::Mutex;
 use telemetry::{SamplingDecision, Span, SpanKind, TRACEPARENT, TraceContext};
 
 /// The instrumentation scope of the spans.
@@ -58,10 +58,6 @@ impl Followed {
     fn latest(&self) -> TraceContext {
         self.plan.unwrap_or(self.request)
     }
-}
-
-fn followed() -> MutexGuard<'static, BTreeMap<String, Followed>> {
-    FOLLOWED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Begins the span of a request. One that changes nothing has a span only if its client asked for it.
@@ -131,7 +127,7 @@ pub(crate) fn follow(state: &State, batch: &Batch) -> TracedChange {
             _ => {}
         }
     }
-    let mut followed = followed();
+    let mut followed = FOLLOWED.lock();
     let mut changes = Vec::new();
     for (service, command) in names {
         let is_first = !followed.contains_key(&service);
@@ -151,7 +147,7 @@ pub(crate) fn written(requested: TracedChange, applied: Option<&AppliedEntry>) {
     if requested.0.is_empty() {
         return;
     }
-    let mut followed = followed();
+    let mut followed = FOLLOWED.lock();
     for Change { command, service, request, is_first } in requested.0 {
         let granted = applied.filter(|a| matches!(a.responses.get(command), Some(Ok(_))));
         let is_ours = followed.get(&service).is_some_and(|known| known.request == request);
@@ -181,7 +177,7 @@ pub(crate) fn planned(
     if !telemetry::is_on() {
         return causes;
     }
-    let mut followed = followed();
+    let mut followed = FOLLOWED.lock();
     if followed.is_empty() {
         return causes;
     }
@@ -226,7 +222,7 @@ pub(crate) fn ordered(node: Option<&Node>, delta: &mut OrdersDelta) {
     if !telemetry::is_on() || delta.tasks.set.is_empty() {
         return;
     }
-    let followed = followed();
+    let followed = FOLLOWED.lock();
     if followed.is_empty() {
         return;
     }
@@ -258,7 +254,7 @@ pub(crate) fn settle(state: &State) {
         let services = state.services().filter(|service| service.removed.is_some());
         services.map(|service| &service.spec.name).collect::<BTreeSet<_>>()
     });
-    followed().retain(|name, service| {
+    FOLLOWED.lock().retain(|name, service| {
         if service.since.elapsed() > FOLLOW_TIMEOUT {
             return false;
         }

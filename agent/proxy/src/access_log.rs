@@ -20,7 +20,7 @@ use transport::client::{BoxError, HttpBody};
 use crate::body::Reply;
 use crate::exchange::Exchange;
 use crate::forwarding::{REQUEST_ID, name_of};
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 
 /// nginx's code for it.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
@@ -72,7 +72,7 @@ impl Drop for AccessRecord {
     fn drop(&mut self) {
         self.entry.time = wall_clock().into();
         self.entry.duration_ms = Millis::from(self.began.elapsed()).0;
-        lock(&self.shared.access_log).push(std::mem::take(&mut self.entry));
+        self.shared.access_log.lock().push(std::mem::take(&mut self.entry));
     }
 }
 

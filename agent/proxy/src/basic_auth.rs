@@ -1,20 +1,20 @@
 //! Checks passwords against the hashes of `htpasswd`.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use data_encoding::BASE64;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, StatusCode};
 use md5::{Digest as _, Md5};
 use model::routing::BasicAuth;
+use parking_lot::Mutex;
 use ring::{digest, hmac};
 use subtle::ConstantTimeEq as _;
 use tokio::sync::Semaphore;
 
 use crate::body::{Reply, reply};
 use crate::headers::{remove_where, value};
-use crate::shared::lock;
 
 const MAX_REMEMBERED: usize = 4_096;
 /// As in `htpasswd`. The time of MD5-crypt grows with the length.
@@ -65,7 +65,7 @@ impl PasswordChecker {
         let hash = auth.users.get(user).or(auth.users.values().next())?.clone();
         let tag =
             hmac::sign(&self.key, format!("{hash}:{credentials}").as_bytes()).as_ref().to_vec();
-        if !lock(&self.correct).contains(&tag) {
+        if !self.correct.lock().contains(&tag) {
             let (permit, password) =
                 (self.hashing.clone().acquire_owned().await.ok()?, password.to_owned());
             let verified =
@@ -74,7 +74,7 @@ impl PasswordChecker {
                 .await
                 .ok()
                 .filter(|is_correct| *is_correct && auth.users.contains_key(user))?;
-            let mut correct = lock(&self.correct);
+            let mut correct = self.correct.lock();
             if correct.len() >= MAX_REMEMBERED {
                 correct.pop_first();
             }

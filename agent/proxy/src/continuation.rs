@@ -2,7 +2,6 @@
 //!
 //! The client is told to go on when the body is first read, so that waits for the task's word.
 
-use std::sync::Mutex;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -10,8 +9,7 @@ use futures_util::task::AtomicWaker;
 use http::header::EXPECT;
 use http::request::Parts;
 use http::{StatusCode, Version};
-
-use crate::shared::lock;
+use parking_lot::Mutex;
 
 /// How long a task may say nothing, because it does not know the header. curl waits as long.
 pub(crate) const SILENCE: Duration = Duration::from_secs(1);
@@ -42,7 +40,7 @@ pub(crate) struct Continuation {
 
 impl Continuation {
     pub fn decision(&self) -> Decision {
-        *lock(&self.decision)
+        *self.decision.lock()
     }
 
     /// Notes the final response. A task that accepts at once may still want the body.
@@ -63,7 +61,7 @@ impl Continuation {
     }
 
     fn step(&self, from: Decision, to: Decision) {
-        let mut decision = lock(&self.decision);
+        let mut decision = self.decision.lock();
         if *decision == from {
             *decision = to;
             self.waker.wake();

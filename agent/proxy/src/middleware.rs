@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use agent_core::http::RateLimiter;
 use http::header::{HOST, LOCATION, RETRY_AFTER, SET_COOKIE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use model::routing::{Middleware, RateLimit, Route};
 use model::{ServiceId, Timestamp};
+use parking_lot::Mutex;
 
 use crate::basic_auth::PasswordChecker;
 use crate::body::{Reply, reply};
 use crate::exchange::Exchange;
 use crate::headers::{remove_where, value};
 use crate::service::Service;
-use crate::shared::lock;
 use crate::{compression, cors, error_pages, forward_auth};
 
 /// The state of middlewares; it outlives changes of the routes.
@@ -148,7 +148,7 @@ impl Middlewares {
             limit.period.0,
             client,
         ));
-        lock(&self.limiter).admit(key, limit, now).map_err(|wait| {
+        self.limiter.lock().admit(key, limit, now).map_err(|wait| {
             let mut response = reply(StatusCode::TOO_MANY_REQUESTS, "the rate limit is exceeded");
             response.headers_mut().insert(RETRY_AFTER, wait.0.div_ceil(1_000).into());
             response

@@ -4,7 +4,7 @@
 //! planned stop may go ahead.
 
 use std::io;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use agent_core::net::routes::IngressBackend;
@@ -14,6 +14,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper::ext::on_informational;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +22,7 @@ use crate::body::RequestBody;
 use crate::early_response::ReadsToEnd;
 use crate::interim::InterimSender;
 use crate::limits;
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 
 /// Below the 5 s after which Node.js, Apache and uvicorn close an idle connection.
 const MAX_IDLE: Duration = Duration::from_secs(4);
@@ -98,7 +99,7 @@ impl Pool {
     }
 
     fn reuse(&self, max_idle: Duration) -> Option<Pooled> {
-        let (now, mut state) = (Instant::now(), lock(&self.state));
+        let (now, mut state) = (Instant::now(), self.state.lock());
         for position in (0..state.idle.len()).rev() {
             let Pooled { sender, opened, used } = &mut state.idle[position];
             match sender {
@@ -146,7 +147,7 @@ impl Pool {
     }
 
     fn put(self: &Arc<Self>, connection: Pooled) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.is_closed {
             return;
         }
@@ -158,7 +159,7 @@ impl Pool {
 
     /// Closes idle connections now, and the others when their responses end.
     pub fn close(self: Arc<Self>) {
-        *lock(&self.state) = PoolState { is_closed: true, ..PoolState::default() };
+        *self.state.lock() = PoolState { is_closed: true, ..PoolState::default() };
         if Arc::strong_count(&self) > 1 {
             tokio::spawn(self.detect_loss());
         }
@@ -187,7 +188,7 @@ async fn sweep(pool: Weak<Pool>) {
     loop {
         sleep(MAX_IDLE / 2).await;
         let Some(pool) = pool.upgrade() else { return };
-        let mut state = lock(&pool.state);
+        let mut state = pool.state.lock();
         state.idle.retain(|connection| connection.used.elapsed() < MAX_IDLE);
         state.has_sweeper = !state.idle.is_empty();
         if !state.has_sweeper {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use agent_core::http::HttpConfig;
@@ -21,6 +21,7 @@ use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
 use model::wire::orders::FileOrder;
 use model::wire::traffic::NodeTraffic;
 use model::{SecretId, ServiceId};
+use parking_lot::Mutex;
 use rustls::server::Acceptor;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -35,7 +36,7 @@ use crate::client_stream::ClientStream;
 use crate::forwarding::{Downstream, name_of};
 use crate::headers::value;
 use crate::router::Router;
-use crate::shared::{Dialer, ProxyMetrics, Shared, lock};
+use crate::shared::{Dialer, ProxyMetrics, Shared};
 use crate::{access_log, http2, limits, proxy_protocol};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -116,7 +117,7 @@ impl Proxy {
     /// Searches the access log. It can take milliseconds, during which requests go on.
     #[must_use]
     pub fn access_log(&self, query: &AccessLogQuery) -> NodeAccessLog {
-        let log = lock(&self.shared.access_log).clone();
+        let log = self.shared.access_log.lock().clone();
         log.search(query)
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use agent_core::http::{AttemptOutcome, Balancer, Choice, HttpService, Preference};
@@ -16,6 +16,7 @@ use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
 use model::wire::traffic::ServiceTraffic;
 use model::{Millis, ServiceId, TaskId};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -24,7 +25,7 @@ use crate::continuation::Continuation;
 use crate::event_stream;
 use crate::headers::value;
 use crate::pool::{Lease, Pool};
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 
 /// The pause after all tasks were tried; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
@@ -102,7 +103,7 @@ impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let Attempt { service, task, began, outcome } = *self;
         let milliseconds = began.elapsed().as_secs_f64() * 1e3;
-        if lock(&service.state).balancer.record(task, outcome, milliseconds, service.shared.now()) {
+        if service.state.lock().balancer.record(task, outcome, milliseconds, service.shared.now()) {
             service.shared.metrics.ejections.add(&[&service.name], 1);
             tracing::info!(service = service.name, %task, ?outcome, "task ejected from HTTP routing");
         }
@@ -114,7 +115,7 @@ struct Waiter<'a>(&'a Service);
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         state.waiting -= 1;
         self.0
             .shared
@@ -152,7 +153,7 @@ impl Service {
     }
 
     pub fn update(&self, config: HttpService) {
-        let ServiceState { balancer, pools, .. } = &mut *lock(&self.state);
+        let ServiceState { balancer, pools, .. } = &mut *self.state.lock();
         if *balancer.service() != config {
             balancer.update(config, self.shared.now());
             let gone = pools.extract_if(.., |_, pool| {
@@ -171,20 +172,20 @@ impl Service {
 
     /// Lets the requests that wait for a task follow their route to its new port.
     pub fn move_port(&self, from: u16, to: u16) {
-        lock(&self.state).moved_ports.insert(from, (to, Instant::now()));
+        self.state.lock().moved_ports.insert(from, (to, Instant::now()));
         self.changed.notify_waiters();
     }
 
     pub fn has_tasks(&self) -> bool {
-        !lock(&self.state).balancer.service().stable.is_empty()
+        !self.state.lock().balancer.service().stable.is_empty()
     }
 
     pub fn has_task(&self, task: TaskId) -> bool {
-        lock(&self.state).balancer.place(task).is_some()
+        self.state.lock().balancer.place(task).is_some()
     }
 
     pub fn traffic(&self) -> ServiceTraffic {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         ServiceTraffic {
             requests: state.requests,
             active: self.active.load(Relaxed),
@@ -211,7 +212,7 @@ impl Service {
         loop {
             let changed = self.changed.notified();
             let Some(pool) = self.choose(preference, &tried, options)? else {
-                let is_extended = lock(&self.state).balancer.service().extends_hold;
+                let is_extended = self.state.lock().balancer.service().extends_hold;
                 let Some(left) = hold.remaining(began.elapsed().into(), is_extended) else {
                     return Err(no_task());
                 };
@@ -219,7 +220,7 @@ impl Service {
                 let _ = timeout(pause.min(Duration::from_millis(left.0)), changed).await;
                 pause = MAX_PAUSE.min(pause * 2);
                 tried.clear();
-                let moved = lock(&self.state).moved_ports.get(&options.port).copied();
+                let moved = self.state.lock().moved_ports.get(&options.port).copied();
                 if let Some((port, since)) = moved.filter(|(_, since)| *since > routed_at) {
                     (options.port, routed_at) = (port, since);
                 }
@@ -230,7 +231,7 @@ impl Service {
             let result = self.attempt(pool, head, &mut body, can_retry, options).await;
             tried.push(task);
             let mut take_retry = |needs_other: bool| {
-                let balancer = &mut lock(&self.state).balancer;
+                let balancer = &mut self.state.lock().balancer;
                 retries += 1;
                 can_retry
                     && (!needs_other || balancer.has_other(&tried))
@@ -260,7 +261,7 @@ impl Service {
         sticky: Option<TaskId>,
     ) -> Result<(Slot, Preference, Hold), Reply> {
         let (others, slot) = (self.active.fetch_add(1, Relaxed), Slot(self.clone()));
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.requests += 1;
         let HttpService { upstream, canary_header, .. } = state.balancer.service();
         if others >= upstream.max_requests.into() {
@@ -285,7 +286,7 @@ impl Service {
         if tried.len() >= MAX_ROUND {
             return Ok(None);
         }
-        let (SendOptions { port, h2c, .. }, mut state) = (options, lock(&self.state));
+        let (SendOptions { port, h2c, .. }, mut state) = (options, self.state.lock());
         match state.balancer.choose(preference, tried, self.shared.now()) {
             Choice::Task(task, place) => {
                 let new =
@@ -300,7 +301,7 @@ impl Service {
     }
 
     fn wait_for_first_task(&self) -> Option<Waiter<'_>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.balancer.service().stable.is_empty().then(|| {
             state.waiting += 1;
             self.shared.awaited.send_if_modified(|awaited| awaited.insert(self.id));

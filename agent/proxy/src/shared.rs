@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use agent_core::http::AccessLog;
@@ -10,6 +9,7 @@ use agent_core::net::routes::IngressBackend;
 use futures_util::future::BoxFuture;
 use model::metrics::{Counters, Histograms};
 use model::{Millis, ServiceId, Timestamp};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use transport::Connection;
 
@@ -46,8 +46,4 @@ impl Shared {
     pub fn now(&self) -> Timestamp {
         Timestamp(Millis::from(self.started.elapsed()).0)
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

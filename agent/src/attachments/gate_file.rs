@@ -4,11 +4,12 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use agent_core::net::gate::{ADDRESSES_FILE, ATTACHED_DIRECTORY};
 use agent_core::net::local::reservations;
 use model::wire::orders::Orders;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 pub(super) struct GateFile {
@@ -31,7 +32,7 @@ impl GateFile {
 
     /// Blocks. It reads the orders under its lock, so that older ones never overwrite newer ones.
     pub fn write(&self, orders: impl FnOnce() -> Arc<Orders>) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let text: String = reservations(&orders()).map(|it| it.1.to_string() + "\n").collect();
         let path = self.directory.join(ADDRESSES_FILE);
         if crate::disk::read(&path)?.unwrap_or_default() == text.as_bytes() {

@@ -12,7 +12,7 @@ mod reconcile;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_core::attachments::InFlight;
@@ -34,6 +34,7 @@ use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
 use crate::transport::{ConnectionError, LeaderLink};
 use gate_file::GateFile;
+use parking_lot::Mutex;
 
 /// For each step of attaching. It outlasts an election.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -99,7 +100,7 @@ pub struct RequestGuard<'a> {
 
 impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
-        let mut requests = self.attachments.requests();
+        let mut requests = self.attachments.requests.lock();
         requests.open.remove(&self.key);
         if self.is_unanswered {
             requests.abandoned_at = Instant::now();
@@ -158,7 +159,7 @@ impl Attachments {
     pub async fn attach(&self, request: &ReserveRequest) -> Result<Attachment<'_>, AttachError> {
         let guard = self.begin(Stage::Reserving);
         let Reserved { network, address, revision } = self.reserve(request).await?;
-        self.requests().open.insert(guard.key, Stage::Reserved(network, address));
+        self.requests.lock().open.insert(guard.key, Stage::Reserved(network, address));
         let mut applied = self.net.applied();
         let is_applied = timeout(TIMEOUT, applied.wait_for(|it| *it >= revision)).await.is_ok();
         let order = self.orders().networks.get(&network).filter(|_| is_applied).cloned();
@@ -254,7 +255,7 @@ impl Attachments {
     }
 
     fn begin(&self, stage: Stage) -> RequestGuard<'_> {
-        let mut requests = self.requests();
+        let mut requests = self.requests.lock();
         let key = requests.next;
         requests.next += 1;
         requests.open.insert(key, stage);
@@ -263,7 +264,7 @@ impl Attachments {
 
     /// With the containers that are being started.
     fn in_flight(&self) -> (InFlight, Vec<String>) {
-        let requests = self.requests();
+        let requests = self.requests.lock();
         let has_abandoned = requests.abandoned_at.elapsed() < ABANDONED_WINDOW;
         let mut in_flight = InFlight { has_abandoned, ..InFlight::default() };
         let mut starting = Vec::new();
@@ -277,9 +278,5 @@ impl Attachments {
             }
         }
         (in_flight, starting)
-    }
-
-    fn requests(&self) -> MutexGuard<'_, Requests> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,9 +4,10 @@
 //! puts it back. Removing and recreating it takes the engine about as long as starting the
 //! replacement. So a state that drops a network waits briefly for the next one.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::Desired;
@@ -29,7 +30,7 @@ impl Debouncer {
 
     /// Publishes at once, or within [`MAX_DELAY`] if `desired` drops a network.
     pub(super) fn send(self: &Arc<Self>, desired: Desired) {
-        let mut delayed = self.delayed();
+        let mut delayed = self.delayed.lock();
         // Only one state in a row waits, so that a busy node does not fall behind.
         if delayed.take().is_some() || !self.drops_network(&desired) {
             self.published.send_replace(desired);
@@ -39,7 +40,7 @@ impl Debouncer {
         let debouncer = self.clone();
         tokio::spawn(async move {
             tokio::time::sleep(MAX_DELAY).await;
-            let mut delayed = debouncer.delayed();
+            let mut delayed = debouncer.delayed.lock();
             if let Some(desired) = delayed.take() {
                 debouncer.published.send_replace(desired);
             }
@@ -48,7 +49,7 @@ impl Debouncer {
 
     /// Publishes the empty state at once.
     pub(super) fn clear(&self) {
-        let mut delayed = self.delayed();
+        let mut delayed = self.delayed.lock();
         *delayed = None;
         self.published.send_replace(Desired::default());
     }
@@ -56,10 +57,6 @@ impl Debouncer {
     fn drops_network(&self, next: &Desired) -> bool {
         let now = self.published.borrow();
         now.orders.networks.keys().any(|id| !next.orders.networks.contains_key(id))
-    }
-
-    fn delayed(&self) -> MutexGuard<'_, Option<Desired>> {
-        self.delayed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -16,6 +16,7 @@ use agent_core::net::names::{self, NameLookup, NameTable, VipSupport};
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT};
 use arc_swap::ArcSwap;
 use model::wire::orders::Orders;
+use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -26,7 +27,6 @@ use transport::dns::{self, query_tcp, query_udp, read_message, write_message};
 use transport::resolve::ResolverSettings;
 use transport::staggered::first_success;
 
-use self::parking::Parked;
 use super::engine_dns::EngineResolver;
 use crate::metrics::QUESTIONS;
 
@@ -90,7 +90,7 @@ impl DnsContext {
         DnsContext {
             names: ArcSwap::from_pointee(NameTable::default()),
             forwards: Semaphore::new(MAX_HOST_FORWARDS),
-            host: HostServers { path: resolv_conf, read: Parked::default() },
+            host: HostServers { path: resolv_conf, read: Mutex::default() },
         }
     }
 
@@ -366,34 +366,19 @@ async fn serve_connection(
 #[derive(Debug)]
 struct HostServers {
     path: PathBuf,
-    read: Parked<(Option<SystemTime>, Vec<SocketAddr>)>,
+    read: Mutex<(Option<SystemTime>, Vec<SocketAddr>)>,
 }
 
 impl HostServers {
     fn servers(&self) -> Vec<SocketAddr> {
         let changed = std::fs::metadata(&self.path).and_then(|m| m.modified()).ok();
-        self.read.with(|(known, servers)| {
-            if changed.is_none() || *known != changed {
-                let text = std::fs::read_to_string(&self.path).unwrap_or_default();
-                *servers = ResolverSettings::read(&text).servers;
-                *known = changed;
-            }
-            servers.clone()
-        })
-    }
-}
-
-/// A value behind a lock that is never held across an await.
-mod parking {
-    use std::sync::{Mutex, PoisonError};
-
-    #[derive(Debug, Default)]
-    pub struct Parked<T>(Mutex<T>);
-
-    impl<T> Parked<T> {
-        pub fn with<R>(&self, work: impl FnOnce(&mut T) -> R) -> R {
-            work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        let (known, servers) = &mut *self.read.lock();
+        if changed.is_none() || *known != changed {
+            let text = std::fs::read_to_string(&self.path).unwrap_or_default();
+            *servers = ResolverSettings::read(&text).servers;
+            *known = changed;
         }
+        servers.clone()
     }
 }
 

@@ -3,12 +3,13 @@
 //! It works on the text, because `docker inspect` prints fields in the order in which they arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
 use model::NetworkId;
+use parking_lot::Mutex;
 use transport::client::full;
 
 use super::engine_networks;
@@ -47,7 +48,7 @@ impl NetworkIds {
     }
 
     async fn lookup(&self, id: &str) -> Option<NetworkId> {
-        if let Some(known) = self.cache().get(id) {
+        if let Some(known) = self.cache.lock().get(id) {
             return *known;
         }
         let request =
@@ -58,16 +59,12 @@ impl NetworkIds {
             Err(error) if error.is_not_found() => None,
             Err(_) => return None,
         };
-        let mut cache = self.cache();
+        let mut cache = self.cache.lock();
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }
         cache.insert(id.to_owned(), network);
         network
-    }
-
-    fn cache(&self) -> MutexGuard<'_, BTreeMap<String, Option<NetworkId>>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

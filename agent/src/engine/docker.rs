@@ -10,7 +10,7 @@ mod pull_progress;
 mod resources;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::worker::{ContainerHealth, ContainerPhase};
@@ -23,6 +23,7 @@ use hyper::body::Incoming;
 use model::Millis;
 use model::legacy_status::encode_warning;
 use model::spec::Hook;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use transport::client::{HttpBody, encoded};
 
@@ -100,17 +101,13 @@ impl Docker {
         Docker { pulled: Some(pulled), ..self }
     }
 
-    fn known_capabilities(&self) -> MutexGuard<'_, Option<EngineCapabilities>> {
-        self.capabilities.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn capabilities(&self) -> Result<EngineCapabilities, EngineError> {
-        if let Some(known) = *self.known_capabilities() {
+        if let Some(known) = *self.capabilities.lock() {
             return Ok(known);
         }
         let version = self.endpoint.json(Method::GET, "/version", None, QUERY_TIMEOUT).await?;
         let capabilities = EngineCapabilities::read(&version);
-        *self.known_capabilities() = Some(capabilities);
+        *self.capabilities.lock() = Some(capabilities);
         Ok(capabilities)
     }
 
@@ -126,12 +123,8 @@ impl Docker {
                 Err(error) => return Err(error),
             };
         let created = network.get("Created").and_then(Value::as_str);
-        *self.began() = created.and_then(|time| time.parse().ok());
+        *self.began.lock() = created.and_then(|time| time.parse().ok());
         Ok(())
-    }
-
-    fn began(&self) -> MutexGuard<'_, Option<jiff::Timestamp>> {
-        self.began.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// bollard refuses to exist while the socket does not.
@@ -253,7 +246,7 @@ impl Docker {
             Err(error) if error.is_not_found() => return Ok(None),
             Err(error) => return Err(error),
         };
-        let mut seen = ContainerState::read(&document, *self.began());
+        let mut seen = ContainerState::read(&document, *self.began.lock());
         if let Some(ContainerPhase::Running { health, .. }) =
             seen.as_mut().map(|seen| &mut seen.container.phase)
             && gate::holds(&self.endpoint, &document).await
@@ -334,7 +327,7 @@ impl Docker {
 
     async fn events(&self) -> Result<BoxStream<'static, ContainerEvent>, EngineError> {
         // Queried again after the engine was unreachable: it may have been upgraded.
-        *self.known_capabilities() = None;
+        *self.capabilities.lock() = None;
         self.log_rotation.forget();
         let client = self.client()?;
         deadline(QUERY_TIMEOUT, client.ping()).await?;

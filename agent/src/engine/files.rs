@@ -7,7 +7,7 @@
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64;
@@ -66,7 +66,7 @@ pub struct EngineHost {
 pub struct TaskFiles {
     base: PathBuf,
     /// Held while the tmpfs is checked and mounted: a second one would hide the files in the first.
-    mounting: Arc<std::sync::Mutex<()>>,
+    mounting: Arc<parking_lot::Mutex<()>>,
     host: Arc<Mutex<Option<(Instant, EngineHost)>>>,
 }
 
@@ -185,7 +185,7 @@ impl TaskFiles {
 
     pub(super) fn ensure_tmpfs(&self) -> Result<(), FilesError> {
         use nix::sys::statfs::{TMPFS_MAGIC, statfs};
-        let _one_at_a_time = self.mounting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.mounting.lock();
         make_dir(&self.base)?;
         if statfs(&self.base).is_ok_and(|s| s.filesystem_type() == TMPFS_MAGIC) {
             return Ok(());
@@ -198,7 +198,7 @@ impl TaskFiles {
     }
 
     fn ensure_copies_tmpfs(&self) -> Result<(), FilesError> {
-        let _one_at_a_time = self.mounting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.mounting.lock();
         let copies = self.copies();
         make_dir(&copies)?;
         let device = |path: &Path| path.metadata().map(|it| it.dev()).map_err(|e| broken(path, e));

@@ -4,13 +4,13 @@
 //! it over and a client that goes away closes it. Nothing here knows what the requests mean.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
+use parking_lot::Mutex;
 use serde_json::Value;
 use transport::backoff::Backoff;
 use transport::client::{self, HttpBody, error_chain, full};
@@ -64,16 +64,12 @@ pub struct UnixEndpoint {
 pub struct KeptConnection(Mutex<Option<(SendRequest<HttpBody>, Instant)>>);
 
 impl KeptConnection {
-    fn lock(&self) -> MutexGuard<'_, Option<(SendRequest<HttpBody>, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn keep(
         &self,
         sender: SendRequest<HttpBody>,
         response: Response<Incoming>,
     ) -> Response<Incoming> {
-        *self.lock() = Some((sender, Instant::now()));
+        *self.0.lock() = Some((sender, Instant::now()));
         response
     }
 }
@@ -116,7 +112,7 @@ impl UnixEndpoint {
         kept: &KeptConnection,
         mut request: Request<HttpBody>,
     ) -> Result<Response<Incoming>, EngineError> {
-        let last = kept.lock().take();
+        let last = kept.0.lock().take();
         if let Some((mut sender, _)) = last.filter(|(_, used)| used.elapsed() < MAX_IDLE) {
             match sender.try_send_request(request).await {
                 Ok(response) => return Ok(kept.keep(sender, response)),
@@ -270,7 +266,7 @@ mod tests {
             let response = endpoint.send_reusing(&kept, Request::new(full(""))).await;
             connections.push(read(response.expect("a response")).await.expect("a body"));
             // However slow this machine is.
-            kept.lock().iter_mut().for_each(|(_, used)| *used += MAX_IDLE * 3_600);
+            kept.0.lock().iter_mut().for_each(|(_, used)| *used += MAX_IDLE * 3_600);
         }
         assert_eq!(connections, ["0", "0", "1", "1"]);
     }

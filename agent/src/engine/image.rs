@@ -7,7 +7,6 @@
 //! are merged.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64URL;
@@ -15,6 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use model::object::TemplateVersion;
 use model::registry::{StoredLogins, registry_of};
+use parking_lot::Mutex;
 
 use super::EngineError;
 
@@ -119,17 +119,17 @@ impl Images {
         start: impl FnOnce() -> BoxFuture<'static, Result<(), EngineError>>,
     ) -> Result<(), EngineError> {
         let pull = {
-            let mut pulls = self.pulls.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut pulls = self.pulls.lock();
             // A pull that every task has abandoned is dropped with its last waiter.
             pulls.retain(|_, p| p.peek().is_none() && p.strong_count() != Some(1));
             pulls.entry(image_request.clone()).or_insert_with(|| start().shared()).clone()
         };
         let result = pull.await;
-        let mut pulls = self.pulls.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut pulls = self.pulls.lock();
         pulls.remove(image_request);
         if result.is_ok() {
             let pulled = (Instant::now(), image_request.template);
-            let mut fresh = self.fresh.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut fresh = self.fresh.lock();
             fresh.retain(|_, (at, _)| at.elapsed() < PULL_TTL);
             fresh.insert(image_request.image_only(), pulled);
         }
@@ -139,7 +139,7 @@ impl Images {
     /// Whether the image was pulled a moment ago, and since the task's template was created.
     #[must_use]
     pub fn is_fresh(&self, image_request: &ImageRequest) -> bool {
-        let fresh = self.fresh.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let fresh = self.fresh.lock();
         fresh.get(&image_request.image_only()).is_some_and(|(at, pulled)| {
             at.elapsed() < PULL_TTL && image_request.template <= *pulled
         })
@@ -182,13 +182,12 @@ pub(super) fn is_refusal(error: &EngineError) -> bool {
 }
 
 fn note<K: Ord>(times: &Mutex<BTreeMap<K, Instant>>, key: K) {
-    let mut times = times.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    times.insert(key, Instant::now());
+    times.lock().insert(key, Instant::now());
 }
 
 /// Whether it was noted within [`REGISTRY_BACKOFF`].
 fn is_noted<K: Ord>(times: &Mutex<BTreeMap<K, Instant>>, key: &K) -> bool {
-    let mut times = times.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut times = times.lock();
     times.retain(|_, at| at.elapsed() < REGISTRY_BACKOFF);
     times.contains_key(key)
 }

@@ -4,8 +4,8 @@
 //! container is created twice, and teaches what the others need.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 const DRIVER: &str = "json-file";
@@ -21,7 +21,7 @@ impl LogRotation {
         if !is_unbounded(create, &["", DRIVER]) {
             return true;
         }
-        let known = self.known().get(driver(create)).copied();
+        let known = self.0.lock().get(driver(create)).copied();
         if known == Some(true) {
             let config = &mut create["HostConfig"]["LogConfig"];
             config["Type"] = json!(DRIVER);
@@ -37,17 +37,13 @@ impl LogRotation {
     /// Returns whether the container that the engine made of the request is unbounded.
     pub fn learn(&self, create: &Value, container: &Value) -> bool {
         let is_unbounded = is_unbounded(container, &[DRIVER]);
-        self.known().insert(driver(create).to_owned(), is_unbounded);
+        self.0.lock().insert(driver(create).to_owned(), is_unbounded);
         is_unbounded
     }
 
     /// The engine may have other settings now.
     pub fn forget(&self) {
-        self.known().clear();
-    }
-
-    fn known(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().clear();
     }
 }
 

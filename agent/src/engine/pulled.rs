@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use agent_core::image_gc::ImageLedger;
 use futures_util::future::BoxFuture;
 use http::Method;
+use parking_lot::Mutex;
 use serde_json::Value;
 use transport::client::encoded;
 use transport::image_archive::strings;
@@ -37,7 +37,7 @@ impl PulledImages {
     /// A damaged file counts as empty: its images then stay.
     pub(crate) fn edit<T>(&self, edit: impl FnOnce(&mut ImageLedger) -> T) -> T {
         static WRITING: Mutex<()> = Mutex::new(());
-        let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = WRITING.lock();
         let old: ImageLedger =
             serde_json::from_slice(&std::fs::read(&self.file).unwrap_or_default())
                 .unwrap_or_default();

@@ -5,11 +5,11 @@
 //! being created, which the engine does not list yet.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use model::TaskId;
 use model::spec::{GenericResource, ResourceRequirements};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -101,10 +101,6 @@ struct Making {
 }
 
 impl Holders {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Making>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Chooses and reserves named resources for the task. `listed` comes from a container list
     /// requested at `listed_at`.
     ///
@@ -118,7 +114,7 @@ impl Holders {
         listed: &BTreeMap<TaskId, Named>,
         listed_at: Instant,
     ) -> Result<Named, String> {
-        let mut making = self.lock();
+        let mut making = self.0.lock();
         making.retain(|_, one| one.listed.is_none_or(|at| at > listed_at));
         // An earlier try whose answer was lost.
         let known = making.get(&task).map(|one| &one.named).or_else(|| listed.get(&task)).cloned();
@@ -138,7 +134,7 @@ impl Holders {
     /// The engine has created or rejected the container; without a response (`after`) it may still
     /// create it.
     pub fn settle(&self, task: TaskId, after: Duration) {
-        if let Some(one) = self.lock().get_mut(&task) {
+        if let Some(one) = self.0.lock().get_mut(&task) {
             one.listed = Some(Instant::now() + after);
         }
     }

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use agent_core::acceptance;
 use agent_core::address::{AddressOrigin, AdvertisedAddress};
@@ -27,6 +27,7 @@ use agent_core::worker::TaskRecord;
 use model::wire::orders::{Fence, Orders, OrdersDelta};
 use model::wire::start::LEDGER_FOLDER;
 use model::{ClusterId, NodeId, TaskId};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -115,7 +116,7 @@ impl LocalStore {
     /// The last orders, without secrets.
     #[must_use]
     pub fn orders(&self) -> Option<Orders> {
-        let mut file = self.orders_file();
+        let mut file = self.orders.lock();
         let (bytes, orders) = self.read(orders_file::SNAPSHOT)?;
         Some(file.with_deltas(&bytes, orders))
     }
@@ -125,7 +126,7 @@ impl LocalStore {
     /// # Errors
     /// Those of the file system; the older orders are still there then.
     pub fn save_orders(&self, orders: &Arc<Orders>) -> io::Result<()> {
-        self.orders_file().save(orders)
+        self.orders.lock().save(orders)
     }
 
     /// Brings `orders.json` up to date, for agents that read nothing else.
@@ -133,11 +134,7 @@ impl LocalStore {
     /// # Errors
     /// Those of the file system; nothing is lost then.
     pub fn compact_orders(&self) -> io::Result<()> {
-        self.orders_file().compact()
-    }
-
-    fn orders_file(&self) -> MutexGuard<'_, OrdersFile> {
-        self.orders.lock().unwrap_or_else(PoisonError::into_inner)
+        self.orders.lock().compact()
     }
 
     /// How far each task had come.
@@ -157,7 +154,7 @@ impl LocalStore {
     /// # Errors
     /// Those of the file system.
     pub fn forget(&self) -> io::Result<()> {
-        let mut orders = self.orders_file();
+        let mut orders = self.orders.lock();
         *orders = OrdersFile::new(&self.directory);
         ["node.json", orders_file::SNAPSHOT, orders_file::LOG, "tasks.json", "format.json"]
             .into_iter()

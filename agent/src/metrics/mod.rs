@@ -12,9 +12,9 @@ mod engine;
 mod process;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use model::metrics::{Counters, Histograms, Page};
+use parking_lot::Mutex;
 
 use crate::engine::http::UnixEndpoint;
 
@@ -112,24 +112,21 @@ pub(crate) static CONNECTED: Histograms = Histograms::new();
 pub(crate) static QUESTIONS: Counters = Counters::new();
 
 /// The proxy's open connections, by service.
-fn proxied() -> MutexGuard<'static, BTreeMap<String, u64>> {
-    static OPEN: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
-    OPEN.lock().unwrap_or_else(PoisonError::into_inner)
-}
+static PROXIED: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
 
 /// Counts a connection as open until dropped.
 pub(crate) struct OpenConnection(String);
 
 impl OpenConnection {
     pub(crate) fn of(service: &str) -> OpenConnection {
-        *proxied().entry(service.to_owned()).or_default() += 1;
+        *PROXIED.lock().entry(service.to_owned()).or_default() += 1;
         OpenConnection(service.to_owned())
     }
 }
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
-        if let Some(open) = proxied().get_mut(&self.0) {
+        if let Some(open) = PROXIED.lock().get_mut(&self.0) {
             *open = open.saturating_sub(1);
         }
     }
@@ -140,14 +137,14 @@ pub(crate) fn keep_services(known: impl Fn(&str) -> bool + Copy) {
     for counters in [&TAKEN, &OFFLOADED, &FAILED, &UNREACHED] {
         counters.keep(known);
     }
-    proxied().retain(|service, _| known(service));
+    PROXIED.lock().retain(|service, _| known(service));
     CONNECTED.keep(known);
 }
 
 /// The data plane's part of the host's page. `open`: the offloaded connections of each service.
 #[must_use]
 pub fn data_plane_page(http: &http_proxy::ProxyMetrics, mut open: BTreeMap<String, u64>) -> String {
-    for (service, count) in proxied().iter() {
+    for (service, count) in PROXIED.lock().iter() {
         *open.entry(service.clone()).or_default() += count;
     }
     let mut page = Page::default();

@@ -10,7 +10,7 @@ mod relays;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::alerts;
@@ -20,6 +20,7 @@ use http::Method;
 use model::TaskId;
 use model::object::{HostAlert, HostConditions, NodeDescription};
 use model::wire::agent_call::SAMPLE_INTERVAL;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -45,14 +46,7 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSY_ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node's usage history. Clones share it.
-#[derive(Clone, Default)]
-pub struct SharedUsage(Arc<Mutex<UsageStore>>);
-
-impl SharedUsage {
-    pub fn lock(&self) -> MutexGuard<'_, UsageStore> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+pub type SharedUsage = Arc<Mutex<UsageStore>>;
 
 /// What is watched, and where the results go.
 pub struct Monitor {

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -14,6 +13,7 @@ use http::Request;
 use model::Timestamp;
 use model::storage::VolumeName;
 use model::wire::agent_call::DiskUsage;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
@@ -92,7 +92,7 @@ fn data_of(volume: &Value) -> Option<&str> {
 
 /// One walk for each path: a recent one, one that is under way, or a new one.
 fn walks(paths: Vec<(VolumeName, PathBuf)>) -> Vec<(VolumeName, Walk)> {
-    let mut known = WALKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = WALKS.lock();
     known.retain(|_, walk| {
         let is_running = walk.has_changed().is_ok();
         let measured = *walk.borrow();

@@ -1,12 +1,12 @@
 //! Responses merged from the engine's and the manager's: info, version, networks.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use model::api::{API_VERSION, MIN_API_VERSION, Peer, SwarmInfo};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use transport::client::full;
 
@@ -36,7 +36,7 @@ pub(super) struct Versions {
 impl Versions {
     /// The oldest and the newest API version of the engine; `None` while it does not respond.
     pub(super) async fn of(&self, engine: &UnixEndpoint) -> Range {
-        if let Some((at, range)) = *self.lock()
+        if let Some((at, range)) = *self.known.lock()
             && at.elapsed() < VERSIONS_TTL
         {
             return range;
@@ -46,12 +46,8 @@ impl Versions {
         };
         let number = |key: &str| version.get(key).and_then(Value::as_str).and_then(route::numbers);
         let range = (number("MinAPIVersion"), number("ApiVersion"));
-        *self.lock() = Some((Instant::now(), range));
+        *self.known.lock() = Some((Instant::now(), range));
         range
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(Instant, Range)>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -10,9 +10,10 @@ use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -78,7 +79,7 @@ impl TcpServer {
 
     /// The current contents of the files.
     fn loaded(&self) -> Arc<Loaded> {
-        let mut known = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.loaded.lock();
         let now = stamps(&self.files);
         if known.0 != now {
             known.0 = now;

@@ -7,8 +7,8 @@ mod reader;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use agent_core::worker::{ContainerPhase, ObservedContainer};
@@ -16,6 +16,7 @@ use log_store::{LogSource, LogStore, Retention};
 use model::TaskId;
 use model::wire::logs::{LogMatches, LogSearch};
 use model::wire::orders::Orders;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, SetOnce};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
@@ -88,7 +89,7 @@ impl TaskLogs {
     pub(crate) fn collect(&self, orders: &Orders, task: TaskId, container: &ObservedContainer) {
         let Some((shared, order)) = self.0.as_ref().zip(orders.tasks.get(&task)) else { return };
         let is_running = matches!(container.phase, ContainerPhase::Running { .. });
-        let mut readers = shared.readers();
+        let mut readers = shared.readers.lock();
         // `docker restart` brings an ended container back.
         let is_read = readers.get(&task).is_some_and(|it| !it.is_finished() || !is_running);
         let has_log = order.spec.log_driver.as_ref().is_none_or(|driver| driver.name != "none");
@@ -115,7 +116,7 @@ impl TaskLogs {
 
     /// Waits until an ended container's log is stored.
     pub(crate) async fn finish(&self, task: TaskId) {
-        let reader = self.0.as_ref().and_then(|shared| shared.readers().remove(&task));
+        let reader = self.0.as_ref().and_then(|shared| shared.readers.lock().remove(&task));
         if let Some(reader) = reader {
             let _ = timeout(FINISH_TIMEOUT, reader).await;
         }
@@ -134,10 +135,6 @@ impl TaskLogs {
 }
 
 impl Shared {
-    fn readers(&self) -> MutexGuard<'_, BTreeMap<TaskId, JoinHandle<Option<()>>>> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn note_written(&self, bytes: u64) {
         if self.written.fetch_add(bytes, Relaxed) + bytes > self.retention.max_bytes / PRUNE_SHARE {
             self.written.store(0, Relaxed);

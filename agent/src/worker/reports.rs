@@ -1,10 +1,11 @@
 //! The queue of reports for the leader, filled by the worker and drained by the session.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use agent_core::session;
 use model::TaskId;
 use model::wire::session::TaskReport;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// The latest of each task, kept until it is acknowledged.
@@ -45,6 +46,6 @@ impl SharedReports {
 
     /// For the session, which sends them. Not to be held across an await.
     pub fn lock(&self) -> MutexGuard<'_, session::ReportQueue> {
-        self.shared.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.0.lock()
     }
 }

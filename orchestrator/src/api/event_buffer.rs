@@ -5,13 +5,14 @@
 //! objects; changed objects are rendered in their current state.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::StreamExt as _;
 use model::api::Event;
 use orchestrator_core::access::ownership;
 use orchestrator_core::command::{ChangeKind, ObjectKey, ObjectRef};
 use orchestrator_core::state::State;
+use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
 use super::events;
@@ -119,13 +120,9 @@ impl EventBuffer {
         EventBuffer { kept: Mutex::new(kept), steps: broadcast::Sender::new(BACKLOG), reached }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BufferContent> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Buffers a state change.
     fn take(&self, change: StateChange) {
-        let mut kept = self.lock();
+        let mut kept = self.kept.lock();
         let step = match change {
             StateChange::Applied { after, applied } => {
                 let mut touched = BTreeMap::new();
@@ -187,13 +184,13 @@ impl EventBuffer {
 
     /// The current position.
     pub(super) fn here(&self) -> BufferPosition {
-        let kept = self.lock();
+        let kept = self.kept.lock();
         BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() }
     }
 
     /// The buffered events and the current position.
     pub(super) fn with_events(&self) -> (Vec<Arc<StackEvent>>, BufferPosition) {
-        let kept = self.lock();
+        let kept = self.kept.lock();
         let place = BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() };
         (kept.events.iter().cloned().collect(), place)
     }
@@ -203,7 +200,7 @@ impl EventBuffer {
         &self,
         revision: u64,
     ) -> Result<(Vec<ChangedObject>, BufferPosition), TooOld> {
-        let kept = self.lock();
+        let kept = self.kept.lock();
         if revision < kept.from {
             return Err(TooOld { oldest: kept.from });
         }

@@ -64,7 +64,7 @@ mod watch;
 mod watch_keyed;
 mod write;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use orchestrator_core::automation::Controllers;
@@ -75,6 +75,7 @@ pub use crate::backend::ClusterApi;
 pub use error::ApiError;
 
 use event_buffer::EventBuffer;
+use parking_lot::Mutex;
 pub(crate) use routes::guard::guarded;
 
 use crate::backend::{image_transfer, image_volumes, node_call};
@@ -156,8 +157,7 @@ impl Api {
     /// The authorities that nodes trust, parsed again when they change.
     fn authorities(&self, state: &State) -> Arc<render::Authorities> {
         let Some(cluster) = state.cluster() else { return Arc::default() };
-        let mut known =
-            self.0.authorities.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut known = self.0.authorities.lock();
         if !known.are_of(cluster) {
             *known = Arc::new(render::Authorities::of(cluster));
         }

@@ -6,7 +6,7 @@
 mod archive;
 mod replica;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -17,6 +17,7 @@ use model::api::{ManagerState, StateComparison};
 use orchestrator_core::State;
 use orchestrator_core::state::Digester;
 use orchestrator_core::upgrade::{self, ManagerStates, ResyncScope};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -88,7 +89,7 @@ impl Consistency {
     /// The results of the last comparison; empty on a follower.
     #[must_use]
     pub fn last(&self) -> ManagerStates {
-        self.known().clone()
+        self.known.lock().clone()
     }
 
     /// Compares the states now, after any repair that needs no operator.
@@ -99,7 +100,7 @@ impl Consistency {
         for member in &members {
             self.repair(member, &mut states).await;
         }
-        let mut known = self.known();
+        let mut known = self.known.lock();
         for (node, state) in &mut states {
             let before =
                 known.remove(node).filter(|it| it.comparison == StateComparison::Different);
@@ -152,7 +153,7 @@ impl Consistency {
         loop {
             let is_leading = leadership.borrow_and_update().is_leading;
             if !is_leading {
-                self.known().clear();
+                self.known.lock().clear();
             }
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
@@ -235,10 +236,6 @@ impl Consistency {
             axum::body::to_bytes(response.into_body(), usize::MAX).await.map_err(failed)
         };
         Ok(timeout(TRANSFER_TIMEOUT, transfer).await.map_err(failed)??.into())
-    }
-
-    fn known(&self) -> MutexGuard<'_, ManagerStates> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

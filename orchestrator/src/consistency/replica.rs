@@ -1,7 +1,7 @@
 //! What every manager answers about its copy of the state.
 
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use axum::extract::{DefaultBodyLimit, Path, State as Shared};
 use axum::http::StatusCode;
@@ -40,7 +40,7 @@ impl Consistency {
         let state = self.log.state_at(position, self.log.timing().heartbeat * 3).await;
         let runtime = self.runtime.clone();
         let describe = move || {
-            let mut digester = self.digester.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut digester = self.digester.lock();
             let digest = state.map(|state| format!("{:016x}", digester.digest(&state)));
             ManagerState {
                 position,

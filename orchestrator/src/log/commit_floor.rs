@@ -9,10 +9,11 @@
 //! Entries known only to unreachable managers cannot be detected, so those managers are retried
 //! until this one has caught up.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use futures_util::future::join_all;
 use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
 
 use super::history::LogHandshake;
 use super::latest;
@@ -41,16 +42,12 @@ impl CommitFloor {
     pub(super) fn kept(store: &super::store::Store) -> std::io::Result<Option<LogId>> {
         Ok(store.kept(FLOOR)?.flatten())
     }
-
-    fn floor(&self) -> MutexGuard<'_, Option<LogId>> {
-        self.floor.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl<M: StateMachine> LogInner<M> {
     /// The last entry that is known to be committed: by others, or because this log's history begins with it.
     fn committed_at_least(&self) -> Option<LogId> {
-        (*self.commit_floor.floor()).max(self.history.lineage().began)
+        (*self.commit_floor.floor.lock()).max(self.history.lineage().began)
     }
 
     /// Whether this manager may stand for election: its log has all that it ever acknowledged, as
@@ -92,7 +89,7 @@ impl<M: StateMachine> LogInner<M> {
             let _ = self.raft.append_entries(heartbeat).await;
         }
         let risen = {
-            let mut floor = self.commit_floor.floor();
+            let mut floor = self.commit_floor.floor.lock();
             let risen = handshake.committed > *floor;
             *floor = (*floor).max(handshake.committed);
             risen

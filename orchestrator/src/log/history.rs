@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
@@ -20,6 +20,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use model::{FeatureLevel, NodeId};
 use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -110,7 +111,7 @@ impl History {
     }
 
     pub(super) fn lineage(&self) -> Lineage {
-        self.lineage.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lineage.read().clone()
     }
 
     pub(super) fn held_by(&self) -> Option<&Lineage> {
@@ -125,18 +126,14 @@ impl History {
         }
     }
 
-    fn history_mismatches(&self) -> MutexGuard<'_, BTreeMap<NodeId, HistoryMismatch>> {
-        self.history_mismatches.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Why a manager takes no part, if that is so.
     pub(super) fn history_mismatch(&self, node: NodeId) -> Option<HistoryMismatch> {
-        self.history_mismatches().get(&node).copied()
+        self.history_mismatches.lock().get(&node).copied()
     }
 
     /// A manager has taken a message of this history.
     pub(super) fn note_accepted(&self, node: NodeId) {
-        self.history_mismatches().remove(&node);
+        self.history_mismatches.lock().remove(&node);
     }
 
     /// A manager has refused a message.
@@ -155,7 +152,7 @@ impl History {
         if self.store.is_new() {
             // No entries can be in flight to this manager.
             self.store.keep(LINEAGE, other).await?;
-            *self.lineage.write().unwrap_or_else(PoisonError::into_inner) = other.clone();
+            *self.lineage.write() = other.clone();
             return Ok(false);
         }
         if self.held_by.as_ref().is_some_and(|by| by.incarnation == other.incarnation) {
@@ -239,7 +236,7 @@ impl<M: StateMachine> LogInner<M> {
                 }
             }
         };
-        if self.history.history_mismatches().insert(manager.node, history_mismatch)
+        if self.history.history_mismatches.lock().insert(manager.node, history_mismatch)
             != Some(history_mismatch)
         {
             tracing::warn!(node = %manager.node, address = manager.address, ?history_mismatch, "a manager has a different log history");

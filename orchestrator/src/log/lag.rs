@@ -2,10 +2,11 @@
 //!
 //! Newer entries are normally still in flight, so they do not count.
 
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::Mutex;
 
 use super::LogInner;
 use super::state_machine::StateMachine;
@@ -21,14 +22,14 @@ pub(super) struct Lag(Mutex<[u64; 2]>);
 impl Lag {
     /// Returns whether both samples are the same now.
     fn note(&self, last: u64) -> bool {
-        let mut ends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ends = self.0.lock();
         *ends = [last, ends[0]];
         ends[0] == ends[1]
     }
 
     /// The lag of a manager whose log matches up to `matched`.
     pub(super) fn of(&self, matched: u64) -> u64 {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)[1].saturating_sub(matched)
+        self.0.lock()[1].saturating_sub(matched)
     }
 }
 

@@ -11,12 +11,13 @@
 //! The leader triggers its heartbeats from here, not from Raft's timer, so an idle manager wakes
 //! about once per heartbeat.
 
+use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use model::NodeId;
 use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::Mutex;
 
 use super::open::RaftTiming;
 use super::state_machine::StateMachine;
@@ -55,19 +56,15 @@ impl LeaderTimeout {
         }
     }
 
-    fn last(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A message of a leader has come.
     pub(super) fn note_heard(&self, leader: NodeId) {
-        *self.last() = Some(Instant::now());
-        *self.sender.lock().unwrap_or_else(PoisonError::into_inner) = Some(leader);
+        *self.heard.lock() = Some(Instant::now());
+        *self.sender.lock() = Some(leader);
     }
 
     /// Since a leader was last seen, or this manager started.
     pub(super) fn lasts(&self) -> Duration {
-        self.last().unwrap_or(self.began).elapsed()
+        self.heard.lock().unwrap_or(self.began).elapsed()
     }
 }
 
@@ -76,8 +73,8 @@ impl<M: StateMachine> Log<M> {
     /// because afterwards that manager may be a healthy follower, which sends nothing either.
     pub fn take_predecessor(&self) -> Option<(NodeId, Duration)> {
         let silence = &self.0.silence;
-        let sender = silence.sender.lock().unwrap_or_else(PoisonError::into_inner).take();
-        sender.zip(silence.last().map(|at| at.elapsed()))
+        let sender = silence.sender.lock().take();
+        sender.zip(silence.heard.lock().map(|at| at.elapsed()))
     }
 }
 
@@ -87,7 +84,7 @@ impl<M: StateMachine> LogInner<M> {
     pub(super) fn keeps_leader_from(&self, candidate: NodeId) -> bool {
         let led = self.leadership.borrow().leader.as_ref().is_some_and(|l| l.node == candidate);
         if led {
-            *self.silence.last() = None;
+            *self.silence.heard.lock() = None;
             self.wait_for_leader(false);
         }
         self.silence.awaited.load(Ordering::Relaxed)
@@ -114,7 +111,7 @@ impl<M: StateMachine> LogInner<M> {
             return LeaderContact::Own;
         }
         let leader = self.leadership.borrow().leader.clone();
-        let heard = *self.silence.last();
+        let heard = *self.silence.heard.lock();
         match (leader.filter(|leader| leader.node != self.node), heard) {
             (Some(leader), Some(heard)) => {
                 let silent = heard.elapsed();

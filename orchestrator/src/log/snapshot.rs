@@ -10,9 +10,10 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -38,11 +39,6 @@ pub(crate) struct Snapshots {
     /// Whether the directory has been closed. Held during every change to it.
     closed: RwLock<bool>,
 }
-
-/// While it lives, the folder is not closed.
-pub(crate) struct Hold<'a>(
-    #[expect(dead_code, reason = "held, not read")] RwLockReadGuard<'a, bool>,
-);
 
 /// One snapshot on disk. One that was never [`Snapshots::keep`]ed is removed when it is dropped.
 #[derive(Debug)]
@@ -108,18 +104,18 @@ impl Snapshots {
     }
 
     /// Keeps the folder open until the returned guard is dropped. An error once it is closed.
-    pub(crate) fn hold(&self) -> io::Result<Hold<'_>> {
-        let closed = self.closed.read().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn hold(&self) -> io::Result<RwLockReadGuard<'_, bool>> {
+        let closed = self.closed.read();
         if *closed {
             return Err(io::Error::other("the folder of snapshots has been closed"));
         }
-        Ok(Hold(closed))
+        Ok(closed)
     }
 
     /// Waits for a snapshot in progress and prevents new ones: Raft does not stop the writing
     /// thread, and the next user of the directory needs exclusive access.
     pub(crate) fn close(&self) {
-        *self.closed.write().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.closed.write() = true;
     }
 
     /// Writes a snapshot of `meta`, whose content `save` produces. Not yet the current one.

@@ -5,13 +5,14 @@
 //! write.
 
 use std::io::{self, BufReader, BufWriter, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use futures_util::{Stream, StreamExt as _};
 use model::FeatureLevel;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{broadcast, oneshot};
@@ -111,14 +112,14 @@ impl<M: StateMachine> Publisher<M> {
     /// The state at exactly `position`. The receiver fails if that has been passed.
     pub(super) fn capture(&self, position: u64) -> oneshot::Receiver<M> {
         let (sender, receiver) = oneshot::channel();
-        self.captures().push((position, sender));
+        self.captures.lock().push((position, sender));
         let current = self.current.load();
         self.reached(current.position, &current.state);
         receiver
     }
 
     fn reached(&self, position: u64, machine: &M) {
-        let mut captures = self.captures();
+        let mut captures = self.captures.lock();
         for (wanted, sender) in
             captures.extract_if(.., |(at, to)| *at <= position || to.is_closed())
         {
@@ -127,10 +128,6 @@ impl<M: StateMachine> Publisher<M> {
                 let _ = sender.send(machine.clone());
             }
         }
-    }
-
-    fn captures(&self) -> MutexGuard<'_, Vec<(u64, oneshot::Sender<M>)>> {
-        self.captures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

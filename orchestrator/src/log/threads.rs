@@ -4,8 +4,7 @@
 //! be woken at each step. Anything slow must therefore go through [`super::time::blocking`], or it
 //! delays heartbeats.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Keeps heartbeats timely on a busy host: containers, builds and other processes with default
@@ -42,7 +41,7 @@ impl RaftThreads {
 
     /// `None` once they have ended.
     pub(super) fn handle(&self) -> Option<Handle> {
-        self.held().as_ref().map(|held| match held {
+        self.0.lock().as_ref().map(|held| match held {
             RuntimeOwnership::Own(runtime) => runtime.handle().clone(),
             #[cfg(test)]
             RuntimeOwnership::Lent(handle) => handle.clone(),
@@ -50,14 +49,10 @@ impl RaftThreads {
     }
 
     pub(super) fn end(&self) {
-        let held = self.held().take();
+        let held = self.0.lock().take();
         if let Some(RuntimeOwnership::Own(runtime)) = held {
             runtime.shutdown_background();
         }
-    }
-
-    fn held(&self) -> MutexGuard<'_, Option<RuntimeOwnership>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

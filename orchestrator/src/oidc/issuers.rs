@@ -1,12 +1,13 @@
 //! The providers' metadata and keys: fetched on demand, and kept through an outage.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use model::access::ProviderSpec;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
 use transport::backoff::Backoff;
@@ -90,6 +91,7 @@ impl Issuers {
 
     pub(super) async fn get(&self, spec: &ProviderSpec) -> Result<Arc<Issuer>, OidcError> {
         let cached = self
+            .0
             .lock()
             .get(&spec.name)
             .filter(|it| it.spec == *spec)
@@ -103,7 +105,7 @@ impl Issuers {
 
     async fn fetch(&self, spec: &ProviderSpec) -> Result<Arc<Issuer>, OidcError> {
         let issuer = self.newest_fetch(spec).await?;
-        if let Some(entry) = self.lock().get_mut(&spec.name).filter(|it| it.spec == *spec) {
+        if let Some(entry) = self.0.lock().get_mut(&spec.name).filter(|it| it.spec == *spec) {
             (entry.last_good, entry.backoff) = (Some(issuer.clone()), BACKOFF);
             entry.next_fetch = issuer.fetched_at + entry.backoff.next_delay();
         }
@@ -112,7 +114,7 @@ impl Issuers {
 
     /// Begins another one if its pause is over.
     fn newest_fetch(&self, spec: &ProviderSpec) -> Fetch {
-        let mut entries = self.lock();
+        let mut entries = self.0.lock();
         let (last_good, mut backoff) = match entries.get(&spec.name).filter(|it| it.spec == *spec) {
             Some(entry) if Instant::now() < entry.next_fetch || entry.fetch.peek().is_none() => {
                 return entry.fetch.clone();
@@ -130,9 +132,5 @@ impl Issuers {
             CacheEntry { spec: spec.clone(), last_good, fetch: fetch.clone(), next_fetch, backoff },
         );
         fetch
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, CacheEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

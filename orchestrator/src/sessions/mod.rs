@@ -13,8 +13,8 @@ mod serve;
 mod streams;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
@@ -23,6 +23,7 @@ use model::wire::session::{AgentInstance, Capabilities, FromAgent};
 use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::diagnosis::managers::AgentRefusal;
 use orchestrator_core::leader::duplicates::{self, Holder, Verdict};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use inbox::Inbox;
@@ -107,7 +108,7 @@ impl Sessions {
     /// How many nodes have a session here.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.newest.lock().len()
     }
 
     /// The ready nodes that have not applied `revision`; `None` unless this manager leads.
@@ -116,22 +117,18 @@ impl Sessions {
     }
 
     fn outbox(&self, node: NodeId) -> Option<Outbox> {
-        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        newest.get(&node).map(|(_, outbox, _)| outbox.clone())
+        self.newest.lock().get(&node).map(|(_, outbox, _)| outbox.clone())
     }
 
     /// Notes for `status` that an agent was turned away.
     pub fn refuse(&self, node: NodeId, why: AgentRefusal) {
-        self.refused
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(node, (why, Instant::now()));
+        self.refused.lock().insert(node, (why, Instant::now()));
     }
 
     /// The agents that are still being turned away.
     #[must_use]
     pub fn refused(&self) -> BTreeMap<NodeId, AgentRefusal> {
-        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refused = self.refused.lock();
         refused.retain(|_, (_, at)| at.elapsed() < REFUSAL_LIFE);
         refused.iter().map(|(node, (why, _))| (*node, why.clone())).collect()
     }
@@ -147,7 +144,7 @@ impl Sessions {
         outbox: &Outbox,
     ) -> Result<u64, Verdict> {
         let (now, silence) = (self.now(), self.settings.borrow().silence);
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = self.newest.lock();
         match duplicates::judge(
             newest.get_mut(&node).map(|(.., holder)| holder),
             instance,
@@ -163,7 +160,7 @@ impl Sessions {
         {
             old.close();
         }
-        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refused = self.refused.lock();
         if matches!(refused.get(&node), Some((AgentRefusal::Certificate, _))) {
             refused.remove(&node);
         }
@@ -171,12 +168,11 @@ impl Sessions {
     }
 
     fn heard(&self, node: NodeId) {
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        newest.entry(node).and_modify(|(.., holder)| holder.heard_at = self.now());
+        self.newest.lock().entry(node).and_modify(|(.., holder)| holder.heard_at = self.now());
     }
 
     fn end(&self, node: NodeId, session: u64) {
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = self.newest.lock();
         if newest.get(&node).is_some_and(|(current, ..)| *current == session) {
             newest.remove(&node);
         }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use futures_util::Stream;
 use model::wire::frame;
 use model::wire::orders::{Orders, OrdersDelta};
 use model::wire::session::FromManager;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// Frames besides orders that may wait for a slow agent; beyond it the session is ended.
@@ -107,7 +108,7 @@ impl Outbox {
 
     /// Changes the queue unless it is closed.
     fn update(&self, change: impl FnOnce(&mut Queue)) {
-        let mut queue = self.lock();
+        let mut queue = self.0.queue.lock();
         if queue.is_closed {
             return;
         }
@@ -120,10 +121,6 @@ impl Outbox {
         if is_closed {
             self.0.closed.notify_one();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.0.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -145,7 +142,7 @@ impl Stream for OutboxReader {
     type Item = Bytes;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        let mut queue = self.0.lock();
+        let mut queue = self.0.0.queue.lock();
         let frame = queue.pop();
         if frame.is_none() && !queue.is_closed {
             queue.reader = Some(context.waker().clone());

@@ -9,8 +9,8 @@
 //! [`open_at`]).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -24,6 +24,7 @@ use futures_util::{StreamExt, stream};
 use model::NodeId;
 use model::wire::frame::{Decoder, encode};
 use model::wire::session::{FromManager, StreamHead, StreamRequest};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -306,18 +307,18 @@ impl Streams {
     fn expect(&self, node: NodeId) -> (u64, oneshot::Receiver<StreamEnds>) {
         let stream = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         waiting.insert(stream, (node, sender));
         (stream, receiver)
     }
 
     fn forget(&self, stream: u64) {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&stream);
+        self.waiting.lock().remove(&stream);
     }
 
     /// The waiter of a stream, if `node` is the one that was asked.
     fn claim(&self, stream: u64, node: NodeId) -> Option<oneshot::Sender<StreamEnds>> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         if waiting.get(&stream).is_some_and(|(asked, _)| *asked == node) {
             waiting.remove(&stream).map(|(_, sender)| sender)
         } else {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
 use model::NodeId;
 use model::wire::start::MANAGER_NAME;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use transport::Endpoint;
 use transport::certificate::host_name;
@@ -166,7 +167,7 @@ impl Pool {
 
     /// A view of the slot of `target`, in which a connection is open or being opened.
     fn slot(self: &Arc<Self>, target: &ManagerTarget) -> watch::Receiver<ConnectionState> {
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         let Slot { state: slot, used } = slots.entry(target.clone()).or_insert_with(|| {
             if target.class != ConnectionClass::Raft {
                 tokio::spawn(evict_when_idle(Arc::downgrade(self), target.clone()));
@@ -199,7 +200,7 @@ impl Pool {
 
     /// Removes the slot of `target` if it is idle at `now`; otherwise returns when it may be.
     pub(super) fn evict(&self, target: &ManagerTarget, now: Instant) -> Option<Instant> {
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         // Whoever waits for a connection gets the outcome of the attempt.
         let due = slots.get(target)?.used + self.connect_timeout + IDLE_TIMEOUT;
         if now < due {
@@ -207,10 +208,6 @@ impl Pool {
         }
         slots.remove(target);
         None
-    }
-
-    fn slots(&self) -> MutexGuard<'_, BTreeMap<ManagerTarget, Slot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,12 +7,12 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use agent_core::net::offload::backoffs::Backoffs;
 use nix::sys::socket::{getsockopt, setsockopt};
 use nix::{getsockopt_impl, libc, setsockopt_impl, sockopt_impl};
+use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -63,17 +63,16 @@ impl FastOpen {
         relay: SocketAddr,
         header: &[u8],
     ) -> Option<(TcpStream, Peer)> {
-        let failures = || self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let is_possible = relay.is_ipv4() && self.is_enabled.load(Ordering::Relaxed);
-        if !is_possible || !failures().may_try(&relay, self.started.elapsed()) {
+        if !is_possible || !self.failures.lock().may_try(&relay, self.started.elapsed()) {
             return None;
         }
         let outcome = handshake(relay, header).await;
         match &outcome {
-            Ok(_) => failures().succeeded(&relay),
+            Ok(_) => self.failures.lock().succeeded(&relay),
             Err(error) => {
                 debug!(%relay, %error, "cannot connect with Fast Open");
-                failures().failed(relay, self.started.elapsed());
+                self.failures.lock().failed(relay, self.started.elapsed());
             }
         }
         outcome.ok()

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use agent_core::http::HttpConfig;
@@ -39,6 +39,7 @@ use tracing::{info, warn};
 
 pub use listener::{IpFamily, ListenerKey};
 use listener::{is_unsupported, listen};
+use parking_lot::Mutex;
 
 use super::handover::SocketKind;
 use super::protocol::PortError;
@@ -361,13 +362,12 @@ impl<T: Ord> RecentFailures<T> {
     }
 
     fn add(&self, what: T) {
-        let mut list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut list = self.list.lock();
         list.retain(|_, since| since.elapsed() < self.lasts);
         list.insert(what, Instant::now());
     }
 
     fn has(&self, what: &T) -> bool {
-        let list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
-        list.get(what).is_some_and(|since| since.elapsed() < self.lasts)
+        self.list.lock().get(what).is_some_and(|since| since.elapsed() < self.lasts)
     }
 }

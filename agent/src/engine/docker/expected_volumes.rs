@@ -3,10 +3,10 @@
 //! Until then no container protects it from a prune, and the engine would create an empty one.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::Method;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use transport::client::encoded;
 
@@ -20,7 +20,7 @@ pub(super) struct ExpectedVolumes(Mutex<BTreeMap<String, Instant>>);
 
 impl ExpectedVolumes {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, since| since.elapsed() < LIFETIME);
         all
     }

@@ -5,9 +5,10 @@
 //! of a queued layer, and repeats the last line of a stalled one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::engine::EngineError;
@@ -22,12 +23,6 @@ const UNPACK_TIMEOUT: Duration = Duration::from_secs(900);
 /// When any of this agent's pulls last received bytes.
 #[derive(Default)]
 pub(super) struct Downloads(Mutex<Option<Instant>>);
-
-impl Downloads {
-    fn advanced_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LayerPhase {
@@ -81,7 +76,7 @@ impl PullProgress {
         if self.layers.insert(id.to_owned(), (phase, current)) != Some((phase, current)) {
             self.advanced_at = now;
             if phase == LayerPhase::Downloading {
-                *self.downloads.advanced_at() = Some(now);
+                *self.downloads.0.lock() = Some(now);
             }
         }
         Ok(())
@@ -91,7 +86,7 @@ impl PullProgress {
     pub(super) fn check(&self, now: Instant) -> Result<(), EngineError> {
         let has = |wanted: LayerPhase| self.layers.values().any(|(phase, _)| *phase == wanted);
         let own = self.advanced_at;
-        let any = self.downloads.advanced_at().unwrap_or(own).max(own);
+        let any = self.downloads.0.lock().unwrap_or(own).max(own);
         let (since, limit) = if has(LayerPhase::Downloading) {
             (own, STALL_TIMEOUT)
         } else if has(LayerPhase::Announced) {

@@ -1,12 +1,12 @@
 //! Delivers audit records to the leader. While there is none, they wait on this host's disk.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use http::Method;
 use model::ClusterId;
 use model::access::{AuditRecord, RECORD_PATH};
 use model::api::Moment;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use transport::backoff::Backoff;
 
@@ -55,10 +55,6 @@ impl AuditQueue {
         }
     }
 
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The cluster of which this host is a manager.
     fn cluster(&self) -> Option<ClusterId> {
         let view = self.membership.view();
@@ -70,7 +66,7 @@ impl AuditQueue {
         if self.cluster().is_none() {
             return;
         }
-        let mut backlog = self.backlog();
+        let mut backlog = self.backlog.lock();
         if backlog.records.len()
             < if record.user.is_empty() { MAX_UNAUTHENTICATED } else { MAX_WAITING }
         {
@@ -86,7 +82,7 @@ impl AuditQueue {
         let (id, is_authenticated, mut attempts) =
             (record.request_id, !record.user.is_empty(), self.is_failing.subscribe());
         self.push(record);
-        let is_waiting = || self.backlog().records.iter().any(|it| it.request_id == id);
+        let is_waiting = || self.backlog.lock().records.iter().any(|it| it.request_id == id);
         let _ =
             tokio::time::timeout(MAX_DELAY, attempts.wait_for(|failed| *failed || !is_waiting()))
                 .await;
@@ -105,7 +101,7 @@ impl AuditQueue {
                 () = self.send_all() => {}
                 _ = view.wait_for(|it| !it.is_manager()) => {}
             }
-            *self.backlog() = Backlog::default();
+            *self.backlog.lock() = Backlog::default();
         }
     }
 
@@ -127,7 +123,7 @@ impl AuditQueue {
                 backoff.pause().await;
                 continue;
             }
-            self.backlog().records.drain(..batch.len());
+            self.backlog.lock().records.drain(..batch.len());
             self.is_failing.send_replace(false);
             backoff.reset();
             if self.membership.data_dir().join(FILE).exists() {
@@ -142,7 +138,7 @@ impl AuditQueue {
     /// All waiting records, and one for those that were dropped.
     fn next_batch(&self) -> Vec<AuditRecord> {
         let is_failing = *self.is_failing.borrow();
-        let mut backlog = self.backlog();
+        let mut backlog = self.backlog.lock();
         if backlog.dropped > 0 && !is_failing {
             let detail = format!(
                 "{} records did not fit into the queue",
@@ -162,7 +158,7 @@ impl AuditQueue {
 
     fn save(&self) {
         let (path, cluster) = (self.membership.data_dir().join(FILE), self.cluster());
-        let backlog = self.backlog();
+        let backlog = self.backlog.lock();
         let saved = if backlog.records.is_empty() {
             disk::remove(&path)
         } else {
@@ -183,7 +179,7 @@ impl AuditQueue {
             serde_json::from_slice::<(ClusterId, Vec<AuditRecord>)>(&bytes)
             && self.cluster() == Some(cluster)
         {
-            self.backlog().records.splice(0..0, records);
+            self.backlog.lock().records.splice(0..0, records);
         }
     }
 }

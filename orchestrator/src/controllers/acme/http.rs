@@ -1,7 +1,7 @@
 //! Requests to an ACME authority. The library's own client resolves names with the C library, which a
 //! static program must not.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use instant_acme::{BodyWrapper, BytesResponse, HttpClient};
 use model::Millis;
 use model::routing::IngressSettings;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use transport::client::{self, BoxError, HttpBody};
@@ -39,7 +40,7 @@ impl AcmeHttp {
 
     /// What the last refusal with a `Retry-After` asked for.
     pub fn retry_after(&self) -> Option<Millis> {
-        *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.retry_after.lock()
     }
 
     pub async fn get<T: DeserializeOwned>(&self, url: &str) -> Result<T> {
@@ -59,7 +60,7 @@ impl AcmeHttp {
             response.headers().get(RETRY_AFTER).filter(|_| !response.status().is_success());
         if let Some(pause) = header.and_then(|it| pause(it.to_str().ok()?, jiff::Timestamp::now()))
         {
-            *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner) = Some(pause);
+            *self.retry_after.lock() = Some(pause);
         }
         Ok(response)
     }

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -19,6 +19,7 @@ use openraft::OptionalSend;
 use openraft::errors::RPCError;
 use openraft::network::{NetStreamAppend, RPCOption};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -46,14 +47,7 @@ struct AppendHeader {
 }
 
 /// When each message that has no result yet was sent, oldest first.
-#[derive(Clone, Default)]
-struct Pending(Arc<Mutex<VecDeque<Instant>>>);
-
-impl Pending {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+type Pending = Arc<Mutex<VecDeque<Instant>>>;
 
 /// An open stream on which every message has had its result.
 pub(super) struct IdleStream {

@@ -7,7 +7,7 @@ pub(super) mod append;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io::{self, Read as _};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -25,6 +25,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{BasicNode, OptionalSend};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
@@ -122,7 +123,7 @@ impl RaftPeers {
             }
             Some(_) => {}
         }
-        let mut unreached = self.unreached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unreached = self.unreached.lock();
         match failed {
             Some(error) => {
                 if unreached.insert(node) {
@@ -139,8 +140,7 @@ impl RaftPeers {
 
     /// A manager is reached at this address from now on.
     pub(super) fn moved(&self, node: NodeId, address: &str) {
-        let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
-        addresses.insert(node, address.to_owned());
+        self.addresses.lock().insert(node, address.to_owned());
     }
 
     /// Exchanges log summaries with a manager of any history. `None` if it runs the first release.
@@ -195,7 +195,7 @@ impl RaftPeer {
         if target.class == ConnectionClass::Raft
             && let Some(node) = target.node
         {
-            let addresses = self.peers.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+            let addresses = self.peers.addresses.lock();
             if let Some(address) = addresses.get(&node) {
                 target.address.clone_from(address);
             }

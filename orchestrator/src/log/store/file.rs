@@ -86,7 +86,7 @@ impl Store {
         covers: impl FnOnce(Option<LogId>) -> bool,
     ) -> io::Result<bool> {
         self.jobs.submit(LogChange::Checkpoint).blocking_recv().map_err(|_| writer::gone())??;
-        let db = self.shared.db();
+        let db = self.shared.db.read();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
         if !covers(read_meta(&read.open_table(META).map_err(io::Error::other)?, "purged")?) {
             return Ok(false);

@@ -20,12 +20,13 @@ mod writer;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use model::FeatureLevel;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{BasicNode, EntryPayload, OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, RwLock};
 use redb::{
     Database, ReadableDatabase as _, ReadableTable as _, StorageBackend, Table, TableDefinition,
 };
@@ -154,7 +155,7 @@ impl Store {
         keep: impl FnOnce(LogId, LogId) -> Vec<(&'static str, serde_json::Value)>,
     ) -> io::Result<()> {
         let (last, vote) = {
-            let tail = self.shared.tail();
+            let tail = self.shared.tail.lock();
             (tail.last, tail.vote)
         };
         let Some(last) = last else { return Ok(()) };
@@ -172,7 +173,7 @@ impl Store {
             notes.push(Note::of(name, &value)?);
         }
         {
-            let mut tail = self.shared.tail();
+            let mut tail = self.shared.tail.lock();
             tail.push(std::slice::from_ref(&entry));
             tail.vote = Some(vote);
         }
@@ -186,7 +187,7 @@ impl Store {
 
     /// Reads a metadata value by name.
     pub(super) fn kept<T: DeserializeOwned>(&self, name: &'static str) -> io::Result<Option<T>> {
-        let db = self.shared.db();
+        let db = self.shared.db.read();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
         read_meta(&read.open_table(META).map_err(io::Error::other)?, name)
     }
@@ -217,13 +218,13 @@ impl Store {
 
     /// The last entry.
     pub(super) fn last(&self) -> Option<LogId> {
-        self.shared.tail().last
+        self.shared.tail.lock().last
     }
 
     /// The latest membership in the log itself; earlier ones are in the snapshot. Only before Raft
     /// starts, while the database has every entry.
     pub(super) fn members(&self) -> io::Result<Option<Members>> {
-        let db = self.shared.db();
+        let db = self.shared.db.read();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
         let log = read.open_table(LOG).map_err(io::Error::other)?;
         for row in log.iter().map_err(io::Error::other)?.rev() {
@@ -238,7 +239,7 @@ impl Store {
 
     /// Whether nothing was ever written.
     pub(crate) fn is_new(&self) -> bool {
-        let tail = self.shared.tail();
+        let tail = self.shared.tail.lock();
         tail.last.is_none() && tail.vote.is_none()
     }
 
@@ -254,21 +255,13 @@ impl Store {
 }
 
 impl SharedStore {
-    fn tail(&self) -> MutexGuard<'_, Tail> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn db(&self) -> RwLockReadGuard<'_, Option<Database>> {
-        self.db.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn close(&self) {
-        *self.db.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.db.write() = None;
     }
 
     /// Entries from `start` to before `end`, from the file, at most `limit` bytes (but one entry).
     fn from_file(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
-        let db = self.db();
+        let db = self.db.read();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
         let log = read.open_table(LOG).map_err(io::Error::other)?;
         let mut entries = Vec::new();
@@ -288,7 +281,7 @@ impl SharedStore {
 impl LogReader {
     async fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let (file_end, newer) = {
-            let tail = self.shared.tail();
+            let tail = self.shared.tail.lock();
             (end.min(tail.first), tail.range(start, end, limit))
         };
         if start >= file_end {
@@ -334,7 +327,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.shared.tail().vote)
+        Ok(self.shared.tail.lock().vote)
     }
 }
 
@@ -342,7 +335,7 @@ impl RaftLogStorage<TypeConfig> for Store {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let tail = self.shared.tail();
+        let tail = self.shared.tail.lock();
         Ok(LogState { last_purged_log_id: tail.purged, last_log_id: tail.last })
     }
 
@@ -352,18 +345,18 @@ impl RaftLogStorage<TypeConfig> for Store {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.keep("vote", vote).await?;
-        self.shared.tail().vote = Some(*vote);
+        self.shared.tail.lock().vote = Some(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        let mut tail = self.shared.tail();
+        let mut tail = self.shared.tail.lock();
         tail.committed = committed.or(tail.committed);
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.shared.tail().committed)
+        Ok(self.shared.tail.lock().committed)
     }
 
     async fn append<I>(
@@ -376,21 +369,21 @@ impl RaftLogStorage<TypeConfig> for Store {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        self.shared.tail().push(&entries);
+        self.shared.tail.lock().push(&entries);
         self.jobs.send(LogChange::Append(entries), Flushed::Raft(callback))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let from = last_log_id.map_or(0, |id| id.index + 1);
-        self.shared.tail().truncate(from, last_log_id);
+        self.shared.tail.lock().truncate(from, last_log_id);
         self.run(LogChange::Truncate(from)).await?;
         // Once more: an earlier checkpoint may have counted the removed entries meanwhile.
-        self.shared.tail().truncate(from, last_log_id);
+        self.shared.tail.lock().truncate(from, last_log_id);
         Ok(())
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        self.shared.tail().purge(log_id);
+        self.shared.tail.lock().purge(log_id);
         self.run(LogChange::Purge(log_id)).await
     }
 }

@@ -43,7 +43,7 @@ fn recovered(disk: &SimulatedDisk) -> u64 {
     let entries = store.shared.from_file(0, u64::MAX, usize::MAX).expect("readable");
     let count = entries.len() as u64;
     assert!(entries.iter().map(|entry| entry.log_id.index).eq(0..count));
-    assert!(store.last() >= store.shared.tail().committed);
+    assert!(store.last() >= store.shared.tail.lock().committed);
     disk.cut_power();
     count
 }

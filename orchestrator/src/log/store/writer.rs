@@ -102,7 +102,7 @@ pub(super) struct LogWriter {
 impl LogWriter {
     pub(super) fn new(shared: Arc<SharedStore>, wal: Wal) -> (WriteQueue, LogWriter) {
         let (queue, jobs) = unbounded_channel();
-        let committed = shared.tail().committed;
+        let committed = shared.tail.lock().committed;
         (WriteQueue(queue), LogWriter { shared, jobs, wal, logged: Vec::new(), committed })
     }
 
@@ -151,7 +151,7 @@ impl LogWriter {
     fn take_batch(&mut self, first: WriteJob) -> (Vec<LogChange>, Vec<Flushed>) {
         // Entries are queued before they are committed. So this position is safe to save if it is
         // read first and the queue is then emptied.
-        let committed = self.shared.tail().committed;
+        let committed = self.shared.tail.lock().committed;
         let queued = std::iter::from_fn(|| self.jobs.try_recv().ok());
         let batch: (Vec<_>, _) = [first].into_iter().chain(queued).take(BATCH).unzip();
         if batch.0.len() < BATCH {
@@ -176,7 +176,7 @@ impl LogWriter {
     /// Commits the logged entries and then `changes`. With a `generation`, the write-ahead log takes
     /// the next appends.
     fn checkpoint(&mut self, changes: &[LogChange], generation: Option<u64>) -> io::Result<()> {
-        let db = self.shared.db();
+        let db = self.shared.db.read();
         let mut write = db.as_ref().ok_or_else(gone)?.begin_write().map_err(io::Error::other)?;
         let mut log = write.open_table(LOG).map_err(io::Error::other)?;
         let mut meta = write.open_table(META).map_err(io::Error::other)?;
@@ -207,7 +207,7 @@ impl LogWriter {
         write.set_durability(Durability::Immediate).map_err(io::Error::other)?;
         write.commit().map_err(io::Error::other)?;
         self.wal.reset(generation);
-        self.shared.tail().written(end);
+        self.shared.tail.lock().written(end);
         Ok(())
     }
 

@@ -3,13 +3,14 @@
 use std::cell::RefCell;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use agent_core::net::routes::{Dial, IngressRoutes};
 use agent_core::net::udp::UdpClient;
 use agent_core::net::udp::flows::{FlowTable, IDLE_TIMEOUT};
 use model::TaskId;
+use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
@@ -105,7 +106,7 @@ impl TaskSockets {
         key: FlowKey,
         path: ReplyPath,
     ) -> io::Result<Arc<UdpSocket>> {
-        let (mut flows, now) = (self.flows(), self.now());
+        let (mut flows, now) = (self.flows.lock(), self.now());
         if let Some(flow) = flows.touch(key, now) {
             flow.path = path;
             return Ok(flow.socket.clone());
@@ -133,13 +134,13 @@ impl TaskSockets {
         loop {
             // An error stands for one ICMP message. The task may accept the next datagram.
             if timeout(IDLE_TIMEOUT, socket.async_io(Interest::READABLE, forward)).await.is_err() {
-                self.flows().expire(self.now());
+                self.flows.lock().expire(self.now());
             }
         }
     }
 
     fn reply(&self, key: FlowKey, payload: &[u8]) {
-        let path = self.flows().touch(key, self.now()).map(|flow| flow.path.clone());
+        let path = self.flows.lock().touch(key, self.now()).map(|flow| flow.path.clone());
         match path {
             Some(ReplyPath::Port(port)) => {
                 if let Some(port) = port.upgrade() {
@@ -156,9 +157,5 @@ impl TaskSockets {
     /// The clock of all flow tables.
     pub(super) fn now(&self) -> Duration {
         self.started.elapsed()
-    }
-
-    fn flows(&self) -> MutexGuard<'_, FlowTable<FlowKey, Flow>> {
-        self.flows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
