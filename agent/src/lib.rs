@@ -119,7 +119,7 @@ async fn serve(mut config: AgentConfig) -> anyhow::Result<()> {
     let docker = docker
         .with_gates(directory)
         .recording(engine::pulled::PulledImages::new(&config.data_dir, &config.engine));
-    let engine = Arc::new(metrics::Measured(Arc::new(docker)));
+    let engine = Arc::new(docker);
     let data_plane = DataPlaneProgram {
         path: program,
         launcher: Vec::new(),

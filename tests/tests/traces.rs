@@ -11,11 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent::dataplane::{Networking, NoNetworking};
+use agent::engine::Docker;
 use agent::engine::files::TaskFiles;
 use agent::engine::http::UnixEndpoint;
-use agent::engine::{ContainerRuntime, Docker};
 use agent::local_store::LocalStore;
-use agent::metrics::Measured;
 use agent::orders::OrderStore;
 use agent::session::{self, Session, SessionState};
 use agent::transport::identity::Certs;
@@ -163,8 +162,7 @@ async fn manager(home: &Path) -> (CancellationToken, SocketAddr) {
 
 /// The manager's own host as a node, without a network.
 async fn agent(home: &Path, address: String, stop: CancellationToken) {
-    let engine: Arc<dyn ContainerRuntime> =
-        Arc::new(Measured(Arc::new(Docker::new(&home.join("engine.sock")))));
+    let engine = Arc::new(Docker::new(&home.join("engine.sock")));
     let (local_store, reports) = (LocalStore::below(&home.join("agent")), SharedReports::default());
     let order_store = OrderStore::open(local_store.clone());
     let net = Arc::new(NoNetworking::default());

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::TIMEOUT;
 use crate::dataplane::engine_networks;
 use crate::engine::http::UnixEndpoint;
-use crate::engine::{EngineError, labels};
+use crate::engine::{EngineError, EngineResult, labels};
 
 const SHORT_ID: usize = 12;
 
@@ -47,7 +47,7 @@ impl Inventory {
         engine: &UnixEndpoint,
         orders: &Orders,
         starting: &[String],
-    ) -> Result<Inventory, EngineError> {
+    ) -> EngineResult<Inventory> {
         let mut next =
             Inventory { networks: list(engine, "/networks").await?, ..Inventory::default() };
         if orders.networks.is_empty() && !next.networks.iter().any(engine_networks::is_half) {
@@ -133,7 +133,7 @@ impl Inventory {
 }
 
 /// An answer that is no list must not count as an empty one, which would release every address.
-async fn list(engine: &UnixEndpoint, path: &str) -> Result<Vec<Value>, EngineError> {
+async fn list(engine: &UnixEndpoint, path: &str) -> EngineResult<Vec<Value>> {
     let list = engine.json(Method::GET, path, None, TIMEOUT).await?;
     serde_json::from_value(list).map_err(|error| EngineError::Silent(error.to_string()))
 }

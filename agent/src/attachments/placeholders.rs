@@ -13,7 +13,7 @@ use serde_json::json;
 use super::TIMEOUT;
 use super::inventory::{Found, Inventory, text};
 use crate::dataplane::engine_networks::{self, PLACEHOLDER};
-use crate::engine::EngineError;
+use crate::engine::EngineResult;
 use crate::engine::http::UnixEndpoint;
 
 const SWARM_ID_LENGTH: usize = 25;
@@ -23,7 +23,7 @@ pub(super) async fn reconcile(
     engine: &UnixEndpoint,
     orders: &Orders,
     inventory: &Inventory,
-) -> Result<(), EngineError> {
+) -> EngineResult<()> {
     let was_moved = |found: &&Found| {
         let mode = &found.network_mode;
         let is_id =

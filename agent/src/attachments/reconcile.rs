@@ -20,7 +20,7 @@ use transport::client::{encoded, full};
 
 use super::inventory::{Found, Inventory, text};
 use super::{AttachError, Attachments, BACKOFF, SETTLE_TIMEOUT, TIMEOUT, placeholders};
-use crate::engine::EngineError;
+use crate::engine::EngineResult;
 
 /// The engine has no event for some changes of stopped containers.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
@@ -191,7 +191,7 @@ impl Attachments {
         Ok(())
     }
 
-    async fn disconnect(&self, found: &Found) -> Result<(), EngineError> {
+    async fn disconnect(&self, found: &Found) -> EngineResult<()> {
         let path = format!("/networks/{}/disconnect", encoded(&found.key));
         let body = json!({"Container": found.endpoint.container.id, "Force": true});
         self.engine.call(Method::POST, &path, Some(&body), TIMEOUT).await.map(drop)

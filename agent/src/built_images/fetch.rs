@@ -7,7 +7,7 @@ use model::built_image::{FETCH, NEEDED};
 use transport::backoff::Backoff;
 
 use super::store::layers_of;
-use crate::engine::{ContainerRuntime, EngineError};
+use crate::engine::{Docker, EngineError, EngineResult};
 use crate::transport::{ConnectionError, LeaderLink};
 
 /// How long failures are retried: longer than an election and the reconnection of the other nodes.
@@ -30,11 +30,7 @@ impl ImageFetcher {
 
     /// Has the image here when it returns. Only the leader's word rejects a task: without a leader
     /// this waits.
-    pub(crate) async fn ensure(
-        &self,
-        engine: &dyn ContainerRuntime,
-        image: &str,
-    ) -> Result<(), EngineError> {
+    pub(crate) async fn ensure(&self, engine: &Docker, image: &str) -> EngineResult<()> {
         let (mut backoff, mut first_refusal) = (BACKOFF, None::<Instant>);
         while layers_of(engine, image).await?.is_none() {
             if let Some(leader) = self.0.connect().await {

@@ -18,7 +18,7 @@ use transport::client::{BoxError, HttpBody, full};
 use transport::image_archive::{ImageArchive, shared_layers, spool, strings};
 
 use crate::engine::http::read;
-use crate::engine::{ContainerRuntime, EngineError};
+use crate::engine::{Docker, EngineError, EngineResult};
 use crate::metrics::IMAGE_BYTES;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ pub(crate) fn is_served(path: &str) -> bool {
 
 /// The built images in this node's engine.
 pub(crate) struct ImageStore<'a> {
-    pub engine: &'a dyn ContainerRuntime,
+    pub engine: &'a Docker,
     /// Where archives in transit are kept.
     pub spool_dir: &'a Path,
 }
@@ -62,7 +62,7 @@ impl ImageStore<'_> {
     }
 
     /// What is here of an image. The same build under another name gets this name too.
-    async fn present(&self, offer: &ImageLayers) -> Result<PresentLayers, EngineError> {
+    async fn present(&self, offer: &ImageLayers) -> EngineResult<PresentLayers> {
         let digest = built_digest(&offer.image)?;
         let images = self.list().await?;
         let names: Vec<String> = images.iter().flat_map(|it| strings(&it["RepoTags"])).collect();
@@ -77,7 +77,7 @@ impl ImageStore<'_> {
         Ok(PresentLayers { complete: true, layers: offer.layers.len() })
     }
 
-    async fn list(&self) -> Result<Vec<Value>, EngineError> {
+    async fn list(&self) -> EngineResult<Vec<Value>> {
         let images = call(self.engine, Method::GET, "/images/json").await?;
         let mut images = images.as_array().cloned().unwrap_or_default();
         images.sort_by_key(|image| std::cmp::Reverse(image["Created"].as_i64()));
@@ -85,11 +85,7 @@ impl ImageStore<'_> {
     }
 
     /// The most of `layers` that one of the images has, and its id.
-    async fn closest(
-        &self,
-        images: &[Value],
-        layers: &[String],
-    ) -> Result<(usize, String), EngineError> {
+    async fn closest(&self, images: &[Value], layers: &[String]) -> EngineResult<(usize, String)> {
         let mut best = (0, String::new());
         for image in images.iter().take(MAX_SEARCHED) {
             let Some(id) = image["Id"].as_str() else { continue };
@@ -155,7 +151,7 @@ impl ImageStore<'_> {
         Ok(archive.completed_from(&base))
     }
 
-    async fn load(&self, image: &str, archive: ImageArchive) -> Result<(), EngineError> {
+    async fn load(&self, image: &str, archive: ImageArchive) -> EngineResult<()> {
         let body = archive.into_tar(image);
         let response = send(self.engine, Method::POST, "/images/load?quiet=1", body).await?;
         let Some(message) = load_error(&read(response).await?) else { return Ok(()) };
@@ -177,7 +173,7 @@ fn load_error(output: &[u8]) -> Option<String> {
     })
 }
 
-fn built_digest(image: &str) -> Result<&str, EngineError> {
+fn built_digest(image: &str) -> EngineResult<&str> {
     digest_of(image).ok_or_else(|| EngineError::Refused {
         status: 400,
         message: format!("{image:?} is not the name of a built image"),
@@ -185,10 +181,7 @@ fn built_digest(image: &str) -> Result<&str, EngineError> {
 }
 
 /// The layers of a built image, or of an image's id; `None` if the engine lacks it.
-pub(super) async fn layers_of(
-    engine: &dyn ContainerRuntime,
-    image: &str,
-) -> Result<Option<Vec<String>>, EngineError> {
+pub(super) async fn layers_of(engine: &Docker, image: &str) -> EngineResult<Option<Vec<String>>> {
     match call(engine, Method::GET, &format!("/images/{image}/json")).await {
         Ok(image) => Ok(Some(strings(&image["RootFS"]["Layers"]))),
         Err(error) if error.is_not_found() => Ok(None),
@@ -197,11 +190,7 @@ pub(super) async fn layers_of(
 }
 
 /// The engine's response; null if it is empty.
-async fn call(
-    engine: &dyn ContainerRuntime,
-    method: Method,
-    path: &str,
-) -> Result<Value, EngineError> {
+async fn call(engine: &Docker, method: Method, path: &str) -> EngineResult<Value> {
     let response = async { read(send(engine, method, path, full("")).await?).await };
     let response = tokio::time::timeout(QUERY_TIMEOUT, response).await;
     let bytes =
@@ -211,11 +200,11 @@ async fn call(
 
 /// A response with a status of success.
 async fn send(
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     method: Method,
     path: &str,
     body: HttpBody,
-) -> Result<Response<Incoming>, EngineError> {
+) -> EngineResult<Response<Incoming>> {
     let request = Request::builder().method(method).uri(path).header("host", "engine").body(body);
     let request = request
         .map_err(|error| EngineError::Refused { status: 400, message: error.to_string() })?;
@@ -247,7 +236,6 @@ async fn parse<T: DeserializeOwned>(mut body: HttpBody) -> io::Result<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::Docker;
 
     #[test]
     fn load_error_is_found_for_both_stores() {

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use tokio::sync::{Semaphore, watch};
 
 use super::Desired;
-use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
+use crate::engine::{EngineError, EngineResult};
 
 /// The label that links an engine network to its cluster network.
 pub const LABEL: &str = "swarmctl.network";
@@ -130,7 +130,7 @@ fn body(order: &NetworkOrder, name: &str, bridge: &str, mtu: u32) -> Value {
 ///
 /// # Errors
 /// See [`EngineError`].
-pub async fn halves(engine: &UnixEndpoint) -> Result<BTreeMap<NetworkId, Value>, EngineError> {
+pub async fn halves(engine: &UnixEndpoint) -> EngineResult<BTreeMap<NetworkId, Value>> {
     let path = format!("/networks?filters=%7B%22label%22%3A%5B%22{LABEL}%22%5D%7D");
     let list = engine.json(Method::GET, &path, None, DEADLINE).await?;
     let list = list.as_array().cloned().unwrap_or_default();
@@ -162,7 +162,7 @@ impl EngineNetworks {
         order: &NetworkOrder,
         bridge: &str,
         mtu: u32,
-    ) -> Result<String, EngineError> {
+    ) -> EngineResult<String> {
         let all = self.engine.json(Method::GET, "/networks", None, DEADLINE).await?;
         let all = all.as_array().map_or(&[][..], Vec::as_slice);
         if let Some(half) = all.iter().find(|network| label(network) == Some(order.id)) {
@@ -223,7 +223,7 @@ fn id_of(network: &Value) -> String {
 ///
 /// # Errors
 /// See [`EngineError`]; refused while a container is attached.
-pub async fn remove(engine: &UnixEndpoint, id: &str) -> Result<(), EngineError> {
+pub async fn remove(engine: &UnixEndpoint, id: &str) -> EngineResult<()> {
     match engine.call(Method::DELETE, &format!("/networks/{id}"), None, DEADLINE).await {
         Err(error) if error.is_not_found() => Ok(()),
         result => result.map(drop),
@@ -238,7 +238,7 @@ pub async fn remove_others(
     engine: &UnixEndpoint,
     owner: &str,
     wanted: impl Fn(NetworkId) -> bool,
-) -> Result<usize, EngineError> {
+) -> EngineResult<usize> {
     let mut left = 0;
     for (network, half) in halves(engine).await? {
         if !wanted(network)

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use transport::client::full;
 
 use super::engine_networks;
-use crate::engine::ContainerRuntime;
+use crate::engine::Docker;
 use crate::engine::http::read;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,13 +22,13 @@ const MAX_CACHED: usize = 4096;
 /// The cluster network of each engine network, which never changes. Clones share the cache.
 #[derive(Clone)]
 pub struct NetworkIds {
-    engine: Arc<dyn ContainerRuntime>,
+    engine: Arc<Docker>,
     cache: Arc<Mutex<BTreeMap<String, Option<NetworkId>>>>,
 }
 
 impl NetworkIds {
     #[must_use]
-    pub fn new(engine: Arc<dyn ContainerRuntime>) -> NetworkIds {
+    pub fn new(engine: Arc<Docker>) -> NetworkIds {
         NetworkIds { engine, cache: Arc::default() }
     }
 

@@ -1,4 +1,4 @@
-//! Docker's Engine as [`ContainerRuntime`]: bollard where its types are enough, plain requests elsewhere.
+//! The operations on Docker's Engine: bollard where its types are enough, plain requests elsewhere.
 //!
 //! Plain requests create, inspect and list containers and pull images: bollard's models lose fields
 //! of a create body, fail an entire response over one value they do not know, and encode registry
@@ -11,17 +11,18 @@ mod resources;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agent_core::worker::{ContainerHealth, ContainerPhase};
 use bollard::query_parameters as q;
-use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
+use futures_util::{FutureExt, TryStreamExt};
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
 use model::Millis;
 use model::legacy_status::encode_warning;
+use model::metrics::{Counters, Histograms};
 use model::spec::Hook;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -29,13 +30,14 @@ use transport::client::{HttpBody, encoded};
 
 use super::compat::{self, EngineCapabilities, Gates};
 use super::create::CreateRequest;
-use super::http::{EngineError, UnixEndpoint};
+use super::http::{EngineError, EngineResult, UnixEndpoint};
 use super::image::{ImageRequest, Images};
 use super::inspect::{ContainerState, shortened};
 use super::log_rotation::LogRotation;
 use super::pulled::PulledImages;
 use super::resources::Holders;
-use super::{ContainerEvent, ContainerRuntime, HookResult, directories, gate, labels, volumes};
+use super::{ContainerEvent, HookResult, directories, gate, labels, volumes};
+use crate::traces;
 
 /// The timeout for queries.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +55,10 @@ const MAX_CONCURRENT_INSPECTS: usize = 8;
 /// How much of a hook's output is kept, bytes.
 const MAX_HOOK_OUTPUT: usize = 4 << 10;
 
-/// A Docker Engine on this host.
+pub(crate) static ENGINE_TOOK: Histograms = Histograms::new();
+pub(crate) static ENGINE_FAILED: Counters = Counters::new();
+
+/// A Docker Engine on this host. It records the latencies and failures of its operations.
 #[derive(Clone)]
 pub struct Docker {
     endpoint: UnixEndpoint,
@@ -101,7 +106,118 @@ impl Docker {
         Docker { pulled: Some(pulled), ..self }
     }
 
-    async fn capabilities(&self) -> Result<EngineCapabilities, EngineError> {
+    /// Data has been put into this volume, so the next container must not get a new one.
+    pub fn expect_volume(&self, name: &str) {
+        self.expected_volumes.add(name);
+    }
+
+    /// Has the image here when it returns.
+    ///
+    /// # Errors
+    /// See [`EngineError`]; a rejection names the image.
+    pub async fn ensure_image(&self, image_request: ImageRequest) -> EngineResult<()> {
+        timed("image", self.ensure(image_request).boxed()).await
+    }
+
+    /// Creates a container from an engine's own create body and connects it to further networks
+    /// (name, endpoint settings). One that exists under that name with our task label is reused.
+    ///
+    /// # Errors
+    /// See [`EngineError`]; a partly created container is removed.
+    pub async fn create(&self, made: CreateRequest) -> EngineResult<ContainerState> {
+        timed("create", self.make(made).boxed()).await
+    }
+
+    /// # Errors
+    /// See [`EngineError`]. Succeeds if the container is already running.
+    pub async fn start(&self, container: &str) -> EngineResult<()> {
+        let options = None::<q::StartContainerOptions>;
+        let start = async {
+            deadline(ACTION_TIMEOUT, self.client()?.start_container(container, options)).await
+        };
+        timed("start", start.boxed()).await
+    }
+
+    /// Stop signal, grace, kill; returns when it has ended. Without a grace: the container's own.
+    ///
+    /// # Errors
+    /// See [`EngineError`]. Succeeds if the container is not running.
+    pub async fn stop(&self, container: &str, grace: Option<Millis>) -> EngineResult<()> {
+        let seconds = grace.map(|g| i32::try_from(g.0.div_ceil(1_000)).unwrap_or(i32::MAX));
+        let options = seconds.map(|t| q::StopContainerOptionsBuilder::default().t(t).build());
+        let wait = Duration::from_millis(grace.map_or(3_600_000, |g| g.0)) + STOP_MARGIN;
+        let stop =
+            async { deadline(wait, self.client()?.stop_container(container, options)).await };
+        timed("stop", stop.map(gone_is_done).boxed()).await
+    }
+
+    /// # Errors
+    /// See [`EngineError`]. Succeeds if the container is not running.
+    pub async fn kill(&self, container: &str) -> EngineResult<()> {
+        let options = None::<q::KillContainerOptions>;
+        let kill = async {
+            deadline(ACTION_TIMEOUT, self.client()?.kill_container(container, options)).await
+        };
+        timed("kill", kill.map(gone_is_done).boxed()).await
+    }
+
+    /// Removes a container that has ended, and its anonymous volumes.
+    ///
+    /// # Errors
+    /// See [`EngineError`]. Succeeds if the container does not exist.
+    pub async fn remove(&self, container: &str) -> EngineResult<()> {
+        timed("remove", self.rm(container).boxed()).await
+    }
+
+    /// Inspects a container by id or name; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn inspect(&self, container: &str) -> EngineResult<Option<ContainerState>> {
+        timed("inspect", self.inspect_container(container).boxed()).await
+    }
+
+    /// All containers with our labels.
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn list(&self) -> EngineResult<Vec<ContainerState>> {
+        timed("list", self.list_all().boxed()).await
+    }
+
+    /// Streams the events of our containers from now on. Ends when the engine disconnects.
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn watch(&self) -> EngineResult<BoxStream<'static, ContainerEvent>> {
+        timed("watch", self.events().boxed()).await
+    }
+
+    /// Runs a command inside a container and waits for its end.
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn exec(&self, container: &str, hook: &Hook) -> EngineResult<HookResult> {
+        timed("exec", self.run_hook(container, hook).boxed()).await
+    }
+
+    /// Information about the engine and its host (`GET /info`).
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn info(&self) -> EngineResult<Value> {
+        timed("info", self.endpoint.json(Method::GET, "/info", None, QUERY_TIMEOUT).boxed()).await
+    }
+
+    /// Any other request (logs, stats, exec streams): status, headers, and bytes both ways.
+    ///
+    /// # Errors
+    /// See [`EngineError`]; no HTTP status counts as an error.
+    pub async fn request(&self, request: Request<HttpBody>) -> EngineResult<Response<Incoming>> {
+        timed("request", self.endpoint.send(request).boxed()).await
+    }
+
+    async fn capabilities(&self) -> EngineResult<EngineCapabilities> {
         if let Some(known) = *self.capabilities.lock() {
             return Ok(known);
         }
@@ -114,7 +230,7 @@ impl Docker {
     /// When the engine started, and with it every container that runs. No answer has it; but an
     /// engine creates its default network again at each start, unless it went on with running
     /// containers (live restore).
-    async fn query_start_time(&self) -> Result<(), EngineError> {
+    async fn query_start_time(&self) -> EngineResult<()> {
         let network =
             match self.endpoint.json(Method::GET, "/networks/bridge", None, QUERY_TIMEOUT).await {
                 Ok(network) => network,
@@ -128,7 +244,7 @@ impl Docker {
     }
 
     /// bollard refuses to exist while the socket does not.
-    fn client(&self) -> Result<bollard::Docker, EngineError> {
+    fn client(&self) -> EngineResult<bollard::Docker> {
         let socket = self.endpoint.socket().display().to_string();
         // Deadlines are ours: bollard has one for everything, in whole seconds.
         bollard::Docker::connect_with_unix(&socket, 86_400, bollard::API_DEFAULT_VERSION)
@@ -136,7 +252,8 @@ impl Docker {
     }
 
     /// Prepares the host for the container, then creates it.
-    async fn make(&self, made: CreateRequest) -> Result<ContainerState, EngineError> {
+    async fn make(&self, made: CreateRequest) -> EngineResult<ContainerState> {
+        self.expected_volumes.check(&self.endpoint, &made.body).await?;
         let wanted = made.directories.clone();
         let new = tokio::task::spawn_blocking(move || directories::make(&wanted)).await;
         let new = new.map_err(|e| EngineError::Silent(e.to_string()))?;
@@ -152,7 +269,7 @@ impl Docker {
         &self,
         made: &CreateRequest,
         new_directories: &[String],
-    ) -> Result<ContainerState, EngineError> {
+    ) -> EngineResult<ContainerState> {
         let mut path = format!("/containers/create?name={}", encoded(&made.name));
         if !made.platform.is_empty() {
             path.push_str("&platform=");
@@ -223,7 +340,7 @@ impl Docker {
     }
 
     /// A warning for each existing volume whose options differ from the create request's.
-    async fn kept_volumes(&self, create: &Value) -> Result<Vec<String>, EngineError> {
+    async fn kept_volumes(&self, create: &Value) -> EngineResult<Vec<String>> {
         let mut told = Vec::new();
         for (name, options) in volumes::wanted(create) {
             let path = format!("/volumes/{}", encoded(&name));
@@ -236,10 +353,7 @@ impl Docker {
         Ok(told)
     }
 
-    async fn inspect_container(
-        &self,
-        container: &str,
-    ) -> Result<Option<ContainerState>, EngineError> {
+    async fn inspect_container(&self, container: &str) -> EngineResult<Option<ContainerState>> {
         let path = format!("/containers/{}/json", encoded(container));
         let document = match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
             Ok(document) => document,
@@ -256,7 +370,7 @@ impl Docker {
         Ok(seen)
     }
 
-    async fn rm(&self, container: &str) -> Result<(), EngineError> {
+    async fn rm(&self, container: &str) -> EngineResult<()> {
         let client = self.client()?;
         let options = q::RemoveContainerOptionsBuilder::default().v(true).build();
         match deadline(ACTION_TIMEOUT, client.remove_container(container, Some(options))).await {
@@ -265,7 +379,7 @@ impl Docker {
         }
     }
 
-    async fn list_all(&self) -> Result<Vec<ContainerState>, EngineError> {
+    async fn list_all(&self) -> EngineResult<Vec<ContainerState>> {
         let filters = json!({"label": [labels::TASK]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
         let list = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
@@ -283,7 +397,7 @@ impl Docker {
         Ok(seen.into_iter().flatten().collect())
     }
 
-    async fn run_hook(&self, container: &str, hook: &Hook) -> Result<HookResult, EngineError> {
+    async fn run_hook(&self, container: &str, hook: &Hook) -> EngineResult<HookResult> {
         let client = self.client()?;
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let options = bollard::exec::CreateExecOptions {
@@ -325,7 +439,7 @@ impl Docker {
         Ok(HookResult { exit_code: end.exit_code.unwrap_or(0), output })
     }
 
-    async fn events(&self) -> Result<BoxStream<'static, ContainerEvent>, EngineError> {
+    async fn events(&self) -> EngineResult<BoxStream<'static, ContainerEvent>> {
         // Queried again after the engine was unreachable: it may have been upgraded.
         *self.capabilities.lock() = None;
         self.log_rotation.forget();
@@ -360,7 +474,7 @@ impl Docker {
 async fn deadline<T>(
     span: Duration,
     call: impl Future<Output = Result<T, bollard::errors::Error>>,
-) -> Result<T, EngineError> {
+) -> EngineResult<T> {
     use bollard::errors::Error;
     match tokio::time::timeout(span, call).await {
         Ok(Ok(value)) => Ok(value),
@@ -375,98 +489,29 @@ async fn deadline<T>(
     }
 }
 
-impl ContainerRuntime for Docker {
-    fn ensure_image(&self, image_request: ImageRequest) -> BoxFuture<'_, Result<(), EngineError>> {
-        Box::pin(self.ensure(image_request))
+/// Awaits the result and records it under the operation's name.
+async fn timed<T>(
+    operation: &'static str,
+    call: BoxFuture<'_, EngineResult<T>>,
+) -> EngineResult<T> {
+    let began = Instant::now();
+    let mut spans = traces::engine(operation);
+    let result = call.await;
+    ENGINE_TOOK.observe(&[operation], began.elapsed().as_secs_f64());
+    if let Err(error) = &result {
+        let reason = match error {
+            EngineError::Away { .. } => "away",
+            EngineError::Silent(_) => "silent",
+            EngineError::Refused { .. } => "refused",
+        };
+        ENGINE_FAILED.add(&[operation, reason], 1);
+        spans.iter_mut().for_each(|span| span.fail(error.to_string()));
     }
-
-    fn create(&self, made: CreateRequest) -> BoxFuture<'_, Result<ContainerState, EngineError>> {
-        Box::pin(async move {
-            self.expected_volumes.check(&self.endpoint, &made.body).await?;
-            self.make(made).await
-        })
-    }
-
-    fn expect_volume(&self, name: &str) {
-        self.expected_volumes.add(name);
-    }
-
-    fn start(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move {
-            let client = self.client()?;
-            deadline(
-                ACTION_TIMEOUT,
-                client.start_container(&container, None::<q::StartContainerOptions>),
-            )
-            .await
-        })
-    }
-
-    fn stop(
-        &self,
-        container: &str,
-        grace: Option<Millis>,
-    ) -> BoxFuture<'_, Result<(), EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move {
-            let client = self.client()?;
-            let seconds = grace.map(|g| i32::try_from(g.0.div_ceil(1_000)).unwrap_or(i32::MAX));
-            let options = seconds.map(|t| q::StopContainerOptionsBuilder::default().t(t).build());
-            let wait = Duration::from_millis(grace.map_or(3_600_000, |g| g.0)) + STOP_MARGIN;
-            gone_is_done(deadline(wait, client.stop_container(&container, options)).await)
-        })
-    }
-
-    fn kill(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move {
-            let client = self.client()?;
-            let options = None::<q::KillContainerOptions>;
-            gone_is_done(deadline(ACTION_TIMEOUT, client.kill_container(&container, options)).await)
-        })
-    }
-
-    fn remove(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move { self.rm(&container).await })
-    }
-
-    fn inspect(
-        &self,
-        container: &str,
-    ) -> BoxFuture<'_, Result<Option<ContainerState>, EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move { self.inspect_container(&container).await })
-    }
-
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerState>, EngineError>> {
-        Box::pin(self.list_all())
-    }
-
-    fn watch(&self) -> BoxFuture<'_, Result<BoxStream<'static, ContainerEvent>, EngineError>> {
-        Box::pin(self.events())
-    }
-
-    fn exec(&self, container: &str, hook: &Hook) -> BoxFuture<'_, Result<HookResult, EngineError>> {
-        let (container, hook) = (container.to_owned(), hook.clone());
-        Box::pin(async move { self.run_hook(&container, &hook).await })
-    }
-
-    fn info(&self) -> BoxFuture<'_, Result<Value, EngineError>> {
-        Box::pin(async { self.endpoint.json(Method::GET, "/info", None, QUERY_TIMEOUT).await })
-    }
-
-    fn request(
-        &self,
-        request: Request<HttpBody>,
-    ) -> BoxFuture<'_, Result<Response<Incoming>, EngineError>> {
-        Box::pin(self.endpoint.send(request))
-    }
+    result
 }
 
 /// Stopping or killing an exited or missing container counts as success.
-fn gone_is_done(result: Result<(), EngineError>) -> Result<(), EngineError> {
+fn gone_is_done(result: EngineResult<()>) -> EngineResult<()> {
     match result {
         Err(EngineError::Refused { status: 304 | 404, .. }) => Ok(()),
         Err(EngineError::Refused { message, .. }) if message.contains("is not running") => Ok(()),

@@ -19,7 +19,7 @@ use nix::mount::MsFlags;
 use tokio::sync::Mutex;
 
 use super::security::Access;
-use super::{ContainerRuntime, EngineError, expansion, unpack};
+use super::{Docker, EngineResult, expansion, unpack};
 
 /// The default permission bits of a secret or config.
 const DEFAULT_MODE: u32 = 0o444;
@@ -82,11 +82,7 @@ impl TaskFiles {
     ///
     /// # Errors
     /// See [`EngineError`].
-    pub async fn host(
-        &self,
-        order: &TaskOrder,
-        engine: &dyn ContainerRuntime,
-    ) -> Result<EngineHost, EngineError> {
+    pub async fn host(&self, order: &TaskOrder, engine: &Docker) -> EngineResult<EngineHost> {
         let Some(spec) = &order.spec.container_spec else { return Ok(EngineHost::default()) };
         if spec.secrets.is_empty() && spec.configs.is_empty() {
             return Ok(EngineHost::default());

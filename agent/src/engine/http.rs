@@ -44,6 +44,8 @@ pub enum EngineError {
     Refused { status: u16, message: String },
 }
 
+pub type EngineResult<T> = Result<T, EngineError>;
+
 impl EngineError {
     /// Whether the engine reported that the object does not exist.
     #[must_use]
@@ -95,10 +97,7 @@ impl UnixEndpoint {
     ///
     /// # Errors
     /// [`EngineError::Away`] or [`EngineError::Silent`]; no HTTP status counts as an error here.
-    pub async fn send(
-        &self,
-        request: Request<HttpBody>,
-    ) -> Result<Response<Incoming>, EngineError> {
+    pub async fn send(&self, request: Request<HttpBody>) -> EngineResult<Response<Incoming>> {
         let mut sender = self.connect().await?;
         sender.send_request(request).await.map_err(|e| silent(&e))
     }
@@ -111,7 +110,7 @@ impl UnixEndpoint {
         &self,
         kept: &KeptConnection,
         mut request: Request<HttpBody>,
-    ) -> Result<Response<Incoming>, EngineError> {
+    ) -> EngineResult<Response<Incoming>> {
         let last = kept.0.lock().take();
         if let Some((mut sender, _)) = last.filter(|(_, used)| used.elapsed() < MAX_IDLE) {
             match sender.try_send_request(request).await {
@@ -126,7 +125,7 @@ impl UnixEndpoint {
         Ok(kept.keep(sender, response))
     }
 
-    async fn connect(&self) -> Result<SendRequest<HttpBody>, EngineError> {
+    async fn connect(&self) -> EngineResult<SendRequest<HttpBody>> {
         let away =
             |why: String| EngineError::Away { socket: self.socket.display().to_string(), why };
         let (began, mut backoff) = (Instant::now(), RESTART_BACKOFF);
@@ -158,7 +157,7 @@ impl UnixEndpoint {
         path: &str,
         body: Option<&Value>,
         deadline: Duration,
-    ) -> Result<Bytes, EngineError> {
+    ) -> EngineResult<Bytes> {
         let mut request = Request::builder()
             .method(method)
             .uri(path)
@@ -191,7 +190,7 @@ impl UnixEndpoint {
         path: &str,
         body: Option<&Value>,
         deadline: Duration,
-    ) -> Result<Value, EngineError> {
+    ) -> EngineResult<Value> {
         let bytes = self.call(method, path, body, deadline).await?;
         if bytes.is_empty() {
             return Ok(Value::Null);
@@ -204,7 +203,7 @@ impl UnixEndpoint {
 ///
 /// # Errors
 /// [`EngineError::Refused`] for a status from 400 on, [`EngineError::Silent`] for a broken body.
-pub async fn read(response: Response<Incoming>) -> Result<Bytes, EngineError> {
+pub async fn read(response: Response<Incoming>) -> EngineResult<Bytes> {
     let status = response.status();
     let bytes = client::read(response.into_body(), MAX_ANSWER).await;
     let bytes = bytes.map_err(|e| EngineError::Silent(e.to_string()))?;

@@ -16,7 +16,7 @@ use model::object::TemplateVersion;
 use model::registry::{StoredLogins, registry_of};
 use parking_lot::Mutex;
 
-use super::EngineError;
+use super::{EngineError, EngineResult};
 
 /// How long a local image is used without a pull after its registry timed out or refused it.
 pub const REGISTRY_BACKOFF: Duration = Duration::from_secs(300);
@@ -98,7 +98,7 @@ fn is_image_id(image: &str) -> bool {
     image.starts_with("sha256:")
 }
 
-type Pull = Shared<BoxFuture<'static, Result<(), EngineError>>>;
+type Pull = Shared<BoxFuture<'static, EngineResult<()>>>;
 
 /// Pulls in progress, and the status of registries.
 #[derive(Default)]
@@ -116,8 +116,8 @@ impl Images {
     pub async fn pull(
         &self,
         image_request: &ImageRequest,
-        start: impl FnOnce() -> BoxFuture<'static, Result<(), EngineError>>,
-    ) -> Result<(), EngineError> {
+        start: impl FnOnce() -> BoxFuture<'static, EngineResult<()>>,
+    ) -> EngineResult<()> {
         let pull = {
             let mut pulls = self.pulls.lock();
             // A pull that every task has abandoned is dropped with its last waiter.

@@ -14,10 +14,10 @@ use model::TaskId;
 use rustix::fs::{XattrFlags, setxattr};
 use serde_json::{Value, json};
 
-use super::EngineError;
 use super::compat::Gates;
 use super::create::CreateRequest;
 use super::files::{FilesError, LABEL, TaskFiles, broken, make_dir};
+use super::{EngineError, EngineResult};
 
 impl TaskFiles {
     /// Creates the directory, and adds it and an init to the request.
@@ -69,7 +69,7 @@ pub(super) fn is_mounted(create: &Value) -> bool {
 }
 
 /// Refuses a container that needs a lease and would run without our init.
-pub(super) fn check_enforced(create: &Value) -> Result<(), EngineError> {
+pub(super) fn check_enforced(create: &Value) -> EngineResult<()> {
     if !is_mounted(create) || mounts(create).any(Gates::is_mount) {
         return Ok(());
     }

@@ -3,16 +3,16 @@
 use data_encoding::BASE64URL;
 use model::registry::StoredLogins;
 
-use super::EngineError;
+use super::EngineResult;
 use super::image::{ImageRequest, is_refusal};
 
 /// Pulls, and once more with the older login if the registry refuses. The first error is reported.
 pub(super) async fn with_each_login<F>(
     request: ImageRequest,
     pull: impl Fn(ImageRequest) -> F,
-) -> Result<(), EngineError>
+) -> EngineResult<()>
 where
-    F: Future<Output = Result<(), EngineError>>,
+    F: Future<Output = EngineResult<()>>,
 {
     let Err(error) = pull(request.clone()).await else { return Ok(()) };
     match older_login(&request).filter(|_| is_refusal(&error)) {

@@ -1,4 +1,4 @@
-//! The local engine: the interface ([`ContainerRuntime`]) and its Docker implementation ([`Docker`]).
+//! The local engine: [`Docker`] has the operations that the agent needs from it.
 //!
 //! Every operation has a deadline and is idempotent. It succeeds, is rejected (with the engine's
 //! message), or has an unknown outcome. Our containers are identified by their [`labels`].
@@ -30,15 +30,12 @@ pub mod security;
 mod unpack;
 mod volumes;
 
-use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
+use model::TaskId;
 use model::object::NodeDescription;
-use model::spec::Hook;
-use model::{Millis, TaskId};
 use serde_json::Value;
 
 pub use docker::Docker;
-pub use http::EngineError;
+pub use http::{EngineError, EngineResult};
 pub use image::ImageRequest;
 pub use inspect::ContainerState;
 
@@ -77,94 +74,6 @@ pub struct HookResult {
     pub exit_code: i64,
     /// Its output, at most a few KiB.
     pub output: String,
-}
-
-/// The operations that the agent needs from an engine.
-pub trait ContainerRuntime: Send + Sync + 'static {
-    /// Has the image here when it returns.
-    ///
-    /// # Errors
-    /// See [`EngineError`]; a rejection names the image.
-    fn ensure_image(&self, image_request: ImageRequest) -> BoxFuture<'_, Result<(), EngineError>>;
-
-    /// Creates a container from an engine's own create body and connects it to further networks
-    /// (name, endpoint settings). One that exists under that name with our task label is reused.
-    ///
-    /// # Errors
-    /// See [`EngineError`]; a partly created container is removed.
-    fn create(
-        &self,
-        made: create::CreateRequest,
-    ) -> BoxFuture<'_, Result<ContainerState, EngineError>>;
-
-    /// # Errors
-    /// See [`EngineError`]. Succeeds if the container is already running.
-    fn start(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>>;
-
-    /// Data has been put into this volume, so the next container must not get a new one.
-    fn expect_volume(&self, name: &str);
-
-    /// Stop signal, grace, kill; returns when it has ended. Without a grace: the container's own.
-    ///
-    /// # Errors
-    /// See [`EngineError`]. Succeeds if the container is not running.
-    fn stop(
-        &self,
-        container: &str,
-        grace: Option<Millis>,
-    ) -> BoxFuture<'_, Result<(), EngineError>>;
-
-    /// # Errors
-    /// See [`EngineError`]. Succeeds if the container is not running.
-    fn kill(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>>;
-
-    /// Removes a container that has ended, and its anonymous volumes.
-    ///
-    /// # Errors
-    /// See [`EngineError`]. Succeeds if the container does not exist.
-    fn remove(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>>;
-
-    /// Inspects a container by id or name; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// See [`EngineError`].
-    fn inspect(
-        &self,
-        container: &str,
-    ) -> BoxFuture<'_, Result<Option<ContainerState>, EngineError>>;
-
-    /// All containers with our labels.
-    ///
-    /// # Errors
-    /// See [`EngineError`].
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerState>, EngineError>>;
-
-    /// Streams the events of our containers from now on. Ends when the engine disconnects.
-    ///
-    /// # Errors
-    /// See [`EngineError`].
-    fn watch(&self) -> BoxFuture<'_, Result<BoxStream<'static, ContainerEvent>, EngineError>>;
-
-    /// Runs a command inside a container and waits for its end.
-    ///
-    /// # Errors
-    /// See [`EngineError`].
-    fn exec(&self, container: &str, hook: &Hook) -> BoxFuture<'_, Result<HookResult, EngineError>>;
-
-    /// Information about the engine and its host (`GET /info`).
-    ///
-    /// # Errors
-    /// See [`EngineError`].
-    fn info(&self) -> BoxFuture<'_, Result<Value, EngineError>>;
-
-    /// Any other request (logs, stats, exec streams): status, headers, and bytes both ways.
-    ///
-    /// # Errors
-    /// See [`EngineError`]; no HTTP status counts as an error.
-    fn request(
-        &self,
-        request: ::http::Request<transport::client::HttpBody>,
-    ) -> BoxFuture<'_, Result<::http::Response<hyper::body::Incoming>, EngineError>>;
 }
 
 /// The host in the words of the cluster, from the engine's `GET /info`.

@@ -12,7 +12,7 @@ use serde_json::Value;
 use transport::client::encoded;
 use transport::image_archive::strings;
 
-use super::EngineError;
+use super::EngineResult;
 use super::http::UnixEndpoint;
 use crate::disk::{self, Care};
 
@@ -59,8 +59,8 @@ impl PulledImages {
     pub(super) async fn record(
         self,
         reference: String,
-        pull: BoxFuture<'static, Result<(), EngineError>>,
-    ) -> Result<(), EngineError> {
+        pull: BoxFuture<'static, EngineResult<()>>,
+    ) -> EngineResult<()> {
         let before = self.list().await;
         pull.await?;
         if let (Ok(before), Ok(image)) =
@@ -75,7 +75,7 @@ impl PulledImages {
     }
 
     /// The tags of each of the engine's images.
-    pub(crate) async fn list(&self) -> Result<BTreeMap<String, BTreeSet<String>>, EngineError> {
+    pub(crate) async fn list(&self) -> EngineResult<BTreeMap<String, BTreeSet<String>>> {
         Ok(self
             .get("/images/json")
             .await?
@@ -87,7 +87,7 @@ impl PulledImages {
     }
 
     /// The images of all containers, whoever made them.
-    pub(crate) async fn in_use(&self) -> Result<BTreeSet<String>, EngineError> {
+    pub(crate) async fn in_use(&self) -> EngineResult<BTreeSet<String>> {
         let containers = self.get("/containers/json?all=1").await?;
         Ok(containers
             .as_array()
@@ -98,14 +98,14 @@ impl PulledImages {
     }
 
     /// Never by force, so the engine keeps what has come into use.
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), EngineError> {
+    pub(crate) async fn remove(&self, name: &str) -> EngineResult<()> {
         match self.engine.call(Method::DELETE, &image_path(name), None, TIMEOUT).await {
             Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
     }
 
-    async fn get(&self, path: &str) -> Result<Value, EngineError> {
+    async fn get(&self, path: &str) -> EngineResult<Value> {
         self.engine.json(Method::GET, path, None, TIMEOUT).await
     }
 }

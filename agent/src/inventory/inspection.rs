@@ -8,11 +8,11 @@ use model::wire::agent_call::{InspectedCopies, InspectedCopy};
 use tokio::time::timeout;
 
 use super::{ENGINE_TIMEOUT, Prober, list, look, named_volumes};
-use crate::engine::ContainerRuntime;
+use crate::engine::Docker;
 
 /// Changes nothing, and does not measure them.
 pub(crate) async fn inspect(
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     names: &BTreeSet<VolumeName>,
 ) -> io::Result<InspectedCopies> {
     let listed = timeout(ENGINE_TIMEOUT, list(engine, Some(String::new()))).await.ok().flatten();

@@ -28,7 +28,7 @@ use tokio::time::{sleep, timeout};
 use transport::backoff::Backoff;
 use transport::client::{encoded, full};
 
-use crate::engine::{self, ContainerRuntime, EngineError};
+use crate::engine::{self, Docker, EngineError};
 pub(crate) use inspection::inspect;
 use probe::Prober;
 pub(crate) use probe::has_content;
@@ -46,7 +46,7 @@ type ScanOrder = (InventoryOrder, BTreeMap<VolumeName, CopyOrder>);
 /// Keeps the inventory current until the receiver is dropped. It is `None` until orders ask for it.
 pub(crate) fn spawn(
     runtime: &Handle,
-    engine: Arc<dyn ContainerRuntime>,
+    engine: Arc<Docker>,
     mut orders: LatestOrders,
     changed: Arc<Notify>,
 ) -> watch::Receiver<Option<Inventory>> {
@@ -55,8 +55,8 @@ pub(crate) fn spawn(
         let work = async {
             let Some(first) = next_order(&mut orders, None).await else { return };
             tokio::select! {
-                _ = watch_events(&*engine, &changed) => {}
-                () = keep_current(&*engine, &mut orders, first, &changed, &sender) => {}
+                _ = watch_events(&engine, &changed) => {}
+                () = keep_current(&engine, &mut orders, first, &changed, &sender) => {}
             }
         };
         tokio::select! {
@@ -82,7 +82,7 @@ async fn next_order(orders: &mut LatestOrders, known: Option<&ScanOrder>) -> Opt
 }
 
 async fn keep_current(
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     orders: &mut LatestOrders,
     mut order: ScanOrder,
     changed: &Notify,
@@ -115,7 +115,7 @@ async fn keep_current(
 }
 
 /// Signals each event of a volume, and each new connection, before which some may have been missed.
-async fn watch_events(engine: &dyn ContainerRuntime, changed: &Notify) -> Infallible {
+async fn watch_events(engine: &Docker, changed: &Notify) -> Infallible {
     let filters = encoded(r#"{"type":["volume"],"event":["create","destroy","unmount"]}"#);
     let path = format!("/events?filters={filters}");
     let mut backoff = ENGINE_BACKOFF;
@@ -132,13 +132,13 @@ async fn watch_events(engine: &dyn ContainerRuntime, changed: &Notify) -> Infall
     }
 }
 
-async fn get(engine: &dyn ContainerRuntime, path: &str) -> Option<Response<Incoming>> {
+async fn get(engine: &Docker, path: &str) -> Option<Response<Incoming>> {
     let request = Request::get(path).header("host", "engine").body(full("")).ok()?;
     engine.request(request).await.ok().filter(|response| response.status().is_success())
 }
 
 /// The engine's id and its answer to `GET /volumes`.
-async fn list(engine: &dyn ContainerRuntime, id: Option<String>) -> Option<(String, Value)> {
+async fn list(engine: &Docker, id: Option<String>) -> Option<(String, Value)> {
     let id = match id {
         Some(id) => id,
         None => engine.info().await.ok()?["ID"].as_str().unwrap_or("").to_owned(),
@@ -149,7 +149,7 @@ async fn list(engine: &dyn ContainerRuntime, id: Option<String>) -> Option<(Stri
 }
 
 async fn scan(
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     engine_id: Option<String>,
     prober: &mut Prober,
     (order, copies): &ScanOrder,
@@ -244,7 +244,7 @@ async fn update_generations(
 
 /// The directory that has the generation of a volume or host path, if it can have one.
 pub(crate) async fn directory_of(
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     name: &VolumeName,
 ) -> Result<Option<PathBuf>, EngineError> {
     if name.is_directory() {

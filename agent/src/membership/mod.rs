@@ -32,7 +32,7 @@ use crate::attachments::Attachments;
 use crate::config::{AgentConfig, listen_address};
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
-use crate::engine::{ContainerRuntime, security};
+use crate::engine::{Docker, security};
 use crate::local_store::{LocalStore, Member};
 use crate::session::SessionState;
 use crate::shutdown;
@@ -70,7 +70,7 @@ impl MembershipView {
 /// The dependencies of a running node.
 pub(crate) struct NodeParts {
     pub config: AgentConfig,
-    pub engine: Arc<dyn ContainerRuntime>,
+    pub engine: Arc<Docker>,
     pub net: Arc<dyn Networking>,
     pub local_store: LocalStore,
     pub files: TaskFiles,
@@ -118,11 +118,7 @@ pub struct Membership {
 
 impl Membership {
     #[must_use]
-    pub fn new(
-        config: AgentConfig,
-        engine: Arc<dyn ContainerRuntime>,
-        net: Arc<dyn Networking>,
-    ) -> Membership {
+    pub fn new(config: AgentConfig, engine: Arc<Docker>, net: Arc<dyn Networking>) -> Membership {
         let data_dir = config.data_dir.clone();
         let parts = NodeParts {
             config,
@@ -143,7 +139,7 @@ impl Membership {
         &self.parts.config
     }
 
-    pub(crate) fn runtime(&self) -> Arc<dyn ContainerRuntime> {
+    pub(crate) fn runtime(&self) -> Arc<Docker> {
         self.parts.engine.clone()
     }
 

@@ -8,7 +8,6 @@
 //! a host has few; names that have left the host are dropped.
 
 pub mod containers;
-mod engine;
 mod process;
 
 use std::collections::BTreeMap;
@@ -16,9 +15,8 @@ use std::collections::BTreeMap;
 use model::metrics::{Counters, Histograms, Page};
 use parking_lot::Mutex;
 
+use crate::engine::docker::{ENGINE_FAILED, ENGINE_TOOK};
 use crate::engine::http::UnixEndpoint;
-
-pub use engine::Measured;
 
 /// Which program this is, in `swarmctl_build_info` and the process metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,9 +97,7 @@ model::families! {
 }
 
 /// The agent's metrics.
-pub(crate) static ENGINE_TOOK: Histograms = Histograms::new();
 pub(crate) static IMAGE_BYTES: Counters = Counters::new();
-pub(crate) static ENGINE_FAILED: Counters = Counters::new();
 
 /// The data plane's metrics.
 pub(crate) static TAKEN: Counters = Counters::new();

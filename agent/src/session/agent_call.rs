@@ -19,7 +19,7 @@ use transport::client::{encoded, full};
 
 use crate::dataplane::Networking;
 use crate::dataplane::kernel::netns::{Netns, Threads};
-use crate::engine::{self, ContainerRuntime};
+use crate::engine::{self, Docker};
 use crate::monitor::SharedUsage;
 use crate::task_logs::TaskLogs;
 
@@ -54,7 +54,7 @@ pub(super) fn is_served(path: &str) -> bool {
 pub(super) async fn serve(
     path: &str,
     body: &[u8],
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     usage: &SharedUsage,
     logs: &TaskLogs,
     net: &dyn Networking,
@@ -114,7 +114,7 @@ pub(super) async fn serve(
 }
 
 /// Connects from inside the container's network namespace, so the image needs no tool for it.
-async fn connect(engine: &dyn ContainerRuntime, target: ContainerPort) -> io::Result<TcpStream> {
+async fn connect(engine: &Docker, target: ContainerPort) -> io::Result<TcpStream> {
     let request = Request::get(format!("/containers/{}/json", encoded(&target.container)));
     let request = request.header("host", "engine").body(full("")).map_err(io::Error::other)?;
     let response = engine.request(request).await.map_err(io::Error::other)?;

@@ -28,7 +28,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::dataplane::Networking;
-use crate::engine::ContainerRuntime;
+use crate::engine::Docker;
 use crate::engine::files::TaskFiles;
 use crate::monitor::SharedUsage;
 use crate::orders::OrderStore;
@@ -54,7 +54,7 @@ pub struct Session {
     pub reports: SharedReports,
     pub applied: watch::Receiver<Revision>,
     pub description: watch::Receiver<NodeDescription>,
-    pub engine: Arc<dyn ContainerRuntime>,
+    pub engine: Arc<Docker>,
     /// Where renewed leases are written.
     pub files: TaskFiles,
     /// Where the archives of built images are kept in transit.

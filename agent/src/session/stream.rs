@@ -31,7 +31,7 @@ use super::agent_call::{self, AgentResponse};
 use crate::built_images::{self, ImageStore};
 use crate::dataplane::Networking;
 use crate::dataplane::network_ids::{NetworkIds, shows_containers};
-use crate::engine::ContainerRuntime;
+use crate::engine::Docker;
 use crate::engine::http::EngineError;
 use crate::monitor::SharedUsage;
 use crate::task_logs::TaskLogs;
@@ -50,7 +50,7 @@ const LINGER: Duration = Duration::from_secs(3_600);
 pub(super) struct EngineStreams {
     address: String,
     identity: Arc<Identity>,
-    engine: Arc<dyn ContainerRuntime>,
+    engine: Arc<Docker>,
     usage: SharedUsage,
     logs: TaskLogs,
     volumes: VolumeService,
@@ -176,7 +176,7 @@ impl EngineStreams {
         match agent_call::serve(
             &request.path,
             &body,
-            &*self.engine,
+            &self.engine,
             &self.usage,
             &self.logs,
             &*self.net,
@@ -214,7 +214,7 @@ impl EngineStreams {
     ) -> Result<(), ManagerGone> {
         let (taken, waiting) = mpsc::channel(CHUNK_QUEUE);
         let (complete, completed) = oneshot::channel();
-        let store = ImageStore { engine: &*self.engine, spool_dir: &self.spool_dir };
+        let store = ImageStore { engine: &self.engine, spool_dir: &self.spool_dir };
         // A load outlasts its requester, so that an image with a wrong layer is always removed.
         let (fed, served) = tokio::join!(
             input.feed(Upload::of(request), taken, complete),

@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use transport::client::full;
 
-use crate::engine::{self, ContainerRuntime};
+use crate::engine::{self, Docker};
 
 /// Shorter than the manager's time limit, so that the sizes that are ready reach it.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,7 +43,7 @@ struct Measurement {
 
 /// The sizes that are known within the time limit.
 pub(super) async fn measure(
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     names: BTreeSet<VolumeName>,
 ) -> io::Result<BTreeMap<VolumeName, DiskUsage>> {
     let deadline = Instant::now() + TIMEOUT;
@@ -60,7 +60,7 @@ pub(super) async fn measure(
     Ok(sizes)
 }
 
-async fn list(engine: &dyn ContainerRuntime) -> io::Result<Value> {
+async fn list(engine: &Docker) -> io::Result<Value> {
     let request = Request::get("/volumes").header("host", "engine");
     let request = request.body(full("")).map_err(io::Error::other)?;
     let response = engine.request(request).await.map_err(io::Error::other)?;

@@ -17,7 +17,7 @@ use super::route::{self, VersionedPath};
 use super::{Socket, proxy};
 use crate::dataplane::engine_networks;
 use crate::engine::http::UnixEndpoint;
-use crate::engine::{EngineError, labels};
+use crate::engine::{EngineError, EngineResult, labels};
 use crate::local_store::LocalStore;
 
 /// Measuring and removing layers is slow.
@@ -53,7 +53,7 @@ impl Socket {
         Ok(reply::json(StatusCode::OK, &report.map_err(|error| proxy::failed(&error))?))
     }
 
-    async fn prune_containers(&self, filter: &PruneFilter) -> Result<Value, EngineError> {
+    async fn prune_containers(&self, filter: &PruneFilter) -> EngineResult<Value> {
         let all = list(&self.engine, "/containers/json?all=1").await?;
         let (orders, records) =
             (self.membership.orders(), LocalStore::below(self.membership.data_dir()).tasks());
@@ -116,7 +116,7 @@ fn of_named_volumes(path: &str) -> Result<Option<PruneFilter>, String> {
     PruneFilter::of(filters, &jiff::Zoned::now()).map(Some)
 }
 
-async fn prune_volumes(engine: &UnixEndpoint, filter: &PruneFilter) -> Result<Value, EngineError> {
+async fn prune_volumes(engine: &UnixEndpoint, filter: &PruneFilter) -> EngineResult<Value> {
     let usage = engine.json(Method::GET, "/system/df?type=volume", None, TIMEOUT).await?;
     let (mut deleted, mut reclaimed) = (Vec::new(), 0);
     for volume in usage["Volumes"].as_array().into_iter().flatten() {
@@ -142,7 +142,7 @@ fn is_prunable(volume: &Value) -> bool {
 }
 
 /// A cluster network looks unused to the engine while its containers are created but not started.
-async fn prune_networks(engine: &UnixEndpoint, filter: &PruneFilter) -> Result<Value, EngineError> {
+async fn prune_networks(engine: &UnixEndpoint, filter: &PruneFilter) -> EngineResult<Value> {
     let mut deleted = Vec::new();
     for network in
         list(engine, "/networks?filters=%7B%22dangling%22%3A%7B%22true%22%3Atrue%7D%7D").await?
@@ -160,7 +160,7 @@ async fn prune_networks(engine: &UnixEndpoint, filter: &PruneFilter) -> Result<V
 }
 
 /// Spares built images: no registry has them, and the managers remove those that nothing needs.
-async fn prune_images(engine: &UnixEndpoint, path: &str) -> Result<Value, EngineError> {
+async fn prune_images(engine: &UnixEndpoint, path: &str) -> EngineResult<Value> {
     let dangling = filters::parse(path).map(|mut it| it.remove("dangling").unwrap_or_default());
     if dangling.is_ok_and(|values| values.iter().all(|it| it == "true" || it == "1")) {
         return engine.json(Method::POST, path, None, TIMEOUT).await;
@@ -198,13 +198,13 @@ async fn prune_images(engine: &UnixEndpoint, path: &str) -> Result<Value, Engine
     Ok(report)
 }
 
-async fn list(engine: &UnixEndpoint, path: &str) -> Result<Vec<Value>, EngineError> {
+async fn list(engine: &UnixEndpoint, path: &str) -> EngineResult<Vec<Value>> {
     let found = engine.json(Method::GET, path, None, TIMEOUT).await?;
     serde_json::from_value(found).map_err(|error| EngineError::Silent(error.to_string()))
 }
 
 /// False if the object has gone or come into use meanwhile.
-async fn remove(engine: &UnixEndpoint, path: &str) -> Result<bool, EngineError> {
+async fn remove(engine: &UnixEndpoint, path: &str) -> EngineResult<bool> {
     match engine.call(Method::DELETE, path, None, TIMEOUT).await {
         Err(EngineError::Refused { .. }) => Ok(false),
         removed => removed.map(|_| true),

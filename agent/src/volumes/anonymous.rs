@@ -27,7 +27,7 @@ use super::engine::Engine;
 use super::error::{Result, VolumeError, blocking, permanent, transient};
 use super::image_volumes::{first_use, first_use_file};
 use super::staging::remove_tree;
-use crate::engine::{ContainerRuntime, labels};
+use crate::engine::{Docker, labels};
 use crate::generations;
 
 /// The end of a container and the start of its successor may both want to move a database.
@@ -40,7 +40,7 @@ pub(crate) struct SlotVolumes<'a> {
 }
 
 impl<'a> SlotVolumes<'a> {
-    pub(crate) fn of(engine: &Arc<dyn ContainerRuntime>, order: &'a TaskOrder) -> Self {
+    pub(crate) fn of(engine: &Arc<Docker>, order: &'a TaskOrder) -> Self {
         SlotVolumes { engine: Engine(engine.clone()), order }
     }
 

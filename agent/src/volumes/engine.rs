@@ -14,14 +14,14 @@ use transport::client::{HttpBody, encoded, full};
 
 use super::error::{Result, permanent, transient};
 use crate::engine::http::read;
-use crate::engine::{ContainerRuntime, EngineError, labels};
+use crate::engine::{Docker, EngineError, labels};
 
 /// How long a busy engine may list a container as running after it has reported its end.
 const LIST_LAG: Duration = Duration::from_secs(15);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 #[derive(Clone)]
-pub(super) struct Engine(pub Arc<dyn ContainerRuntime>);
+pub(super) struct Engine(pub Arc<Docker>);
 
 /// A volume or a directory of this host.
 pub(super) struct LocalVolume {

@@ -39,7 +39,7 @@ use self::engine::Engine;
 use self::error::{Result, permanent};
 use self::restic::Restic;
 pub use self::rsync::{RSYNC_SHELL, run_rsync_shell};
-use crate::engine::ContainerRuntime;
+use crate::engine::Docker;
 use crate::transport::LeaderLink;
 
 /// In the agent's data directory.
@@ -71,7 +71,7 @@ struct Context {
 
 impl VolumeService {
     #[must_use]
-    pub fn new(engine: Arc<dyn ContainerRuntime>, leader: LeaderLink, data_dir: &Path) -> Self {
+    pub fn new(engine: Arc<Docker>, leader: LeaderLink, data_dir: &Path) -> Self {
         VolumeService {
             engine: Engine(engine),
             leader,

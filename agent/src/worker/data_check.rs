@@ -27,7 +27,7 @@ pub(super) async fn run(
         if !orders.node.copies.contains_key(&name) {
             continue;
         }
-        let Some(path) = inventory::directory_of(&*tools.engine, &name).await? else { continue };
+        let Some(path) = inventory::directory_of(&tools.engine, &name).await? else { continue };
         let obstacle = check(path, &name, orders, !mount.read_only).await?;
         tools.reports.ask_for_inventory();
         match obstacle {

@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::WorkerEvent;
 use crate::engine::health_check::HealthCheck;
-use crate::engine::{ContainerRuntime, ContainerState, EngineError};
+use crate::engine::{ContainerState, Docker, EngineError};
 
 /// The loops of all starting containers. They end when this is dropped.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl EarlyChecks {
         &mut self,
         worker: &Worker,
         orders: &Orders,
-        engine: &Arc<dyn ContainerRuntime>,
+        engine: &Arc<Docker>,
         events: &UnboundedSender<WorkerEvent>,
     ) {
         self.checks.retain(|task, _| worker.container_id(*task).is_some());
@@ -52,7 +52,7 @@ impl EarlyChecks {
                 let (engine, events, container) =
                     (engine.clone(), events.clone(), container.to_owned());
                 Some(AbortOnDropHandle::new(tokio::spawn(async move {
-                    if passes(&*engine, &container, &check, start_interval).await {
+                    if passes(&engine, &container, &check, start_interval).await {
                         let pass = EarlyPass { pid, at: SystemTime::now().into() };
                         // Fails only when the worker has ended.
                         let _ = events.send(WorkerEvent::PassedEarly { task, pass });
@@ -72,7 +72,7 @@ impl EarlyChecks {
 
 /// Returns false when it leaves the checking to the engine.
 async fn passes(
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     container: &str,
     check: &HealthCheck,
     start_interval: Option<Millis>,

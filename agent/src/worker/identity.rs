@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use agent_core::worker::Worker;
 use model::{NodeId, TaskId};
 
-use crate::engine::{ContainerRuntime, ContainerState, EngineError};
+use crate::engine::{ContainerState, Docker, EngineResult};
 
 /// What is known of a task's container.
 #[derive(Clone, Debug)]
@@ -22,10 +22,7 @@ pub(super) struct ContainerIdentity {
 }
 
 impl ContainerIdentity {
-    pub async fn inspect(
-        &self,
-        engine: &dyn ContainerRuntime,
-    ) -> Result<Option<ContainerState>, EngineError> {
+    pub async fn inspect(&self, engine: &Docker) -> EngineResult<Option<ContainerState>> {
         if let Some(id) = &self.id
             && let Some(seen) = engine.inspect(id).await?
         {

@@ -33,7 +33,7 @@ use transport::backoff::Backoff;
 
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
-use crate::engine::{ContainerEvent, ContainerRuntime, ContainerState, EngineError};
+use crate::engine::{ContainerEvent, ContainerState, Docker, EngineResult};
 use crate::local_store::LocalStore;
 use crate::probes::ProbeLoops;
 use crate::traces::Causes;
@@ -49,7 +49,7 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Everything the worker acts through.
 pub struct WorkerTools {
-    pub engine: Arc<dyn ContainerRuntime>,
+    pub engine: Arc<Docker>,
     pub built_images: crate::built_images::ImageFetcher,
     pub net: Arc<dyn Networking>,
     pub files: TaskFiles,
@@ -86,13 +86,13 @@ enum WorkerEvent {
     EngineGone(String),
     Listed {
         mark: Mark,
-        result: Result<Vec<ContainerState>, EngineError>,
+        result: EngineResult<Vec<ContainerState>>,
     },
     Happened(ContainerEvent),
     Inspected {
         mark: Mark,
         task: TaskId,
-        result: Result<Option<ContainerState>, EngineError>,
+        result: EngineResult<Option<ContainerState>>,
     },
     PassedEarly {
         task: TaskId,
@@ -308,7 +308,7 @@ impl Shell {
         let container = self.identity(task);
         tokio::spawn(async move {
             tokio::time::sleep(wait).await;
-            let mut result = container.inspect(&*tools.engine).await;
+            let mut result = container.inspect(&tools.engine).await;
             if let Ok(Some(seen)) = &mut result
                 && let ContainerPhase::Ended(exit) = &mut seen.container.phase
             {

@@ -13,7 +13,7 @@ use super::identity::ContainerIdentity;
 use super::{WorkerTools, observed};
 use crate::engine::create::{self, CreateInputs};
 use crate::engine::resources::{self, KnownTasks};
-use crate::engine::{ContainerRuntime, ContainerState, EngineError, ImageRequest};
+use crate::engine::{ContainerState, Docker, EngineError, ImageRequest};
 use crate::volumes::anonymous::SlotVolumes;
 
 /// Why a step did not succeed.
@@ -86,7 +86,7 @@ async fn act(
     effect: &TaskEffect,
     identity: &ContainerIdentity,
 ) -> Result<After, StepError> {
-    let engine = &*tools.engine;
+    let engine = &tools.engine;
     let task = effect.task;
     let order = || {
         let missing = || StepError::Unknown(String::from("its order has gone"));
@@ -161,7 +161,7 @@ async fn start(
     order: &TaskOrder,
     container: &str,
 ) -> Result<After, StepError> {
-    let engine = &*tools.engine;
+    let engine = &tools.engine;
     if model::lease::of(&order.spec).is_some()
         && let Some(seen) = engine.inspect(container).await?
     {
@@ -235,7 +235,7 @@ async fn make(
             StepError::Refused(error.to_string())
         }
     })?;
-    let host = tools.files.host(order, &*tools.engine).await?;
+    let host = tools.files.host(order, &tools.engine).await?;
     let files = tools
         .files
         .ensure(order, orders, &host)
@@ -272,11 +272,7 @@ fn find_hook(order: &TaskOrder, point: HookPoint) -> Result<&Hook, StepError> {
     hook.ok_or_else(|| StepError::Refused(String::from("unknown hook")))
 }
 
-async fn run_hook(
-    engine: &dyn ContainerRuntime,
-    container: &str,
-    hook: &Hook,
-) -> Result<(), StepError> {
+async fn run_hook(engine: &Docker, container: &str, hook: &Hook) -> Result<(), StepError> {
     let end = engine.exec(container, hook).await?;
     if end.exit_code == 0 {
         return Ok(());

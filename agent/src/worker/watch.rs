@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
 
 use super::WorkerEvent;
-use crate::engine::ContainerRuntime;
+use crate::engine::Docker;
 
 /// Before the engine is asked again.
 pub(super) const BACKOFF: Backoff =
@@ -17,7 +17,7 @@ pub(super) const BACKOFF: Backoff =
 
 /// Runs until `stop`.
 pub(super) async fn run(
-    engine: Arc<dyn ContainerRuntime>,
+    engine: Arc<Docker>,
     events: UnboundedSender<WorkerEvent>,
     stop: CancellationToken,
 ) {

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use transport::client::encoded;
 
-use super::{EngineError, QUERY_TIMEOUT, UnixEndpoint};
+use super::{EngineError, EngineResult, QUERY_TIMEOUT, UnixEndpoint};
 
 /// By then the managers have heard of a removal, and keep tasks waiting themselves.
 const LIFETIME: Duration = Duration::from_secs(300);
@@ -29,11 +29,7 @@ impl ExpectedVolumes {
         self.lock().insert(name.to_owned(), Instant::now());
     }
 
-    pub(super) async fn check(
-        &self,
-        engine: &UnixEndpoint,
-        create: &Value,
-    ) -> Result<(), EngineError> {
+    pub(super) async fn check(&self, engine: &UnixEndpoint, create: &Value) -> EngineResult<()> {
         for mount in create["HostConfig"]["Mounts"].as_array().map_or(&[][..], Vec::as_slice) {
             let Some(name) = mount["Source"].as_str().filter(|it| self.lock().contains_key(*it))
             else {

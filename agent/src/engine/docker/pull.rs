@@ -14,16 +14,16 @@ use transport::client::{encoded, full};
 
 use super::pull_progress::{Downloads, PullProgress};
 use super::{Docker, QUERY_TIMEOUT};
-use crate::engine::EngineError;
 use crate::engine::http::{UnixEndpoint, read};
 use crate::engine::image::{ImageRequest, PullDecision, REGISTRY_TIMEOUT};
+use crate::engine::{EngineError, EngineResult};
 
 /// How often a silent pull is checked for a stall.
 const STALL_POLL: Duration = Duration::from_secs(5);
 
 impl Docker {
     /// Ensures that the image is present, according to its pull policy.
-    pub(super) async fn ensure(&self, image_request: ImageRequest) -> Result<(), EngineError> {
+    pub(super) async fn ensure(&self, image_request: ImageRequest) -> EngineResult<()> {
         let need = image_request.need();
         let here = match need {
             PullDecision::Pull => false,
@@ -58,7 +58,7 @@ impl Docker {
         }
     }
 
-    async fn has(&self, image: &str) -> Result<bool, EngineError> {
+    async fn has(&self, image: &str) -> EngineResult<bool> {
         let path = crate::engine::pulled::image_path(image) + "/json";
         match self.endpoint.call(Method::GET, &path, None, QUERY_TIMEOUT).await {
             Ok(_) => Ok(true),
@@ -72,7 +72,7 @@ impl Docker {
         &self,
         image_request: &ImageRequest,
         answer: Option<Duration>,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         let (endpoint, current_request) = (self.endpoint.clone(), image_request.clone());
         let (downloads, pulled) = (self.downloads.clone(), self.pulled.clone());
         self.images
@@ -105,7 +105,7 @@ async fn pull(
     image_request: ImageRequest,
     answer: Option<Duration>,
     downloads: Arc<Downloads>,
-) -> Result<(), EngineError> {
+) -> EngineResult<()> {
     let mut path = format!("/images/create?fromImage={}", encoded(&image_request.image));
     // Without a tag the engine would pull every tag there is.
     let last = image_request.image.rsplit('/').next().unwrap_or("");
@@ -142,7 +142,7 @@ async fn pull(
 }
 
 /// Reads the engine's progress lines until the pull has ended.
-async fn follow<B>(mut body: B, mut progress: PullProgress) -> Result<(), EngineError>
+async fn follow<B>(mut body: B, mut progress: PullProgress) -> EngineResult<()>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
@@ -166,7 +166,7 @@ where
 async fn unless_stalled<T>(
     progress: &PullProgress,
     next: impl Future<Output = T>,
-) -> Result<T, EngineError> {
+) -> EngineResult<T> {
     let mut next = pin!(next);
     loop {
         progress.check(Instant::now())?;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::engine::EngineError;
+use crate::engine::{EngineError, EngineResult};
 
 /// For a download that has begun.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -54,7 +54,7 @@ impl PullProgress {
     }
 
     /// Handles a progress line; an error in it ends the pull.
-    pub(super) fn read(&mut self, line: &[u8], now: Instant) -> Result<(), EngineError> {
+    pub(super) fn read(&mut self, line: &[u8], now: Instant) -> EngineResult<()> {
         let Ok(line) = serde_json::from_slice::<Value>(line) else { return Ok(()) };
         // `error` is the older form of the same.
         let error = line["errorDetail"]["message"].as_str().or(line["error"].as_str());
@@ -83,7 +83,7 @@ impl PullProgress {
     }
 
     /// Fails if the pull is dead. That is a refusal, so the task shows it and another node is tried.
-    pub(super) fn check(&self, now: Instant) -> Result<(), EngineError> {
+    pub(super) fn check(&self, now: Instant) -> EngineResult<()> {
         let has = |wanted: LayerPhase| self.layers.values().any(|(phase, _)| *phase == wanted);
         let own = self.advanced_at;
         let any = self.downloads.0.lock().unwrap_or(own).max(own);

@@ -9,7 +9,7 @@ use transport::client::encoded;
 
 use super::{ACTION_TIMEOUT, Docker, QUERY_TIMEOUT};
 use crate::engine::create::CreateRequest;
-use crate::engine::http::EngineError;
+use crate::engine::http::{EngineError, EngineResult};
 use crate::engine::{labels, resources};
 
 /// The names of a task's resources, kept from other tasks until the engine lists its container.
@@ -39,7 +39,7 @@ impl Docker {
         &self,
         made: &CreateRequest,
         create: &mut Value,
-    ) -> Result<Option<Hold<'_>>, EngineError> {
+    ) -> EngineResult<Option<Hold<'_>>> {
         let (task, kinds) = (made.task, &made.reserved.kinds);
         if kinds.is_empty() {
             return Ok(None);

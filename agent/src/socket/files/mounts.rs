@@ -17,9 +17,9 @@ use serde_json::Value;
 use super::inode;
 use super::remount::MountNamespace;
 use crate::config::AgentConfig;
-use crate::engine::EngineError;
 use crate::engine::create::ENGINE_SOCKETS;
 use crate::engine::http::UnixEndpoint;
+use crate::engine::{EngineError, EngineResult};
 
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many containers an alert names.
@@ -54,7 +54,7 @@ impl MountRepair {
 
     /// Repairs every stale mount. Returns an alert for the containers that have failed twice: one
     /// failure may be that of a container that was ending.
-    pub(super) async fn run(&mut self) -> Result<Option<HostAlert>, EngineError> {
+    pub(super) async fn run(&mut self) -> EngineResult<Option<HostAlert>> {
         let running =
             self.engine.json(Method::GET, "/containers/json", None, ENGINE_TIMEOUT).await?;
         let mut failed = BTreeMap::new();
