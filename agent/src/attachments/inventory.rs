@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 
 use agent_core::attachments::Endpoint;
 use agent_core::net::local::reservations;
-use http::Method;
 use model::NetworkId;
 use model::object::AttachedContainer;
 use model::wire::orders::Orders;
@@ -14,7 +13,7 @@ use serde_json::Value;
 use super::TIMEOUT;
 use crate::dataplane::engine_networks;
 use crate::engine::http::UnixEndpoint;
-use crate::engine::{EngineError, EngineResult, labels};
+use crate::engine::{EngineResult, items, labels};
 
 const SHORT_ID: usize = 12;
 
@@ -48,12 +47,14 @@ impl Inventory {
         orders: &Orders,
         starting: &[String],
     ) -> EngineResult<Inventory> {
-        let mut next =
-            Inventory { networks: list(engine, "/networks").await?, ..Inventory::default() };
+        let mut next = Inventory {
+            networks: engine.list("/networks", TIMEOUT).await?,
+            ..Inventory::default()
+        };
         if orders.networks.is_empty() && !next.networks.iter().any(engine_networks::is_half) {
             return Ok(next);
         }
-        for mut listed in list(engine, "/containers/json?all=1").await? {
+        for mut listed in engine.list("/containers/json?all=1", TIMEOUT).await? {
             let endpoints = next.endpoints(orders, &listed);
             if endpoints.is_empty() {
                 continue;
@@ -66,7 +67,7 @@ impl Inventory {
             let path = format!("/containers/{id}/json");
             let document = match self.inspected.get(&id).filter(|(old, _)| *old == listed) {
                 Some((_, document)) => document.clone(),
-                None => match engine.json(Method::GET, &path, None, TIMEOUT).await {
+                None => match engine.get(&path, TIMEOUT).await {
                     Err(error) if error.is_not_found() => continue,
                     document => document?,
                 },
@@ -132,16 +133,10 @@ impl Inventory {
     }
 }
 
-/// An answer that is no list must not count as an empty one, which would release every address.
-async fn list(engine: &UnixEndpoint, path: &str) -> EngineResult<Vec<Value>> {
-    let list = engine.json(Method::GET, path, None, TIMEOUT).await?;
-    serde_json::from_value(list).map_err(|error| EngineError::Silent(error.to_string()))
-}
-
 /// The names that the engine would answer for.
 fn dns_names(container: &AttachedContainer, document: &Value, settings: &Value) -> Vec<String> {
     let short_id = container.id.get(..SHORT_ID).unwrap_or("");
-    let aliases = settings["Aliases"].as_array().into_iter().flatten().map(text);
+    let aliases = items(&settings["Aliases"]).map(text);
     let mut seen = BTreeSet::new();
     [container.name.as_str(), short_id, text(&document["Config"]["Hostname"])]
         .into_iter()

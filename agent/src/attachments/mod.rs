@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 use agent_core::attachments::InFlight;
 use agent_core::net::local::{reservations, standalone_mac};
 use agent_core::net::overlay::Mac;
-use http::Method;
 use model::NetworkId;
 use model::wire::attachments::{RESERVE, ReserveRequest, Reserved};
 use model::wire::orders::Orders;
@@ -173,7 +172,7 @@ impl Attachments {
             .map_err(|it| AttachError::unavailable(it.message))?
             .remove(&network)
             .unwrap_or_default();
-        let half = self.engine.json(Method::GET, &format!("/networks/{id}"), None, TIMEOUT).await?;
+        let half = self.engine.get(&format!("/networks/{id}"), TIMEOUT).await?;
         let name = half["Name"].as_str().unwrap_or(&id).to_owned();
         Ok(Attachment { guard, name, id, address, mac })
     }

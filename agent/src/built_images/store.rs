@@ -17,7 +17,7 @@ use serde_json::Value;
 use transport::client::{BoxError, HttpBody, full};
 use transport::image_archive::{ImageArchive, shared_layers, spool, strings};
 
-use crate::engine::http::read;
+use crate::engine::http::{if_found, read};
 use crate::engine::{Docker, EngineError, EngineResult};
 use crate::metrics::IMAGE_BYTES;
 
@@ -182,11 +182,8 @@ fn built_digest(image: &str) -> EngineResult<&str> {
 
 /// The layers of a built image, or of an image's id; `None` if the engine lacks it.
 pub(super) async fn layers_of(engine: &Docker, image: &str) -> EngineResult<Option<Vec<String>>> {
-    match call(engine, Method::GET, &format!("/images/{image}/json")).await {
-        Ok(image) => Ok(Some(strings(&image["RootFS"]["Layers"]))),
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error),
-    }
+    let found = if_found(call(engine, Method::GET, &format!("/images/{image}/json")).await)?;
+    Ok(found.map(|image| strings(&image["RootFS"]["Layers"])))
 }
 
 /// The engine's response; null if it is empty.

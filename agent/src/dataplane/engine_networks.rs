@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::{Semaphore, watch};
 
 use super::Desired;
-use crate::engine::http::UnixEndpoint;
+use crate::engine::http::{UnixEndpoint, if_found};
 use crate::engine::{EngineError, EngineResult};
 
 /// The label that links an engine network to its cluster network.
@@ -132,7 +132,7 @@ fn body(order: &NetworkOrder, name: &str, bridge: &str, mtu: u32) -> Value {
 /// See [`EngineError`].
 pub async fn halves(engine: &UnixEndpoint) -> EngineResult<BTreeMap<NetworkId, Value>> {
     let path = format!("/networks?filters=%7B%22label%22%3A%5B%22{LABEL}%22%5D%7D");
-    let list = engine.json(Method::GET, &path, None, DEADLINE).await?;
+    let list = engine.get(&path, DEADLINE).await?;
     let list = list.as_array().cloned().unwrap_or_default();
     Ok(list.into_iter().filter_map(|n| Some((label(&n)?, n))).collect())
 }
@@ -163,7 +163,7 @@ impl EngineNetworks {
         bridge: &str,
         mtu: u32,
     ) -> EngineResult<String> {
-        let all = self.engine.json(Method::GET, "/networks", None, DEADLINE).await?;
+        let all = self.engine.get("/networks", DEADLINE).await?;
         let all = all.as_array().map_or(&[][..], Vec::as_slice);
         if let Some(half) = all.iter().find(|network| label(network) == Some(order.id)) {
             self.unanswered.remove(&order.id);
@@ -224,10 +224,8 @@ fn id_of(network: &Value) -> String {
 /// # Errors
 /// See [`EngineError`]; refused while a container is attached.
 pub async fn remove(engine: &UnixEndpoint, id: &str) -> EngineResult<()> {
-    match engine.call(Method::DELETE, &format!("/networks/{id}"), None, DEADLINE).await {
-        Err(error) if error.is_not_found() => Ok(()),
-        result => result.map(drop),
-    }
+    let path = format!("/networks/{id}");
+    if_found(engine.call(Method::DELETE, &path, None, DEADLINE).await).map(drop)
 }
 
 /// Removes every unused engine network of `owner` that is not in `wanted`. Returns how many are left.

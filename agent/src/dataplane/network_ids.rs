@@ -10,11 +10,9 @@ use bytes::Bytes;
 use http::Request;
 use model::NetworkId;
 use parking_lot::Mutex;
-use transport::client::full;
 
 use super::engine_networks;
 use crate::engine::Docker;
-use crate::engine::http::read;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_CACHED: usize = 4096;
@@ -51,14 +49,13 @@ impl NetworkIds {
         if let Some(known) = self.cache.lock().get(id) {
             return *known;
         }
-        let request =
-            Request::get(format!("/networks/{id}")).header("host", "engine").body(full("")).ok()?;
-        let response = async { read(self.engine.request(request).await?).await };
-        let network = match tokio::time::timeout(LOOKUP_TIMEOUT, response).await.ok()? {
-            Ok(body) => engine_networks::label(&serde_json::from_slice(&body).ok()?),
-            Err(error) if error.is_not_found() => None,
-            Err(_) => return None,
-        };
+        let path = format!("/networks/{id}");
+        let network =
+            match tokio::time::timeout(LOOKUP_TIMEOUT, self.engine.get(&path)).await.ok()? {
+                Ok(body) => engine_networks::label(&serde_json::from_slice(&body).ok()?),
+                Err(error) if error.is_not_found() => None,
+                Err(_) => return None,
+            };
         let mut cache = self.cache.lock();
         if cache.len() >= MAX_CACHED {
             cache.clear();

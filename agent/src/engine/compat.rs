@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map, Value, json};
 
 use super::create::CreateRequest;
+use super::items;
 
 /// The first API version that takes several endpoints, each with its MAC address, in a create request.
 pub(crate) const ALL_ENDPOINTS: (u32, u32) = (1, 44);
@@ -112,11 +113,7 @@ pub(crate) fn hold(create: &mut Value, gates: &Gates, needed: Option<Value>) {
     // The engine gives no init to a container that sees other processes than its own.
     let alone = text("PidMode").is_empty() || text("PidMode") == "private";
     let mounts = host.get("Mounts").and_then(Value::as_array).cloned().unwrap_or_default();
-    let binds = host["Binds"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|it| it.as_str()?.split(':').nth(1));
+    let binds = items(&host["Binds"]).filter_map(|it| it.as_str()?.split(':').nth(1));
     if !alone || mounts.iter().filter_map(|it| it["Target"].as_str()).chain(binds).any(covers_init)
     {
         return;

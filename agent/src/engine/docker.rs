@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use agent_core::worker::{ContainerHealth, ContainerPhase};
 use bollard::query_parameters as q;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
 use futures_util::{FutureExt, TryStreamExt};
@@ -26,17 +27,17 @@ use model::metrics::{Counters, Histograms};
 use model::spec::Hook;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use transport::client::{HttpBody, encoded};
+use transport::client::{HttpBody, encoded, full};
 
 use super::compat::{self, EngineCapabilities, Gates};
 use super::create::CreateRequest;
-use super::http::{EngineError, EngineResult, UnixEndpoint};
+use super::http::{EngineError, EngineResult, UnixEndpoint, if_found, read};
 use super::image::{ImageRequest, Images};
 use super::inspect::{ContainerState, shortened};
 use super::log_rotation::LogRotation;
 use super::pulled::PulledImages;
 use super::resources::Holders;
-use super::{ContainerEvent, HookResult, directories, gate, labels, volumes};
+use super::{ContainerEvent, HookResult, directories, gate, items, labels, volumes};
 use crate::traces;
 
 /// The timeout for queries.
@@ -206,7 +207,7 @@ impl Docker {
     /// # Errors
     /// See [`EngineError`].
     pub async fn info(&self) -> EngineResult<Value> {
-        timed("info", self.endpoint.json(Method::GET, "/info", None, QUERY_TIMEOUT).boxed()).await
+        timed("info", self.endpoint.get("/info", QUERY_TIMEOUT).boxed()).await
     }
 
     /// Any other request (logs, stats, exec streams): status, headers, and bytes both ways.
@@ -217,11 +218,18 @@ impl Docker {
         timed("request", self.endpoint.send(request).boxed()).await
     }
 
+    /// The body of a successful `GET`. The caller sets the deadline.
+    pub(crate) async fn get(&self, path: &str) -> EngineResult<Bytes> {
+        let request = Request::get(path).header("host", "engine").body(full(""));
+        let invalid = |e: http::Error| EngineError::Refused { status: 400, message: e.to_string() };
+        read(self.request(request.map_err(invalid)?).await?).await
+    }
+
     async fn capabilities(&self) -> EngineResult<EngineCapabilities> {
         if let Some(known) = *self.capabilities.lock() {
             return Ok(known);
         }
-        let version = self.endpoint.json(Method::GET, "/version", None, QUERY_TIMEOUT).await?;
+        let version = self.endpoint.get("/version", QUERY_TIMEOUT).await?;
         let capabilities = EngineCapabilities::read(&version);
         *self.capabilities.lock() = Some(capabilities);
         Ok(capabilities)
@@ -231,13 +239,9 @@ impl Docker {
     /// engine creates its default network again at each start, unless it went on with running
     /// containers (live restore).
     async fn query_start_time(&self) -> EngineResult<()> {
-        let network =
-            match self.endpoint.json(Method::GET, "/networks/bridge", None, QUERY_TIMEOUT).await {
-                Ok(network) => network,
-                // Disabled in the engine's configuration.
-                Err(error) if error.is_not_found() => Value::Null,
-                Err(error) => return Err(error),
-            };
+        let network = if_found(self.endpoint.get("/networks/bridge", QUERY_TIMEOUT).await)?;
+        // It may be disabled in the engine's configuration.
+        let network = network.unwrap_or_default();
         let created = network.get("Created").and_then(Value::as_str);
         *self.began.lock() = created.and_then(|time| time.parse().ok());
         Ok(())
@@ -310,10 +314,8 @@ impl Docker {
             Err(error) => return Err(error),
         };
         if shows_defaults
-            && let Ok(container) = self
-                .endpoint
-                .json(Method::GET, &format!("/containers/{id}/json"), None, QUERY_TIMEOUT)
-                .await
+            && let Ok(container) =
+                self.endpoint.get(&format!("/containers/{id}/json"), QUERY_TIMEOUT).await
             && self.log_rotation.learn(&requests.create, &container)
             && self.rm(&id).await.is_ok()
         {
@@ -344,22 +346,16 @@ impl Docker {
         let mut told = Vec::new();
         for (name, options) in volumes::wanted(create) {
             let path = format!("/volumes/{}", encoded(&name));
-            match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
-                Ok(volume) => told.extend(volumes::difference(&volume, &options)),
-                Err(error) if error.is_not_found() => {}
-                Err(error) => return Err(error),
-            }
+            let volume = if_found(self.endpoint.get(&path, QUERY_TIMEOUT).await)?;
+            told.extend(volume.and_then(|volume| volumes::difference(&volume, &options)));
         }
         Ok(told)
     }
 
     async fn inspect_container(&self, container: &str) -> EngineResult<Option<ContainerState>> {
         let path = format!("/containers/{}/json", encoded(container));
-        let document = match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
-            Ok(document) => document,
-            Err(error) if error.is_not_found() => return Ok(None),
-            Err(error) => return Err(error),
-        };
+        let found = if_found(self.endpoint.get(&path, QUERY_TIMEOUT).await)?;
+        let Some(document) = found else { return Ok(None) };
         let mut seen = ContainerState::read(&document, *self.began.lock());
         if let Some(ContainerPhase::Running { health, .. }) =
             seen.as_mut().map(|seen| &mut seen.container.phase)
@@ -373,22 +369,16 @@ impl Docker {
     async fn rm(&self, container: &str) -> EngineResult<()> {
         let client = self.client()?;
         let options = q::RemoveContainerOptionsBuilder::default().v(true).build();
-        match deadline(ACTION_TIMEOUT, client.remove_container(container, Some(options))).await {
-            Err(error) if error.is_not_found() => Ok(()),
-            result => result,
-        }
+        let removed = deadline(ACTION_TIMEOUT, client.remove_container(container, Some(options)));
+        if_found(removed.await).map(drop)
     }
 
     async fn list_all(&self) -> EngineResult<Vec<ContainerState>> {
         let filters = json!({"label": [labels::TASK]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
-        let list = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
-        let ids: Vec<String> = list
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|c| c.get("Id")?.as_str().map(str::to_owned))
-            .collect();
+        let list = self.endpoint.get(&path, QUERY_TIMEOUT).await?;
+        let ids: Vec<String> =
+            items(&list).filter_map(|c| c.get("Id")?.as_str().map(str::to_owned)).collect();
         let seen: Vec<Option<ContainerState>> = futures_util::stream::iter(ids)
             .map(|id| async move { self.inspect_container(&id).await })
             .buffer_unordered(MAX_CONCURRENT_INSPECTS)

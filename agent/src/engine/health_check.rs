@@ -3,6 +3,7 @@
 use model::spec::Hook;
 use model::{Millis, Timestamp};
 use serde_json::Value;
+use transport::image_archive::strings;
 
 /// Docker's default of both `Interval` and `Timeout`.
 const DEFAULT_PERIOD: Millis = Millis::from_secs(30);
@@ -49,10 +50,6 @@ impl HealthCheck {
             failed_at: failed_at(document),
         })
     }
-}
-
-fn strings(list: &Value) -> Vec<String> {
-    list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 fn failed_at(document: &Value) -> Option<Timestamp> {

@@ -197,6 +197,18 @@ impl UnixEndpoint {
         }
         serde_json::from_slice(&bytes).map_err(|e| EngineError::Silent(e.to_string()))
     }
+
+    /// Reads a JSON document.
+    pub(crate) async fn get(&self, path: &str, deadline: Duration) -> EngineResult<Value> {
+        self.json(Method::GET, path, None, deadline).await
+    }
+
+    /// Reads a JSON array. Any other answer is an error: taken as an empty list, it would release
+    /// every address of standalone containers.
+    pub(crate) async fn list(&self, path: &str, deadline: Duration) -> EngineResult<Vec<Value>> {
+        let list = self.get(path, deadline).await?;
+        serde_json::from_value(list).map_err(|e| EngineError::Silent(e.to_string()))
+    }
 }
 
 /// Reads a full response; an error status becomes an error with the engine's message.
@@ -220,6 +232,14 @@ pub fn message_of(body: &[u8]) -> String {
     let json = serde_json::from_slice::<Value>(body).ok();
     let message = json.as_ref().and_then(|json| json.get("message")?.as_str());
     message.map_or_else(|| String::from_utf8_lossy(body).trim().to_owned(), str::to_owned)
+}
+
+/// Turns the engine's "not found" into `None`.
+pub(crate) fn if_found<T>(result: EngineResult<T>) -> EngineResult<Option<T>> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 fn silent(error: &hyper::Error) -> EngineError {

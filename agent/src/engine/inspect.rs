@@ -15,7 +15,7 @@ use model::{NodeId, TaskId, anonymous};
 use serde_json::Value;
 
 use super::health_check::HealthCheck;
-use super::labels;
+use super::{items, labels};
 
 /// How much of a health check's output is kept, bytes.
 const MAX_OUTPUT: usize = 1024;
@@ -149,7 +149,7 @@ pub(crate) fn shortened(text: &str, limit: usize) -> String {
 
 /// The engine's list also has the mounts that came from `volumes_from` or from the image.
 fn writable_mounts(document: &Value) -> Vec<WritableMount> {
-    let listed = document["Mounts"].as_array().into_iter().flatten();
+    let listed = items(&document["Mounts"]);
     let read = |mount: &Value| match mount["Type"].as_str()? {
         "volume" => Some(WritableMount::Volume(mount["Name"].as_str()?.to_owned())),
         "bind" => WritableMount::bind(mount["Source"].as_str()?),
@@ -193,7 +193,7 @@ fn ports(document: &Value) -> Vec<PortConfig> {
             "sctp" => Protocol::Sctp,
             _ => Protocol::Tcp,
         };
-        for binding in bindings.as_array().into_iter().flatten() {
+        for binding in items(bindings) {
             let published = binding.get("HostPort").and_then(Value::as_str);
             let (Ok(target_port), Some(Ok(published_port))) =
                 (number.parse(), published.map(str::parse))

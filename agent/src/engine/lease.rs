@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::compat::Gates;
 use super::create::CreateRequest;
 use super::files::{FilesError, LABEL, TaskFiles, broken, make_dir};
-use super::{EngineError, EngineResult};
+use super::{EngineError, EngineResult, items};
 
 impl TaskFiles {
     /// Creates the directory, and adds it and an init to the request.
@@ -80,7 +80,7 @@ pub(super) fn check_enforced(create: &Value) -> EngineResult<()> {
 }
 
 fn mounts(create: &Value) -> impl Iterator<Item = &Value> {
-    create["HostConfig"]["Mounts"].as_array().into_iter().flatten()
+    items(&create["HostConfig"]["Mounts"])
 }
 
 /// Atomic, because the init may read at any time.

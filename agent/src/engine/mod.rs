@@ -33,6 +33,7 @@ mod volumes;
 use model::TaskId;
 use model::object::NodeDescription;
 use serde_json::Value;
+use transport::image_archive::strings;
 
 pub use docker::Docker;
 pub use http::{EngineError, EngineResult};
@@ -81,11 +82,7 @@ pub struct HookResult {
 pub fn describe(info: &Value, hostname: &str, address: &str) -> NodeDescription {
     let text = |key: &str| info.get(key).and_then(Value::as_str).unwrap_or("").to_owned();
     let number = |key: &str| info.get(key).and_then(Value::as_i64).unwrap_or(0);
-    let list = |value: Option<&Value>| -> Vec<String> {
-        let names = value.and_then(Value::as_array).into_iter().flatten();
-        names.filter_map(Value::as_str).map(str::to_owned).collect()
-    };
-    let labels = list(info.get("Labels"))
+    let labels = strings(&info["Labels"])
         .into_iter()
         .map(|label| match label.split_once('=') {
             Some((key, value)) => (key.to_owned(), value.to_owned()),
@@ -95,7 +92,7 @@ pub fn describe(info: &Value, hostname: &str, address: &str) -> NodeDescription 
     let plugins = ["Volume", "Network", "Log"]
         .into_iter()
         .map(|kind| {
-            let mut names = list(info.get("Plugins").and_then(|p| p.get(kind)));
+            let mut names = strings(&info["Plugins"][kind]);
             // Ours: the cluster's overlay is on every node, whatever the engine has.
             if kind == "Network" && !names.iter().any(|n| n == "overlay") {
                 names.push(String::from("overlay"));
@@ -122,4 +119,9 @@ pub fn describe(info: &Value, hostname: &str, address: &str) -> NodeDescription 
     description.engine.labels = labels;
     description.engine.plugins = plugins;
     description
+}
+
+/// The elements of a JSON array. The engine writes an empty one as `null`, or leaves it out.
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }

@@ -12,8 +12,8 @@ use serde_json::Value;
 use transport::client::encoded;
 use transport::image_archive::strings;
 
-use super::EngineResult;
-use super::http::UnixEndpoint;
+use super::http::{UnixEndpoint, if_found};
+use super::{EngineResult, items};
 use crate::disk::{self, Care};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -76,37 +76,22 @@ impl PulledImages {
 
     /// The tags of each of the engine's images.
     pub(crate) async fn list(&self) -> EngineResult<BTreeMap<String, BTreeSet<String>>> {
-        Ok(self
-            .get("/images/json")
-            .await?
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(id_and_tags)
-            .collect())
+        Ok(items(&self.get("/images/json").await?).map(id_and_tags).collect())
     }
 
     /// The images of all containers, whoever made them.
     pub(crate) async fn in_use(&self) -> EngineResult<BTreeSet<String>> {
         let containers = self.get("/containers/json?all=1").await?;
-        Ok(containers
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|it| Some(it["ImageID"].as_str()?.to_owned()))
-            .collect())
+        Ok(items(&containers).filter_map(|it| Some(it["ImageID"].as_str()?.to_owned())).collect())
     }
 
     /// Never by force, so the engine keeps what has come into use.
     pub(crate) async fn remove(&self, name: &str) -> EngineResult<()> {
-        match self.engine.call(Method::DELETE, &image_path(name), None, TIMEOUT).await {
-            Err(error) if !error.is_not_found() => Err(error),
-            _ => Ok(()),
-        }
+        if_found(self.engine.call(Method::DELETE, &image_path(name), None, TIMEOUT).await).map(drop)
     }
 
     async fn get(&self, path: &str) -> EngineResult<Value> {
-        self.engine.json(Method::GET, path, None, TIMEOUT).await
+        self.engine.get(path, TIMEOUT).await
     }
 }
 

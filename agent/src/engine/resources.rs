@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::labels;
+use super::{items, labels};
 
 /// The container's environment variables: `DOCKER_RESOURCE_GPU=2`,
 /// `DOCKER_RESOURCE_NVIDIA-GPU=UUID1,UUID2`.
@@ -86,7 +86,7 @@ pub fn held(containers: &Value, known: &KnownTasks) -> BTreeMap<TaskId, Named> {
             && (is_known || label(labels::NAME)? == own_name);
         (is_ours && !is_over).then_some((held.task, held.named))
     };
-    containers.as_array().into_iter().flatten().filter_map(one).collect()
+    items(containers).filter_map(one).collect()
 }
 
 /// The resources held by tasks whose containers are being created.

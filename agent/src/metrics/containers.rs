@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use agent_core::usage::UsageCounters;
 use futures_util::stream::StreamExt as _;
-use http::Method;
 use model::metrics::{Family, Page};
 use model::{ServiceId, TaskId};
 use serde_json::Value;
@@ -81,14 +80,14 @@ type ValueOf = fn(&ContainerUsage) -> f64;
 
 /// The usage of every running task; `None` if the engine does not respond.
 pub async fn stats(engine: &UnixEndpoint) -> Option<Vec<ContainerStats>> {
-    let list = engine.json(Method::GET, LIST, None, REQUEST_TIMEOUT).await.ok()?;
+    let list = engine.get(LIST, REQUEST_TIMEOUT).await.ok()?;
     let containers = list.as_array().cloned().unwrap_or_default();
     let requests = futures_util::stream::iter(containers).map(|container| async move {
         let label = |key: &str| container["Labels"][format!("com.docker.swarm.{key}")].as_str();
         let ids = || Some((label("service.id")?.parse().ok()?, label("task.id")?.parse().ok()?));
         let id = container["Id"].as_str()?;
         let path = format!("/containers/{id}/stats?stream=false&one-shot=true");
-        let stats = engine.json(Method::GET, &path, None, REQUEST_TIMEOUT).await.ok()?;
+        let stats = engine.get(&path, REQUEST_TIMEOUT).await.ok()?;
         Some(ContainerStats {
             service_name: label("service.name")?.to_owned(),
             slot_name: slot(label("task.name")?).to_owned(),

@@ -107,7 +107,7 @@ impl Monitor {
 
     async fn sample(&self, state: &mut SamplerState) {
         if state.engine_root.is_none() || state.engine_failures > 0 {
-            let info = self.engine.json(Method::GET, "/info", None, ENGINE_TIMEOUT).await;
+            let info = self.engine.get("/info", ENGINE_TIMEOUT).await;
             let root = info.ok().and_then(|info| info["DockerRootDir"].as_str().map(PathBuf::from));
             state.engine_root = root.or(state.engine_root.take());
         }

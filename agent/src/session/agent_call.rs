@@ -6,7 +6,6 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use http::Request;
 use model::ServiceId;
 use model::object::VolumeContent;
 use model::wire::agent_call::{
@@ -15,11 +14,11 @@ use model::wire::agent_call::{
 };
 use serde_json::Value;
 use tokio::net::TcpStream;
-use transport::client::{encoded, full};
+use transport::client::encoded;
 
 use crate::dataplane::Networking;
 use crate::dataplane::kernel::netns::{Netns, Threads};
-use crate::engine::{self, Docker};
+use crate::engine::Docker;
 use crate::monitor::SharedUsage;
 use crate::task_logs::TaskLogs;
 
@@ -115,10 +114,8 @@ pub(super) async fn serve(
 
 /// Connects from inside the container's network namespace, so the image needs no tool for it.
 async fn connect(engine: &Docker, target: ContainerPort) -> io::Result<TcpStream> {
-    let request = Request::get(format!("/containers/{}/json", encoded(&target.container)));
-    let request = request.header("host", "engine").body(full("")).map_err(io::Error::other)?;
-    let response = engine.request(request).await.map_err(io::Error::other)?;
-    let body = engine::http::read(response).await.map_err(io::Error::other)?;
+    let path = format!("/containers/{}/json", encoded(&target.container));
+    let body = engine.get(&path).await.map_err(io::Error::other)?;
     let container: Value = serde_json::from_slice(&body)?;
     let sandbox = container["NetworkSettings"]["SandboxKey"].as_str().unwrap_or("");
     let netns = Netns::open(Path::new(sandbox))

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use http::Request;
 use model::Timestamp;
 use model::storage::VolumeName;
 use model::wire::agent_call::DiskUsage;
@@ -17,9 +16,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
-use transport::client::full;
 
-use crate::engine::{self, Docker};
+use crate::engine::{Docker, items};
 
 /// Shorter than the manager's time limit, so that the sizes that are ready reach it.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,8 +45,9 @@ pub(super) async fn measure(
     names: BTreeSet<VolumeName>,
 ) -> io::Result<BTreeMap<VolumeName, DiskUsage>> {
     let deadline = Instant::now() + TIMEOUT;
-    let listing = timeout_at(deadline, list(engine)).await;
-    let listing = listing.map_err(|_| io::Error::other("its engine does not respond"))??;
+    let listing = timeout_at(deadline, engine.get("/volumes")).await;
+    let listing = listing.map_err(|_| io::Error::other("its engine does not respond"))?;
+    let listing: Value = serde_json::from_slice(&listing.map_err(io::Error::other)?)?;
     let mut sizes = BTreeMap::new();
     for (name, mut walk) in walks(paths(&listing, names)) {
         let _ = timeout_at(deadline, walk.changed()).await;
@@ -60,16 +59,8 @@ pub(super) async fn measure(
     Ok(sizes)
 }
 
-async fn list(engine: &Docker) -> io::Result<Value> {
-    let request = Request::get("/volumes").header("host", "engine");
-    let request = request.body(full("")).map_err(io::Error::other)?;
-    let response = engine.request(request).await.map_err(io::Error::other)?;
-    let body = engine::http::read(response).await.map_err(io::Error::other)?;
-    Ok(serde_json::from_slice(&body)?)
-}
-
 fn paths(listing: &Value, names: BTreeSet<VolumeName>) -> Vec<(VolumeName, PathBuf)> {
-    let volumes = listing["Volumes"].as_array().into_iter().flatten();
+    let volumes = items(&listing["Volumes"]);
     let known: BTreeMap<&str, &str> =
         volumes.filter_map(|volume| Some((volume["Name"].as_str()?, data_of(volume)?))).collect();
     let locate = |name: VolumeName| {

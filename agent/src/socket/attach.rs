@@ -209,7 +209,7 @@ impl Socket {
 
     async fn known(&self, network: &str) -> Result<Known, Reply> {
         let path = format!("/networks/{}", encoded(network));
-        match self.engine.json(Method::GET, &path, None, LOOKUP_TIMEOUT).await {
+        match self.engine.get(&path, LOOKUP_TIMEOUT).await {
             Ok(found) => Ok(match engine_networks::label(&found) {
                 Some(id) => Known::Cluster(id),
                 None if found["Scope"] == "swarm" || engine_networks::is_half(&found) => {
@@ -225,7 +225,7 @@ impl Socket {
     /// The engine would refuse too, but record the new address, and the one in use would be released.
     async fn refuse_if_connected(&self, container: &str, network: &str) -> Result<(), Reply> {
         let path = format!("/containers/{}/json", encoded(container));
-        match self.engine.json(Method::GET, &path, None, LOOKUP_TIMEOUT).await {
+        match self.engine.get(&path, LOOKUP_TIMEOUT).await {
             Ok(found)
                 if found["State"]["Running"] == true
                     && found["NetworkSettings"]["Networks"][network].is_object() =>
@@ -240,7 +240,7 @@ impl Socket {
     }
 
     async fn add_gate(&self, node: &Attachments, create: &mut Value) -> Result<(), Reply> {
-        let version = self.engine.json(Method::GET, "/version", None, LOOKUP_TIMEOUT).await;
+        let version = self.engine.get("/version", LOOKUP_TIMEOUT).await;
         let has_init = EngineCapabilities::read(&version.map_err(|it| proxy::away(&it))?).init;
         let program = std::env::current_exe().unwrap_or_default();
         if let Some(gates) = program.parent().and_then(Gates::found_in).filter(|_| has_init) {

@@ -41,7 +41,7 @@ impl Versions {
         {
             return range;
         }
-        let Ok(version) = engine.json(Method::GET, "/version", None, ENGINE_TIMEOUT).await else {
+        let Ok(version) = engine.get("/version", ENGINE_TIMEOUT).await else {
             return (None, None);
         };
         let number = |key: &str| version.get(key).and_then(Value::as_str).and_then(route::numbers);
@@ -63,10 +63,8 @@ impl Socket {
     pub(super) async fn info(&self, versioned: &VersionedPath) -> Value {
         let path = self.path_for_engine(versioned).await;
         let view = self.membership.view().borrow().clone();
-        let (info, swarm) = tokio::join!(
-            self.engine.json(Method::GET, &path, None, ENGINE_TIMEOUT),
-            self.swarm_info(&view)
-        );
+        let (info, swarm) =
+            tokio::join!(self.engine.get(&path, ENGINE_TIMEOUT), self.swarm_info(&view));
         let mut info = info.unwrap_or_else(|error| {
             // The node status can be reported without an engine.
             json!({"ID": "", "Warnings": [format!("WARNING: the engine does not answer: {error}")]})
@@ -90,7 +88,7 @@ impl Socket {
             ..SwarmInfo::default()
         };
         if let Ok(manager) = self.manager() {
-            match manager.json(Method::GET, "/_swarm/info", None, MANAGER_TIMEOUT).await {
+            match manager.get("/_swarm/info", MANAGER_TIMEOUT).await {
                 Ok(response) => match serde_json::from_value(response) {
                     Ok(known) => return with_own_address(known, info),
                     Err(error) => info.error = error.to_string(),
@@ -109,7 +107,7 @@ impl Socket {
     /// The engine's `/version` with the API versions that this socket supports.
     pub(super) async fn version(&self, versioned: &VersionedPath) -> Result<Reply, Reply> {
         let path = self.path_for_engine(versioned).await;
-        let response = self.engine.json(Method::GET, &path, None, ENGINE_TIMEOUT).await;
+        let response = self.engine.get(&path, ENGINE_TIMEOUT).await;
         let mut version = response.unwrap_or_else(|_| json!({"Os": "linux", "Version": ""}));
         version["ApiVersion"] = json!(API_VERSION);
         version["MinAPIVersion"] = json!(MIN_API_VERSION);
@@ -141,7 +139,7 @@ impl Socket {
         };
         match self.manager() {
             Ok(manager) => {
-                match manager.json(Method::GET, &versioned.path, None, ENGINE_TIMEOUT).await {
+                match manager.get(&versioned.path, ENGINE_TIMEOUT).await {
                     Ok(Value::Array(list)) => all.extend(list),
                     Ok(_) => {}
                     // Like Docker, list the local networks even if the cluster returns an error.
@@ -192,7 +190,7 @@ impl Socket {
     ) -> Result<Reply, Reply> {
         let cluster_only = route::query(&versioned.path, "scope").is_some_and(|s| s == "swarm");
         let bare = versioned.path.split('?').next().unwrap_or("");
-        let lookup = self.engine.json(Method::GET, bare, None, ENGINE_TIMEOUT).await;
+        let lookup = self.engine.get(bare, ENGINE_TIMEOUT).await;
         let local = match lookup {
             Ok(network) => Some(network).filter(|it| !self.is_hidden(it)),
             Err(EngineError::Refused { status: 404, .. }) => None,
@@ -271,11 +269,7 @@ impl Socket {
         };
         let halves = engine_networks::halves(&self.engine).await.unwrap_or_default();
         if let Some(half) = halves.get(&id).and_then(|half| half["Id"].as_str()) {
-            match self
-                .engine
-                .json(Method::GET, &format!("/networks/{half}"), None, ENGINE_TIMEOUT)
-                .await
-            {
+            match self.engine.get(&format!("/networks/{half}"), ENGINE_TIMEOUT).await {
                 Ok(half) => network["Containers"] = half["Containers"].clone(),
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return proxy::failed(&error),

@@ -17,7 +17,7 @@ use super::route::{self, VersionedPath};
 use super::{Socket, proxy};
 use crate::dataplane::engine_networks;
 use crate::engine::http::UnixEndpoint;
-use crate::engine::{EngineError, EngineResult, labels};
+use crate::engine::{EngineError, EngineResult, items, labels};
 use crate::local_store::LocalStore;
 
 /// Measuring and removing layers is slow.
@@ -54,7 +54,7 @@ impl Socket {
     }
 
     async fn prune_containers(&self, filter: &PruneFilter) -> EngineResult<Value> {
-        let all = list(&self.engine, "/containers/json?all=1").await?;
+        let all = self.engine.list("/containers/json?all=1", TIMEOUT).await?;
         let (orders, records) =
             (self.membership.orders(), LocalStore::below(self.membership.data_dir()).tasks());
         let has_ended = |task| match records.get(&task) {
@@ -64,8 +64,7 @@ impl Socket {
         let (mut deleted, mut reclaimed) = (Vec::new(), 0);
         for container in unneeded(&all, has_ended, filter) {
             let path = format!("/containers/{}", id_of(container));
-            let sized =
-                self.engine.json(Method::GET, &format!("{path}/json?size=1"), None, TIMEOUT).await;
+            let sized = self.engine.get(&format!("{path}/json?size=1"), TIMEOUT).await;
             if remove(&self.engine, &path).await? {
                 deleted.push(id_of(container));
                 reclaimed += sized.ok().and_then(|it| it["SizeRw"].as_u64()).unwrap_or(0);
@@ -99,8 +98,7 @@ fn unneeded<'a>(
 }
 
 fn named_volumes(container: &Value) -> impl Iterator<Item = &str> {
-    let names =
-        container["Mounts"].as_array().into_iter().flatten().filter_map(|it| it["Name"].as_str());
+    let names = items(&container["Mounts"]).filter_map(|it| it["Name"].as_str());
     names.filter(|name| name.len() != 64 || !name.bytes().all(|it| it.is_ascii_hexdigit()))
 }
 
@@ -117,9 +115,9 @@ fn of_named_volumes(path: &str) -> Result<Option<PruneFilter>, String> {
 }
 
 async fn prune_volumes(engine: &UnixEndpoint, filter: &PruneFilter) -> EngineResult<Value> {
-    let usage = engine.json(Method::GET, "/system/df?type=volume", None, TIMEOUT).await?;
+    let usage = engine.get("/system/df?type=volume", TIMEOUT).await?;
     let (mut deleted, mut reclaimed) = (Vec::new(), 0);
-    for volume in usage["Volumes"].as_array().into_iter().flatten() {
+    for volume in items(&usage["Volumes"]) {
         let name = volume["Name"].as_str().unwrap_or("");
         if is_prunable(volume)
             && filter.matches(volume)
@@ -144,8 +142,9 @@ fn is_prunable(volume: &Value) -> bool {
 /// A cluster network looks unused to the engine while its containers are created but not started.
 async fn prune_networks(engine: &UnixEndpoint, filter: &PruneFilter) -> EngineResult<Value> {
     let mut deleted = Vec::new();
-    for network in
-        list(engine, "/networks?filters=%7B%22dangling%22%3A%7B%22true%22%3Atrue%7D%7D").await?
+    for network in engine
+        .list("/networks?filters=%7B%22dangling%22%3A%7B%22true%22%3Atrue%7D%7D", TIMEOUT)
+        .await?
     {
         let is_local = network["Scope"] == "local" && !engine_networks::is_half(&network);
         if is_local
@@ -165,7 +164,7 @@ async fn prune_images(engine: &UnixEndpoint, path: &str) -> EngineResult<Value> 
     if dangling.is_ok_and(|values| values.iter().all(|it| it == "true" || it == "1")) {
         return engine.json(Method::POST, path, None, TIMEOUT).await;
     }
-    let (images, mut built) = (list(engine, "/images/json").await?, Vec::new());
+    let (images, mut built) = (engine.list("/images/json", TIMEOUT).await?, Vec::new());
     for image in &images {
         let names = transport::image_archive::strings(&image["RepoTags"]).into_iter();
         built.extend(
@@ -196,11 +195,6 @@ async fn prune_images(engine: &UnixEndpoint, path: &str) -> EngineResult<Value> 
         deleted.retain(|it| !built.iter().any(|(_, name)| it["Untagged"] == *name));
     }
     Ok(report)
-}
-
-async fn list(engine: &UnixEndpoint, path: &str) -> EngineResult<Vec<Value>> {
-    let found = engine.json(Method::GET, path, None, TIMEOUT).await?;
-    serde_json::from_value(found).map_err(|error| EngineError::Silent(error.to_string()))
 }
 
 /// False if the object has gone or come into use meanwhile.

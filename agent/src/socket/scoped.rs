@@ -11,7 +11,7 @@ use super::reply::{self, Reply, message};
 use super::route::{self, Route, VersionedPath};
 use super::{LOOKUP_TIMEOUT, Socket, drain, proxy};
 use crate::engine::http::KeptConnection;
-use crate::engine::labels;
+use crate::engine::{items, labels};
 
 /// What clients need of the engine's `/info`. The rest describes the host, its proxies and registries.
 const INFO_FIELDS: [&str; 7] =
@@ -100,10 +100,7 @@ impl Socket {
 
     async fn read_engine(&self, versioned: &VersionedPath) -> Result<Value, Reply> {
         let path = self.path_for_engine(versioned).await;
-        self.engine
-            .json(Method::GET, &path, None, LOOKUP_TIMEOUT)
-            .await
-            .map_err(|error| proxy::failed(&error))
+        self.engine.get(&path, LOOKUP_TIMEOUT).await.map_err(|error| proxy::failed(&error))
     }
 
     /// `docker volume ls`: the volumes of the caller's stacks on this host.
@@ -113,11 +110,7 @@ impl Socket {
         versioned: &VersionedPath,
     ) -> Result<Reply, Reply> {
         let all = self.read_engine(versioned).await?;
-        let own = all["Volumes"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter(|volume| sees_volume(permissions, volume));
+        let own = items(&all["Volumes"]).filter(|volume| sees_volume(permissions, volume));
         Ok(reply::json(StatusCode::OK, &json!({"Volumes": Vec::from_iter(own), "Warnings": null})))
     }
 
@@ -128,7 +121,7 @@ impl Socket {
         versioned: &VersionedPath,
     ) -> Result<Reply, Reply> {
         let all = self.read_engine(versioned).await?;
-        let own = all.as_array().into_iter().flatten().filter(|container| {
+        let own = items(&all).filter(|container| {
             let label = |name: &str| container["Labels"][name].as_str();
             label(labels::TASK).is_some()
                 && permissions.allows(AccessRole::Deployer, label(STACK_LABEL))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Request, StatusCode};
+use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use log_store::{Line, LogSource, TaskWriter};
 use model::log_stream::{LogLine, Splitter};
@@ -64,7 +64,7 @@ impl Reader {
             if matches!(read, Ok(false)) {
                 break;
             }
-            match self.shared.engine.json(Method::GET, &path, None, INSPECT_TIMEOUT).await {
+            match self.shared.engine.get(&path, INSPECT_TIMEOUT).await {
                 Ok(container) => is_running = container["State"]["Running"] == true,
                 Err(error) if error.is_not_found() => break,
                 Err(_) => {}

@@ -14,7 +14,7 @@ use transport::client::{encoded, full};
 
 use super::pull_progress::{Downloads, PullProgress};
 use super::{Docker, QUERY_TIMEOUT};
-use crate::engine::http::{UnixEndpoint, read};
+use crate::engine::http::{UnixEndpoint, if_found, read};
 use crate::engine::image::{ImageRequest, PullDecision, REGISTRY_TIMEOUT};
 use crate::engine::{EngineError, EngineResult};
 
@@ -60,11 +60,7 @@ impl Docker {
 
     async fn has(&self, image: &str) -> EngineResult<bool> {
         let path = crate::engine::pulled::image_path(image) + "/json";
-        match self.endpoint.call(Method::GET, &path, None, QUERY_TIMEOUT).await {
-            Ok(_) => Ok(true),
-            Err(e) if e.is_not_found() => Ok(false),
-            Err(e) => Err(e),
-        }
+        Ok(if_found(self.endpoint.call(Method::GET, &path, None, QUERY_TIMEOUT).await)?.is_some())
     }
 
     /// Pulls the image; `answer` is the timeout for the registry to confirm that it has it.

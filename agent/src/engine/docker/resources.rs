@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use http::Method;
 use model::TaskId;
 use serde_json::{Value, json};
 use transport::client::encoded;
@@ -44,13 +43,11 @@ impl Docker {
         if kinds.is_empty() {
             return Ok(None);
         }
-        let host = resources::of_host(
-            &self.endpoint.json(Method::GET, "/info", None, QUERY_TIMEOUT).await?,
-        );
+        let host = resources::of_host(&self.endpoint.get("/info", QUERY_TIMEOUT).await?);
         let filters = json!({"label": [labels::RESOURCES]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
         let listed_at = Instant::now();
-        let containers = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
+        let containers = self.endpoint.get(&path, QUERY_TIMEOUT).await?;
         let held = resources::held(&containers, &made.reserved.known);
         let named = self
             .holders

@@ -10,7 +10,6 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use http::Method;
 use tokio::net::UnixListener;
 
 use super::{bind_over, inode, temporary};
@@ -67,9 +66,7 @@ impl DefaultPath {
             fs::rename(new, &moved)?;
         }
         // An engine that answers has also set the owner and mode of its socket.
-        let Ok(info) =
-            UnixEndpoint::new(&moved).json(Method::GET, "/info", None, ENGINE_TIMEOUT).await
-        else {
+        let Ok(info) = UnixEndpoint::new(&moved).get("/info", ENGINE_TIMEOUT).await else {
             return Ok(None);
         };
         if info["Swarm"]["LocalNodeState"].as_str().is_some_and(|state| state != "inactive") {

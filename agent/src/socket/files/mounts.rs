@@ -9,7 +9,6 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http::Method;
 use model::object::HostAlert;
 use serde::Deserialize;
 use serde_json::Value;
@@ -19,7 +18,7 @@ use super::remount::MountNamespace;
 use crate::config::AgentConfig;
 use crate::engine::create::ENGINE_SOCKETS;
 use crate::engine::http::UnixEndpoint;
-use crate::engine::{EngineError, EngineResult};
+use crate::engine::{EngineError, EngineResult, items};
 
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many containers an alert names.
@@ -55,10 +54,9 @@ impl MountRepair {
     /// Repairs every stale mount. Returns an alert for the containers that have failed twice: one
     /// failure may be that of a container that was ending.
     pub(super) async fn run(&mut self) -> EngineResult<Option<HostAlert>> {
-        let running =
-            self.engine.json(Method::GET, "/containers/json", None, ENGINE_TIMEOUT).await?;
+        let running = self.engine.get("/containers/json", ENGINE_TIMEOUT).await?;
         let mut failed = BTreeMap::new();
-        for container in running.as_array().into_iter().flatten() {
+        for container in items(&running) {
             let id = container["Id"].as_str().unwrap_or("");
             let name = container["Names"][0].as_str().unwrap_or(id).trim_start_matches('/');
             let has_failed = self.failed.contains_key(name);
@@ -92,16 +90,13 @@ impl MountRepair {
             let named = self.sockets.iter().filter(|it| it.file_name() == mount.source.file_name());
             named.flat_map(fs::canonicalize).any(|it| mount.source.canonicalize().ok() == Some(it))
         };
-        let mounts = container["Mounts"].as_array().into_iter().flatten();
+        let mounts = items(&container["Mounts"]);
         mounts.flat_map(BindMount::deserialize).filter(is_socket).collect()
     }
 
     /// Returns whether the mount was stale.
     async fn repair(&self, id: &str, mount: BindMount, has_failed: bool) -> io::Result<bool> {
-        let inspected = self
-            .engine
-            .json(Method::GET, &format!("/containers/{id}/json"), None, ENGINE_TIMEOUT)
-            .await;
+        let inspected = self.engine.get(&format!("/containers/{id}/json"), ENGINE_TIMEOUT).await;
         let pid = inspected.map_err(io::Error::other)?["State"]["Pid"].as_u64();
         let Some(pid) = pid.filter(|pid| *pid != 0) else { return Ok(false) };
         let namespace = MountNamespace::of_container(id, pid)?;
