@@ -13,6 +13,7 @@ use agent_core::net::local::parse_mac;
 use model::spec::{ContainerSpec, EngineOptions, HealthConfig, Labels, Mount, PortConfig};
 use model::wire::orders::TaskOrder;
 use model::{Millis, NetworkId, TaskId};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::labels;
@@ -80,19 +81,15 @@ pub fn container(order: &TaskOrder, given: &CreateInputs) -> Result<CreateReques
     let mut body = config(order, spec, &options);
     let mut host = host_config(order, spec, &options, given)?;
     let (mode, endpoints) = networks::endpoints(order, &options, given)?;
-    if let Some(mode) = &mode {
-        host.insert("NetworkMode".into(), json!(mode));
-    }
+    put(&mut host, "NetworkMode", &mode);
     if endpoints.is_empty() {
         put(&mut body, "MacAddress", &options.mac_address);
     } else if !options.mac_address.is_empty() && parse_mac(&options.mac_address).is_none() {
         return Err(CreateError::Wrong(format!("{:?} is not a MAC address", options.mac_address)));
     }
     let (exposed, bindings) = ports(&order.host_ports);
-    if !exposed.is_empty() {
-        body.insert("ExposedPorts".into(), Value::Object(exposed));
-        host.insert("PortBindings".into(), Value::Object(bindings));
-    }
+    put(&mut body, "ExposedPorts", &exposed);
+    put(&mut host, "PortBindings", &bindings);
     body.insert("HostConfig".into(), Value::Object(host));
     let creates_source = |m: &&Mount| {
         m.r#type == "bind" && m.bind_options.as_ref().is_some_and(|b| b.create_mountpoint)
@@ -119,24 +116,18 @@ fn config(order: &TaskOrder, spec: &ContainerSpec, options: &EngineOptions) -> M
     put(&mut body, "User", &spec.user);
     put(&mut body, "WorkingDir", &spec.dir);
     put(&mut body, "StopSignal", &spec.stop_signal);
-    put_list(&mut body, "Entrypoint", &spec.command);
-    put_list(&mut body, "Cmd", &spec.args);
-    put_list(&mut body, "Env", &spec.env);
-    if spec.tty {
-        body.insert("Tty".into(), json!(true));
-    }
-    if spec.open_stdin {
-        body.insert("OpenStdin".into(), json!(true));
-    }
+    put(&mut body, "Entrypoint", &spec.command);
+    put(&mut body, "Cmd", &spec.args);
+    put(&mut body, "Env", &spec.env);
+    put(&mut body, "Tty", &spec.tty);
+    put(&mut body, "OpenStdin", &spec.open_stdin);
     if order.spec.has_stdin_once() {
         // Without it the end of the client's input closes the output, and never reaches the command.
         body.insert("StdinOnce".into(), json!(true));
     }
     let grace = spec.stop_grace_period.map_or(Millis::from_secs(10), Millis::from_nanos);
     body.insert("StopTimeout".into(), json!(grace.0.div_ceil(1_000)));
-    if let Some(check) = &spec.healthcheck {
-        body.insert("Healthcheck".into(), health_check(check));
-    }
+    put(&mut body, "Healthcheck", &spec.healthcheck.as_ref().map(health_check));
     body.insert("Labels".into(), json!(all_labels(order, spec)));
     body
 }
@@ -153,7 +144,7 @@ fn all_labels(order: &TaskOrder, spec: &ContainerSpec) -> Labels {
 
 fn health_check(check: &HealthConfig) -> Value {
     let mut out = Map::new();
-    put_list(&mut out, "Test", &check.test);
+    put(&mut out, "Test", &check.test);
     for (key, value) in [
         ("Interval", check.interval),
         ("Timeout", check.timeout),
@@ -161,7 +152,7 @@ fn health_check(check: &HealthConfig) -> Value {
         ("StartInterval", check.start_interval),
         ("Retries", check.retries),
     ] {
-        put_number(&mut out, key, value);
+        put(&mut out, key, &value);
     }
     Value::Object(out)
 }
@@ -184,29 +175,21 @@ fn host_config(
     for (source, target) in &given.files {
         mounts.push(json!({"Type": "bind", "Source": source, "Target": target, "ReadOnly": true}));
     }
-    if !mounts.is_empty() {
-        host.insert("Mounts".into(), json!(mounts));
-    }
-    if spec.read_only {
-        host.insert("ReadonlyRootfs".into(), json!(true));
-    }
-    if let Some(init) = spec.init {
-        host.insert("Init".into(), json!(init));
-    }
-    put_map(&mut host, "Sysctls", &spec.sysctls);
-    put_list(&mut host, "CapAdd", &spec.capability_add);
-    put_list(&mut host, "CapDrop", &spec.capability_drop);
-    put_list(&mut host, "GroupAdd", &spec.groups);
-    put_list(&mut host, "ExtraHosts", &extra_hosts(&spec.hosts));
+    put(&mut host, "Mounts", &mounts);
+    put(&mut host, "ReadonlyRootfs", &spec.read_only);
+    put(&mut host, "Init", &spec.init);
+    put(&mut host, "Sysctls", &spec.sysctls);
+    put(&mut host, "CapAdd", &spec.capability_add);
+    put(&mut host, "CapDrop", &spec.capability_drop);
+    put(&mut host, "GroupAdd", &spec.groups);
+    put(&mut host, "ExtraHosts", &extra_hosts(&spec.hosts));
     put(&mut host, "Isolation", &spec.isolation);
-    put_number(&mut host, "OomScoreAdj", spec.oom_score_adj);
-    if !spec.ulimits.is_empty() {
-        host.insert("Ulimits".into(), json!(spec.ulimits));
-    }
+    put(&mut host, "OomScoreAdj", &spec.oom_score_adj);
+    put(&mut host, "Ulimits", &spec.ulimits);
     if let Some(dns) = &spec.dns_config {
-        put_list(&mut host, "Dns", &dns.nameservers);
-        put_list(&mut host, "DnsSearch", &dns.search);
-        put_list(&mut host, "DnsOptions", &dns.options);
+        put(&mut host, "Dns", &dns.nameservers);
+        put(&mut host, "DnsSearch", &dns.search);
+        put(&mut host, "DnsOptions", &dns.options);
     }
     if let Some(driver) = &order.spec.log_driver {
         host.insert("LogConfig".into(), json!({"Type": driver.name, "Config": driver.options}));
@@ -219,7 +202,7 @@ fn host_config(
         host.insert("ReadonlyPaths".into(), json!([]));
     }
     security.extend(privileges::security_options(spec.privileges.as_ref())?);
-    put_list(&mut host, "SecurityOpt", &security);
+    put(&mut host, "SecurityOpt", &security);
     limits(&mut host, order);
     engine_options(&mut host, options);
     Ok(host)
@@ -228,36 +211,28 @@ fn host_config(
 fn limits(host: &mut Map<String, Value>, order: &TaskOrder) {
     let Some(resources) = &order.spec.resources else { return };
     if let Some(limits) = &resources.limits {
-        put_number(host, "NanoCpus", limits.nano_cpus);
-        put_number(host, "Memory", limits.memory_bytes);
-        put_number(host, "PidsLimit", limits.pids);
+        put(host, "NanoCpus", &limits.nano_cpus);
+        put(host, "Memory", &limits.memory_bytes);
+        put(host, "PidsLimit", &limits.pids);
     }
     if let Some(reservations) = &resources.reservations {
-        put_number(host, "MemoryReservation", reservations.memory_bytes);
+        put(host, "MemoryReservation", &reservations.memory_bytes);
     }
     // API 1.52 has these beside limits and reservations.
     let extra = |key: &str| resources.extra.get(key).and_then(Value::as_i64);
     if let (Some(swap), Some(limits)) = (extra("SwapBytes"), &resources.limits) {
         let total = if swap < 0 { -1 } else { limits.memory_bytes.saturating_add(swap) };
-        put_number(host, "MemorySwap", total);
+        put(host, "MemorySwap", &total);
     }
-    if let Some(swappiness) = extra("MemorySwappiness") {
-        host.insert("MemorySwappiness".into(), json!(swappiness));
-    }
+    put(host, "MemorySwappiness", &extra("MemorySwappiness"));
 }
 
 fn engine_options(host: &mut Map<String, Value>, options: &EngineOptions) {
-    if options.privileged {
-        host.insert("Privileged".into(), json!(true));
-    }
-    if !options.devices.is_empty() {
-        host.insert("Devices".into(), json!(options.devices));
-    }
-    if !options.device_requests.is_empty() {
-        host.insert("DeviceRequests".into(), json!(options.device_requests));
-    }
-    put_list(host, "DeviceCgroupRules", &options.device_cgroup_rules);
-    put_list(host, "VolumesFrom", &options.volumes_from);
+    put(host, "Privileged", &options.privileged);
+    put(host, "Devices", &options.devices);
+    put(host, "DeviceRequests", &options.device_requests);
+    put(host, "DeviceCgroupRules", &options.device_cgroup_rules);
+    put(host, "VolumesFrom", &options.volumes_from);
     for (key, value) in [
         ("ShmSize", options.shm_size),
         ("CpuShares", options.cpu_shares),
@@ -268,7 +243,7 @@ fn engine_options(host: &mut Map<String, Value>, options: &EngineOptions) {
         ("MemorySwap", options.memory_swap),
         ("BlkioWeight", i64::from(options.blkio_weight)),
     ] {
-        put_number(host, key, value);
+        put(host, key, &value);
     }
     for (key, value) in [
         ("PidMode", &options.pid_mode),
@@ -282,15 +257,11 @@ fn engine_options(host: &mut Map<String, Value>, options: &EngineOptions) {
     ] {
         put(host, key, value);
     }
-    put_map(host, "Annotations", &options.annotations);
-    put_map(host, "StorageOpt", &options.storage_opt);
-    put_map(host, "Tmpfs", &options.tmpfs);
-    if let Some(disable) = options.oom_kill_disable {
-        host.insert("OomKillDisable".into(), json!(disable));
-    }
-    if let Some(swappiness) = options.memory_swappiness {
-        host.insert("MemorySwappiness".into(), json!(swappiness));
-    }
+    put(host, "Annotations", &options.annotations);
+    put(host, "StorageOpt", &options.storage_opt);
+    put(host, "Tmpfs", &options.tmpfs);
+    put(host, "OomKillDisable", &options.oom_kill_disable);
+    put(host, "MemorySwappiness", &options.memory_swappiness);
 }
 
 fn ports(host_ports: &[PortConfig]) -> (Map<String, Value>, Map<String, Value>) {
@@ -354,26 +325,9 @@ fn extra_hosts(hosts: &[String]) -> Vec<String> {
     out
 }
 
-fn put(map: &mut Map<String, Value>, key: &str, value: &str) {
-    if !value.is_empty() {
-        map.insert(key.to_owned(), json!(value));
-    }
-}
-
-fn put_number(map: &mut Map<String, Value>, key: &str, value: i64) {
-    if value != 0 {
-        map.insert(key.to_owned(), json!(value));
-    }
-}
-
-fn put_list(map: &mut Map<String, Value>, key: &str, value: &[String]) {
-    if !value.is_empty() {
-        map.insert(key.to_owned(), json!(value));
-    }
-}
-
-fn put_map(map: &mut Map<String, Value>, key: &str, value: &Labels) {
-    if !value.is_empty() {
+/// Sets a field unless it has its type's default: empty, zero, false or `None`.
+fn put<T: Default + PartialEq + Serialize>(map: &mut Map<String, Value>, key: &str, value: &T) {
+    if *value != T::default() {
         map.insert(key.to_owned(), json!(value));
     }
 }

@@ -5,7 +5,7 @@ use model::spec::{EngineOptions, Labels};
 use model::wire::orders::TaskOrder;
 use serde_json::{Map, Value, json};
 
-use super::{CreateError, CreateInputs, put_map};
+use super::{CreateError, CreateInputs, put};
 
 /// A network mode instead of networks, and the endpoints in the order of the spec.
 #[allow(clippy::type_complexity)] // a name and its settings, twice over
@@ -51,6 +51,6 @@ fn endpoint(wanted: Option<&ContainerEndpoint>, driver_opts: &Labels) -> Value {
         let octets = wanted.mac.map(|octet| format!("{octet:02x}"));
         out.insert("MacAddress".into(), json!(octets.join(":")));
     }
-    put_map(&mut out, "DriverOpts", driver_opts);
+    put(&mut out, "DriverOpts", driver_opts);
     Value::Object(out)
 }
