@@ -15,6 +15,7 @@ pub mod api;
 pub mod api_routes;
 pub mod archive;
 pub mod automation;
+mod backoff;
 pub mod built_image;
 pub mod diff;
 pub mod disruption;

@@ -180,7 +180,7 @@ impl Balancer {
         // This request is the trial. Others stay away until it succeeds.
         if let Some(ejection) = health.ejection.as_mut().filter(|ejection| ejection.until <= now) {
             ejection.doublings = (ejection.doublings + 1).min(MAX_DOUBLINGS);
-            ejection.until = now + Millis(self.service.upstream.eject_for.0 << ejection.doublings);
+            ejection.until = now + self.service.upstream.eject_for.doubled(ejection.doublings);
         }
         Choice::Task(task, health.place)
     }

@@ -498,7 +498,7 @@ impl Session {
                 && let Some((seq, statuses)) = host.reports.batch()
             {
                 talk.resend_at = Some(now + talk.resend_interval);
-                talk.resend_interval = Millis(talk.resend_interval.0 * 2).min(MAX_RESEND_INTERVAL);
+                talk.resend_interval = talk.resend_interval.doubled(1).min(MAX_RESEND_INTERVAL);
                 send(FromAgent::Statuses { seq, statuses });
             }
         }

@@ -75,7 +75,7 @@ impl LeaderSearch {
     /// may still be the leader.
     pub(super) fn begin(&mut self, now: Timestamp, was_good: bool, led: Option<String>) {
         self.led = led;
-        let longer = Millis(self.reconnect_delay.0 * 2).min(MAX_RECONNECT_DELAY);
+        let longer = self.reconnect_delay.doubled(1).min(MAX_RECONNECT_DELAY);
         self.reconnect_delay = if was_good { PAUSE.0 } else { longer };
         self.pause = self.reconnect_delay;
         self.round = 0;
@@ -168,6 +168,6 @@ impl LeaderSearch {
         drawn = (drawn ^ (drawn >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         drawn = (drawn ^ (drawn >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         self.next_at = now + self.pause + Millis((drawn ^ (drawn >> 31)) % (self.pause.0 + 1));
-        self.pause = Millis((self.pause.0 * 2).min(PAUSE.1.0));
+        self.pause = self.pause.doubled(1).min(PAUSE.1);
     }
 }

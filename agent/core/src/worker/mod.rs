@@ -333,7 +333,7 @@ fn earliest(a: Option<Timestamp>, b: Option<Timestamp>) -> Option<Timestamp> {
 /// The retry delay for a step that got no response, or was rejected but must eventually succeed:
 /// doubles from 250 ms up to 10 s.
 fn pause_after(tries: u32) -> Millis {
-    Millis((250u64 << tries.min(6)).min(10_000))
+    Millis(250).doubled(tries).min(Millis::from_secs(10))
 }
 
 /// The worker never reports the states before a task reaches its node.

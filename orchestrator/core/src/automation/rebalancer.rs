@@ -170,7 +170,7 @@ impl Rebalancer {
         let (had, mut futile) = (state.tally(service.id, to.id).live, 0);
         // The last move is to be made again: its task failed there, or the node comes and goes.
         if let Some(last) = self.moves.get(&service.id) {
-            let pause = Millis(FIRST_PAUSE.0 << last.futile.min(MAX_DOUBLINGS));
+            let pause = FIRST_PAUSE.doubled(last.futile.min(MAX_DOUBLINGS));
             if now.since(last.at).0 < pause.0 * 10 {
                 futile = last.futile;
                 if state.tally(service.id, last.to).live <= last.had {

@@ -163,8 +163,7 @@ fn back_off(failures: u32) -> Millis {
 
 /// `first`, doubled this many times, 60 s at most.
 fn doubled(first: Millis, times: u32) -> Millis {
-    let factor = 1u64.checked_shl(times).unwrap_or(u64::MAX);
-    Millis(first.0.saturating_mul(factor).min(MAX_DELAY.0))
+    first.doubled(times).min(MAX_DELAY)
 }
 
 #[cfg(test)]

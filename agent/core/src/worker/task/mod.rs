@@ -386,7 +386,7 @@ impl TaskProgress {
 
     /// The engine has no event for a gate that opens.
     fn poll_gate(&mut self, now: Timestamp) -> NextAction {
-        let pause = Millis((FIRST_GATE_POLL.0 << self.gate_polls.min(16)).min(MAX_GATE_POLL.0));
+        let pause = FIRST_GATE_POLL.doubled(self.gate_polls).min(MAX_GATE_POLL);
         if pause == MAX_GATE_POLL {
             self.note("waiting for the container's network");
         }

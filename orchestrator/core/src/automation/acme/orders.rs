@@ -73,7 +73,7 @@ impl Attempts {
         let pause = attempts
             .count
             .checked_sub(1)
-            .map_or(FIRST_PAUSE, |n| Millis(SECOND_PAUSE.0 << n.min(MAX_DOUBLINGS)));
+            .map_or(FIRST_PAUSE, |n| SECOND_PAUSE.doubled(n.min(MAX_DOUBLINGS)));
         let pause = pause.max(retry_after.unwrap_or_default().min(MAX_RETRY_AFTER));
         *attempts = OrderAttempts { count: attempts.count + 1, retry_at: at + pause, error };
     }

@@ -168,7 +168,7 @@ impl Notifier {
             return (through > 0 || known.is_some())
                 .then_some(NotificationChange::Delivered { channel, through });
         };
-        let pause = Millis(INTERVAL.0 << attempts.failures.min(16)).min(MAX_RETRY_PAUSE);
+        let pause = INTERVAL.doubled(attempts.failures).min(MAX_RETRY_PAUSE);
         attempts.retry_at = now + pause.max(retry_after.min(MAX_RETRY_AFTER));
         attempts.failures += 1;
         let is_news = attempts.failures >= FAILING_AFTER && known.as_ref() != Some(&error);
