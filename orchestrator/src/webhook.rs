@@ -4,20 +4,19 @@
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use http::header::{AUTHORIZATION, RETRY_AFTER, USER_AGENT};
+use http::header::{AUTHORIZATION, RETRY_AFTER};
 use http::{Method, Request, Uri};
 use model::Millis;
 use orchestrator_core::automation::notifier::{Delivery, DeliveryError, WebRequest};
 use percent_encoding::percent_decode_str;
 use transport::client::{BoxError, HttpBody, error_chain, full};
-use transport::forward_proxy::ForwardProxy;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn deliver(delivery: &Delivery) -> Result<(), DeliveryError> {
     let sent = async {
         let request = request(delivery.request(crate::host::clock()))?;
-        transport::web::fetch(request, None, Some(&ForwardProxy::from_environment())).await
+        transport::web::call_out(request, None).await
     };
     let (message, seconds) = match tokio::time::timeout(TIMEOUT, sent).await {
         Ok(Ok(response)) if response.status().is_success() => return Ok(()),
@@ -35,9 +34,8 @@ pub(crate) async fn deliver(delivery: &Delivery) -> Result<(), DeliveryError> {
 fn request(
     WebRequest { mut url, headers, body }: WebRequest,
 ) -> Result<Request<HttpBody>, BoxError> {
-    let mut request = Request::builder()
-        .method(if body.is_some() { Method::POST } else { Method::GET })
-        .header(USER_AGENT, concat!("swarmctl/", env!("CARGO_PKG_VERSION")));
+    let mut request =
+        Request::builder().method(if body.is_some() { Method::POST } else { Method::GET });
     if let Some((user, _)) =
         url.parse::<Uri>()?.authority().and_then(|it| it.as_str().rsplit_once('@'))
     {

@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Request, Uri};
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 use tokio::time::{sleep, timeout};
 use transport::backoff::Backoff;
 use transport::client::{BoxError, error_chain, full, read};
-use transport::forward_proxy::ForwardProxy;
-use transport::tls;
+use transport::{tls, web};
 
 /// The port of OTLP over plain HTTP.
 const PORT: u16 = 4318;
@@ -86,7 +85,8 @@ impl Collector {
     /// See [`EndpointError`].
     pub fn new(endpoint: CollectorEndpoint) -> Result<Collector, EndpointError> {
         let variable = |name| std::env::var(name).ok().filter(|it| !it.is_empty());
-        let trust = variable(CERTIFICATE).map(|path| trust(&path)).transpose();
+        let trust =
+            variable(CERTIFICATE).map(|path| tls::trusting(&std::fs::read(path)?)).transpose();
         Ok(Collector {
             takes_json_traces: variable(PROTOCOL)
                 .map_or(endpoint.0.starts_with("http:"), |it| it != "http/protobuf"),
@@ -133,20 +133,11 @@ impl Collector {
         media_type: &str,
         body: Bytes,
     ) -> Result<(http::response::Parts, Bytes), BoxError> {
-        let mut request = Request::post(url)
-            .header(USER_AGENT, concat!("swarmctl/", env!("CARGO_PKG_VERSION")))
-            .header(CONTENT_TYPE, media_type)
-            .body(full(body))?;
+        let mut request = Request::post(url).header(CONTENT_TYPE, media_type).body(full(body))?;
         request.headers_mut().extend(self.headers.clone());
-        let proxy = ForwardProxy::from_environment();
-        let (head, body) =
-            transport::web::fetch(request, self.trust.clone(), Some(&proxy)).await?.into_parts();
+        let (head, body) = web::call_out(request, self.trust.clone()).await?.into_parts();
         Ok((head, read(body, MAX_RESPONSE).await.unwrap_or_default()))
     }
-}
-
-fn trust(path: &str) -> Result<Arc<ClientConfig>, BoxError> {
-    Ok(Arc::new(tls::client(tls::roots(&tls::certificates(&std::fs::read(path)?)?)?, None)?))
 }
 
 fn headers(text: &str) -> Option<HeaderMap> {

@@ -11,6 +11,7 @@ use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::time::ASN1Time;
 use x509_parser::x509::AttributeTypeAndValue;
 
 /// The holder of a node's certificate.
@@ -67,9 +68,8 @@ pub fn client_names(certificate: &CertificateDer<'_>) -> Option<(Option<String>,
 pub fn validity(pem: &[u8]) -> Option<(Timestamp, Timestamp)> {
     let chain = crate::tls::certificates(pem).ok()?;
     let (_, parsed) = X509Certificate::from_der(chain.first()?).ok()?;
-    let at = |seconds: i64| Timestamp(u64::try_from(seconds).unwrap_or(0) * 1_000);
     let validity = parsed.validity();
-    Some((at(validity.not_before.timestamp()), at(validity.not_after.timestamp())))
+    Some((timestamp(validity.not_before), timestamp(validity.not_after)))
 }
 
 fn only<'a>(mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> Option<&'a str> {
@@ -160,6 +160,12 @@ pub fn proven_holder(cert_pem: &str, csr_pem: &str, roots_pem: &str) -> Option<S
     let has_key =
         *rcgen::PublicKeyData::der_bytes(&key) == *parsed.public_key().subject_public_key.data;
     Subject::of_parsed(&parsed).ok().filter(|_| is_ours && has_key)
+}
+
+/// A time of a certificate. One before 1970 becomes the epoch.
+#[must_use]
+pub fn timestamp(time: ASN1Time) -> Timestamp {
+    Timestamp(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000))
 }
 
 #[cfg(test)]

@@ -11,9 +11,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-use x509_parser::time::ASN1Time;
 
-use crate::certificate::{Subject, trust_of};
+use crate::certificate::{Subject, timestamp, trust_of};
 use crate::tls;
 
 /// Why a host has no identity.
@@ -55,7 +54,8 @@ impl Identity {
         let (_, parsed) = X509Certificate::from_der(&certs[0]).map_err(|e| own(e.to_string()))?;
         let subject = Subject::of_parsed(&parsed).map_err(own)?;
         let validity = parsed.validity();
-        let (valid_from, valid_to) = (at(validity.not_before), at(validity.not_after));
+        let (valid_from, valid_to) =
+            (timestamp(validity.not_before), timestamp(validity.not_after));
         let roots = tls::roots(&cas).map_err(|e| root(e.to_string()))?;
         let trust = trust_of(&certs, &cas);
         let chain: Vec<_> = certs.into_iter().chain(cas).collect();
@@ -104,8 +104,4 @@ pub fn read(path: &Path) -> Result<String, IdentityError> {
 
 fn invalid(what: &'static str, why: String) -> IdentityError {
     IdentityError::Invalid { what, why }
-}
-
-fn at(time: ASN1Time) -> Timestamp {
-    Timestamp(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000))
 }

@@ -7,6 +7,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 
+use crate::client::BoxError;
+
 /// The name of HTTP/2 in a TLS handshake.
 pub const ALPN_H2: &[u8] = b"h2";
 
@@ -55,4 +57,12 @@ pub fn client(
         Some((chain, key)) => config.with_client_auth_cert(chain, key),
         None => Ok(config.with_no_client_auth()),
     }
+}
+
+/// Settings for a client without a certificate that trusts only the roots in `pem`.
+///
+/// # Errors
+/// When `pem` has no certificates, or an invalid one.
+pub fn trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, BoxError> {
+    Ok(Arc::new(client(roots(&certificates(pem)?)?, None)?))
 }

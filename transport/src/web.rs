@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use http::header::HOST;
-use http::{Request, Response};
+use http::header::{HOST, USER_AGENT};
+use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use model::Timestamp;
 use rustls::pki_types::PrivateKeyDer;
@@ -147,4 +147,18 @@ pub async fn fetch(
     request.headers_mut().insert(HOST, authority.as_str().parse()?);
     *request.uri_mut() = url.path_and_query().cloned().map(Into::into).unwrap_or_default();
     Ok(client::send(stream, request).await?)
+}
+
+/// [`fetch`] for requests that swarmctl makes in its own name: through the proxy of the
+/// environment, and with our `User-Agent` unless the request has one.
+///
+/// # Errors
+/// When there is no response.
+pub async fn call_out(
+    mut request: Request<HttpBody>,
+    trust: Option<Arc<ClientConfig>>,
+) -> Result<Response<Incoming>, BoxError> {
+    let agent = HeaderValue::from_static(concat!("swarmctl/", env!("CARGO_PKG_VERSION")));
+    request.headers_mut().entry(USER_AGENT).or_insert(agent);
+    fetch(request, trust, Some(&ForwardProxy::from_environment())).await
 }

@@ -14,15 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rustls::ServerConfig;
+use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use transport::tls;
 
 use super::access::Principal;
 use super::authentication::{Peer, TokenCheck};
@@ -178,30 +179,19 @@ fn stamps(api: &TcpApi) -> Vec<Option<FileStamp>> {
 fn load(api: &TcpApi) -> Result<Loaded, TcpError> {
     let wrong = |path: &Path, why: String| TcpError::File { path: path.display().to_string(), why };
     let read = |path: &Path| std::fs::read(path).map_err(|e| wrong(path, e.to_string()));
-    let certificates = |path: &Path| {
-        let text = read(path)?;
-        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-        match all {
-            Ok(all) if !all.is_empty() => Ok(all),
-            Ok(_) => Err(wrong(path, "it contains no certificate (PEM)".to_owned())),
-            Err(e) => Err(wrong(path, e.to_string())),
-        }
-    };
+    let certificates = |path: &Path| tls::certificates(&read(path)?).map_err(|e| wrong(path, e));
     let chain = certificates(&api.cert)?;
     let key = PrivateKeyDer::from_pem_slice(&read(&api.key)?)
         .map_err(|e| wrong(&api.key, format!("no private key (PEM): {e}")))?;
     let tokens = read_tokens(api)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls::provider();
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|e| wrong(&api.cert, e.to_string()))?;
     let builder = match &api.client_ca {
         None => builder.with_no_client_auth(),
         Some(path) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in certificates(path)? {
-                roots.add(certificate).map_err(|e| wrong(path, e.to_string()))?;
-            }
+            let roots = tls::roots(&certificates(path)?).map_err(|e| wrong(path, e.to_string()))?;
             let mut verifier =
                 WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
             if api.tokens.is_some() || api.client_optional {

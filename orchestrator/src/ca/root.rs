@@ -15,7 +15,7 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
-use transport::certificate::{digest_of, issuer_id, role_unit};
+use transport::certificate::{digest_of, issuer_id, role_unit, timestamp};
 use transport::tls;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
@@ -52,12 +52,9 @@ pub fn rotation(present: &CaMaterial, next: CaMaterial) -> Result<RootRotation, 
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.use_authority_key_identifier_extension = true;
     params.serial_number = Some(serial()?);
-    let at = |seconds: i64| {
-        let seconds = u64::try_from(seconds).unwrap_or(0);
-        date_time_ymd(1970, 1, 1) + since_1970(Timestamp(seconds.saturating_mul(1000)))
-    };
-    params.not_before = at(root.validity().not_before.timestamp());
-    params.not_after = at(root.validity().not_after.timestamp());
+    let at = |time| date_time_ymd(1970, 1, 1) + since_1970(timestamp(time));
+    params.not_before = at(root.validity().not_before);
+    params.not_after = at(root.validity().not_after);
     let cross = params.signed_by(&key, &signer.issuer).map_err(CaError::Authority)?;
     Ok(RootRotation {
         cross_cert_pem: cross.pem(),
@@ -119,13 +116,9 @@ fn judged_certificate(
     problems: &mut Vec<String>,
 ) -> Option<CertificateDer<'static>> {
     let mut wrong = |why: &str| problems.push(format!("CAConfig.SigningCACert: {why}"));
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    let mut all = match all {
-        Ok(all) if !all.is_empty() => all,
-        Ok(_) | Err(_) => {
-            wrong("it is not a certificate in PEM form");
-            return None;
-        }
+    let Ok(mut all) = tls::certificates(text.as_bytes()) else {
+        wrong("it is not a certificate in PEM form");
+        return None;
     };
     if all.len() > 1 {
         wrong("the desired CA certificate cannot contain multiple certificates");
@@ -145,14 +138,13 @@ fn judged_certificate(
     if name_of(parsed.subject()).is_err() {
         wrong("its name is not of the usual form");
     }
-    let at = |seconds: i64| Timestamp(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
     let validity = parsed.validity();
-    if at(validity.not_before.timestamp()) > now {
+    if timestamp(validity.not_before) > now {
         wrong(&format!("it is valid only from {}", validity.not_before));
     }
-    if at(validity.not_after.timestamp()) <= now {
+    if timestamp(validity.not_after) <= now {
         wrong(&format!("it expired on {}", validity.not_after));
-    } else if at(validity.not_after.timestamp()) < now + MIN_ROOT_VALIDITY {
+    } else if timestamp(validity.not_after) < now + MIN_ROOT_VALIDITY {
         wrong(&format!("it expires too soon, on {}: a year is the least", validity.not_after));
     }
     Some(der)

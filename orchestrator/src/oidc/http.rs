@@ -1,18 +1,16 @@
 //! Requests to an identity provider.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::request::Builder;
 use http::{Request, StatusCode, Uri};
 use model::access::ProviderSpec;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use transport::client::{self, BoxError, encoded, error_chain, full};
-use transport::forward_proxy::ForwardProxy;
 use transport::{ConnectError, tls};
 
 use super::OidcError;
@@ -85,16 +83,10 @@ async fn send(
     let exchange = async {
         let trust = match spec.ca_certificate.as_bytes() {
             [] => None,
-            pem => Some(Arc::new(tls::client(tls::roots(&tls::certificates(pem)?)?, None)?)),
+            pem => Some(tls::trusting(pem)?),
         };
-        let request = request
-            .header(ACCEPT, "application/json")
-            .header(USER_AGENT, concat!("swarmctl/", env!("CARGO_PKG_VERSION")))
-            .body(full(body))?;
-        let (head, body) =
-            transport::web::fetch(request, trust, Some(&ForwardProxy::from_environment()))
-                .await?
-                .into_parts();
+        let request = request.header(ACCEPT, "application/json").body(full(body))?;
+        let (head, body) = transport::web::call_out(request, trust).await?.into_parts();
         Ok::<_, BoxError>((
             head.status,
             serde_json::from_slice(&client::read(body, MAX_RESPONSE).await?).unwrap_or_default(),

@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::header::{RETRY_AFTER, USER_AGENT};
-use http::{HeaderValue, Request, Response};
+use http::{Request, Response};
 use hyper::body::Incoming;
 use instant_acme::{BodyWrapper, BytesResponse, HttpClient};
 use model::Millis;
@@ -16,7 +16,6 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use transport::client::{self, BoxError, HttpBody};
-use transport::forward_proxy::ForwardProxy;
 use transport::{tls, web};
 
 const MAX_BODY: usize = 1 << 20;
@@ -31,11 +30,9 @@ pub(super) struct AcmeHttp {
 
 impl AcmeHttp {
     pub fn new(settings: &IngressSettings) -> Result<AcmeHttp> {
-        let trust = settings.acme_ca.as_ref().map(|pem| {
-            let roots = tls::certificates(pem.as_bytes()).map_err(anyhow::Error::msg)?;
-            anyhow::Ok(Arc::new(tls::client(tls::roots(&roots)?, None)?))
-        });
-        Ok(AcmeHttp { trust: trust.transpose()?, retry_after: Arc::default() })
+        let trust = settings.acme_ca.as_ref().map(|pem| tls::trusting(pem.as_bytes()));
+        let trust = trust.transpose().map_err(|error| anyhow!(error))?;
+        Ok(AcmeHttp { trust, retry_after: Arc::default() })
     }
 
     /// What the last refusal with a `Retry-After` asked for.
@@ -52,10 +49,9 @@ impl AcmeHttp {
     }
 
     async fn send(&self, mut request: Request<HttpBody>) -> Result<Response<Incoming>, BoxError> {
-        let agent = HeaderValue::from_static(concat!("swarmctl/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, agent);
-        let proxy = ForwardProxy::from_environment();
-        let response = web::fetch(request, self.trust.clone(), Some(&proxy)).await?;
+        // Authorities should see our name, not the library's.
+        request.headers_mut().remove(USER_AGENT);
+        let response = web::call_out(request, self.trust.clone()).await?;
         let header =
             response.headers().get(RETRY_AFTER).filter(|_| !response.status().is_success());
         if let Some(pause) = header.and_then(|it| pause(it.to_str().ok()?, jiff::Timestamp::now()))
