@@ -11,7 +11,6 @@ pub mod built_images;
 pub mod clock;
 pub mod config;
 pub mod dataplane;
-pub mod disk;
 pub mod engine;
 pub mod exporter;
 mod generations;
@@ -32,6 +31,8 @@ pub mod traces;
 pub mod transport;
 pub mod volumes;
 pub mod worker;
+
+pub use ::transport::disk;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! it. Files of running tasks and pid files are excluded, being useless later.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,7 +15,6 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use model::api::{DISK_PATH, ErrorBody, LOG_INDEX_HEADER};
@@ -23,16 +22,13 @@ use model::wire::start::{
     CA_CERT, CERTIFICATES, LEDGER_FOLDER, MANAGER_FOLDER, NODE_CERT, NODE_KEY,
 };
 use orchestrator_core::State;
-use tokio::sync::{mpsc, watch};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::sync::watch;
+use transport::image_archive::streamed;
 
 use crate::host::clock;
 use crate::log::time::blocking;
 use crate::log::{Log, SNAPSHOTS};
 use crate::transport::Identity;
-
-/// Bytes of the archive that are sent at once.
-const CHUNK: usize = 64 << 10;
 
 /// The sources of the archive.
 #[derive(Clone)]
@@ -72,20 +68,14 @@ async fn archive(Shared(disk): Shared<Disk>) -> Response {
                 .into_response();
         }
     };
-    let (sender, chunks) = mpsc::channel(4);
-    tokio::task::spawn_blocking(move || {
-        if let Err(error) = write(&name, entries, ChannelWriter(sender.clone())) {
-            // Signal the incomplete archive to the client, if it is still connected.
-            let _ = sender.blocking_send(Err(error));
-        }
-    });
+    let body = streamed(move |out| write(&name, entries, out));
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("application/gzip")),
         // It contains secrets, so it must not be cached.
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
         (HeaderName::from_static(LOG_INDEX_HEADER), HeaderValue::from(index)),
     ];
-    (headers, Body::from_stream(ReceiverStream::new(chunks))).into_response()
+    (headers, Body::new(body)).into_response()
 }
 
 impl Disk {
@@ -126,22 +116,15 @@ fn small_files(data_dir: &Path, folder: &str) -> io::Result<Vec<Entry>> {
         if !file.file_type()?.is_file() || !is_complete || name.starts_with("log.") {
             continue;
         }
-        match fs::read(file.path()) {
-            Ok(text) => {
-                let path = format!("{folder}/{name}");
-                entries.push(Entry { path, content: Content::Text(text) });
-            }
-            // The marker file of an operation that has just finished.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+        // The marker file of an operation that has just finished.
+        let Some(text) = transport::disk::read(&file.path())? else { continue };
+        entries.push(Entry { path: format!("{folder}/{name}"), content: Content::Text(text) });
     }
     Ok(entries)
 }
 
 /// Writes a compressed tar archive of the directory `name` with these files.
 fn write(name: &str, entries: Vec<Entry>, to: impl Write) -> io::Result<()> {
-    let to = BufWriter::with_capacity(CHUNK, to);
     let mut archive = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
     let now = clock().0 / 1000;
     let header = |kind, mode, size| {
@@ -167,18 +150,4 @@ fn write(name: &str, entries: Vec<Entry>, to: impl Write) -> io::Result<()> {
         archive.append_data(&mut header, format!("{name}/{path}"), content)?;
     }
     archive.into_inner()?.finish()?.flush()
-}
-
-/// A writer into a channel; fails once the receiver is dropped.
-struct ChannelWriter(mpsc::Sender<io::Result<Bytes>>);
-
-impl Write for ChannelWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
-        sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

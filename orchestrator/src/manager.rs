@@ -328,11 +328,7 @@ fn listen_local(path: &Path) -> Result<UnixListener, StartError> {
     }
     // The data directory is locked by the open log, so the process that created this socket is
     // gone.
-    match fs::remove_file(path) {
-        Ok(()) => {}
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-        Err(e) => return Err(in_file(e)),
-    }
+    transport::disk::remove(path).map_err(in_file)?;
     let listener = UnixListener::bind(path).map_err(in_file)?;
     let owner_only = std::os::unix::fs::PermissionsExt::from_mode(0o600);
     fs::set_permissions(path, owner_only).map_err(in_file)?;

@@ -240,7 +240,7 @@ impl Read for Section {
 }
 
 /// A body with what `write` writes on another thread. Dropping it stops the writer.
-fn streamed(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> HttpBody {
+pub fn streamed(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> HttpBody {
     let (sender, mut receiver) = mpsc::channel::<Chunk>(CHUNK_QUEUE);
     spawn_blocking(move || {
         let mut out = BufWriter::with_capacity(CHUNK_SIZE, ChunkWriter(sender.clone()));

@@ -5,13 +5,16 @@
 //! any transport, [`tls`] has the settings for it, and [`client`] speaks HTTP with it. [`http2`]
 //! isolates the streams of a connection, [`backoff`] spaces the attempts, and [`accept()`] is for
 //! servers. With the feature `identity`: [`certificate`] reads nodes' certificates, and [`identity`]
-//! holds a node's own. [`image_archive`] is the form in which built images travel.
+//! holds a node's own. [`image_archive`] is the form in which built images travel, and [`disk`]
+//! writes the private files of agents and managers.
 
 mod accept;
 pub mod backoff;
 #[cfg(feature = "identity")]
 pub mod certificate;
 pub mod client;
+#[cfg(unix)]
+pub mod disk;
 pub mod dns;
 pub mod endpoint;
 #[cfg(feature = "identity")]

@@ -5,7 +5,7 @@
 //! Copied bind mounts are secrets too. They are unpacked into a second tmpfs, where programs may run.
 
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -216,7 +216,7 @@ pub(super) fn broken(path: &Path, source: io::Error) -> FilesError {
 }
 
 pub(super) fn make_dir(path: &Path) -> Result<(), FilesError> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|e| broken(path, e))
+    crate::disk::make_dir(path).map_err(|e| broken(path, e))
 }
 
 /// A file that is there with the same bytes is left alone: a container may be using it.

@@ -17,6 +17,7 @@ use serde_json::Value;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::disk::if_found;
 use crate::engine::{Docker, items};
 
 /// Shorter than the manager's time limit, so that the sizes that are ready reach it.
@@ -120,10 +121,11 @@ fn disk_usage(root: &Path) -> io::Result<DiskUsage> {
     let top = fs::metadata(root)?;
     let (mut blocks, mut linked, mut last_write) = (top.blocks(), BTreeSet::new(), None);
     let mut directories = if top.is_dir() { vec![root.to_owned()] } else { Vec::new() };
+    // A running task deletes files during the walk.
     while let Some(directory) = directories.pop() {
-        for entry in if_present(fs::read_dir(directory))?.into_iter().flatten() {
-            let Some(entry) = if_present(entry)? else { break };
-            let Some(file) = if_present(entry.metadata())? else { continue };
+        for entry in if_found(fs::read_dir(directory))?.into_iter().flatten() {
+            let Some(entry) = if_found(entry)? else { break };
+            let Some(file) = if_found(entry.metadata())? else { continue };
             if file.dev() != top.dev() {
                 continue;
             }
@@ -138,14 +140,6 @@ fn disk_usage(root: &Path) -> io::Result<DiskUsage> {
         }
     }
     Ok(DiskUsage { bytes: blocks * 512, last_write })
-}
-
-/// A running task deletes files during the walk.
-fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 #[cfg(test)]

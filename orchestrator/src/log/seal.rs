@@ -16,6 +16,7 @@ use chacha20poly1305::aead::{Aead as _, KeyInit as _, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
+use transport::disk;
 use zeroize::Zeroizing;
 
 use crate::host::{random, write_secret};
@@ -84,15 +85,14 @@ impl Seal {
     /// # Errors
     /// When the file is damaged, of another version, or locked by a key other than `unlock`.
     pub(crate) fn open(file: &Path, unlock: Option<&SecretKey>) -> Result<Seal, SealError> {
-        let key = match fs::read(file) {
-            Ok(bytes) => read_key(&bytes, unlock)?,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {
+        let key = match disk::read(file)? {
+            Some(bytes) => read_key(&bytes, unlock)?,
+            None => {
                 let mut key = SecretKey::default();
                 random(&mut *key)?;
                 write_key(file, &key, unlock)?;
                 key
             }
-            Err(e) => return Err(e.into()),
         };
         Ok(Seal::new(&key)?)
     }
@@ -127,11 +127,7 @@ impl Seal {
 /// # Errors
 /// When it cannot be read.
 pub(crate) fn is_locked(file: &Path) -> Result<bool, SealError> {
-    match fs::read(file) {
-        Ok(bytes) => Ok(key_file(&bytes)?.wrapped),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(e) => Err(e.into()),
-    }
+    disk::read(file)?.map_or(Ok(false), |bytes| Ok(key_file(&bytes)?.wrapped))
 }
 
 /// Whether `unlock` opens the key in `file`.

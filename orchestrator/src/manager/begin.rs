@@ -108,11 +108,7 @@ pub(super) async fn complete_bootstrap(
 ) -> Result<(), StartError> {
     let file = first_entry_file(folder);
     let in_file = |source| StartError::File { path: file.clone(), source };
-    let text = match fs::read(&file) {
-        Ok(text) => text,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(e) => return Err(in_file(e)),
-    };
+    let Some(text) = transport::disk::read(&file).map_err(in_file)? else { return Ok(()) };
     let entry: Entry = serde_json::from_slice(&text).map_err(io::Error::from).map_err(in_file)?;
     if log.is_new().await {
         log.bootstrap(advertise).await?;

@@ -50,10 +50,7 @@ pub(super) fn read_level(meta: &Table<&'static str, &'static [u8]>) -> io::Resul
 /// a power failure. So an existing `file` was once complete, and is never recreated.
 pub(super) fn create(file: &Path) -> io::Result<()> {
     let beside = file.with_extension("new");
-    match fs::remove_file(&beside) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Err(_) | Ok(()) => {}
-    }
+    transport::disk::remove(&beside)?;
     let db = Database::create(&beside).map_err(io::Error::other)?;
     db.close().map_err(io::Error::other)?;
     File::open(&beside)?.sync_all()?;

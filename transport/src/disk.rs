@@ -19,11 +19,17 @@ pub enum Care {
 /// # Errors
 /// Those of the file system; the old contents are still there then.
 pub fn write(path: &Path, bytes: &[u8], care: Care) -> io::Result<()> {
-    let directory = path.parent().unwrap_or(Path::new("."));
-    make_dir(directory)?;
+    make_dir(path.parent().unwrap_or(Path::new(".")))?;
     let mut beside = path.as_os_str().to_owned();
     beside.push(".new");
-    let beside = Path::new(&beside);
+    write_via(Path::new(&beside), path, bytes, care)
+}
+
+/// Like [`write()`] in a directory that exists, with `beside` as the temporary file.
+///
+/// # Errors
+/// When the file cannot be written.
+pub fn write_via(beside: &Path, path: &Path, bytes: &[u8], care: Care) -> io::Result<()> {
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(beside)?;
     file.write_all(bytes)?;
@@ -32,7 +38,7 @@ pub fn write(path: &Path, bytes: &[u8], care: Care) -> io::Result<()> {
     }
     std::fs::rename(beside, path)?;
     if care == Care::Durable {
-        File::open(directory)?.sync_all()?;
+        File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()?;
     }
     Ok(())
 }
@@ -50,11 +56,7 @@ pub fn make_dir(path: &Path) -> io::Result<()> {
 /// # Errors
 /// Those of the file system.
 pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match std::fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(e),
-    }
+    if_found(std::fs::read(path))
 }
 
 /// Removes a file; succeeds if it does not exist.
@@ -62,10 +64,7 @@ pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 /// # Errors
 /// Those of the file system.
 pub fn remove(path: &Path) -> io::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-        _ => Ok(()),
-    }
+    if_found(std::fs::remove_file(path)).map(drop)
 }
 
 /// Removes a socket, or a link in its place; succeeds if there is none.
@@ -77,6 +76,17 @@ pub fn remove_socket(path: &Path) -> io::Result<()> {
         return Err(io::Error::other("it exists and is not a socket; choose another path"));
     }
     remove(path)
+}
+
+/// Turns a missing file into `None`.
+///
+/// # Errors
+/// Any other error of `result`.
+pub fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 #[cfg(test)]
