@@ -318,10 +318,7 @@ async fn replaced(leadership: &mut latest::Receiver<Leadership>, leader: &Leader
 }
 
 async fn respond(api: Router, request: Request) -> Response {
-    match api.oneshot(request).await {
-        Ok(response) => response,
-        Err(never) => match never {},
-    }
+    api.oneshot(request).await.into_response()
 }
 
 /// Serves a request as the leader, and marks the response if leadership was lost.
@@ -348,10 +345,5 @@ fn lost(leader: &Leader, error: &CallError) -> String {
 }
 
 fn unavailable(message: String) -> Response {
-    let body = serde_json::to_vec(&ErrorBody { message }).unwrap_or_default();
-    let mut response = Response::new(Body::from(body));
-    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    let json = HeaderValue::from_static("application/json");
-    response.headers_mut().insert(header::CONTENT_TYPE, json);
-    response
+    (StatusCode::SERVICE_UNAVAILABLE, axum::Json(ErrorBody { message })).into_response()
 }

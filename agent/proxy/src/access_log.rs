@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Instant, SystemTime};
 
 use agent_core::http::AccessLog;
 use bytes::Bytes;
@@ -30,7 +30,7 @@ const MAX_FIELD: usize = 253;
 
 /// Its positions count from the time in microseconds, so a restart does not repeat them.
 pub(crate) fn empty() -> AccessLog {
-    AccessLog::new(wall_clock().0 * 1_000)
+    AccessLog::new(Timestamp::from(SystemTime::now()).0 * 1_000)
 }
 
 /// A request in progress. Dropping it writes the entry.
@@ -70,7 +70,7 @@ impl AccessRecord {
 
 impl Drop for AccessRecord {
     fn drop(&mut self) {
-        self.entry.time = wall_clock().into();
+        self.entry.time = Timestamp::from(SystemTime::now()).into();
         self.entry.duration_ms = Millis::from(self.began.elapsed()).0;
         self.shared.access_log.lock().push(std::mem::take(&mut self.entry));
     }
@@ -112,8 +112,4 @@ fn header(headers: &HeaderMap, name: &HeaderName) -> String {
 /// Clients choose these bytes, and terminals show them.
 fn printable(bytes: &[u8], limit: usize) -> String {
     bytes.escape_ascii().take(limit).map(char::from).collect()
-}
-
-fn wall_clock() -> Timestamp {
-    Timestamp(Millis::from(UNIX_EPOCH.elapsed().unwrap_or_default()).0)
 }

@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 use transport::dns::{self, query_tcp, query_udp, read_message, write_message};
 use transport::resolve::ResolverSettings;
@@ -71,7 +71,7 @@ pub struct DnsServer {
     who: Arc<ArcSwap<DnsClient>>,
     udp: Arc<UdpSocket>,
     tcp: Arc<TcpListener>,
-    tasks: Vec<JoinHandle<()>>,
+    _tasks: [AbortOnDropHandle<()>; 2],
 }
 
 /// The client behind a namespace's sockets.
@@ -239,11 +239,11 @@ impl DnsServer {
         let who = Arc::new(ArcSwap::from_pointee(who));
         let udp = Arc::new(UdpSocket::from_std(sockets.udp)?);
         let tcp = Arc::new(TcpListener::from_std(sockets.tcp)?);
-        let tasks = vec![
+        let tasks = [
             tokio::spawn(serve_udp(directory.clone(), udp.clone(), who.clone())),
             tokio::spawn(serve_tcp(directory, tcp.clone(), who.clone())),
         ];
-        Ok(DnsServer { who, udp, tcp, tasks })
+        Ok(DnsServer { who, udp, tcp, _tasks: tasks.map(AbortOnDropHandle::new) })
     }
 
     /// The container's networks or servers changed.
@@ -260,14 +260,6 @@ impl DnsServer {
     pub fn sockets(&self) -> io::Result<[OwnedFd; 2]> {
         use std::os::fd::AsFd;
         Ok([self.udp.as_fd().try_clone_to_owned()?, self.tcp.as_fd().try_clone_to_owned()?])
-    }
-}
-
-impl Drop for DnsServer {
-    fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
     }
 }
 
@@ -387,6 +379,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use model::NetworkId;
+    use tokio::task::JoinHandle;
 
     use super::*;
 

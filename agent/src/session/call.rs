@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Frame, Incoming};
+use hyper::body::Frame;
 use model::wire::frame::{Decoder, FrameError, encode};
 use model::wire::session::{FromAgent, FromManager};
 use rustls::ClientConfig;
@@ -107,38 +107,21 @@ async fn converse(
         let _ = events.send((number, Ok(FromManager::Removed))).await;
         return Ok(());
     }
-    let mut incoming = FrameStream { body: response.into_body(), decoder: Decoder::default() };
+    let mut incoming = response.into_body().into_data_stream();
+    let mut decoder = Decoder::<FromManager>::default();
     loop {
-        let frame = incoming.next().await?;
+        let Some(frame) = decoder.next_frame()? else {
+            let Some(Ok(bytes)) = incoming.next().await else {
+                return Err(SessionCallError::Closed);
+            };
+            decoder.push(&bytes);
+            continue;
+        };
         if frame == FromManager::Duplicate {
             return Err(SessionCallError::Duplicate);
         }
         if events.send((number, Ok(frame))).await.is_err() {
             return Ok(());
-        }
-    }
-}
-
-/// The frames of a response body.
-struct FrameStream {
-    body: Incoming,
-    decoder: Decoder<FromManager>,
-}
-
-impl FrameStream {
-    async fn next(&mut self) -> Result<FromManager, SessionCallError> {
-        loop {
-            if let Some(frame) = self.decoder.next_frame()? {
-                return Ok(frame);
-            }
-            match self.body.frame().await {
-                Some(Ok(frame)) => {
-                    if let Ok(bytes) = frame.into_data() {
-                        self.decoder.push(&bytes);
-                    }
-                }
-                Some(Err(_)) | None => return Err(SessionCallError::Closed),
-            }
         }
     }
 }

@@ -15,7 +15,7 @@ use futures_util::future::ready;
 use futures_util::{StreamExt, TryStreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
-use http_body_util::{BodyExt, StreamBody};
+use http_body_util::{BodyDataStream, BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::TokioIo;
 use model::built_image::EXPORT;
@@ -97,7 +97,7 @@ impl EngineStreams {
                 return;
             }
         };
-        let mut input = Input { body: input, rest: BytesMut::new() };
+        let mut input = Input { body: input.into_data_stream(), rest: BytesMut::new() };
         if self.pass(request, &mut input, chunks).await.is_err() {
             // The requester has disconnected, so there is nobody to report to.
             return;
@@ -291,18 +291,14 @@ impl EngineStreams {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(Some(response));
         }
-        let mut body = response.into_body();
+        let mut body = response.into_body().into_data_stream();
         loop {
             let frame = tokio::select! {
                 () = chunks.closed() => return Err(ManagerGone),
-                frame = body.frame() => frame,
+                frame = body.next() => frame,
             };
             match frame {
-                Some(Ok(frame)) => {
-                    if let Ok(bytes) = frame.into_data() {
-                        send(chunks, bytes).await?;
-                    }
-                }
+                Some(Ok(bytes)) => send(chunks, bytes).await?,
                 Some(Err(error)) => {
                     chunks.send(Err(error.into())).await.map_err(|_| ManagerGone)?;
                     return Ok(None);
@@ -393,7 +389,7 @@ async fn copy_bidirectional(
 
 /// Bytes from the manager.
 struct Input {
-    body: Incoming,
+    body: BodyDataStream<Incoming>,
     rest: BytesMut,
 }
 
@@ -402,17 +398,7 @@ impl Input {
         if !self.rest.is_empty() {
             return Ok(Some(self.rest.split().freeze()));
         }
-        loop {
-            match self.body.frame().await {
-                Some(Ok(frame)) => {
-                    if let Ok(bytes) = frame.into_data() {
-                        return Ok(Some(bytes));
-                    }
-                }
-                Some(Err(_)) => return Err(ManagerGone),
-                None => return Ok(None),
-            }
-        }
+        self.body.try_next().await.map_err(|_| ManagerGone)
     }
 
     /// Forwards the body until it ends, which signals `complete`, or the receiver is dropped.

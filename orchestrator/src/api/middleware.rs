@@ -29,7 +29,10 @@ async fn respond(inner: Router, request: Request) -> Response {
     let wishes = ResponsePreferences::of(request.method(), request.headers());
     let mut span = traces::request(request.method(), request.uri().path(), request.headers());
     let response = match prepare(request).await {
-        Ok(request) => telemetry::within(span.causes(), run(inner, caller.clone(), request)).await,
+        Ok(request) => {
+            let served = caller::scope(caller.clone(), inner.oneshot(request));
+            telemetry::within(span.causes(), served).await.into_response()
+        }
         Err(error) => error.into_response(),
     };
     span.set("http.response.status_code", u64::from(response.status().as_u16()));
@@ -85,13 +88,6 @@ const MAX_BODY: usize = 64 << 20;
 const SHORT_BODY: u64 = 1 << 20;
 
 const SERVER: &str = concat!("swarmctl/", env!("CARGO_PKG_VERSION"), " (linux)");
-
-async fn run(inner: Router, caller: Arc<Caller>, request: Request) -> Response {
-    match caller::scope(caller, inner.oneshot(request)).await {
-        Ok(response) => response,
-        Err(never) => match never {},
-    }
-}
 
 /// Whether the client is one of ours and wants our own messages and states.
 pub(super) fn is_own_client(headers: &HeaderMap) -> bool {

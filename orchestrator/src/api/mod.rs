@@ -77,6 +77,7 @@ pub use error::ApiError;
 use event_buffer::EventBuffer;
 use parking_lot::Mutex;
 pub(crate) use routes::guard::guarded;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{image_transfer, image_volumes, node_call};
 use crate::history::{HistoryStore, Recorder};
@@ -95,15 +96,9 @@ struct Inner {
     issuers: crate::oidc::Issuers,
     controllers: Sender<Controllers>,
     /// Feeds the event buffer.
-    feeder: tokio::task::JoinHandle<()>,
+    _feeder: AbortOnDropHandle<()>,
     /// The parsed CA certificates, cached by their PEM: parsing costs more than a request.
     authorities: Mutex<Arc<render::Authorities>>,
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        self.feeder.abort();
-    }
 }
 
 impl Api {
@@ -123,7 +118,7 @@ impl Api {
             recorder,
             issuers: Default::default(),
             controllers,
-            feeder,
+            _feeder: AbortOnDropHandle::new(feeder),
             authorities: Mutex::default(),
         }))
     }

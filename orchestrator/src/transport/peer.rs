@@ -104,11 +104,9 @@ async fn admit_node(
     peer: AuthenticatedPeer,
     request: Request,
     next: Next,
-) -> Response {
-    match admission(peer).await {
-        Ok(()) => next.run(request).await,
-        Err(refusal) => refusal.into_response(),
-    }
+) -> Result<Response, PeerRejection> {
+    admission(peer).await?;
+    Ok(next.run(request).await)
 }
 
 async fn admit_manager(
@@ -116,9 +114,7 @@ async fn admit_manager(
     ManagerPeer(peer): ManagerPeer,
     request: Request,
     next: Next,
-) -> Response {
-    match admission(peer).await {
-        Ok(()) => next.run(request).await,
-        Err(refusal) => refusal.into_response(),
-    }
+) -> Result<Response, PeerRejection> {
+    admission(peer).await?;
+    Ok(next.run(request).await)
 }

@@ -2,14 +2,14 @@
 
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
-use nix::{NixPath, libc};
+use rustix::fs::CWD;
+use rustix::mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree};
 use tokio::sync::oneshot;
 
 /// One container's file system must not hold up the others.
@@ -42,14 +42,18 @@ impl MountNamespace {
         target: PathBuf,
         is_writable: bool,
     ) -> io::Result<()> {
-        let tree = open_tree(source)?;
+        // A detached copy of the mount, which can be attached in another namespace.
+        let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+        let tree = open_tree(CWD, source, flags)?;
         self.inside(move || {
             // Nothing can be mounted on top of a deleted file.
             match umount2(&target, MntFlags::MNT_DETACH) {
                 Ok(()) | Err(Errno::EINVAL) => {}
                 Err(error) => return Err(error.into()),
             }
-            move_mount(&tree, &target)?;
+            let flags =
+                MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_SYMLINKS;
+            move_mount(&tree, c"", CWD, &target, flags)?;
             let set = |flags| mount(None::<&str>, &target, None::<&str>, flags, None::<&str>);
             set(MsFlags::MS_PRIVATE)?;
             if !is_writable {
@@ -74,27 +78,4 @@ impl MountNamespace {
         })?;
         tokio::time::timeout(TIMEOUT, result).await?.map_err(io::Error::other)?
     }
-}
-
-/// A bind mount of `source` that is not attached yet.
-#[allow(unsafe_code)] // nix lacks this system call
-fn open_tree(source: &Path) -> io::Result<OwnedFd> {
-    let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
-    // SAFETY: the path is a C string that outlives the call.
-    let fd = source.with_nix_path(|path| unsafe {
-        libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
-    })?;
-    // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
-    Ok(unsafe { OwnedFd::from_raw_fd(Errno::result(fd)? as RawFd) })
-}
-
-#[allow(unsafe_code)] // nix lacks this system call
-fn move_mount(tree: &OwnedFd, target: &Path) -> nix::Result<()> {
-    let (from, flags) =
-        (tree.as_raw_fd(), libc::MOVE_MOUNT_F_EMPTY_PATH | libc::MOVE_MOUNT_T_SYMLINKS);
-    // SAFETY: both paths are C strings that outlive the call.
-    let result = target.with_nix_path(|to| unsafe {
-        libc::syscall(libc::SYS_move_mount, from, c"".as_ptr(), libc::AT_FDCWD, to.as_ptr(), flags)
-    })?;
-    Errno::result(result).map(drop)
 }

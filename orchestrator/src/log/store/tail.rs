@@ -15,6 +15,7 @@ const LIMIT: usize = 8 << 20;
 /// Counted for each entry in addition to its payload.
 const OVERHEAD: usize = 160;
 
+#[derive(Default)]
 pub(super) struct Tail {
     entries: VecDeque<Entry>,
     bytes: usize,
@@ -32,16 +33,7 @@ impl Tail {
     /// The tail of a log whose entries up to `last` are all in the file.
     pub(super) fn starting_after(last: Option<LogId>) -> Tail {
         let first = last.map_or(0, |id| id.index + 1);
-        Tail {
-            entries: VecDeque::new(),
-            bytes: 0,
-            first,
-            durable: first,
-            last,
-            purged: None,
-            vote: None,
-            committed: None,
-        }
+        Tail { first, durable: first, last, ..Tail::default() }
     }
 
     /// Adds entries that the writer has not written yet.

@@ -15,8 +15,8 @@ use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 use super::MAX_DATAGRAM;
@@ -55,13 +55,7 @@ struct Flow {
     socket: Arc<UdpSocket>,
     /// The way that the last request came.
     path: ReplyPath,
-    reader: AbortHandle,
-}
-
-impl Drop for Flow {
-    fn drop(&mut self) {
-        self.reader.abort();
-    }
+    _reader: AbortOnDropHandle<()>,
 }
 
 /// Shared by all of the node's UDP ports and links, so that one limit covers them.
@@ -117,8 +111,9 @@ impl TaskSockets {
         let source = SocketAddr::new(key.client.address.ip(), port);
         let socket = dial::udp(routes, way, key.port, source)?;
         let socket = Arc::new(UdpSocket::from_std(socket.into())?);
-        let reader = tokio::spawn(self.clone().forward_replies(key, socket.clone())).abort_handle();
-        flows.insert(key, Flow { socket: socket.clone(), path, reader }, now);
+        let reader = tokio::spawn(self.clone().forward_replies(key, socket.clone()));
+        let _reader = AbortOnDropHandle::new(reader);
+        flows.insert(key, Flow { socket: socket.clone(), path, _reader }, now);
         Ok(socket)
     }
 
