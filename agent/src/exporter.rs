@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use http::header::CONTENT_TYPE;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -17,7 +16,7 @@ use model::metrics::merged;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
-use transport::client::{HttpBody, full};
+use transport::client::{HttpBody, response};
 
 use crate::dataplane::process;
 use crate::engine::EngineError;
@@ -103,11 +102,7 @@ async fn answer(membership: &Membership, request: &Request<Incoming>) -> Respons
         return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned());
     }
     if path == "/metrics" {
-        let mut response = text(StatusCode::OK, page(membership).await);
-        response
-            .headers_mut()
-            .insert(CONTENT_TYPE, http::HeaderValue::from_static(model::metrics::CONTENT_TYPE));
-        return response;
+        return response(StatusCode::OK, model::metrics::CONTENT_TYPE, page(membership).await);
     }
     if path.starts_with("/prometheus/") {
         return discovery(membership, request).await;
@@ -124,12 +119,7 @@ async fn discovery(membership: &Membership, request: &Request<Incoming>) -> Resp
     let path = request.uri().path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
     let endpoint = UnixEndpoint::new(membership.api_socket());
     match endpoint.call(Method::GET, path, None, COLLECT_TIMEOUT).await {
-        Ok(bytes) => {
-            let mut response = Response::new(full(bytes));
-            let json = http::HeaderValue::from_static("application/json");
-            response.headers_mut().insert(CONTENT_TYPE, json);
-            response
-        }
+        Ok(bytes) => response(StatusCode::OK, "application/json", bytes),
         Err(EngineError::Refused { status, message }) => {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
             text(status, format!("{message}\n"))
@@ -139,9 +129,5 @@ async fn discovery(membership: &Membership, request: &Request<Incoming>) -> Resp
 }
 
 fn text(status: StatusCode, text: String) -> Response<HttpBody> {
-    let mut response = Response::new(full(text));
-    *response.status_mut() = status;
-    let plain = http::HeaderValue::from_static("text/plain; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, plain);
-    response
+    response(status, "text/plain; charset=utf-8", text)
 }

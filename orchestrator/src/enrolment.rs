@@ -248,11 +248,7 @@ pub async fn report_trust(
     }
     match log.leadership().leader {
         Some(leader) if leader.node != log.node() => {
-            let target = ManagerTarget {
-                node: Some(leader.node),
-                address: leader.address,
-                class: ConnectionClass::Api,
-            };
+            let target = ManagerTarget::new(leader.node, &leader.address, ConnectionClass::Api);
             let body = serde_json::to_vec(trust).map_err(|e| CallError::broken(&e))?;
             let told =
                 timeout(REPORT_TIMEOUT, call(pool, &target, "/trust", Body::from(body))).await;

@@ -24,6 +24,7 @@ use transport::backoff::Backoff;
 use crate::api::FORWARDED_PREFIX;
 use crate::api::containers::is_for_engine;
 use crate::attempt;
+use crate::backend::NO_LEADER;
 use crate::log::time::{Instant, sleep, timeout, timeout_at};
 use crate::log::{Leader, Leadership, Log, MAX_ENTRY, StateMachine, latest};
 use crate::transport::{CallError, Carrier, ConnectionClass, ManagerTarget};
@@ -49,9 +50,6 @@ const INFO: &str = "/_swarm/info";
 
 /// Each manager has the events of its own log, so a subscriber outlives a leader.
 const EVENTS: &str = "/events";
-
-const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are \
-    online. Make sure more than half of the managers are online.";
 
 /// The router for local clients: serves or forwards each request.
 pub fn local<M: StateMachine>(log: Log<M>, carrier: impl Carrier, api: Router) -> Router {
@@ -295,11 +293,7 @@ enum ForwardTarget {
 }
 
 fn target(leader: &Leader) -> ManagerTarget {
-    ManagerTarget {
-        node: Some(leader.node),
-        address: leader.address.clone(),
-        class: ConnectionClass::Api,
-    }
+    ManagerTarget::new(leader.node, &leader.address, ConnectionClass::Api)
 }
 
 fn silent(leader: &Leader, error: &CallError) -> String {

@@ -57,6 +57,12 @@ pub struct ManagerSettings {
     pub level: LevelSource,
 }
 
+impl ManagerSettings {
+    fn folder(&self) -> PathBuf {
+        self.data_dir.join(MANAGER_FOLDER)
+    }
+}
+
 /// The routes other than Raft and enrolment.
 #[derive(Default)]
 pub struct Routes {
@@ -126,7 +132,7 @@ impl Manager {
         settings: ManagerSettings,
         start: BootstrapConfig,
     ) -> Result<Manager, StartError> {
-        let folder = settings.data_dir.join(MANAGER_FOLDER);
+        let folder = settings.folder();
         if folder.exists() && !first_entry_file(&folder).exists() {
             return Err(StartError::InCluster { folder });
         }
@@ -147,7 +153,7 @@ impl Manager {
             return Err(StartError::NotManager { role: subject.role });
         }
         let identity = watch::Sender::new(Arc::new(identity));
-        let key_file = settings.data_dir.join(MANAGER_FOLDER).join(DATA_KEY);
+        let key_file = settings.folder().join(DATA_KEY);
         let unlocked = if is_locked(&key_file).map_err(OpenError::from)? {
             let socket = listen_local(&settings.api_socket)?;
             let in_file = |source| StartError::File { path: settings.api_socket.clone(), source };
@@ -175,7 +181,7 @@ impl Manager {
         let subject = identity.borrow().subject;
         // Bind before opening the log, so that a port conflict has no side effects.
         let server = Server::bind(settings.listen).await?;
-        let folder = settings.data_dir.join(MANAGER_FOLDER);
+        let folder = settings.folder();
         let tick = HeartbeatTick::read(&folder);
         let pool = Pool::with_time_factor(identity.subscribe(), tick.factor);
         let alone = settings.force_new_cluster.then(|| settings.advertise.clone());
@@ -212,19 +218,13 @@ impl Manager {
     /// Where this manager keeps the event history.
     #[must_use]
     pub fn history(&self) -> HistoryStore {
-        HistoryStore::new(
-            self.settings.data_dir.join(MANAGER_FOLDER).join("events"),
-            self.seal.clone(),
-        )
+        HistoryStore::new(self.settings.folder().join("events"), self.seal.clone())
     }
 
     /// Where this manager keeps the states that it gave up for the leader's.
     #[must_use]
     pub fn archive(&self) -> Archive {
-        Archive::new(
-            self.settings.data_dir.join(MANAGER_FOLDER).join("replaced"),
-            self.seal.clone(),
-        )
+        Archive::new(self.settings.folder().join("replaced"), self.seal.clone())
     }
 
     /// The source of this host's disk backup.
@@ -270,7 +270,7 @@ impl Manager {
         let key = self.unlocked.as_ref().map(|unlocked| unlocked.key.clone());
         let lock = tokio::spawn(lock::follow(
             self.log.clone(),
-            self.settings.data_dir.join(MANAGER_FOLDER).join(DATA_KEY),
+            self.settings.folder().join(DATA_KEY),
             key,
             closing.clone(),
         ));

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{HeaderValue, Response, StatusCode};
+use http::{Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::runtime::Handle;
 use tokio::time::{Sleep, sleep, timeout};
-use transport::client::{BoxError, HttpBody, full};
+use transport::client::{BoxError, HttpBody, response};
 
 use crate::continuation::{Continuation, Decision, SILENCE, is_expected};
 
@@ -29,12 +28,7 @@ pub(crate) type PendingReply = BoxFuture<'static, Result<Reply, Infallible>>;
 
 /// A response of the proxy itself.
 pub(crate) fn reply(status: StatusCode, message: &str) -> Reply {
-    let mut response = Response::new(full(format!("{status}: {message}\n")));
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    response
+    response(status, "text/plain; charset=utf-8", format!("{status}: {message}\n"))
 }
 
 fn too_large() -> Reply {

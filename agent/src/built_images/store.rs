@@ -14,7 +14,7 @@ use model::built_image::{
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use transport::client::{BoxError, HttpBody, full};
+use transport::client::{HttpBody, boxed, full};
 use transport::image_archive::{ImageArchive, shared_layers, spool, strings};
 
 use crate::engine::http::{if_found, read};
@@ -212,10 +212,6 @@ async fn send(
     }
     read(response).await?;
     Err(EngineError::Refused { status: status.as_u16(), message: status.to_string() })
-}
-
-fn boxed(body: Incoming) -> HttpBody {
-    body.map_err(BoxError::from).boxed()
 }
 
 async fn parse<T: DeserializeOwned>(mut body: HttpBody) -> io::Result<T> {

@@ -65,9 +65,7 @@ pub struct DataPlaneClient {
     silent: watch::Receiver<BTreeSet<NodeId>>,
     awaited: watch::Receiver<BTreeSet<ServiceId>>,
     mesh: watch::Receiver<Option<MeshReport>>,
-    socket: PathBuf,
-    offload: bool,
-    data_dir: PathBuf,
+    program: DataPlaneProgram,
 }
 
 /// Networks that a container needs.
@@ -89,11 +87,9 @@ impl DataPlaneClient {
         let (closed_there, closed_ports) = watch::channel(Vec::new());
         let (silent_there, silent) = watch::channel(BTreeSet::new());
         let (awaited_there, awaited) = watch::channel(BTreeSet::new());
-        let (socket, offload) = (program.socket.clone(), program.offload);
         let (mesh_there, mesh) = watch::channel(None);
-        let data_dir = program.data_dir.clone();
         let connector = Connector {
-            program,
+            program: program.clone(),
             config: config_there,
             desired: desired.subscribe(),
             requests: requests_there,
@@ -104,7 +100,7 @@ impl DataPlaneClient {
             mesh: mesh_there,
         };
         tokio::spawn(connector.run());
-        let owner = socket.display().to_string();
+        let owner = program.socket.display().to_string();
         // A network that is needed again must not be handed out while it is being removed.
         let turns = Arc::new(Semaphore::new(1));
         tokio::spawn(make_networks(
@@ -130,9 +126,7 @@ impl DataPlaneClient {
             silent,
             awaited,
             mesh,
-            socket,
-            offload,
-            data_dir,
+            program,
         }
     }
 
@@ -162,8 +156,8 @@ impl DataPlaneClient {
 impl Networking for DataPlaneClient {
     fn begin(&self, advertise: IpAddr) {
         self.start(DataPlaneConfig {
-            no_offload: !self.offload,
-            data_dir: Some(self.data_dir.clone()),
+            no_offload: !self.program.offload,
+            data_dir: Some(self.program.data_dir.clone()),
             ..DataPlaneConfig::new(advertise)
         });
     }
@@ -221,7 +215,8 @@ impl Networking for DataPlaneClient {
 
     fn traffic(&self) -> BoxFuture<'_, Option<NodeTraffic>> {
         Box::pin(async {
-            match timeout(TRAFFIC_TIMEOUT, query(&self.socket, &ToDataPlane::Traffic)).await {
+            match timeout(TRAFFIC_TIMEOUT, query(&self.program.socket, &ToDataPlane::Traffic)).await
+            {
                 Ok(Ok(Some(FromDataPlane::Traffic(traffic)))) => Some(traffic),
                 _ => None,
             }
@@ -231,7 +226,7 @@ impl Networking for DataPlaneClient {
     fn access_log(&self, search: AccessLogQuery) -> BoxFuture<'_, Option<NodeAccessLog>> {
         Box::pin(async move {
             let frame = ToDataPlane::AccessLog(Box::new(search));
-            match timeout(TRAFFIC_TIMEOUT, query(&self.socket, &frame)).await {
+            match timeout(TRAFFIC_TIMEOUT, query(&self.program.socket, &frame)).await {
                 Ok(Ok(Some(FromDataPlane::AccessLog(log)))) => Some(log),
                 _ => None,
             }
@@ -244,7 +239,7 @@ impl Networking for DataPlaneClient {
 
     fn drained(&self, task: TaskId) -> BoxFuture<'_, ()> {
         // Without a data plane there are no connections either.
-        Box::pin(async move { drop(query(&self.socket, &ToDataPlane::Drain(task)).await) })
+        Box::pin(async move { drop(query(&self.program.socket, &ToDataPlane::Drain(task)).await) })
     }
 
     fn remove_all(&self) -> BoxFuture<'_, Result<(), NetError>> {
@@ -254,7 +249,7 @@ impl Networking for DataPlaneClient {
             if self.config.borrow().is_none() {
                 return Ok(());
             }
-            let owner = self.socket.display().to_string();
+            let owner = self.program.socket.display().to_string();
             let left = engine_networks::remove_others(&self.engine, &owner, |_| false).await;
             let cleared = self.clear().await;
             self.config.send_replace(None);

@@ -30,8 +30,6 @@ pub(super) async fn bootstrap(
     description: NodeDescription,
     here: Member,
 ) -> Result<(Member, Identity, RunningManager), MembershipError> {
-    let disk_error =
-        |what, e: &dyn std::fmt::Display| MembershipError::Disk { what, why: e.to_string() };
     // A failed start removes the manager's state and the certificates, so they must be its own.
     let folder = parts.config.data_dir.join(crate::supervise::MANAGER_FOLDER);
     if folder.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
@@ -50,9 +48,9 @@ pub(super) async fn bootstrap(
     };
     let file = parts.config.data_dir.join("start.json");
     let bytes =
-        serde_json::to_vec(&start).map_err(|e| disk_error("the new cluster's settings", &e))?;
+        serde_json::to_vec(&start).map_err(MembershipError::disk("the new cluster's settings"))?;
     disk::write(&file, &bytes, Care::Quick)
-        .map_err(|e| disk_error("the new cluster's settings", &e))?;
+        .map_err(MembershipError::disk("the new cluster's settings"))?;
     let mut member = Member { managers: vec![address::of_manager(&here)], ..here };
     let orchestrator = parts.orchestrator(&member)?;
     let started = orchestrator.bootstrap(&file).await;
@@ -69,7 +67,7 @@ pub(super) async fn bootstrap(
     let identity = parts.certs.load()?;
     member.node = identity.subject.node;
     member.cluster = identity.subject.cluster;
-    parts.local_store.save_member(&member).map_err(|e| disk_error("the ledger", &e))?;
+    parts.local_store.save_member(&member).map_err(MembershipError::disk("the ledger"))?;
     tracing::info!(node = %member.node, cluster = %member.cluster, "started a cluster");
     Ok((member, identity, running))
 }
@@ -83,9 +81,7 @@ pub(super) async fn join(
     availability: Availability,
     here: Member,
 ) -> Result<(Member, Identity), MembershipError> {
-    let wrong =
-        |what, e: &dyn std::fmt::Display| MembershipError::Disk { what, why: e.to_string() };
-    let (key_pem, csr_pem) = new_request().map_err(|e| wrong("a key", &e))?;
+    let (key_pem, csr_pem) = new_request().map_err(MembershipError::disk("a key"))?;
     let request = JoinRequest {
         token: token.to_string(),
         csr_pem,
@@ -110,8 +106,7 @@ pub(super) async fn join(
         let unreachable = matches!(problem, ConnectionError::Unreachable { .. });
         MembershipError::Link { problem, hint: if unreachable { UNREACHABLE } else { "" } }
     })?;
-    let Certificate { cert_pem, ca_pem, .. } = &reply.certificate;
-    let identity = Identity::new(cert_pem, &key_pem, ca_pem)?;
+    let identity = install(parts, &reply.certificate, &key_pem)?;
     let mut managers: Vec<String> = reply.managers.into_values().collect();
     for remote in remotes {
         if !managers.contains(remote) {
@@ -119,8 +114,7 @@ pub(super) async fn join(
         }
     }
     let member = Member { node: reply.node, cluster: identity.subject.cluster, managers, ..here };
-    parts.certs.save(cert_pem, &key_pem, ca_pem).map_err(|e| wrong("the certificates", &e))?;
-    parts.local_store.save_member(&member).map_err(|e| wrong("the ledger", &e))?;
+    parts.local_store.save_member(&member).map_err(MembershipError::disk("the ledger"))?;
     tracing::info!(node = %member.node, cluster = %member.cluster, role = reply.role.name(), "joined");
     Ok((member, identity))
 }
@@ -139,9 +133,7 @@ pub(super) async fn renew(
     identity: &Identity,
     managers: &[String],
 ) -> Result<Identity, MembershipError> {
-    let wrong =
-        |what, e: &dyn std::fmt::Display| MembershipError::Disk { what, why: e.to_string() };
-    let (key_pem, csr_pem) = new_request().map_err(|e| wrong("a key", &e))?;
+    let (key_pem, csr_pem) = new_request().map_err(MembershipError::disk("a key"))?;
     let request = RenewRequest { csr_pem };
     let mut last = None;
     for manager in managers {
@@ -152,14 +144,7 @@ pub(super) async fn renew(
                 .await
         };
         match exchange.await {
-            Ok(Certificate { cert_pem, ca_pem, .. }) => {
-                let renewed = Identity::new(&cert_pem, &key_pem, &ca_pem)?;
-                parts
-                    .certs
-                    .save(&cert_pem, &key_pem, &ca_pem)
-                    .map_err(|e| wrong("the certificates", &e))?;
-                return Ok(renewed);
-            }
+            Ok(certificate) => return install(parts, &certificate, &key_pem),
             Err(error) => last = Some(error),
         }
     }
@@ -174,18 +159,15 @@ pub(super) async fn rejoin(
     token: Option<&JoinToken>,
     managers: &[String],
 ) -> Result<Identity, MembershipError> {
-    let wrong = |e: &dyn std::fmt::Display| MembershipError::Disk {
-        what: "the certificates",
-        why: e.to_string(),
-    };
-    let mut anonymous = tls::client(parts.certs.load()?.roots, None).map_err(|e| wrong(&e))?;
+    let mut anonymous = tls::client(parts.certs.load()?.roots, None)
+        .map_err(MembershipError::disk("the certificates"))?;
     anonymous.alpn_protocols = vec![tls::ALPN_H2.to_vec()];
     let trust = token.map_or_else(|| anonymous.into(), |token| joining(&token.digest));
     let key_pem = read(&parts.certs.directory().join("node.key"))?;
     let request = RejoinRequest {
         token: token.map(ToString::to_string),
         cert_pem: read(&parts.certs.directory().join("node.crt"))?,
-        csr_pem: request_for(&key_pem).map_err(|e| wrong(&e))?,
+        csr_pem: request_for(&key_pem).map_err(MembershipError::disk("the certificates"))?,
     };
     let mut problem = no_manager();
     for manager in managers {
@@ -193,11 +175,7 @@ pub(super) async fn rejoin(
             ManagerConnection::open(manager, trust.clone()).await?.ask("/rejoin", &request).await
         };
         match exchange.await {
-            Ok(Certificate { cert_pem, ca_pem, .. }) => {
-                let renewed = Identity::new(&cert_pem, &key_pem, &ca_pem)?;
-                parts.certs.save(&cert_pem, &key_pem, &ca_pem).map_err(|e| wrong(&e))?;
-                return Ok(renewed);
-            }
+            Ok(certificate) => return install(parts, &certificate, &key_pem),
             Err(_) if matches!(problem, ConnectionError::Refused { .. }) => {}
             Err(error) => problem = error,
         }
@@ -219,4 +197,11 @@ fn no_manager() -> ConnectionError {
         address: String::from("(none known)"),
         why: String::from("no manager is known"),
     }
+}
+
+/// Checks a new certificate, and saves it with its key.
+fn install(parts: &NodeParts, new: &Certificate, key: &str) -> Result<Identity, MembershipError> {
+    let identity = Identity::new(&new.cert_pem, key, &new.ca_pem)?;
+    let saved = parts.certs.save(&new.cert_pem, key, &new.ca_pem);
+    saved.map(|()| identity).map_err(MembershipError::disk("the certificates"))
 }

@@ -67,6 +67,11 @@ pub enum MembershipError {
 }
 
 impl MembershipError {
+    /// For `map_err`: `what` could not be written.
+    pub(super) fn disk<E: ToString>(what: &'static str) -> impl FnOnce(E) -> MembershipError {
+        move |error| MembershipError::Disk { what, why: error.to_string() }
+    }
+
     /// The HTTP status of the error response.
     #[must_use]
     pub fn status(&self) -> u16 {

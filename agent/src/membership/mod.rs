@@ -282,8 +282,7 @@ impl Membership {
         member.managers = vec![address::of_manager(&member)];
         let Some(old) = node.take() else { return Err(MembershipError::NotIn) };
         old.stop().await;
-        let saved = self.parts.local_store.save_member(&member);
-        saved.map_err(|e| MembershipError::Disk { what: "the ledger", why: e.to_string() })?;
+        self.parts.local_store.save_member(&member).map_err(MembershipError::disk("the ledger"))?;
         let alone = self.parts.orchestrator(&member)?.force_new_cluster().await;
         let identity = self.parts.certs.load()?;
         let error = match alone {
@@ -300,8 +299,7 @@ impl Membership {
             Err(error) => error.into(),
         };
         // Restore the previous membership.
-        let saved = self.parts.local_store.save_member(&known);
-        saved.map_err(|e| MembershipError::Disk { what: "the ledger", why: e.to_string() })?;
+        self.parts.local_store.save_member(&known).map_err(MembershipError::disk("the ledger"))?;
         *node = Some(self.start(known, identity, None)?);
         Err(error)
     }
@@ -403,7 +401,6 @@ impl Membership {
     }
 
     async fn clean_up(&self, node: RunningNode) -> Result<(), MembershipError> {
-        let wrong = |what, why: String| MembershipError::Disk { what, why };
         let member = node.member().clone();
         node.empty(LEAVE_TIMEOUT).await;
         node.send_goodbye(Farewell::ForGood).await;
@@ -415,8 +412,8 @@ impl Membership {
         if let Ok(orchestrator) = self.parts.orchestrator(&member) {
             orchestrator.wipe();
         }
-        self.parts.local_store.forget().map_err(|e| wrong("the ledger", e.to_string()))?;
-        self.parts.certs.remove().map_err(|e| wrong("the certificates", e.to_string()))?;
+        self.parts.local_store.forget().map_err(MembershipError::disk("the ledger"))?;
+        self.parts.certs.remove().map_err(MembershipError::disk("the certificates"))?;
         if let Err(error) = crate::task_logs::TaskLogs::remove_all(&self.parts.config.data_dir) {
             tracing::warn!(%error, "cannot remove the stored logs");
         }
@@ -425,7 +422,7 @@ impl Membership {
             tracing::warn!(%error, "cannot remove the cache of restic");
         }
         let usage = self.parts.config.data_dir.join(crate::monitor::USAGE_FILE);
-        crate::disk::remove(&usage).map_err(|e| wrong("the usage history", e.to_string()))?;
+        crate::disk::remove(&usage).map_err(MembershipError::disk("the usage history"))?;
         self.parts.view.send_replace(MembershipView::default());
         self.parts.is_clone.store(false, Ordering::Relaxed);
         tracing::info!(node = %member.node, "left the cluster");

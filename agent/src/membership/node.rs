@@ -204,10 +204,7 @@ impl RunningNode {
             farewell: node.farewell.subscribe(),
             main: Handle::current(),
         };
-        session::spawn(session, stop).map_err(|e| MembershipError::Disk {
-            what: "the session's thread",
-            why: e.to_string(),
-        })?;
+        session::spawn(session, stop).map_err(MembershipError::disk("the session's thread"))?;
         parts.view.send_replace(MembershipView {
             member: Some(member),
             role,

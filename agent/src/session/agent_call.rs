@@ -58,31 +58,33 @@ pub(super) async fn serve(
     logs: &TaskLogs,
     net: &dyn Networking,
 ) -> io::Result<AgentResponse> {
-    Ok(match path {
-        CONNECT => AgentResponse::Raw(connect(engine, serde_json::from_slice(body)?).await?),
+    let json = match path {
+        CONNECT => {
+            return connect(engine, serde_json::from_slice(body)?).await.map(AgentResponse::Raw);
+        }
         TRAFFIC => {
             let services: BTreeSet<ServiceId> = serde_json::from_slice(body)?;
             let mut traffic = net.traffic().await;
             if let Some(traffic) = &mut traffic {
                 traffic.services.retain(|id, _| services.contains(id));
             }
-            AgentResponse::Json(serde_json::to_vec(&traffic)?)
+            serde_json::to_vec(&traffic)
         }
         ACCESS_LOG => {
             let log = net.access_log(serde_json::from_slice(body)?).await;
             let log = log.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
-            AgentResponse::Json(serde_json::to_vec(&log)?)
+            serde_json::to_vec(&log)
         }
         MESH_PATHS => {
             let paths = net.mesh_paths().await;
             let paths = paths.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
-            AgentResponse::Json(serde_json::to_vec(&paths)?)
+            serde_json::to_vec(&paths)
         }
         VOLUME_SIZES => {
             let sizes = super::volume_sizes::measure(engine, serde_json::from_slice(body)?).await?;
             let sizes =
                 VolumeSizes::from_iter(sizes.into_iter().map(|(name, it)| (name, it.bytes)));
-            AgentResponse::Json(serde_json::to_vec(&sizes)?)
+            serde_json::to_vec(&sizes)
         }
         INSPECT_COPIES => {
             let names = serde_json::from_slice(body)?;
@@ -91,25 +93,24 @@ pub(super) async fn serve(
             let local = local.map(|(name, _)| name.clone()).collect();
             let sizes = super::volume_sizes::measure(engine, local).await.unwrap_or_default();
             found.iter_mut().for_each(|(name, it)| it.usage = sizes.get(name).copied());
-            AgentResponse::Json(serde_json::to_vec(&found)?)
+            serde_json::to_vec(&found)
         }
         COMPARE_PATHS => {
             let found = super::compare_paths::compare_all(serde_json::from_slice(body)?).await?;
-            AgentResponse::Json(serde_json::to_vec(&found)?)
+            serde_json::to_vec(&found)
         }
-        LOGS => AgentResponse::Json(serde_json::to_vec(
-            &logs.search(serde_json::from_slice(body)?).await?,
-        )?),
+        LOGS => serde_json::to_vec(&logs.search(serde_json::from_slice(body)?).await?),
         TRAFFIC_HISTORY => {
             let steps = usage.lock().traffic.steps(&serde_json::from_slice(body)?);
-            AgentResponse::Json(serde_json::to_vec(&steps)?)
+            serde_json::to_vec(&steps)
         }
         USAGE_HISTORY => {
             let points = usage.lock().history(&serde_json::from_slice(body)?);
-            AgentResponse::Json(serde_json::to_vec(&points)?)
+            serde_json::to_vec(&points)
         }
-        _ => AgentResponse::Json(serde_json::to_vec(&usage.lock().current())?),
-    })
+        _ => serde_json::to_vec(&usage.lock().current()),
+    };
+    Ok(AgentResponse::Json(json?))
 }
 
 /// Connects from inside the container's network namespace, so the image needs no tool for it.

@@ -14,7 +14,7 @@ use hyper::body::{Frame, Incoming};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use transport::backoff::Backoff;
-use transport::client::{BoxError, HttpBody, full};
+use transport::client::{BoxError, HttpBody, boxed, full};
 
 use super::reply::Reply;
 use super::route::{self, VersionedPath};
@@ -89,16 +89,16 @@ async fn merged(engine: EventSource, cluster: EventSource) -> Result<Reply, Repl
     // A filter that only the engine knows matches no event of the cluster.
     let is_local_only = opened.as_ref().map_or(has_end, |it| !it.status().is_success());
     if !local.status().is_success() || is_local_only {
-        return Ok(local.map(proxy::boxed));
+        return Ok(local.map(boxed));
     }
     let (lines, queue) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
-        let of_engine = copy_lines(proxy::boxed(local.into_body()), &lines, None);
+        let of_engine = copy_lines(boxed(local.into_body()), &lines, None);
         let of_cluster = async {
             let mut backoff = BACKOFF;
             loop {
                 if let Some(response) = opened.take().filter(|it| it.status().is_success()) {
-                    return copy_lines(proxy::boxed(response.into_body()), &lines, None).await;
+                    return copy_lines(boxed(response.into_body()), &lines, None).await;
                 }
                 backoff.pause().await;
                 opened = cluster.try_open().await;

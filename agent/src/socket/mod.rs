@@ -257,7 +257,7 @@ impl Socket {
             },
             Route::Metrics => {
                 let page = crate::exporter::page(&self.membership).await;
-                Ok(reply::typed(model::metrics::CONTENT_TYPE, page))
+                Ok(transport::client::response(StatusCode::OK, model::metrics::CONTENT_TYPE, page))
             }
             Route::Manager => match self.manager().map(UnixEndpoint::awaiting_restart) {
                 Ok(manager) => {

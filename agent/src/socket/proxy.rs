@@ -7,16 +7,11 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use transport::client::{HttpBody, full};
+use transport::client::{HttpBody, boxed, full};
 
 use super::reply::{Reply, message};
 use crate::engine::EngineError;
 use crate::engine::http::{KeptConnection, UnixEndpoint};
-
-/// Boxes an incoming body for forwarding.
-pub(super) fn boxed(body: Incoming) -> HttpBody {
-    body.map_err(|e| Box::new(e) as Box<dyn std::error::Error + Send + Sync>).boxed()
-}
 
 /// Sends the request to `endpoint` under another path. When the client disconnects, the response
 /// body is dropped, and with it the connection.
@@ -58,7 +53,7 @@ pub(super) async fn naming_full_disk(response: Reply, data_dir: &std::path::Path
     if !status.is_server_error() || !rustix::fs::statvfs(data_dir).is_ok_and(is_full) {
         return response;
     }
-    let body = http_body_util::BodyExt::collect(response.into_body()).await;
+    let body = response.into_body().collect().await;
     let text = crate::engine::http::message_of(&body.map(|it| it.to_bytes()).unwrap_or_default());
     message(
         status,

@@ -7,32 +7,19 @@ use model::api::API_VERSION;
 use model::spec::Role;
 use serde::Serialize;
 use serde_json::json;
-use transport::client::{HttpBody, full};
+use transport::client::{HttpBody, full, response};
 
 use crate::membership::MembershipView;
 
 /// An HTTP response.
 pub(super) type Reply = Response<HttpBody>;
 
-/// Docker's clients show the message only if the type is exactly this.
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
-
 const SERVER_NAME: &str = concat!("swarmctl/", env!("CARGO_PKG_VERSION"), " (linux)");
 
 /// A JSON response.
 pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Reply {
-    let text = serde_json::to_vec(value).unwrap_or_default();
-    let mut response = Response::new(full(text));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, JSON);
-    response
-}
-
-/// A text response with the given content type.
-pub(super) fn typed(kind: &'static str, text: String) -> Reply {
-    let mut response = Response::new(full(text));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    response
+    // Docker's clients show the message only if the type is exactly this.
+    response(status, "application/json", serde_json::to_vec(value).unwrap_or_default())
 }
 
 /// An error in Docker's format.

@@ -31,6 +31,7 @@ use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
 
+use crate::clock::now;
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
 use crate::engine::{ContainerEvent, ContainerState, Docker, EngineResult};
@@ -447,8 +448,4 @@ fn log_report(report: &TaskReport, orders: &Orders) {
 
 fn observed(seen: Option<ContainerState>) -> Observed {
     seen.map_or(Observed::Absent, |s| Observed::Present(s.container))
-}
-
-fn now() -> Timestamp {
-    crate::clock::now()
 }

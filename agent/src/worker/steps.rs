@@ -8,6 +8,7 @@ use model::spec::{Hook, NetworkAttachmentConfig};
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::JobError;
 use tokio::time::timeout;
+use transport::client::error_chain;
 
 use super::identity::ContainerIdentity;
 use super::{WorkerTools, observed};
@@ -149,7 +150,7 @@ async fn act(
                 tools.logs.finish(task).await;
                 engine.remove(container).await?;
             }
-            tools.files.remove(task).map_err(|e| StepError::Unknown(chain(&e)))?;
+            tools.files.remove(task).map_err(|e| StepError::Unknown(error_chain(&e)))?;
             Ok(After::NotLooked)
         }
         TaskStep::Abandon => Ok(After::NotLooked),
@@ -166,7 +167,7 @@ async fn start(
         && let Some(seen) = engine.inspect(container).await?
     {
         let allowed = tools.files.allow_start(order.id, &seen.stop_signal);
-        allowed.map_err(|error| StepError::Refused(chain(&error)))?;
+        allowed.map_err(|error| StepError::Refused(error_chain(&error)))?;
     }
     engine.start(container).await?;
     let seen = engine.inspect(container).await?;
@@ -239,14 +240,17 @@ async fn make(
     let files = tools
         .files
         .ensure(order, orders, &host)
-        .map_err(|error| StepError::Refused(chain(&error)))?;
+        .map_err(|error| StepError::Refused(error_chain(&error)))?;
     let socket = tools.socket.clone();
     let given = CreateInputs { networks, files, socket, known: known_tasks(tools, order) };
     let named = SlotVolumes::of(&tools.engine, order).named().await?;
     let mut made =
         create::container(&named, &given).map_err(|error| StepError::Refused(error.to_string()))?;
     if model::lease::of(&order.spec).is_some() {
-        tools.files.mount_lease(&mut made).map_err(|error| StepError::Refused(chain(&error)))?;
+        tools
+            .files
+            .mount_lease(&mut made)
+            .map_err(|error| StepError::Refused(error_chain(&error)))?;
     }
     Ok(tools.engine.create(made).await?)
 }
@@ -280,16 +284,4 @@ async fn run_hook(engine: &Docker, container: &str, hook: &Hook) -> Result<(), S
     let printed = end.output.trim();
     let colon = if printed.is_empty() { "" } else { ": " };
     Err(StepError::Refused(format!("exit code {}{colon}{printed}", end.exit_code)))
-}
-
-/// An error with its chain of causes.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }

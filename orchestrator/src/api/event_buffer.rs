@@ -123,7 +123,8 @@ impl EventBuffer {
     /// Buffers a state change.
     fn take(&self, change: StateChange) {
         let mut kept = self.kept.lock();
-        let step = match change {
+        let reset = matches!(change, StateChange::Reset(_));
+        let (after, touched, events) = match change {
             StateChange::Applied { after, applied } => {
                 let mut touched = BTreeMap::new();
                 let changes = applied.iter().flat_map(|a| a.changes.iter());
@@ -149,28 +150,17 @@ impl EventBuffer {
                 kept.events.extend(events.iter().cloned());
                 let surplus = kept.events.len().saturating_sub(MAX_EVENTS);
                 kept.events.drain(..surplus);
-                BufferedChanges {
-                    after,
-                    touched,
-                    events,
-                    reset: false,
-                    rendered: Default::default(),
-                }
+                (after, touched, events)
             }
             StateChange::Reset(after) => {
                 kept.from = after.revision().0;
                 kept.changes.clear();
                 kept.number = 0;
-                BufferedChanges {
-                    after,
-                    touched: Vec::new(),
-                    events: Vec::new(),
-                    reset: true,
-                    rendered: Default::default(),
-                }
+                (after, Vec::new(), Vec::new())
             }
         };
-        kept.now = step.after.clone();
+        kept.now = after.clone();
+        let step = BufferedChanges { after, touched, events, reset, rendered: Default::default() };
         self.reached.send_replace(kept.now.revision().0);
         // Having no subscribers is fine. Sent under the lock, so that new positions have no gap.
         let _ = self.steps.send(Arc::new(step));

@@ -1,12 +1,9 @@
 //! `/events`: what happened to services, nodes, networks, secrets and configs, in Docker's format.
 
-use std::time::{Duration, SystemTime};
-
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use model::Timestamp;
 use model::api::{Actor, Event};
 use model::object::{Node, Service};
 use model::spec::{Labels, ModeKind};
@@ -22,6 +19,7 @@ use super::error::ApiError;
 use super::event_buffer::StackEvent;
 use super::filter::Filters;
 use super::request::Params;
+use crate::host::clock;
 
 const FILTERS: &[&str] = &[
     "config",
@@ -43,15 +41,10 @@ const FILTERS: &[&str] = &[
 /// Lines queued for a slow client.
 const QUEUE: usize = 64;
 
-/// The host's clock.
-pub(super) fn now() -> Timestamp {
-    SystemTime::now().into()
-}
-
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let filters = params.filters(FILTERS)?;
-    let since = params.time("since", now())?;
-    let until = params.time("until", now())?;
+    let since = params.time("since", clock())?;
+    let until = params.time("until", clock())?;
     // Without a leader, this manager's buffer is the best there is.
     let buffer = api.event_buffer().await.unwrap_or(&api.0.event_buffer);
     let (past, mut place) = buffer.with_events();
@@ -66,14 +59,15 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
                 && (event.r#type == "node" || caller.sees_stack(stack.as_deref()))
         };
         // Without `since` no past events are requested.
-        for event in past.iter().filter(|_| since.is_some() || until.is_some_and(|u| u <= now())) {
+        for event in past.iter().filter(|_| since.is_some() || until.is_some_and(|u| u <= clock()))
+        {
             if is_wanted(event) && lines.send(Ok(line(&event.event))).await.is_err() {
                 return;
             }
         }
         let ends = async {
             match until {
-                Some(until) => tokio::time::sleep(span(now(), until)).await,
+                Some(until) => tokio::time::sleep(until.since(clock()).into()).await,
                 None => std::future::pending().await,
             }
         };
@@ -100,10 +94,6 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     });
     let body = Body::from_stream(ReceiverStream::new(queue));
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
-}
-
-fn span(from: Timestamp, to: Timestamp) -> Duration {
-    Duration::from_millis(to.since(from).0)
 }
 
 fn line(event: &Event) -> Bytes {

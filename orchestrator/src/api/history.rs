@@ -113,27 +113,21 @@ async fn follow(
 
 impl HistoryQuery {
     fn parse(params: Params) -> Result<HistoryQuery, ApiError> {
-        let invalid = |name: &str, expected: &str| {
-            ApiError::bad_request(format!(
-                "invalid {name} {:?}: expected {expected}",
-                params.text(name)
-            ))
-        };
         if !params.list("kinds").all(|kind| HISTORY_KINDS.contains(&kind)) {
-            return Err(invalid("kinds", &HISTORY_KINDS.join(", ")));
+            return Err(params.invalid("kinds", &HISTORY_KINDS.join(", ")));
         }
         Ok(HistoryQuery {
             since: params.time("since", clock())?.unwrap_or_default(),
             until: params.time("until", clock())?.unwrap_or(Timestamp(u64::MAX)),
             limit: match params.text("limit") {
                 "" => usize::MAX,
-                text => text.parse().map_err(|_| invalid("limit", "a number"))?,
+                text => text.parse().map_err(|_| params.invalid("limit", "a number"))?,
             },
             level: match params.text("level") {
                 "" | "info" => HistoryLevel::Info,
                 "warning" => HistoryLevel::Warning,
                 "error" => HistoryLevel::Error,
-                _ => return Err(invalid("level", "info, warning or error")),
+                _ => return Err(params.invalid("level", "info, warning or error")),
             },
             params,
             caller: caller::current(),

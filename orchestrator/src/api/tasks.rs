@@ -110,8 +110,7 @@ fn wanted(state: &state::State, task: &Task, filters: &Filters) -> bool {
     // The planner promptly deletes a removed service's ended tasks. `docker stack rm` counts ended
     // tasks, and waits forever if some are gone by its next poll.
     let is_gone = service.is_none_or(|s| s.removed.is_some()) && task.status.state.is_terminal();
-    let is_job = service
-        .is_some_and(|s| s.spec.mode.replicated_job.is_some() || s.spec.mode.global_job.is_some());
+    let is_job = service.is_some_and(|s| render::is_job(&s.spec));
     !is_gone
         && filters.any("id", |value| task.id.to_string().starts_with(value))
         && filters.any("name", |value| render::task_name(state, task).starts_with(value))

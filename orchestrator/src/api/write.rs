@@ -10,14 +10,15 @@ use orchestrator_core::access::audit;
 use orchestrator_core::admission::{self, Admitted, Context, Request};
 use orchestrator_core::command::{AppliedEntry, Command, CommandError, ObjectKind, Response};
 
-use super::{Api, ApiError, caller, events};
+use super::{Api, ApiError, caller};
+use crate::host::clock;
 
 /// How often an update is admitted while automatic steps overtake it on its way to the log.
 const MAX_ATTEMPTS: u32 = 4;
 
 /// The context of a request that is admitted now.
 pub(super) fn context() -> Context {
-    crate::site_certificates::context(events::now())
+    crate::site_certificates::context(clock())
 }
 
 /// A write that has taken effect.

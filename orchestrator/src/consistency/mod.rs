@@ -240,7 +240,7 @@ impl Consistency {
 }
 
 fn target(member: &Member, class: ConnectionClass) -> ManagerTarget {
-    ManagerTarget { node: Some(member.node), address: member.address.clone(), class }
+    ManagerTarget::new(member.node, &member.address, class)
 }
 
 fn failed(error: impl ToString) -> TransferError {

@@ -15,7 +15,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use model::lifecycle::{Desired, TaskState};
 use model::object::{Node, Service, Task};
-use model::spec::{Availability, Labels, Protocol};
+use model::spec::{Labels, Protocol};
 use orchestrator_core::State;
 use serde::{Deserialize, Serialize};
 
@@ -213,7 +213,7 @@ fn of_node(labels: &mut BTreeMap<String, String>, node: &Node) {
         ("node_hostname", description.hostname.clone()),
         ("node_address", description.address.clone()),
         ("node_role", node.spec.role.name().to_owned()),
-        ("node_availability", availability(node.spec.availability).to_owned()),
+        ("node_availability", node.spec.availability.name().to_owned()),
         ("node_status", node.status.state.name().to_owned()),
         ("node_engine_version", description.engine.version.clone()),
         ("node_platform_os", description.platform.os.clone()),
@@ -222,14 +222,6 @@ fn of_node(labels: &mut BTreeMap<String, String>, node: &Node) {
         labels.insert(format!("{META}{name}"), value);
     }
     add_all(labels, "node_label_", &node.spec.labels);
-}
-
-pub(super) fn availability(availability: Availability) -> &'static str {
-    match availability {
-        Availability::Active => "active",
-        Availability::Pause => "pause",
-        Availability::Drain => "drain",
-    }
 }
 
 /// Labels under names that Prometheus takes: letters, digits, underscores.

@@ -153,11 +153,8 @@ pub fn of_state(state: &State) -> String {
     page.all(&NODES, nodes.into_iter().map(|((role, state), n)| (vec![role, state], n)));
     page.begin(&NODE_READY);
     for node in state.nodes() {
-        let labels = [
-            &*node.id.to_string(),
-            &node.description.hostname,
-            discovery::availability(node.spec.availability),
-        ];
+        let labels =
+            [&*node.id.to_string(), &node.description.hostname, node.spec.availability.name()];
         page.sample(&NODE_READY, &labels, flag(node.status.state == NodeState::Ready));
     }
     page.begin(&TUNNEL_CLOSED);

@@ -231,11 +231,7 @@ pub async fn open_at(
     body: RequestBody,
 ) -> Result<Stream, StreamError> {
     let relay = |why: String| StreamError::Relay(format!("the leading manager: {why}"));
-    let target = ManagerTarget {
-        node: Some(leader.node),
-        address: leader.address.clone(),
-        class: ConnectionClass::Streams,
-    };
+    let target = ManagerTarget::new(leader.node, &leader.address, ConnectionClass::Streams);
     let first = encode(request).map_err(|e| relay(e.to_string()))?;
     let (input, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let first = stream::iter([Ok::<_, std::io::Error>(Bytes::from(first))]);

@@ -51,6 +51,13 @@ pub struct ManagerTarget {
     pub class: ConnectionClass,
 }
 
+impl ManagerTarget {
+    /// A manager that must prove to be `node`.
+    pub(crate) fn new(node: NodeId, address: &str, class: ConnectionClass) -> ManagerTarget {
+        ManagerTarget { node: Some(node), address: address.to_owned(), class }
+    }
+}
+
 /// Why a call to another manager failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {

@@ -26,6 +26,7 @@ use self::source::{LogItem, LogSource};
 use super::error::ApiError;
 use super::request::Params;
 use super::{Api, lookup, stacks, tasks};
+use crate::host::clock;
 
 /// Frames queued for a slow client, and lines queued for the merge.
 const QUEUE: usize = 256;
@@ -123,7 +124,7 @@ fn log_query(params: &Params) -> Result<LogQuery, ApiError> {
     if !stdout && !stderr {
         return Err(ApiError::bad_request("Bad parameters: you must choose at least one stream"));
     }
-    let since = params.time("since", super::events::now())?;
+    let since = params.time("since", clock())?;
     let tail = match params.text("tail") {
         number if number.parse::<u64>().is_ok() => number.to_owned(),
         // Like the engine, treat anything but a number as `all`.
@@ -294,7 +295,7 @@ impl LogWriter {
         }
         let text =
             format!("{}{}: {why})\n", model::api::MISSING_LOG_MARKER, self.name).into_bytes();
-        let time = model::api::Moment(super::events::now()).to_string();
+        let time = model::api::Moment(clock()).to_string();
         self.line(LogLine { stream: 2, time, text }, frames).await
     }
 }

@@ -14,10 +14,11 @@ use tokio::sync::mpsc;
 use transport::backoff::Backoff;
 
 use super::{ClientGone, LogQuery, engine_time};
+use crate::api::Api;
 use crate::api::error::ApiError;
 use crate::api::node_call::NodeCall;
-use crate::api::{Api, events};
 use crate::backend::NodeStream;
+use crate::host::clock;
 
 /// Before an interrupted log is requested again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
@@ -61,7 +62,7 @@ impl LogSource {
                 Ok(stream) => {
                     if tail == "0" {
                         // From here on nothing is past, also if no line arrives before a break.
-                        (after, tail) = (engine_time(events::now()), "all".to_owned());
+                        (after, tail) = (engine_time(clock()), "all".to_owned());
                     }
                     let before = after.clone();
                     let Ok(false) = self.forward(stream.body, &mut after, &items).await else {

@@ -10,7 +10,7 @@ const SECOND: i64 = 1_000_000_000;
 /// The spec with every default spelled out.
 pub(in crate::api) fn with_defaults(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
-    let is_job = spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some();
+    let is_job = super::is_job(&spec);
     if let Some(container) = &mut spec.task_template.container_spec {
         container.stop_grace_period.get_or_insert(10 * SECOND);
         container.dns_config.get_or_insert_with(DnsConfig::default);

@@ -25,7 +25,7 @@ pub(super) use task::{TaskView, node_of};
 
 use model::api::{Config, Secret};
 use model::object;
-use model::spec::SecretSpec;
+use model::spec::{SecretSpec, ServiceSpec};
 
 /// Which set of state names to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,4 +63,8 @@ pub(super) fn config(config: &object::Config) -> Config {
         updated_at: config.meta.updated_at.into(),
         spec: config.spec.clone(),
     }
+}
+
+pub(super) fn is_job(spec: &ServiceSpec) -> bool {
+    spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some()
 }

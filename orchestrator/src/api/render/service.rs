@@ -78,8 +78,7 @@ fn automation(service: &object::Service) -> Option<ServiceAutomation> {
 
 /// A job's status, which clients require.
 fn job_status(service: &object::Service) -> Option<JobStatus> {
-    let is_job =
-        service.spec.mode.replicated_job.is_some() || service.spec.mode.global_job.is_some();
+    let is_job = super::is_job(&service.spec);
     is_job.then(|| {
         let job = service.job.unwrap_or_default();
         JobStatus {

@@ -4,11 +4,10 @@ use model::Millis;
 use model::api::{ClusterInfo, EncryptionState, EncryptionStatus, JoinTokens, Swarm};
 use model::object::Cluster;
 use model::spec::{ClusterSpec, DEFAULT_TASK_HISTORY, RaftSettings};
-use model::wire::join::JoinToken;
 use model::wire::mesh::{Mesh, MeshPhase};
 
 use super::Authorities;
-use crate::ca::NODE_LIFETIME;
+use crate::ca::{NODE_LIFETIME, join_token};
 
 /// The spec with defaults filled in, as Docker's engine shows it.
 fn effective(spec: &ClusterSpec) -> ClusterSpec {
@@ -52,12 +51,9 @@ pub(in crate::api) fn cluster_info(cluster: &Cluster, authorities: &Authorities)
 /// The cluster with its join tokens.
 pub(in crate::api) fn swarm(cluster: &Cluster, authorities: &Authorities) -> Swarm {
     let digest = authorities.digest();
-    let token = |secret: &str| {
-        JoinToken { digest: digest.to_owned(), secret: secret.to_owned() }.to_string()
-    };
     let join_tokens = JoinTokens {
-        worker: token(&cluster.tokens.worker),
-        manager: token(&cluster.tokens.manager),
+        worker: join_token(digest, &cluster.tokens.worker),
+        manager: join_token(digest, &cluster.tokens.manager),
     };
     Swarm { info: cluster_info(cluster, authorities), join_tokens }
 }

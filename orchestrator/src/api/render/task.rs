@@ -50,9 +50,7 @@ impl<'a> TaskView<'a> {
     /// The task as clients see it.
     pub(in crate::api) fn show(&mut self, task: &object::Task) -> Task {
         let service = self.state.service(task.service);
-        let is_job = service.is_some_and(|s| {
-            s.spec.mode.replicated_job.is_some() || s.spec.mode.global_job.is_some()
-        });
+        let is_job = service.is_some_and(|s| super::is_job(&s.spec));
         Task {
             id: task.id.to_string(),
             version: task.meta.version.into(),

@@ -179,11 +179,7 @@ impl RaftPeers {
 
     /// The leader, on the connection for non-Raft requests.
     fn leader(&self, leader: &Leader) -> RaftPeer {
-        let target = ManagerTarget {
-            node: Some(leader.node),
-            address: leader.address.clone(),
-            class: ConnectionClass::Api,
-        };
+        let target = ManagerTarget::new(leader.node, &leader.address, ConnectionClass::Api);
         RaftPeer { target, peers: self.clone(), idle_stream: None }
     }
 }
@@ -235,11 +231,7 @@ impl RaftNetworkFactory<TypeConfig> for RaftPeers {
 
     async fn new_client(&mut self, target: Voter, node: &BasicNode) -> RaftPeer {
         self.moved(target.0, &node.addr);
-        let target = ManagerTarget {
-            node: Some(target.0),
-            address: node.addr.clone(),
-            class: ConnectionClass::Raft,
-        };
+        let target = ManagerTarget::new(target.0, &node.addr, ConnectionClass::Raft);
         RaftPeer { target, peers: self.clone(), idle_stream: None }
     }
 }
