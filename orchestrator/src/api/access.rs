@@ -2,7 +2,6 @@
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use model::Millis;
 use model::access::{
@@ -15,13 +14,11 @@ use orchestrator_core::command::{AccessChange, Command};
 use orchestrator_core::{admission, state};
 use sha2::{Digest as _, Sha256};
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::request::JsonBody;
 use super::{Api, caller, write};
 use crate::host::{clock, random};
 use crate::oidc::Issuer;
-
-type Done = Result<StatusCode, ApiError>;
 
 /// A token has 256 random bits, so a fast hash is enough.
 pub(super) fn digest(token: &str) -> String {
@@ -29,7 +26,7 @@ pub(super) fn digest(token: &str) -> String {
 }
 
 /// A new value for a token, and the change that stores its digest.
-pub(super) fn issue(token: ApiToken) -> Result<(IssuedToken, AccessChange), ApiError> {
+pub(super) fn issue(token: ApiToken) -> ApiResult<(IssuedToken, AccessChange)> {
     let mut bytes = [0; 32];
     random(&mut bytes).map_err(|error| ApiError::unavailable(error.to_string()))?;
     let issued = IssuedToken {
@@ -40,7 +37,7 @@ pub(super) fn issue(token: ApiToken) -> Result<(IssuedToken, AccessChange), ApiE
     Ok((issued, AccessChange::CreateToken { digest, token }))
 }
 
-async fn change(api: &Api, change: AccessChange) -> Done {
+async fn change(api: &Api, change: AccessChange) -> ApiResult<StatusCode> {
     api.propose(change.into()).await.map(|_| StatusCode::NO_CONTENT)
 }
 
@@ -50,7 +47,7 @@ pub(super) fn listed_tokens(state: &state::State) -> impl Iterator<Item = &ApiTo
     state.tokens().filter(move |it| it.provider.is_none() || it.expires_at > now)
 }
 
-pub(super) async fn tokens(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn tokens(State(api): State<Api>) -> ApiResult {
     let state = api.read().await?;
     let mut tokens = Vec::from_iter(listed_tokens(&state));
     tokens.sort_by_key(|it| (&it.provider, &it.user, it.created_at));
@@ -60,7 +57,7 @@ pub(super) async fn tokens(State(api): State<Api>) -> Result<Response, ApiError>
 pub(super) async fn create_token(
     State(api): State<Api>,
     JsonBody(request): JsonBody<TokenRequest>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let (TokenRequest { name, binding, expires_in }, now) = (request, clock());
     let (issued, creation) = issue(ApiToken {
         user: format!("token:{name}"),
@@ -74,11 +71,14 @@ pub(super) async fn create_token(
     Ok(json(StatusCode::CREATED, &issued))
 }
 
-pub(super) async fn revoke_token(State(api): State<Api>, Path(name): Path<String>) -> Done {
+pub(super) async fn revoke_token(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> ApiResult<StatusCode> {
     change(&api, AccessChange::RevokeToken { name }).await
 }
 
-pub(super) async fn grants(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn grants(State(api): State<Api>) -> ApiResult {
     let (state, caller) = (api.read().await?, caller::current());
     let visible =
         state.grants().filter(|it| ownership::sees_grants_of(&caller.permissions, &it.stack));
@@ -88,7 +88,7 @@ pub(super) async fn grants(State(api): State<Api>) -> Result<Response, ApiError>
 pub(super) async fn update_grants(
     State(api): State<Api>,
     JsonBody(update): JsonBody<GrantsUpdate>,
-) -> Done {
+) -> ApiResult<StatusCode> {
     change(&api, AccessChange::UpdateGrants(update)).await
 }
 
@@ -98,7 +98,7 @@ pub(super) fn without_secret(provider: &IdentityProvider) -> IdentityProvider {
     shown
 }
 
-pub(super) async fn providers(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn providers(State(api): State<Api>) -> ApiResult {
     let providers = Vec::from_iter(api.read().await?.providers().map(|it| without_secret(it)));
     Ok(json(StatusCode::OK, &providers))
 }
@@ -107,7 +107,7 @@ pub(super) async fn providers(State(api): State<Api>) -> Result<Response, ApiErr
 pub(super) async fn set_provider(
     State(api): State<Api>,
     JsonBody(mut spec): JsonBody<ProviderSpec>,
-) -> Done {
+) -> ApiResult<StatusCode> {
     let command = Command::from(AccessChange::SetProvider(spec.clone()));
     let _ = admission::admit(&*api.read().await?, command.into(), write::context())?;
     let issuer =
@@ -116,7 +116,10 @@ pub(super) async fn set_provider(
     change(&api, AccessChange::SetProvider(spec)).await
 }
 
-pub(super) async fn remove_provider(State(api): State<Api>, Path(name): Path<String>) -> Done {
+pub(super) async fn remove_provider(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> ApiResult<StatusCode> {
     change(&api, AccessChange::RemoveProvider { name }).await
 }
 
@@ -124,7 +127,7 @@ pub(super) async fn map(
     State(api): State<Api>,
     Path(provider): Path<String>,
     JsonBody(mapping): JsonBody<ClaimMapping>,
-) -> Done {
+) -> ApiResult<StatusCode> {
     change(&api, AccessChange::AddMapping { provider, mapping }).await
 }
 
@@ -132,6 +135,6 @@ pub(super) async fn unmap(
     State(api): State<Api>,
     Path(provider): Path<String>,
     JsonBody(mapping): JsonBody<ClaimMapping>,
-) -> Done {
+) -> ApiResult<StatusCode> {
     change(&api, AccessChange::RemoveMapping { provider, mapping }).await
 }

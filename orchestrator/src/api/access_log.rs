@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::NodeId;
 use model::api::{ACCESS_LOG_PAGE, AccessLogEntry, AccessLogPage};
 use model::routing::is_ingress_node;
@@ -12,7 +11,7 @@ use model::routing::status_range;
 use model::wire::access_log::{AccessLogCursor, AccessLogQuery, NodeAccessLog};
 use model::wire::agent_call::ACCESS_LOG;
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::node_call::{NodeCall, TIMEOUT, fetch_each};
 use super::request::Params;
 use super::{Api, caller, lookup};
@@ -21,7 +20,7 @@ use crate::host::clock;
 /// Bounds the memory of one request, and the cursor's length in a URL.
 const MAX_NODES: usize = 500;
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
     let (mut query, is_tail) = (query(&params)?, !params.text("tail").is_empty());
     let mut cursor = AccessLogCursor::parse(params.text("cursor"))
         .ok_or_else(|| params.invalid("cursor", "the Cursor of an earlier response"))?;
@@ -67,7 +66,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     Ok(json(StatusCode::OK, &page))
 }
 
-fn query(params: &Params) -> Result<AccessLogQuery, ApiError> {
+fn query(params: &Params) -> ApiResult<AccessLogQuery> {
     let given = |name| Some(params.text(name).to_owned()).filter(|text| !text.is_empty());
     let limit = given("tail").map_or(Some(ACCESS_LOG_PAGE), |text| text.parse().ok());
     let client = given("client").map(|text| text.parse()).transpose();

@@ -2,13 +2,12 @@
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::access::{AUDIT_PAGE, AuditPage, AuditRecord, matches_pattern};
 use orchestrator_core::access::audit;
 use orchestrator_core::command::{Batch, Command};
 
 use super::Api;
-use super::error::{ApiError, json};
+use super::error::{ApiResult, json};
 use super::request::{JsonBody, Params};
 use crate::host::clock;
 
@@ -17,7 +16,7 @@ pub(super) const OUTCOMES: [&str; 4] = ["ok", "denied", "failed", "unknown"];
 pub(super) async fn append(
     State(api): State<Api>,
     JsonBody(records): JsonBody<Vec<AuditRecord>>,
-) -> Result<StatusCode, ApiError> {
+) -> ApiResult<StatusCode> {
     let state = api.read().await?;
     audit::check_level(&state)?;
     let commands = records
@@ -29,7 +28,7 @@ pub(super) async fn append(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn page(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn page(State(api): State<Api>, params: Params) -> ApiResult {
     let number = |name| {
         let given = Some(params.text(name)).filter(|it| !it.is_empty());
         given.map(str::parse::<u64>).transpose().map_err(|_| params.invalid(name, "a number"))

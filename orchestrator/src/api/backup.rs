@@ -9,19 +9,16 @@ use orchestrator_core::admission::stack::{self, Jobs, RestoreMode};
 use orchestrator_core::backup;
 use orchestrator_core::command::{CommandError, Response as Done};
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::request::{JsonBody, Params};
 use super::write::context;
 use super::{Api, lookup, upgrade};
 
-pub(super) async fn take(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn take(State(api): State<Api>) -> ApiResult {
     Ok(respond(&backup::take(&*api.read().await?)))
 }
 
-pub(super) async fn replaced(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn replaced(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let node = lookup::node(&state, &id)?;
     let replaced = api.0.cluster.replaced_state(node.id).await;
@@ -39,7 +36,7 @@ pub(super) async fn restore(
     State(api): State<Api>,
     params: Params,
     JsonBody(backup): JsonBody<Backup>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let there = if params.flag("replace") { RestoreMode::Replace } else { RestoreMode::Refuse };
     let jobs = if params.flag("jobs") { Jobs::Run } else { Jobs::Leave };
     let state = api.read().await?;
@@ -58,7 +55,7 @@ async fn commit(
     api: &Api,
     batches: Vec<Admitted>,
     all: usize,
-) -> Result<Vec<Result<Done, CommandError>>, ApiError> {
+) -> ApiResult<Vec<Result<Done, CommandError>>> {
     let is_atomic = batches.len() == 1;
     let mut responses = Vec::with_capacity(all);
     for batch in batches {

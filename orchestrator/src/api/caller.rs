@@ -14,7 +14,7 @@ use orchestrator_core::State;
 use orchestrator_core::access::{Authorizer, ownership};
 use orchestrator_core::command::ObjectRef;
 
-use super::ApiError;
+use super::{ApiError, ApiResult};
 
 /// Characters of a name that are recorded.
 const MAX_NAME: usize = 128;
@@ -87,23 +87,19 @@ impl Caller {
         state: &State,
         object: ObjectRef,
         text: &str,
-    ) -> Result<(), ApiError> {
+    ) -> ApiResult<()> {
         self.require(self.sees(state, object), || {
             format!("{} {text} is not in your stacks", object.kind())
         })
     }
 
-    pub(super) fn require_role(&self, role: AccessRole, stack: &str) -> Result<(), ApiError> {
+    pub(super) fn require_role(&self, role: AccessRole, stack: &str) -> ApiResult<()> {
         self.require(self.permissions.allows(role, Some(stack)), || {
             format!("you are not a {role} of stack {}", stack.escape_debug())
         })
     }
 
-    pub(crate) fn require(
-        &self,
-        is_allowed: bool,
-        why: impl FnOnce() -> String,
-    ) -> Result<(), ApiError> {
+    pub(crate) fn require(&self, is_allowed: bool, why: impl FnOnce() -> String) -> ApiResult<()> {
         if is_allowed {
             return Ok(());
         }

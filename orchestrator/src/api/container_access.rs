@@ -5,7 +5,7 @@ use axum::extract::Request;
 use axum::http::{Method, header};
 use serde_json::{Map, Value};
 
-use super::{ApiError, caller, middleware};
+use super::{ApiError, ApiResult, caller, middleware};
 
 /// The fields of Docker's `ExecConfig`, without `Privileged`.
 const EXEC_FIELDS: [&str; 10] = [
@@ -22,7 +22,7 @@ const EXEC_FIELDS: [&str; 10] = [
 ];
 
 /// Returns the request to forward. `action` is the path after the container.
-pub(super) async fn of_container(action: &str, request: Request) -> Result<Request, ApiError> {
+pub(super) async fn of_container(action: &str, request: Request) -> ApiResult<Request> {
     let (caller, method) = (caller::current(), request.method());
     if caller.permissions.is_admin() {
         return Ok(request);
@@ -56,7 +56,7 @@ pub(super) async fn of_container(action: &str, request: Request) -> Result<Reque
 }
 
 /// The id of an exec has 256 random bits, so only those with access to its container know it.
-pub(super) fn of_exec(action: &str) -> Result<(), ApiError> {
+pub(super) fn of_exec(action: &str) -> ApiResult<()> {
     let caller = caller::current();
     caller.require(
         caller.permissions.is_admin() || matches!(action, "start" | "resize" | "json"),

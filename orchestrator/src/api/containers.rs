@@ -22,7 +22,7 @@ use model::wire::session::StreamRequest;
 use orchestrator_core::state;
 use serde_json::Value;
 
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::{Api, caller, container_access, raw_stream, render};
 use crate::backend::{NodeStream, StreamError};
 use crate::sessions::RequestBody;
@@ -54,7 +54,7 @@ pub(super) async fn of_container(
     State(api): State<Api>,
     Path(id): Path<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     of_container_below(State(api), Path((id, String::new())), request).await
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn of_container_below(
     State(api): State<Api>,
     Path((id, rest)): Path<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let (node, container) = find(&api, &id).await?;
     let request = container_access::of_container(&rest, request).await?;
     let creates_exec = rest == "exec" && request.method() == Method::POST;
@@ -78,7 +78,7 @@ pub(super) async fn of_exec(
     State(api): State<Api>,
     Path((id, rest)): Path<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     container_access::of_exec(&rest)?;
     let none = || ApiError::new(StatusCode::NOT_FOUND, format!("No such exec instance: {id}"));
     let (exec, node) = id.rsplit_once('.').ok_or_else(none)?;
@@ -90,7 +90,7 @@ pub(super) async fn of_exec(
 }
 
 /// The node and the full id of a container.
-async fn find(api: &Api, id: &str) -> Result<(NodeId, String), ApiError> {
+async fn find(api: &Api, id: &str) -> ApiResult<(NodeId, String)> {
     // The local state may be slightly stale, but it is available without a leader.
     let mut found = search(&api.0.cluster.state(), id)?;
     if found.is_none()
@@ -101,7 +101,7 @@ async fn find(api: &Api, id: &str) -> Result<(NodeId, String), ApiError> {
     found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("No such container: {id}")))
 }
 
-fn search(state: &state::State, id: &str) -> Result<Option<(NodeId, String)>, ApiError> {
+fn search(state: &state::State, id: &str) -> ApiResult<Option<(NodeId, String)>> {
     let place = |task: Option<&Arc<Task>>| {
         let Some(task) = task else { return Ok(None) };
         caller::current().authorizer(state).exec(task)?;
@@ -136,7 +136,7 @@ pub(super) async fn forward_to_engine(
     what: &str,
     rest: &str,
     mut request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let upgrade =
         request.headers().contains_key(header::UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let (head, body) = request.into_parts();
@@ -194,7 +194,7 @@ struct SentBody {
 }
 
 impl SentBody {
-    async fn buffered(body: Body) -> Result<SentBody, ApiError> {
+    async fn buffered(body: Body) -> ApiResult<SentBody> {
         let bytes = super::middleware::read_body(body).await?;
         let header = (header::CONTENT_LENGTH, bytes.len().to_string());
         Ok(SentBody { header, body: stream::iter([Ok(bytes)]).boxed() })
@@ -248,7 +248,7 @@ fn cannot_reach(api: &Api, node: NodeId, error: &StreamError) -> ApiError {
 }
 
 /// Appends the node to the exec id in a create response.
-async fn with_node(response: Response, node: NodeId) -> Result<Response, ApiError> {
+async fn with_node(response: Response, node: NodeId) -> ApiResult {
     let broken = |why: String| ApiError::new(StatusCode::BAD_GATEWAY, why);
     let (mut head, body) = response.into_parts();
     let bytes = axum::body::to_bytes(body, MAX_CREATED).await;

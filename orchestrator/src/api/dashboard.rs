@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::Api;
 use super::caller;
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::request::Params;
 
 /// How long another manager has to accept a connection.
@@ -82,10 +82,7 @@ async fn silent_managers(api: &Api) -> Vec<String> {
     futures_util::future::join_all(attempts).await.into_iter().flatten().collect()
 }
 
-pub(super) async fn asset(
-    Path(path): Path<String>,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
+pub(super) async fn asset(Path(path): Path<String>, headers: HeaderMap) -> ApiResult {
     let found = content(&path);
     let content = found.ok_or_else(ApiError::no_such_page)?;
     Ok(file(&path, content, &headers))

@@ -3,7 +3,6 @@
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::{ClusterStatus, IngressStatus};
 use model::object::{Revision, Service};
 use orchestrator_core::access::views;
@@ -12,13 +11,13 @@ use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, ingress, progres
 use orchestrator_core::{state, volumes};
 use transport::certificate::validity;
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::request::Params;
 use super::{Api, ClusterApi, caller, lookup, node_call, render, tasks};
 use crate::host::clock;
 use crate::operations::queries;
 
-pub(super) async fn status(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn status(State(api): State<Api>) -> ApiResult {
     let renewals = api.controllers().renewals.clone();
     let whole = assess(&*api.0.cluster, renewals).await?;
     let state = api.0.cluster.state();
@@ -33,7 +32,7 @@ pub(super) async fn status(State(api): State<Api>) -> Result<Response, ApiError>
 pub(crate) async fn assess(
     cluster: &dyn ClusterApi,
     renewals: Renewals,
-) -> Result<ClusterStatus, ApiError> {
+) -> ApiResult<ClusterStatus> {
     let (state, members) = (cluster.read().await?, cluster.members());
     let now = clock().max(state.clock());
     // It visits every task, which must not hold up other requests.
@@ -46,7 +45,7 @@ pub(crate) async fn assess(
     status.await.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))
 }
 
-pub(super) async fn ingress(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn ingress(State(api): State<Api>) -> ApiResult {
     let state = api.read().await?;
     Ok(json(
         StatusCode::OK,
@@ -54,7 +53,7 @@ pub(super) async fn ingress(State(api): State<Api>) -> Result<Response, ApiError
     ))
 }
 
-pub(super) async fn retry_orders(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn retry_orders(State(api): State<Api>) -> ApiResult {
     // Only the leader's controllers order certificates.
     api.read().await?;
     let mut hosts = Vec::new();
@@ -71,7 +70,7 @@ fn ingress_status(api: &Api, state: &state::State) -> IngressStatus {
 pub(super) async fn explain(
     State(api): State<Api>,
     Path((kind, id)): Path<(String, String)>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     let now = clock().max(state.clock());
     let caller = caller::current();
@@ -116,7 +115,7 @@ pub(super) async fn progress(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     let service = lookup::service(&state, &id)?;
     let trial = api.controllers().trials.explain(&state, service);
@@ -137,10 +136,7 @@ pub(super) async fn progress(
 }
 
 /// From a service's previous spec to its current one.
-pub(super) async fn diff(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn diff(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let service = render::service(&state, lookup::service(&state, &id)?);
     let changed = service.previous_spec.map(|previous| diff::fields(&previous, &service.spec));

@@ -4,7 +4,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use model::api::ErrorBody;
 
-pub use crate::backend::ApiError;
+pub use crate::backend::{ApiError, ApiResult};
 
 /// The full error response, with Docker's wording or ours.
 pub(super) fn body(error: &ApiError, in_dockers_words: bool) -> Response {

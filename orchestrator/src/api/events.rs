@@ -3,7 +3,7 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use model::api::{Actor, Event};
 use model::object::{Node, Service};
 use model::spec::{Labels, ModeKind};
@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::Api;
 use super::caller;
-use super::error::ApiError;
+use super::error::ApiResult;
 use super::event_buffer::StackEvent;
 use super::filter::Filters;
 use super::request::Params;
@@ -41,7 +41,7 @@ const FILTERS: &[&str] = &[
 /// Lines queued for a slow client.
 const QUEUE: usize = 64;
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     let since = params.time("since", clock())?;
     let until = params.time("until", clock())?;

@@ -4,7 +4,6 @@ use std::ops::Bound;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::Id;
 use model::api::{Config, Secret};
 use model::spec::{ConfigSpec, SecretSpec};
@@ -13,7 +12,7 @@ use orchestrator_core::command::ObjectRef;
 use orchestrator_core::state;
 use serde::Serialize;
 
-use super::error::{ApiError, json};
+use super::error::{ApiResult, json};
 use super::request::{JsonBody, Params};
 use super::{Api, caller, lookup, page, render};
 
@@ -24,7 +23,7 @@ pub(super) trait FileKind: Serialize + Sized {
     type Spec: FileSpec;
 
     fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self>;
-    fn find(state: &state::State, text: &str) -> Result<(Id, Self), ApiError>;
+    fn find(state: &state::State, text: &str) -> ApiResult<(Id, Self)>;
     fn id_and_spec(&self) -> (&str, &Self::Spec);
 }
 
@@ -39,7 +38,7 @@ impl FileKind for Secret {
             .map(|secret| render::secret(secret))
     }
 
-    fn find(state: &state::State, text: &str) -> Result<(Id, Self), ApiError> {
+    fn find(state: &state::State, text: &str) -> ApiResult<(Id, Self)> {
         lookup::secret(state, text).map(|secret| (secret.id.0, render::secret(secret)))
     }
 
@@ -59,7 +58,7 @@ impl FileKind for Config {
             .map(|config| render::config(config))
     }
 
-    fn find(state: &state::State, text: &str) -> Result<(Id, Self), ApiError> {
+    fn find(state: &state::State, text: &str) -> ApiResult<(Id, Self)> {
         lookup::config(state, text).map(|config| (config.id.0, render::config(config)))
     }
 
@@ -68,10 +67,7 @@ impl FileKind for Config {
     }
 }
 
-pub(super) async fn list<F: FileKind>(
-    State(api): State<Api>,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(super) async fn list<F: FileKind>(State(api): State<Api>, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     let state = api.read().await?;
     let wanted = F::list(&state, page::start(&params)).filter(|file| {
@@ -87,7 +83,7 @@ pub(super) async fn list<F: FileKind>(
 pub(super) async fn inspect<F: FileKind>(
     State(api): State<Api>,
     Path(id): Path<String>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     Ok(json(StatusCode::OK, &F::find(&state, &id)?.1))
 }
@@ -95,7 +91,7 @@ pub(super) async fn inspect<F: FileKind>(
 pub(super) async fn create<F: FileKind>(
     State(api): State<Api>,
     JsonBody(spec): JsonBody<F::Spec>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     super::services::created(api.propose(spec.create()).await?)
 }
 
@@ -104,7 +100,7 @@ pub(super) async fn update<F: FileKind>(
     Path(id): Path<String>,
     params: Params,
     JsonBody(spec): JsonBody<F::Spec>,
-) -> Result<StatusCode, ApiError> {
+) -> ApiResult<StatusCode> {
     let version = params.version(F::Spec::KIND.name())?;
     let state = api.read().await?;
     let (id, _) = F::find(&state, &id)?;
@@ -115,7 +111,7 @@ pub(super) async fn update<F: FileKind>(
 pub(super) async fn remove<F: FileKind>(
     State(api): State<Api>,
     Path(id): Path<String>,
-) -> Result<StatusCode, ApiError> {
+) -> ApiResult<StatusCode> {
     let state = api.read().await?;
     let (id, _) = F::find(&state, &id)?;
     api.write(state, F::Spec::remove(id)).await?;

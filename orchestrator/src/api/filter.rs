@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::spec::Labels;
 use serde::Deserialize;
 
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 
 /// The filters of a list request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ enum Values {
 
 impl Filters {
     /// Parses the parameter. An empty string matches everything.
-    pub(super) fn parse(text: &str, keys: &[&str]) -> Result<Filters, ApiError> {
+    pub(super) fn parse(text: &str, keys: &[&str]) -> ApiResult<Filters> {
         if text.is_empty() {
             return Ok(Filters::default());
         }
@@ -78,7 +78,7 @@ impl Filters {
     }
 
     /// Refuses a value of the key that is not one of `known`.
-    pub(super) fn only(&self, key: &str, known: &[&str]) -> Result<(), ApiError> {
+    pub(super) fn only(&self, key: &str, known: &[&str]) -> ApiResult<()> {
         let wrong = self.values(key).and_then(|mut values| values.find(|v| !known.contains(v)));
         match wrong {
             Some(value) => Err(ApiError::bad_request(format!("Invalid {key} filter: '{value}'"))),
@@ -87,7 +87,7 @@ impl Filters {
     }
 
     /// The key's boolean value, if present.
-    pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, ApiError> {
+    pub(super) fn flag(&self, key: &str) -> ApiResult<Option<bool>> {
         let Some(mut values) = self.values(key) else { return Ok(None) };
         match (values.next(), values.next()) {
             (Some("true" | "1" | "t" | "T" | "TRUE" | "True"), None) => Ok(Some(true)),

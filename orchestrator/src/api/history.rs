@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::IntoResponse as _;
 use model::Timestamp;
 use model::access::AccessRole;
 use model::api::{ADMIN_KINDS, HISTORY_KINDS, HistoryLevel, HistoryRecord};
@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::Api;
 use super::caller::{self, Caller};
-use super::error::ApiError;
+use super::error::ApiResult;
 use super::request::Params;
 use crate::history::HistoryStore;
 use crate::host::clock;
@@ -36,7 +36,7 @@ struct HistoryQuery {
     caller: Arc<Caller>,
 }
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
     params
         .list("stack")
         .try_for_each(|it| caller::current().require_role(AccessRole::Viewer, it))?;
@@ -112,7 +112,7 @@ async fn follow(
 }
 
 impl HistoryQuery {
-    fn parse(params: Params) -> Result<HistoryQuery, ApiError> {
+    fn parse(params: Params) -> ApiResult<HistoryQuery> {
         if !params.list("kinds").all(|kind| HISTORY_KINDS.contains(&kind)) {
             return Err(params.invalid("kinds", &HISTORY_KINDS.join(", ")));
         }

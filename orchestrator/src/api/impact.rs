@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::{Impact, ImpactRequest, ProposedChange, StackChange};
 use model::storage::VolumeName;
 use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
 use orchestrator_core::diagnosis::impact::{self, Scope};
 use orchestrator_core::{admission, state};
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::request::JsonBody;
 use super::write::context;
 use super::{Api, caller, lookup};
@@ -19,7 +18,7 @@ use super::{Api, caller, lookup};
 pub(super) async fn of_changes(
     State(api): State<Api>,
     JsonBody(request): JsonBody<ImpactRequest>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     request.changes.iter().try_for_each(|change| authorize(&state, change))?;
     let reply = blocking(move || admission::preview(&state, request.changes, context())).await?;
@@ -27,7 +26,7 @@ pub(super) async fn of_changes(
 }
 
 /// A preview needs the permissions of the change itself.
-fn authorize(state: &state::State, change: &ProposedChange) -> Result<(), ApiError> {
+fn authorize(state: &state::State, change: &ProposedChange) -> ApiResult<()> {
     let caller = caller::current();
     let (service, change) = match change {
         _ if caller.permissions.is_admin() => return Ok(()),
@@ -47,10 +46,7 @@ fn authorize(state: &state::State, change: &ProposedChange) -> Result<(), ApiErr
     })?)
 }
 
-pub(super) async fn of_drain(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn of_drain(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let (mut impacts, caller) =
         (impact::of_drain(&state, lookup::node(&state, &id)?), caller::current());
@@ -63,15 +59,13 @@ pub(super) async fn of_deploy(
     after: state::State,
     changes: &[StackChange],
     followed: Vec<VolumeName>,
-) -> Result<Vec<Impact>, ApiError> {
+) -> ApiResult<Vec<Impact>> {
     let scope = Scope::of_deploy(&before, &after, changes, followed);
     blocking(move || impact::assess(&before, after, &scope, context().now)).await
 }
 
 /// A forecast runs the planner, which must not hold up other requests.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, ApiError> {
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> ApiResult<T> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
 }

@@ -17,7 +17,7 @@ use serde_json::Value;
 use transport::jwt::{self, JwtError};
 
 use super::access::{digest, issue};
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::request::JsonBody;
 use super::{Api, caller, write};
 use crate::host::clock;
@@ -49,10 +49,7 @@ fn bearer(headers: &HeaderMap) -> &str {
 }
 
 /// Reads the leader's state, so that a revocation holds on all managers as soon as it is acknowledged.
-pub(super) async fn authenticate(
-    State(api): State<Api>,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
+pub(super) async fn authenticate(State(api): State<Api>, headers: HeaderMap) -> ApiResult {
     let (state, token) = (api.read().await?, bearer(&headers));
     let identity = if jwt::unverified_claims(token).is_some() {
         let provider = provider_of(&state, token)?;
@@ -64,7 +61,7 @@ pub(super) async fn authenticate(
 }
 
 /// The provider that a token claims to be from and for.
-fn provider_of(state: &state::State, token: &str) -> Result<Arc<IdentityProvider>, ApiError> {
+fn provider_of(state: &state::State, token: &str) -> ApiResult<Arc<IdentityProvider>> {
     let claims = jwt::unverified_claims(token).ok_or(OidcError::Token(JwtError::Malformed))?;
     let audiences =
         claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
@@ -84,12 +81,12 @@ fn provider_of(state: &state::State, token: &str) -> Result<Arc<IdentityProvider
     })
 }
 
-async fn interactive(api: &Api, name: &str) -> Result<Arc<IdentityProvider>, ApiError> {
+async fn interactive(api: &Api, name: &str) -> ApiResult<Arc<IdentityProvider>> {
     let found = api.read().await?.provider(name).filter(|it| it.spec.interactive).cloned();
     found.ok_or_else(|| ApiError::not_found("provider", name))
 }
 
-pub(super) async fn options(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn options(State(api): State<Api>) -> ApiResult {
     let state = api.read().await?;
     let options = state.providers().map(|it| &it.spec).map(|spec| LoginOption {
         provider: spec.name.clone(),
@@ -103,7 +100,7 @@ pub(super) async fn options(State(api): State<Api>) -> Result<Response, ApiError
 pub(super) async fn authorization_url(
     State(api): State<Api>,
     Path(name): Path<String>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let spec = &interactive(&api, &name).await?.spec;
     Ok(json(StatusCode::OK, &oidc::authorization_url(&api.0.issuers, spec).await?))
 }
@@ -111,7 +108,7 @@ pub(super) async fn authorization_url(
 pub(super) async fn start_device_flow(
     State(api): State<Api>,
     Path(name): Path<String>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let spec = &interactive(&api, &name).await?.spec;
     Ok(json(StatusCode::OK, &oidc::start_device_flow(&api.0.issuers, spec).await?))
 }
@@ -119,7 +116,7 @@ pub(super) async fn start_device_flow(
 pub(super) async fn exchange(
     State(api): State<Api>,
     JsonBody(proof): JsonBody<LoginProof>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let provider = match &proof {
         LoginProof::IdentityToken(token) => provider_of(&*api.read().await?, token)?,
         LoginProof::DeviceCode { provider, .. }
@@ -137,7 +134,7 @@ async fn open_session(
     api: &Api,
     provider: &IdentityProvider,
     claims: &Value,
-) -> Result<LoginResult, ApiError> {
+) -> ApiResult<LoginResult> {
     let (Identity { user, roles, .. }, now) =
         (identity::of_claims(provider, claims).map_err(unauthorized)?, clock());
     let (issued, creation) = issue(ApiToken {
@@ -152,7 +149,7 @@ async fn open_session(
     change_own_session(api, creation).await.map(|()| LoginResult::Session(issued))
 }
 
-async fn change_own_session(api: &Api, change: AccessChange) -> Result<(), ApiError> {
+async fn change_own_session(api: &Api, change: AccessChange) -> ApiResult<()> {
     let (admitted, _) =
         admission::admit(&*api.read().await?, Command::from(change).into(), write::context())?;
     api.commit_authorized(admitted).await?.responses.first().cloned().transpose()?;
@@ -173,10 +170,7 @@ pub(super) async fn whoami(State(api): State<Api>, headers: HeaderMap) -> Respon
 }
 
 /// A token that an admin created stays valid, since others may use it too.
-pub(super) async fn logout(
-    State(api): State<Api>,
-    headers: HeaderMap,
-) -> Result<StatusCode, ApiError> {
+pub(super) async fn logout(State(api): State<Api>, headers: HeaderMap) -> ApiResult<StatusCode> {
     let state = api.read().await?;
     if let Some(session) = state.token(&digest(bearer(&headers))).filter(|it| it.provider.is_some())
     {

@@ -12,7 +12,7 @@ use tower::ServiceExt as _;
 
 use super::caller::{self, Caller};
 use super::encode::ResponsePreferences;
-use super::error::{self, ApiError};
+use super::error::{self, ApiError, ApiResult};
 use crate::traces;
 
 /// Serves `inner` with and without a version prefix.
@@ -61,7 +61,7 @@ async fn respond(inner: Router, request: Request) -> Response {
 /// The body is read even if the request fails: a client that is still writing would see a broken
 /// pipe instead of the response. A body for a container's engine is streamed if it is long or of
 /// unknown length.
-async fn prepare(request: Request) -> Result<Request, ApiError> {
+async fn prepare(request: Request) -> ApiResult<Request> {
     let (mut head, mut body) = request.into_parts();
     let is_short = body.size_hint().upper().is_some_and(|length| length <= SHORT_BODY);
     if is_short || !super::containers::is_for_engine(head.uri.path()) {
@@ -74,7 +74,7 @@ async fn prepare(request: Request) -> Result<Request, ApiError> {
 }
 
 /// Reads a full body, up to the limit.
-pub(super) async fn read_body(body: Body) -> Result<axum::body::Bytes, ApiError> {
+pub(super) async fn read_body(body: Body) -> ApiResult<axum::body::Bytes> {
     axum::body::to_bytes(body, MAX_BODY).await.map_err(|e| {
         let message = format!("the body cannot be read (at most {MAX_BODY} bytes): {e}");
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
@@ -95,7 +95,7 @@ pub(super) fn is_own_client(headers: &HeaderMap) -> bool {
 }
 
 /// The URI without its version, if it has one.
-fn strip_version(uri: &Uri) -> Result<Option<Uri>, ApiError> {
+fn strip_version(uri: &Uri) -> ApiResult<Option<Uri>> {
     let path = uri.path();
     let Some((version, rest)) = path
         .strip_prefix("/v")

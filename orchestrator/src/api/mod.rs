@@ -72,7 +72,7 @@ use orchestrator_core::state::State;
 use tokio::sync::watch::{Ref, Sender};
 
 pub use crate::backend::ClusterApi;
-pub use error::ApiError;
+pub use error::{ApiError, ApiResult};
 
 use event_buffer::EventBuffer;
 use parking_lot::Mutex;
@@ -133,7 +133,7 @@ impl Api {
     }
 
     /// The state, containing everything acknowledged before this call.
-    async fn read(&self) -> Result<Arc<State>, ApiError> {
+    async fn read(&self) -> ApiResult<Arc<State>> {
         Ok(self.0.cluster.read().await?)
     }
 
@@ -143,7 +143,7 @@ impl Api {
     }
 
     /// The event buffer, containing everything acknowledged before this call.
-    async fn event_buffer(&self) -> Result<&EventBuffer, ApiError> {
+    async fn event_buffer(&self) -> ApiResult<&EventBuffer> {
         let state = self.read().await?;
         self.0.event_buffer.has_reached(state.revision().0).await;
         Ok(&self.0.event_buffer)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use model::NetworkId;
 use model::api::NetworkCreated;
 use model::object::Network;
@@ -14,14 +14,14 @@ use orchestrator_core::check::PREDEFINED_NETWORKS;
 use orchestrator_core::command::{Command, ObjectRef};
 use orchestrator_core::state;
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params};
 use super::{Api, caller, lookup, page, render};
 
 const FILTERS: &[&str] = &["dangling", "driver", "id", "label", "name", "scope", "type"];
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     filters.only("type", &["builtin", "custom"])?;
     filters.only("scope", &["global", "local", "swarm"])?;
@@ -64,7 +64,7 @@ pub(super) async fn inspect(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     let scope = params.text("scope");
     if !matches!(scope, "" | "swarm") {
@@ -90,17 +90,14 @@ pub(super) async fn inspect(
 pub(super) async fn create(
     State(api): State<Api>,
     JsonBody(spec): JsonBody<NetworkSpec>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let written = api.propose(Command::CreateNetwork { spec: Box::new(spec) }).await?;
     let reply =
         NetworkCreated { id: written.id()?.to_string(), warning: written.warnings.join("; ") };
     Ok(json(StatusCode::CREATED, &reply))
 }
 
-pub(super) async fn remove(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     if PREDEFINED_NETWORKS.contains(&id.as_str()) && state.network_named(&id).is_none() {
         let message = format!("{id} is a pre-defined network and cannot be removed");

@@ -2,12 +2,11 @@
 
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::NodeId;
 use model::built_image::{IMPORT, OFFER};
 use transport::client::encoded;
 
-use super::error::{ApiError, json};
+use super::error::{ApiResult, json};
 use super::request::Params;
 use super::{Api, containers, image_transfer, lookup};
 
@@ -16,7 +15,7 @@ pub(super) async fn load_image(
     State(api): State<Api>,
     Path(id): Path<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let node = node(&api, &id).await?;
     containers::forward_to_engine(&api, node, "/images/load", "", request).await
 }
@@ -26,7 +25,7 @@ pub(super) async fn offer_image(
     State(api): State<Api>,
     Path(id): Path<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let node = node(&api, &id).await?;
     containers::forward_to_engine(&api, node, OFFER, "", request).await
 }
@@ -36,7 +35,7 @@ pub(super) async fn import_image(
     State(api): State<Api>,
     Path(id): Path<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let node = node(&api, &id).await?;
     containers::forward_to_engine(&api, node, IMPORT, "", request).await
 }
@@ -46,7 +45,7 @@ pub(super) async fn copy_image(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let (to, from) = (node(&api, &id).await?, node(&api, params.text("from")).await?);
     let received = image_transfer::copy(&*api.0.cluster, params.text("image"), from, to).await?;
     Ok(json(StatusCode::OK, &received))
@@ -57,7 +56,7 @@ pub(super) async fn inspect_image(
     State(api): State<Api>,
     Path((id, name)): Path<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let node = node(&api, &id).await?;
     containers::forward_to_engine(
         &api,
@@ -74,12 +73,12 @@ pub(super) async fn volumes(
     State(api): State<Api>,
     Path(id): Path<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let node = node(&api, &id).await?;
     containers::forward_to_engine(&api, node, "/volumes", "", request).await
 }
 
-async fn node(api: &Api, id: &str) -> Result<NodeId, ApiError> {
+async fn node(api: &Api, id: &str) -> ApiResult<NodeId> {
     let state = api.read().await?;
     Ok(lookup::node(&state, id)?.id)
 }

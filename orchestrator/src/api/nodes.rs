@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use model::object::Node;
 use model::spec::NodeSpec;
 use model::wire::agent_call::MESH_PATHS;
 use orchestrator_core::command::{Command, Force};
 
-use super::error::{ApiError, json};
+use super::error::{ApiResult, json};
 use super::filter::Filters;
 use super::node_call::NodeCall;
 use super::request::{JsonBody, Params};
@@ -21,7 +21,7 @@ const FILTERS: &[&str] = &["id", "label", "membership", "name", "node.label", "r
 /// Commands inspect a node before they change it, so a silent one must not hold them up.
 const PATHS_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     filters.only("role", &["manager", "worker"])?;
     filters.only("membership", &["accepted", "pending"])?;
@@ -43,10 +43,7 @@ fn wanted(node: &Node, filters: &Filters) -> bool {
         && filters.is("membership", "accepted")
 }
 
-pub(super) async fn inspect(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let node = lookup::node(&state, &id)?;
     let (members, authorities) = (api.0.cluster.members(), api.authorities(&state));
@@ -64,7 +61,7 @@ pub(super) async fn update(
     Path(id): Path<String>,
     params: Params,
     JsonBody(spec): JsonBody<NodeSpec>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let version = params.version("node")?;
     let state = api.read().await?;
     let id = lookup::node(&state, &id)?.id;
@@ -76,7 +73,7 @@ pub(super) async fn remove(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let force = if params.flag("force") { Force::Yes } else { Force::No };
     let state = api.read().await?;
     let id = lookup::node(&state, &id)?.id;

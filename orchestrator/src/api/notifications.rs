@@ -2,7 +2,6 @@
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::ChannelStatus;
 use model::object::{Channel, ChannelSpec};
 use orchestrator_core::automation::notifier::Delivery;
@@ -10,10 +9,10 @@ use orchestrator_core::command::{Command, NotificationChange};
 use orchestrator_core::state;
 
 use super::Api;
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::request::JsonBody;
 
-pub(super) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>) -> ApiResult {
     let state = api.read().await?;
     Ok(json(StatusCode::OK, &Vec::from_iter(state.channels().map(status))))
 }
@@ -32,7 +31,7 @@ pub(super) fn status(channel: &Channel) -> ChannelStatus {
 pub(super) async fn set(
     State(api): State<Api>,
     JsonBody(spec): JsonBody<ChannelSpec>,
-) -> Result<StatusCode, ApiError> {
+) -> ApiResult<StatusCode> {
     api.propose(Command::Notifications(Box::new(NotificationChange::SetChannel(spec)))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -40,7 +39,7 @@ pub(super) async fn set(
 pub(super) async fn remove(
     State(api): State<Api>,
     Path(name): Path<String>,
-) -> Result<StatusCode, ApiError> {
+) -> ApiResult<StatusCode> {
     find(&*api.read().await?, &name)?;
     api.propose(Command::Notifications(Box::new(NotificationChange::RemoveChannel(name)))).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -49,7 +48,7 @@ pub(super) async fn remove(
 pub(super) async fn test(
     State(api): State<Api>,
     Path(name): Path<String>,
-) -> Result<StatusCode, ApiError> {
+) -> ApiResult<StatusCode> {
     let state = api.read().await?;
     let delivery = Delivery::test(find(&state, &name)?, state.name(), crate::host::clock());
     let sent = crate::webhook::deliver(&delivery).await;
@@ -57,7 +56,7 @@ pub(super) async fn test(
         .map_err(|error| ApiError::new(StatusCode::CONFLICT, error.message))
 }
 
-fn find(state: &state::State, name: &str) -> Result<ChannelSpec, ApiError> {
+fn find(state: &state::State, name: &str) -> ApiResult<ChannelSpec> {
     let found = state.channels().find(|channel| channel.spec.name == name);
     found.map(|channel| channel.spec.clone()).ok_or_else(|| ApiError::not_found("channel", name))
 }

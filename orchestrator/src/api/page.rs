@@ -7,11 +7,10 @@
 use std::ops::Bound;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode};
-use axum::response::Response;
 use model::Id;
 use serde::Serialize;
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::request::Params;
 
 /// The id after which the next page begins.
@@ -27,7 +26,7 @@ pub(super) fn list<T: Serialize>(
     params: &Params,
     all: impl Iterator<Item = T>,
     id: impl Fn(&T) -> &str,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let (limit, after) = (params.text("limit"), params.text("continue"));
     if !params.has("limit") && after.is_empty() {
         return Ok(json(StatusCode::OK, &all.collect::<Vec<_>>()));

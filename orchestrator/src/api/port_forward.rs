@@ -2,10 +2,10 @@
 
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::IntoResponse as _;
 use model::wire::agent_call::{CONNECT, ContainerPort};
 
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::node_call::NodeCall;
 use super::request::Params;
 use super::{Api, raw_stream, tasks};
@@ -16,7 +16,7 @@ pub(super) async fn connect(
     Path(id): Path<String>,
     params: Params,
     mut request: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let Ok(port @ 1..) = params.text("port").parse::<u16>() else {
         return Err(ApiError::bad_request("invalid port: expected a number from 1 to 65535"));
     };

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::NodeId;
 use model::api::{LeftService, RebalanceReply, TaskMove};
 use model::object::Slot;
@@ -17,12 +16,12 @@ use orchestrator_core::diagnosis::describe::slot_name;
 use orchestrator_core::plan::{Left, PlannedMove, Rebalance, rebalance};
 use orchestrator_core::{state, volumes};
 
-use super::error::{ApiError, json};
+use super::error::{ApiResult, json};
 use super::request::Params;
 use super::{Api, image_volumes, lookup};
 
 /// `services=` is a comma-separated list; the default is all services.
-pub(super) async fn run(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn run(State(api): State<Api>, params: Params) -> ApiResult {
     let state = api.read().await?;
     let mut only = BTreeSet::new();
     for name in params.text("services").split(',').map(str::trim).filter(|n| !n.is_empty()) {

@@ -9,7 +9,7 @@ use model::spec::STACK_LABEL;
 use model::{Millis, Timestamp};
 use orchestrator_core::admission::Logins;
 
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::filter::Filters;
 
 /// The query's parameters, in order.
@@ -19,7 +19,7 @@ pub(super) struct Params(Vec<(String, String)>);
 impl<S: Sync> FromRequestParts<S> for Params {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> ApiResult<Self> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri)
             .map_err(|e| ApiError::bad_request(e.body_text()))?;
         let mut names: Vec<&str> = pairs.iter().map(|(name, _)| name.as_str()).collect();
@@ -64,7 +64,7 @@ impl Params {
     }
 
     /// `filters`, which may have these keys only.
-    pub(super) fn filters(&self, keys: &[&str]) -> Result<Filters, ApiError> {
+    pub(super) fn filters(&self, keys: &[&str]) -> ApiResult<Filters> {
         let filters = Filters::parse(self.text("filters"), keys)?;
         // With an empty list, `docker stack rm` of another's stack would report success.
         for label in filters.values("label").into_iter().flatten() {
@@ -76,7 +76,7 @@ impl Params {
     }
 
     /// The required `version` parameter.
-    pub(super) fn version(&self, kind: &str) -> Result<Version, ApiError> {
+    pub(super) fn version(&self, kind: &str) -> ApiResult<Version> {
         let text = self.text("version");
         text.parse().map(Version).map_err(|_| {
             ApiError::bad_request(format!(
@@ -87,7 +87,7 @@ impl Params {
 
     /// A time: seconds since 1970 with decimals, RFC 3339, or a duration before `now` such as
     /// `10m`. None when absent or 0, as some clients always send it.
-    pub(super) fn time(&self, name: &str, now: Timestamp) -> Result<Option<Timestamp>, ApiError> {
+    pub(super) fn time(&self, name: &str, now: Timestamp) -> ApiResult<Option<Timestamp>> {
         let text = self.text(name);
         if text.is_empty() {
             return Ok(None);
@@ -137,7 +137,7 @@ pub(super) struct JsonBody<T>(pub(super) T);
 impl<S: Send + Sync, T: Readable> FromRequest<S> for JsonBody<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, _: &S) -> ApiResult<Self> {
         let kind = request.headers().get(header::CONTENT_TYPE);
         let kind = kind.map_or("", |value| value.to_str().unwrap_or("?")).to_owned();
         let is_json = kind.is_empty()

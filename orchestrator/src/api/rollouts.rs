@@ -5,28 +5,32 @@ use axum::http::StatusCode;
 use orchestrator_core::admission::Request;
 use orchestrator_core::automation::rollouts::RolloutAction;
 
-use super::error::ApiError;
+use super::error::ApiResult;
 use super::{Api, lookup};
 
-type Reply = Result<StatusCode, ApiError>;
-
-pub(super) async fn pause(State(api): State<Api>, Path(id): Path<String>) -> Reply {
+pub(super) async fn pause(State(api): State<Api>, Path(id): Path<String>) -> ApiResult<StatusCode> {
     act(&api, &id, RolloutAction::Pause).await
 }
 
-pub(super) async fn resume(State(api): State<Api>, Path(id): Path<String>) -> Reply {
+pub(super) async fn resume(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> ApiResult<StatusCode> {
     act(&api, &id, RolloutAction::Resume).await
 }
 
-pub(super) async fn promote(State(api): State<Api>, Path(id): Path<String>) -> Reply {
+pub(super) async fn promote(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> ApiResult<StatusCode> {
     act(&api, &id, RolloutAction::Promote).await
 }
 
-pub(super) async fn abort(State(api): State<Api>, Path(id): Path<String>) -> Reply {
+pub(super) async fn abort(State(api): State<Api>, Path(id): Path<String>) -> ApiResult<StatusCode> {
     act(&api, &id, RolloutAction::Abort).await
 }
 
-async fn act(api: &Api, id: &str, action: RolloutAction) -> Reply {
+async fn act(api: &Api, id: &str, action: RolloutAction) -> ApiResult<StatusCode> {
     let state = api.read().await?;
     let id = lookup::deployed_service(&state, id)?.id;
     api.write(state, Request::Rollout(id, action)).await?;

@@ -2,14 +2,14 @@
 
 use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use model::api::{Created, ServiceUpdated};
 use model::object::Service;
 use model::spec::{ModeKind, ServiceSpec};
 use orchestrator_core::admission::{self, AuthFrom, HostIpFrom, UpdateOptions};
 use orchestrator_core::command::{Command, ObjectRef, RegistryAuth, ServiceChange};
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params, registry_auth};
 use super::write::Written;
@@ -18,7 +18,7 @@ use super::{Api, caller, lookup, page, render};
 const FILTERS: &[&str] = &["id", "label", "mode", "name", "runtime"];
 const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"];
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     filters.only("mode", MODES)?;
     let (state, caller) = (api.read().await?, caller::current());
@@ -61,7 +61,7 @@ pub(super) async fn inspect(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     let mut shown = render::docker_service(&state, lookup::service(&state, &id)?);
     if params.flag("insertDefaults") {
@@ -75,7 +75,7 @@ pub(super) async fn create(
     State(api): State<Api>,
     headers: HeaderMap,
     JsonBody(spec): JsonBody<ServiceSpec>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let registry_auth = registry_auth(&headers);
     created(
         api.propose(Command::CreateService { spec: without_client_options(spec), registry_auth })
@@ -92,7 +92,7 @@ fn without_client_options(mut spec: ServiceSpec) -> Box<ServiceSpec> {
 }
 
 /// The response to a create request.
-pub(super) fn created(written: Written) -> Result<Response, ApiError> {
+pub(super) fn created(written: Written) -> ApiResult {
     let id = written.id()?.to_string();
     Ok(json(StatusCode::CREATED, &Created { id, warnings: written.warnings }))
 }
@@ -103,7 +103,7 @@ pub(super) async fn update(
     params: Params,
     headers: HeaderMap,
     body: Request,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let version = params.version("service")?;
     let change = match params.text("rollback") {
         "" | "none" => {
@@ -144,10 +144,7 @@ pub(super) async fn update(
     Ok(json(StatusCode::OK, &ServiceUpdated { warnings }))
 }
 
-pub(super) async fn remove(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let id = lookup::service(&state, &id)?.id;
     api.write(state, Command::RemoveService { id }).await?;

@@ -8,13 +8,12 @@ use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use transport::client::encoded;
 
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::node_call::NodeCall;
 use super::request::Params;
 use super::{Api, tasks};
@@ -42,7 +41,7 @@ pub(super) async fn open(
     Path(id): Path<String>,
     params: Params,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let container = api.read().await.and_then(|state| tasks::running_container(&state, &id));
     if let Err(refusal @ ApiError { status: StatusCode::FORBIDDEN, .. }) = container {
         return Err(refusal);
@@ -64,10 +63,10 @@ pub(super) async fn open(
 /// Runs the shell until it exits, and returns its exit code.
 async fn run(
     api: &Api,
-    container: Result<(model::NodeId, String), ApiError>,
+    container: ApiResult<(model::NodeId, String)>,
     params: &Params,
     socket: &mut WebSocket,
-) -> Result<i64, ApiError> {
+) -> ApiResult<i64> {
     let (node, container) = container?;
     let command: Vec<&str> = match params.text("command") {
         "" => DEFAULT_COMMAND.into(),

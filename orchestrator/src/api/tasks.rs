@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
 use model::Id;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task};
@@ -14,7 +13,7 @@ use model::spec::Labels;
 use orchestrator_core::command::ObjectRef;
 use orchestrator_core::state;
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::filter::Filters;
 use super::middleware::is_own_client;
 use super::render::{self, States, TaskView};
@@ -26,11 +25,7 @@ const FILTERS: &[&str] =
 const DESIRED: &[&str] =
     &["accepted", "complete", "draining", "ready", "remove", "running", "shutdown"];
 
-pub(super) async fn list(
-    State(api): State<Api>,
-    params: Params,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>, params: Params, headers: HeaderMap) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     filters.only("desired-state", DESIRED)?;
     let up_to_date = filters.flag("_up-to-date")?;
@@ -94,7 +89,7 @@ fn candidates<'a>(
 
 /// The service, also one that is being removed when its full id is given: clients that wait for the
 /// removal request its last tasks.
-fn service_with_tasks(state: &state::State, name: &str) -> Result<model::ServiceId, ApiError> {
+fn service_with_tasks(state: &state::State, name: &str) -> ApiResult<model::ServiceId> {
     if let Some(service) = name.parse().ok().and_then(|id| state.service(id)) {
         caller::current().require_visible(state, ObjectRef::Service(service.id), name)?;
         return Ok(service.id);
@@ -146,7 +141,7 @@ pub(super) async fn inspect(
     State(api): State<Api>,
     Path(id): Path<String>,
     headers: HeaderMap,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     let task = find(&state, &id)?;
     Ok(json(StatusCode::OK, &TaskView::new(&state, states(&headers)).show(task)))
@@ -169,7 +164,7 @@ fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<Task>> {
 }
 
 /// The task that an id or a name such as `web.1` stands for.
-pub(super) fn find<'a>(state: &'a state::State, text: &str) -> Result<&'a Arc<Task>, ApiError> {
+pub(super) fn find<'a>(state: &'a state::State, text: &str) -> ApiResult<&'a Arc<Task>> {
     let task = lookup::task(state, text).or_else(|error| named(state, text).ok_or(error))?;
     caller::current().require_visible(state, ObjectRef::Task(task.id), text).map(|()| task)
 }
@@ -178,7 +173,7 @@ pub(super) fn find<'a>(state: &'a state::State, text: &str) -> Result<&'a Arc<Ta
 pub(super) fn running_container(
     state: &state::State,
     text: &str,
-) -> Result<(model::NodeId, String), ApiError> {
+) -> ApiResult<(model::NodeId, String)> {
     let task = find(state, text)?;
     caller::current().authorizer(state).exec(task)?;
     let is_up = task.status.state >= model::TaskState::Starting && !task.status.state.is_terminal();

@@ -2,18 +2,17 @@
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::FeatureLevel;
 use model::api::{NodeVersion, UpgradeStatus};
 use model::object::Node;
 use model::spec::Role;
 use orchestrator_core::upgrade::{self, ManagerStates};
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::{Api, lookup};
 use crate::consistency::TransferError;
 
-pub(super) async fn show(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn show(State(api): State<Api>) -> ApiResult {
     let mut managers = compare(&api).await?;
     let state = api.read().await?;
     let leader = api.0.cluster.members().leader;
@@ -34,7 +33,7 @@ pub(super) async fn show(State(api): State<Api>) -> Result<Response, ApiError> {
     Ok(json(StatusCode::OK, &UpgradeStatus { level, latest_level, remaining_steps, nodes }))
 }
 
-pub(super) async fn finalize(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn finalize(State(api): State<Api>) -> ApiResult {
     let managers = compare(&api).await?;
     let state = api.read().await?;
     if let Some(command) = upgrade::finalize(&state, &managers)? {
@@ -43,10 +42,7 @@ pub(super) async fn finalize(State(api): State<Api>) -> Result<Response, ApiErro
     show(State(api)).await
 }
 
-pub(super) async fn resync(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn resync(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let node = lookup::node(&state, &id)?;
     api.0.cluster.resync(node.id).await.map_err(|error| not_transferred(node, &error))?;
@@ -59,7 +55,7 @@ pub(super) fn not_transferred(node: &Node, error: &TransferError) -> ApiError {
 }
 
 /// Reads first, so that without a leader the error says so.
-async fn compare(api: &Api) -> Result<ManagerStates, ApiError> {
+async fn compare(api: &Api) -> ApiResult<ManagerStates> {
     api.read().await?;
     Ok(api.0.cluster.compare_states().await)
 }

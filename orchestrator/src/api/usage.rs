@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::{ClusterUsage, TrafficHistory, UsageHistory, UsagePoint, UsageRange};
 use model::wire::agent_call::{NodeUsage, TRAFFIC_HISTORY, USAGE, USAGE_HISTORY, UsageQuery};
 use model::{NodeId, ServiceId};
 use orchestrator_core::command::ObjectRef;
 use orchestrator_core::diagnosis::usage;
 
-use super::error::{ApiError, json};
+use super::error::{ApiError, ApiResult, json};
 use super::node_call::{NodeCall, fetch};
 use super::request::Params;
 use super::{Api, caller, lookup, tasks};
@@ -23,12 +22,12 @@ use super::{Api, caller, lookup, tasks};
 /// includes tasks that are no longer on record.
 const MAX_BROADCAST: usize = 256;
 
-pub(super) async fn current(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn current(State(api): State<Api>, params: Params) -> ApiResult {
     let state = api.read().await?;
     let services = params.list("services").map(|name| Ok(lookup::service(&state, name)?.id));
-    let services = services.collect::<Result<BTreeSet<ServiceId>, ApiError>>()?;
+    let services = services.collect::<ApiResult<BTreeSet<ServiceId>>>()?;
     let nodes = params.list("nodes").map(|name| Ok(lookup::node(&state, name)?.id));
-    let mut nodes = nodes.collect::<Result<BTreeSet<NodeId>, ApiError>>()?;
+    let mut nodes = nodes.collect::<ApiResult<BTreeSet<NodeId>>>()?;
     if nodes.is_empty() && services.is_empty() {
         nodes.extend(state.nodes().map(|node| node.id));
     } else if nodes.is_empty() {
@@ -58,7 +57,7 @@ pub(super) async fn history(
     State(api): State<Api>,
     Path((kind, id)): Path<(String, String)>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let range = range(&params)?;
     let state = api.read().await?;
     let mut query = UsageQuery { range, service: None, slot: None };
@@ -99,7 +98,7 @@ pub(super) async fn traffic(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let (range, state) = (range(&params)?, api.read().await?);
     let query = UsageQuery { range, service: Some(lookup::service(&state, &id)?.id), slot: None };
     let nodes = state.proxying_nodes(query.service.into_iter()).map(|node| node.id).collect();
@@ -111,7 +110,7 @@ pub(super) async fn traffic(
     ))
 }
 
-fn range(params: &Params) -> Result<UsageRange, ApiError> {
+fn range(params: &Params) -> ApiResult<UsageRange> {
     match params.text("range") {
         "" | "hour" => Ok(UsageRange::Hour),
         "day" => Ok(UsageRange::Day),

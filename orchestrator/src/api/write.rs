@@ -10,7 +10,7 @@ use orchestrator_core::access::audit;
 use orchestrator_core::admission::{self, Admitted, Context, Request};
 use orchestrator_core::command::{AppliedEntry, Command, CommandError, ObjectKind, Response};
 
-use super::{Api, ApiError, caller};
+use super::{Api, ApiError, ApiResult, caller};
 use crate::host::clock;
 
 /// How often an update is admitted while automatic steps overtake it on its way to the log.
@@ -29,7 +29,7 @@ pub(super) struct Written {
 
 impl Written {
     /// The id of the object that it created.
-    pub(super) fn id(&self) -> Result<Id, ApiError> {
+    pub(super) fn id(&self) -> ApiResult<Id> {
         match &self.response {
             Response::Created { id, .. } => Ok(*id),
             other => {
@@ -42,7 +42,7 @@ impl Written {
 
 impl Api {
     /// Reads the state, then admits and proposes one command.
-    pub(super) async fn propose(&self, command: Command) -> Result<Written, ApiError> {
+    pub(super) async fn propose(&self, command: Command) -> ApiResult<Written> {
         self.write(self.read().await?, command).await
     }
 
@@ -51,7 +51,7 @@ impl Api {
         &self,
         state: Arc<State>,
         request: impl Into<Request>,
-    ) -> Result<Written, ApiError> {
+    ) -> ApiResult<Written> {
         let (request, mut state, mut attempts) = (request.into(), state, 1..MAX_ATTEMPTS);
         loop {
             if let Request::Write(command, _) = &request {
@@ -80,7 +80,7 @@ impl Api {
     }
 
     /// Proposes admitted commands on behalf of the request's client.
-    pub(super) async fn commit(&self, admitted: Admitted) -> Result<Arc<AppliedEntry>, ApiError> {
+    pub(super) async fn commit(&self, admitted: Admitted) -> ApiResult<Arc<AppliedEntry>> {
         caller::current().authorizer(&self.0.cluster.state()).admitted(admitted.commands())?;
         self.commit_authorized(admitted).await
     }
@@ -90,7 +90,7 @@ impl Api {
     pub(super) async fn commit_authorized(
         &self,
         admitted: Admitted,
-    ) -> Result<Arc<AppliedEntry>, ApiError> {
+    ) -> ApiResult<Arc<AppliedEntry>> {
         let (caller, state, mut batch) =
             (caller::current(), self.0.cluster.state(), admitted.into_batch());
         let record = caller.audit.clone().filter(|_| state.level() >= FeatureLevel::V3);

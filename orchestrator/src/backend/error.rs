@@ -20,6 +20,9 @@ pub struct ApiError {
     pub message: String,
 }
 
+/// The result of a handler, or of a step in it.
+pub type ApiResult<T = Response> = Result<T, ApiError>;
+
 impl ApiError {
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> ApiError {
         ApiError { status, rpc: None, message: message.into() }

@@ -15,7 +15,7 @@ use transport::client::encoded;
 use transport::image_archive::strings;
 
 use super::ClusterApi;
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::node_call::{self, NodeCall};
 use crate::sessions::{RequestBody, SAVE_PATH};
 
@@ -46,7 +46,7 @@ pub(crate) async fn remove(cluster: &dyn ClusterApi, node: NodeId, image: &str) 
     matches!(timeout(REMOVE_TIMEOUT, call).await, Ok(Ok(_)))
 }
 
-async fn has(cluster: &dyn ClusterApi, node: NodeId, image: &str) -> Result<bool, ApiError> {
+async fn has(cluster: &dyn ClusterApi, node: NodeId, image: &str) -> ApiResult<bool> {
     match NodeCall::get(&format!("/images/{image}/json")).json::<Value>(cluster, node).await {
         Err(error) if error.status == axum::http::StatusCode::NOT_FOUND => Ok(false),
         found => found.map(|_| true),
@@ -58,7 +58,7 @@ pub(crate) async fn save(
     cluster: &dyn ClusterApi,
     node: NodeId,
     image: &str,
-) -> Result<Option<RequestBody>, ApiError> {
+) -> ApiResult<Option<RequestBody>> {
     if !has(cluster, node, image).await? {
         return Ok(None);
     }
@@ -72,7 +72,7 @@ pub(crate) async fn provide(
     image: &str,
     from: NodeId,
     to: NodeId,
-) -> Result<(), ApiError> {
+) -> ApiResult<()> {
     if !has(cluster, to, image).await?
         && let Some(archive) = save(cluster, from, image).await?
     {
@@ -91,7 +91,7 @@ pub(crate) async fn copy(
     image: &str,
     from: NodeId,
     to: NodeId,
-) -> Result<ReceivedImage, ApiError> {
+) -> ApiResult<ReceivedImage> {
     if !is_built(image) {
         return Err(ApiError::bad_request(format!("{image:?} is not the name of a built image")));
     }
@@ -117,7 +117,7 @@ async fn send_missing(
     image: &str,
     from: NodeId,
     to: NodeId,
-) -> Result<ReceivedImage, ApiError> {
+) -> ApiResult<ReceivedImage> {
     let found: Value = NodeCall::get(&format!("/images/{image}/json")).json(cluster, from).await?;
     let offer =
         ImageLayers { image: image.to_owned(), layers: strings(&found["RootFS"]["Layers"]) };

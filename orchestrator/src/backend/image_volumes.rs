@@ -16,7 +16,7 @@ use serde_json::Value;
 use transport::client::encoded;
 
 use super::ClusterApi;
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::node_call::NodeCall;
 
 /// For one task, on a busy node.
@@ -61,7 +61,7 @@ async fn problems_of(
     task: &Task,
     node: NodeId,
     container: &str,
-) -> Result<Vec<String>, ApiError> {
+) -> ApiResult<Vec<String>> {
     let inspect = NodeCall::get(&format!("/containers/{}/json", encoded(container)));
     let inspected: Value = inspect.json(cluster, node).await?;
     let (name, mut problems, mut paths) = (slot_name(state, task), Vec::new(), Vec::new());

@@ -22,7 +22,7 @@ use orchestrator_core::state::State;
 use orchestrator_core::upgrade::ManagerStates;
 use tokio::sync::mpsc;
 
-pub use self::error::ApiError;
+pub use self::error::{ApiError, ApiResult};
 use crate::consistency::TransferError;
 use crate::sessions::RequestBody;
 pub use crate::state_change::StateChange;

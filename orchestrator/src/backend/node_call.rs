@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::{ClusterApi, NodeStream};
 use crate::sessions::RequestBody;
 
@@ -80,7 +80,7 @@ impl NodeCall {
         self,
         cluster: &dyn ClusterApi,
         node: NodeId,
-    ) -> Result<NodeStream, ApiError> {
+    ) -> ApiResult<NodeStream> {
         let is_for_agent = self.request.path.starts_with("/_swarm/");
         let opened = cluster.open_stream(node, self.request, self.body);
         let stream = opened.await.map_err(|error| ApiError::unavailable(error.to_string()))?;
@@ -102,12 +102,12 @@ impl NodeCall {
         self,
         cluster: &dyn ClusterApi,
         node: NodeId,
-    ) -> Result<T, ApiError> {
+    ) -> ApiResult<T> {
         read(self.open(cluster, node).await?).await
     }
 }
 
-async fn read<T: DeserializeOwned>(stream: NodeStream) -> Result<T, ApiError> {
+async fn read<T: DeserializeOwned>(stream: NodeStream) -> ApiResult<T> {
     let invalid = |why: String| {
         ApiError::new(StatusCode::BAD_GATEWAY, format!("invalid response from the node: {why}"))
     };

@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use self::source::{LogItem, LogSource};
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::request::Params;
 use super::{Api, lookup, stacks, tasks};
 use crate::host::clock;
@@ -84,7 +84,7 @@ pub(super) async fn of_stack(
     State(api): State<Api>,
     Path(name): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
     let services: Vec<_> =
@@ -99,7 +99,7 @@ pub(super) async fn of_service(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
     let service = lookup::service(&state, &id)?;
@@ -111,7 +111,7 @@ pub(super) async fn of_task(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
     let task = tasks::find(&state, &id)?;
@@ -119,7 +119,7 @@ pub(super) async fn of_task(
     Ok(respond(api, state.clone(), of, log_query))
 }
 
-fn log_query(params: &Params) -> Result<LogQuery, ApiError> {
+fn log_query(params: &Params) -> ApiResult<LogQuery> {
     let (stdout, stderr) = (params.flag("stdout"), params.flag("stderr"));
     if !stdout && !stderr {
         return Err(ApiError::bad_request("Bad parameters: you must choose at least one stream"));

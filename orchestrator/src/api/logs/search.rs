@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::Response;
 use model::NodeId;
 use model::access::AccessRole;
 use model::api::{LOG_PAGE, LogEntry, LogPage};
@@ -13,7 +12,7 @@ use model::wire::agent_call::LOGS;
 use model::wire::logs::{LogMatches, LogPosition, LogSearch};
 use transport::backoff::Backoff;
 
-use crate::api::error::{ApiError, json};
+use crate::api::error::{ApiError, ApiResult, json};
 use crate::api::node_call::{NodeCall, fetch_each};
 use crate::api::request::Params;
 use crate::api::{Api, caller, lookup};
@@ -27,10 +26,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from
 const NODE_BYTES: usize = 1 << 20;
 const TOTAL_BYTES: usize = 16 << 20;
 
-pub(in crate::api) async fn page(
-    State(api): State<Api>,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(in crate::api) async fn page(State(api): State<Api>, params: Params) -> ApiResult {
     let (mut search, state) = (search(&params)?, api.read().await?);
     let caller = caller::current();
     if state.service_named(&search.name).is_some() {
@@ -75,7 +71,7 @@ pub(in crate::api) async fn page(
     Ok(json(StatusCode::OK, &LogPage { entries: entries.collect(), cursor, more, known, missing }))
 }
 
-fn search(params: &Params) -> Result<LogSearch, ApiError> {
+fn search(params: &Params) -> ApiResult<LogSearch> {
     let given = |name| Some(params.text(name)).filter(|text| !text.is_empty());
     let pattern = params.text("pattern").to_owned();
     regex_syntax::parse(&pattern).map_err(|error| ApiError::bad_request(error.to_string()))?;

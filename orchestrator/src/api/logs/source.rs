@@ -15,7 +15,7 @@ use transport::backoff::Backoff;
 
 use super::{ClientGone, LogQuery, engine_time};
 use crate::api::Api;
-use crate::api::error::ApiError;
+use crate::api::error::ApiResult;
 use crate::api::node_call::NodeCall;
 use crate::backend::NodeStream;
 use crate::host::clock;
@@ -111,7 +111,7 @@ impl LogSource {
         log_query: &LogQuery,
         after: &str,
         tail: &str,
-    ) -> Result<NodeStream, ApiError> {
+    ) -> ApiResult<NodeStream> {
         let yes = |flag| if flag { 1 } else { 0 };
         let mut path = format!(
             "/containers/{}/logs?stdout={}&stderr={}&follow={}&timestamps=1&tail={tail}",
