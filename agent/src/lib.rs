@@ -11,7 +11,6 @@ pub mod built_images;
 pub mod clock;
 pub mod config;
 pub mod dataplane;
-pub mod disk;
 pub mod engine;
 pub mod exporter;
 mod generations;
@@ -32,6 +31,8 @@ pub mod traces;
 pub mod transport;
 pub mod volumes;
 pub mod worker;
+
+pub use ::transport::disk;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -119,7 +120,7 @@ async fn serve(mut config: AgentConfig) -> anyhow::Result<()> {
     let docker = docker
         .with_gates(directory)
         .recording(engine::pulled::PulledImages::new(&config.data_dir, &config.engine));
-    let engine = Arc::new(metrics::Measured(Arc::new(docker)));
+    let engine = Arc::new(docker);
     let data_plane = DataPlaneProgram {
         path: program,
         launcher: Vec::new(),

@@ -16,17 +16,17 @@ use agent_core::net::names::{self, NameLookup, NameTable, VipSupport};
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT};
 use arc_swap::ArcSwap;
 use model::wire::orders::Orders;
+use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 use transport::dns::{self, query_tcp, query_udp, read_message, write_message};
 use transport::resolve::ResolverSettings;
 use transport::staggered::first_success;
 
-use self::parking::Parked;
 use super::engine_dns::EngineResolver;
 use crate::metrics::QUESTIONS;
 
@@ -71,7 +71,7 @@ pub struct DnsServer {
     who: Arc<ArcSwap<DnsClient>>,
     udp: Arc<UdpSocket>,
     tcp: Arc<TcpListener>,
-    tasks: Vec<JoinHandle<()>>,
+    _tasks: [AbortOnDropHandle<()>; 2],
 }
 
 /// The client behind a namespace's sockets.
@@ -90,7 +90,7 @@ impl DnsContext {
         DnsContext {
             names: ArcSwap::from_pointee(NameTable::default()),
             forwards: Semaphore::new(MAX_HOST_FORWARDS),
-            host: HostServers { path: resolv_conf, read: Parked::default() },
+            host: HostServers { path: resolv_conf, read: Mutex::default() },
         }
     }
 
@@ -239,11 +239,11 @@ impl DnsServer {
         let who = Arc::new(ArcSwap::from_pointee(who));
         let udp = Arc::new(UdpSocket::from_std(sockets.udp)?);
         let tcp = Arc::new(TcpListener::from_std(sockets.tcp)?);
-        let tasks = vec![
+        let tasks = [
             tokio::spawn(serve_udp(directory.clone(), udp.clone(), who.clone())),
             tokio::spawn(serve_tcp(directory, tcp.clone(), who.clone())),
         ];
-        Ok(DnsServer { who, udp, tcp, tasks })
+        Ok(DnsServer { who, udp, tcp, _tasks: tasks.map(AbortOnDropHandle::new) })
     }
 
     /// The container's networks or servers changed.
@@ -260,14 +260,6 @@ impl DnsServer {
     pub fn sockets(&self) -> io::Result<[OwnedFd; 2]> {
         use std::os::fd::AsFd;
         Ok([self.udp.as_fd().try_clone_to_owned()?, self.tcp.as_fd().try_clone_to_owned()?])
-    }
-}
-
-impl Drop for DnsServer {
-    fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
     }
 }
 
@@ -366,34 +358,19 @@ async fn serve_connection(
 #[derive(Debug)]
 struct HostServers {
     path: PathBuf,
-    read: Parked<(Option<SystemTime>, Vec<SocketAddr>)>,
+    read: Mutex<(Option<SystemTime>, Vec<SocketAddr>)>,
 }
 
 impl HostServers {
     fn servers(&self) -> Vec<SocketAddr> {
         let changed = std::fs::metadata(&self.path).and_then(|m| m.modified()).ok();
-        self.read.with(|(known, servers)| {
-            if changed.is_none() || *known != changed {
-                let text = std::fs::read_to_string(&self.path).unwrap_or_default();
-                *servers = ResolverSettings::read(&text).servers;
-                *known = changed;
-            }
-            servers.clone()
-        })
-    }
-}
-
-/// A value behind a lock that is never held across an await.
-mod parking {
-    use std::sync::{Mutex, PoisonError};
-
-    #[derive(Debug, Default)]
-    pub struct Parked<T>(Mutex<T>);
-
-    impl<T> Parked<T> {
-        pub fn with<R>(&self, work: impl FnOnce(&mut T) -> R) -> R {
-            work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        let (known, servers) = &mut *self.read.lock();
+        if changed.is_none() || *known != changed {
+            let text = std::fs::read_to_string(&self.path).unwrap_or_default();
+            *servers = ResolverSettings::read(&text).servers;
+            *known = changed;
         }
+        servers.clone()
     }
 }
 
@@ -402,6 +379,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use model::NetworkId;
+    use tokio::task::JoinHandle;
 
     use super::*;
 

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use tokio::sync::{Semaphore, watch};
 
 use super::Desired;
-use crate::engine::EngineError;
-use crate::engine::http::UnixEndpoint;
+use crate::engine::http::{UnixEndpoint, if_found};
+use crate::engine::{EngineError, EngineResult};
 
 /// The label that links an engine network to its cluster network.
 pub const LABEL: &str = "swarmctl.network";
@@ -130,9 +130,9 @@ fn body(order: &NetworkOrder, name: &str, bridge: &str, mtu: u32) -> Value {
 ///
 /// # Errors
 /// See [`EngineError`].
-pub async fn halves(engine: &UnixEndpoint) -> Result<BTreeMap<NetworkId, Value>, EngineError> {
+pub async fn halves(engine: &UnixEndpoint) -> EngineResult<BTreeMap<NetworkId, Value>> {
     let path = format!("/networks?filters=%7B%22label%22%3A%5B%22{LABEL}%22%5D%7D");
-    let list = engine.json(Method::GET, &path, None, DEADLINE).await?;
+    let list = engine.get(&path, DEADLINE).await?;
     let list = list.as_array().cloned().unwrap_or_default();
     Ok(list.into_iter().filter_map(|n| Some((label(&n)?, n))).collect())
 }
@@ -162,8 +162,8 @@ impl EngineNetworks {
         order: &NetworkOrder,
         bridge: &str,
         mtu: u32,
-    ) -> Result<String, EngineError> {
-        let all = self.engine.json(Method::GET, "/networks", None, DEADLINE).await?;
+    ) -> EngineResult<String> {
+        let all = self.engine.get("/networks", DEADLINE).await?;
         let all = all.as_array().map_or(&[][..], Vec::as_slice);
         if let Some(half) = all.iter().find(|network| label(network) == Some(order.id)) {
             self.unanswered.remove(&order.id);
@@ -223,11 +223,9 @@ fn id_of(network: &Value) -> String {
 ///
 /// # Errors
 /// See [`EngineError`]; refused while a container is attached.
-pub async fn remove(engine: &UnixEndpoint, id: &str) -> Result<(), EngineError> {
-    match engine.call(Method::DELETE, &format!("/networks/{id}"), None, DEADLINE).await {
-        Err(error) if error.is_not_found() => Ok(()),
-        result => result.map(drop),
-    }
+pub async fn remove(engine: &UnixEndpoint, id: &str) -> EngineResult<()> {
+    let path = format!("/networks/{id}");
+    if_found(engine.call(Method::DELETE, &path, None, DEADLINE).await).map(drop)
 }
 
 /// Removes every unused engine network of `owner` that is not in `wanted`. Returns how many are left.
@@ -238,7 +236,7 @@ pub async fn remove_others(
     engine: &UnixEndpoint,
     owner: &str,
     wanted: impl Fn(NetworkId) -> bool,
-) -> Result<usize, EngineError> {
+) -> EngineResult<usize> {
     let mut left = 0;
     for (network, half) in halves(engine).await? {
         if !wanted(network)

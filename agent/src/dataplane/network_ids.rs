@@ -3,17 +3,16 @@
 //! It works on the text, because `docker inspect` prints fields in the order in which they arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
 use model::NetworkId;
-use transport::client::full;
+use parking_lot::Mutex;
 
 use super::engine_networks;
-use crate::engine::ContainerRuntime;
-use crate::engine::http::read;
+use crate::engine::Docker;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_CACHED: usize = 4096;
@@ -21,13 +20,13 @@ const MAX_CACHED: usize = 4096;
 /// The cluster network of each engine network, which never changes. Clones share the cache.
 #[derive(Clone)]
 pub struct NetworkIds {
-    engine: Arc<dyn ContainerRuntime>,
+    engine: Arc<Docker>,
     cache: Arc<Mutex<BTreeMap<String, Option<NetworkId>>>>,
 }
 
 impl NetworkIds {
     #[must_use]
-    pub fn new(engine: Arc<dyn ContainerRuntime>) -> NetworkIds {
+    pub fn new(engine: Arc<Docker>) -> NetworkIds {
         NetworkIds { engine, cache: Arc::default() }
     }
 
@@ -47,27 +46,22 @@ impl NetworkIds {
     }
 
     async fn lookup(&self, id: &str) -> Option<NetworkId> {
-        if let Some(known) = self.cache().get(id) {
+        if let Some(known) = self.cache.lock().get(id) {
             return *known;
         }
-        let request =
-            Request::get(format!("/networks/{id}")).header("host", "engine").body(full("")).ok()?;
-        let response = async { read(self.engine.request(request).await?).await };
-        let network = match tokio::time::timeout(LOOKUP_TIMEOUT, response).await.ok()? {
-            Ok(body) => engine_networks::label(&serde_json::from_slice(&body).ok()?),
-            Err(error) if error.is_not_found() => None,
-            Err(_) => return None,
-        };
-        let mut cache = self.cache();
+        let path = format!("/networks/{id}");
+        let network =
+            match tokio::time::timeout(LOOKUP_TIMEOUT, self.engine.get(&path)).await.ok()? {
+                Ok(body) => engine_networks::label(&serde_json::from_slice(&body).ok()?),
+                Err(error) if error.is_not_found() => None,
+                Err(_) => return None,
+            };
+        let mut cache = self.cache.lock();
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }
         cache.insert(id.to_owned(), network);
         network
-    }
-
-    fn cache(&self) -> MutexGuard<'_, BTreeMap<String, Option<NetworkId>>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Docker's Engine as [`ContainerRuntime`]: bollard where its types are enough, plain requests elsewhere.
+//! The operations on Docker's Engine: bollard where its types are enough, plain requests elsewhere.
 //!
 //! Plain requests create, inspect and list containers and pull images: bollard's models lose fields
 //! of a create body, fail an entire response over one value they do not know, and encode registry
@@ -10,31 +10,35 @@ mod pull_progress;
 mod resources;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use agent_core::worker::{ContainerHealth, ContainerPhase};
 use bollard::query_parameters as q;
-use futures_util::TryStreamExt;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
+use futures_util::{FutureExt, TryStreamExt};
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
 use model::Millis;
 use model::legacy_status::encode_warning;
+use model::metrics::{Counters, Histograms};
 use model::spec::Hook;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
-use transport::client::{HttpBody, encoded};
+use transport::client::{HttpBody, encoded, full};
 
 use super::compat::{self, EngineCapabilities, Gates};
 use super::create::CreateRequest;
-use super::http::{EngineError, UnixEndpoint};
+use super::http::{EngineError, EngineResult, UnixEndpoint, if_found, read};
 use super::image::{ImageRequest, Images};
 use super::inspect::{ContainerState, shortened};
 use super::log_rotation::LogRotation;
 use super::pulled::PulledImages;
 use super::resources::Holders;
-use super::{ContainerEvent, ContainerRuntime, HookResult, directories, gate, labels, volumes};
+use super::{ContainerEvent, HookResult, directories, gate, items, labels, volumes};
+use crate::traces;
 
 /// The timeout for queries.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,7 +56,10 @@ const MAX_CONCURRENT_INSPECTS: usize = 8;
 /// How much of a hook's output is kept, bytes.
 const MAX_HOOK_OUTPUT: usize = 4 << 10;
 
-/// A Docker Engine on this host.
+pub(crate) static ENGINE_TOOK: Histograms = Histograms::new();
+pub(crate) static ENGINE_FAILED: Counters = Counters::new();
+
+/// A Docker Engine on this host. It records the latencies and failures of its operations.
 #[derive(Clone)]
 pub struct Docker {
     endpoint: UnixEndpoint,
@@ -100,42 +107,148 @@ impl Docker {
         Docker { pulled: Some(pulled), ..self }
     }
 
-    fn known_capabilities(&self) -> MutexGuard<'_, Option<EngineCapabilities>> {
-        self.capabilities.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Data has been put into this volume, so the next container must not get a new one.
+    pub fn expect_volume(&self, name: &str) {
+        self.expected_volumes.add(name);
     }
 
-    async fn capabilities(&self) -> Result<EngineCapabilities, EngineError> {
-        if let Some(known) = *self.known_capabilities() {
+    /// Has the image here when it returns.
+    ///
+    /// # Errors
+    /// See [`EngineError`]; a rejection names the image.
+    pub async fn ensure_image(&self, image_request: ImageRequest) -> EngineResult<()> {
+        timed("image", self.ensure(image_request).boxed()).await
+    }
+
+    /// Creates a container from an engine's own create body and connects it to further networks
+    /// (name, endpoint settings). One that exists under that name with our task label is reused.
+    ///
+    /// # Errors
+    /// See [`EngineError`]; a partly created container is removed.
+    pub async fn create(&self, made: CreateRequest) -> EngineResult<ContainerState> {
+        timed("create", self.make(made).boxed()).await
+    }
+
+    /// # Errors
+    /// See [`EngineError`]. Succeeds if the container is already running.
+    pub async fn start(&self, container: &str) -> EngineResult<()> {
+        let options = None::<q::StartContainerOptions>;
+        let start = async {
+            deadline(ACTION_TIMEOUT, self.client()?.start_container(container, options)).await
+        };
+        timed("start", start.boxed()).await
+    }
+
+    /// Stop signal, grace, kill; returns when it has ended. Without a grace: the container's own.
+    ///
+    /// # Errors
+    /// See [`EngineError`]. Succeeds if the container is not running.
+    pub async fn stop(&self, container: &str, grace: Option<Millis>) -> EngineResult<()> {
+        let seconds = grace.map(|g| i32::try_from(g.0.div_ceil(1_000)).unwrap_or(i32::MAX));
+        let options = seconds.map(|t| q::StopContainerOptionsBuilder::default().t(t).build());
+        let wait = Duration::from_millis(grace.map_or(3_600_000, |g| g.0)) + STOP_MARGIN;
+        let stop =
+            async { deadline(wait, self.client()?.stop_container(container, options)).await };
+        timed("stop", stop.map(gone_is_done).boxed()).await
+    }
+
+    /// # Errors
+    /// See [`EngineError`]. Succeeds if the container is not running.
+    pub async fn kill(&self, container: &str) -> EngineResult<()> {
+        let options = None::<q::KillContainerOptions>;
+        let kill = async {
+            deadline(ACTION_TIMEOUT, self.client()?.kill_container(container, options)).await
+        };
+        timed("kill", kill.map(gone_is_done).boxed()).await
+    }
+
+    /// Removes a container that has ended, and its anonymous volumes.
+    ///
+    /// # Errors
+    /// See [`EngineError`]. Succeeds if the container does not exist.
+    pub async fn remove(&self, container: &str) -> EngineResult<()> {
+        timed("remove", self.rm(container).boxed()).await
+    }
+
+    /// Inspects a container by id or name; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn inspect(&self, container: &str) -> EngineResult<Option<ContainerState>> {
+        timed("inspect", self.inspect_container(container).boxed()).await
+    }
+
+    /// All containers with our labels.
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn list(&self) -> EngineResult<Vec<ContainerState>> {
+        timed("list", self.list_all().boxed()).await
+    }
+
+    /// Streams the events of our containers from now on. Ends when the engine disconnects.
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn watch(&self) -> EngineResult<BoxStream<'static, ContainerEvent>> {
+        timed("watch", self.events().boxed()).await
+    }
+
+    /// Runs a command inside a container and waits for its end.
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn exec(&self, container: &str, hook: &Hook) -> EngineResult<HookResult> {
+        timed("exec", self.run_hook(container, hook).boxed()).await
+    }
+
+    /// Information about the engine and its host (`GET /info`).
+    ///
+    /// # Errors
+    /// See [`EngineError`].
+    pub async fn info(&self) -> EngineResult<Value> {
+        timed("info", self.endpoint.get("/info", QUERY_TIMEOUT).boxed()).await
+    }
+
+    /// Any other request (logs, stats, exec streams): status, headers, and bytes both ways.
+    ///
+    /// # Errors
+    /// See [`EngineError`]; no HTTP status counts as an error.
+    pub async fn request(&self, request: Request<HttpBody>) -> EngineResult<Response<Incoming>> {
+        timed("request", self.endpoint.send(request).boxed()).await
+    }
+
+    /// The body of a successful `GET`. The caller sets the deadline.
+    pub(crate) async fn get(&self, path: &str) -> EngineResult<Bytes> {
+        let request = Request::get(path).header("host", "engine").body(full(""));
+        let invalid = |e: http::Error| EngineError::Refused { status: 400, message: e.to_string() };
+        read(self.request(request.map_err(invalid)?).await?).await
+    }
+
+    async fn capabilities(&self) -> EngineResult<EngineCapabilities> {
+        if let Some(known) = *self.capabilities.lock() {
             return Ok(known);
         }
-        let version = self.endpoint.json(Method::GET, "/version", None, QUERY_TIMEOUT).await?;
+        let version = self.endpoint.get("/version", QUERY_TIMEOUT).await?;
         let capabilities = EngineCapabilities::read(&version);
-        *self.known_capabilities() = Some(capabilities);
+        *self.capabilities.lock() = Some(capabilities);
         Ok(capabilities)
     }
 
     /// When the engine started, and with it every container that runs. No answer has it; but an
     /// engine creates its default network again at each start, unless it went on with running
     /// containers (live restore).
-    async fn query_start_time(&self) -> Result<(), EngineError> {
-        let network =
-            match self.endpoint.json(Method::GET, "/networks/bridge", None, QUERY_TIMEOUT).await {
-                Ok(network) => network,
-                // Disabled in the engine's configuration.
-                Err(error) if error.is_not_found() => Value::Null,
-                Err(error) => return Err(error),
-            };
+    async fn query_start_time(&self) -> EngineResult<()> {
+        let network = if_found(self.endpoint.get("/networks/bridge", QUERY_TIMEOUT).await)?;
+        // It may be disabled in the engine's configuration.
+        let network = network.unwrap_or_default();
         let created = network.get("Created").and_then(Value::as_str);
-        *self.began() = created.and_then(|time| time.parse().ok());
+        *self.began.lock() = created.and_then(|time| time.parse().ok());
         Ok(())
     }
 
-    fn began(&self) -> MutexGuard<'_, Option<jiff::Timestamp>> {
-        self.began.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// bollard refuses to exist while the socket does not.
-    fn client(&self) -> Result<bollard::Docker, EngineError> {
+    fn client(&self) -> EngineResult<bollard::Docker> {
         let socket = self.endpoint.socket().display().to_string();
         // Deadlines are ours: bollard has one for everything, in whole seconds.
         bollard::Docker::connect_with_unix(&socket, 86_400, bollard::API_DEFAULT_VERSION)
@@ -143,7 +256,8 @@ impl Docker {
     }
 
     /// Prepares the host for the container, then creates it.
-    async fn make(&self, made: CreateRequest) -> Result<ContainerState, EngineError> {
+    async fn make(&self, made: CreateRequest) -> EngineResult<ContainerState> {
+        self.expected_volumes.check(&self.endpoint, &made.body).await?;
         let wanted = made.directories.clone();
         let new = tokio::task::spawn_blocking(move || directories::make(&wanted)).await;
         let new = new.map_err(|e| EngineError::Silent(e.to_string()))?;
@@ -159,7 +273,7 @@ impl Docker {
         &self,
         made: &CreateRequest,
         new_directories: &[String],
-    ) -> Result<ContainerState, EngineError> {
+    ) -> EngineResult<ContainerState> {
         let mut path = format!("/containers/create?name={}", encoded(&made.name));
         if !made.platform.is_empty() {
             path.push_str("&platform=");
@@ -200,10 +314,8 @@ impl Docker {
             Err(error) => return Err(error),
         };
         if shows_defaults
-            && let Ok(container) = self
-                .endpoint
-                .json(Method::GET, &format!("/containers/{id}/json"), None, QUERY_TIMEOUT)
-                .await
+            && let Ok(container) =
+                self.endpoint.get(&format!("/containers/{id}/json"), QUERY_TIMEOUT).await
             && self.log_rotation.learn(&requests.create, &container)
             && self.rm(&id).await.is_ok()
         {
@@ -230,30 +342,21 @@ impl Docker {
     }
 
     /// A warning for each existing volume whose options differ from the create request's.
-    async fn kept_volumes(&self, create: &Value) -> Result<Vec<String>, EngineError> {
+    async fn kept_volumes(&self, create: &Value) -> EngineResult<Vec<String>> {
         let mut told = Vec::new();
         for (name, options) in volumes::wanted(create) {
             let path = format!("/volumes/{}", encoded(&name));
-            match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
-                Ok(volume) => told.extend(volumes::difference(&volume, &options)),
-                Err(error) if error.is_not_found() => {}
-                Err(error) => return Err(error),
-            }
+            let volume = if_found(self.endpoint.get(&path, QUERY_TIMEOUT).await)?;
+            told.extend(volume.and_then(|volume| volumes::difference(&volume, &options)));
         }
         Ok(told)
     }
 
-    async fn inspect_container(
-        &self,
-        container: &str,
-    ) -> Result<Option<ContainerState>, EngineError> {
+    async fn inspect_container(&self, container: &str) -> EngineResult<Option<ContainerState>> {
         let path = format!("/containers/{}/json", encoded(container));
-        let document = match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
-            Ok(document) => document,
-            Err(error) if error.is_not_found() => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let mut seen = ContainerState::read(&document, *self.began());
+        let found = if_found(self.endpoint.get(&path, QUERY_TIMEOUT).await)?;
+        let Some(document) = found else { return Ok(None) };
+        let mut seen = ContainerState::read(&document, *self.began.lock());
         if let Some(ContainerPhase::Running { health, .. }) =
             seen.as_mut().map(|seen| &mut seen.container.phase)
             && gate::holds(&self.endpoint, &document).await
@@ -263,25 +366,19 @@ impl Docker {
         Ok(seen)
     }
 
-    async fn rm(&self, container: &str) -> Result<(), EngineError> {
+    async fn rm(&self, container: &str) -> EngineResult<()> {
         let client = self.client()?;
         let options = q::RemoveContainerOptionsBuilder::default().v(true).build();
-        match deadline(ACTION_TIMEOUT, client.remove_container(container, Some(options))).await {
-            Err(error) if error.is_not_found() => Ok(()),
-            result => result,
-        }
+        let removed = deadline(ACTION_TIMEOUT, client.remove_container(container, Some(options)));
+        if_found(removed.await).map(drop)
     }
 
-    async fn list_all(&self) -> Result<Vec<ContainerState>, EngineError> {
+    async fn list_all(&self) -> EngineResult<Vec<ContainerState>> {
         let filters = json!({"label": [labels::TASK]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
-        let list = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
-        let ids: Vec<String> = list
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|c| c.get("Id")?.as_str().map(str::to_owned))
-            .collect();
+        let list = self.endpoint.get(&path, QUERY_TIMEOUT).await?;
+        let ids: Vec<String> =
+            items(&list).filter_map(|c| c.get("Id")?.as_str().map(str::to_owned)).collect();
         let seen: Vec<Option<ContainerState>> = futures_util::stream::iter(ids)
             .map(|id| async move { self.inspect_container(&id).await })
             .buffer_unordered(MAX_CONCURRENT_INSPECTS)
@@ -290,7 +387,7 @@ impl Docker {
         Ok(seen.into_iter().flatten().collect())
     }
 
-    async fn run_hook(&self, container: &str, hook: &Hook) -> Result<HookResult, EngineError> {
+    async fn run_hook(&self, container: &str, hook: &Hook) -> EngineResult<HookResult> {
         let client = self.client()?;
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let options = bollard::exec::CreateExecOptions {
@@ -332,9 +429,9 @@ impl Docker {
         Ok(HookResult { exit_code: end.exit_code.unwrap_or(0), output })
     }
 
-    async fn events(&self) -> Result<BoxStream<'static, ContainerEvent>, EngineError> {
+    async fn events(&self) -> EngineResult<BoxStream<'static, ContainerEvent>> {
         // Queried again after the engine was unreachable: it may have been upgraded.
-        *self.known_capabilities() = None;
+        *self.capabilities.lock() = None;
         self.log_rotation.forget();
         let client = self.client()?;
         deadline(QUERY_TIMEOUT, client.ping()).await?;
@@ -367,7 +464,7 @@ impl Docker {
 async fn deadline<T>(
     span: Duration,
     call: impl Future<Output = Result<T, bollard::errors::Error>>,
-) -> Result<T, EngineError> {
+) -> EngineResult<T> {
     use bollard::errors::Error;
     match tokio::time::timeout(span, call).await {
         Ok(Ok(value)) => Ok(value),
@@ -382,98 +479,29 @@ async fn deadline<T>(
     }
 }
 
-impl ContainerRuntime for Docker {
-    fn ensure_image(&self, image_request: ImageRequest) -> BoxFuture<'_, Result<(), EngineError>> {
-        Box::pin(self.ensure(image_request))
+/// Awaits the result and records it under the operation's name.
+async fn timed<T>(
+    operation: &'static str,
+    call: BoxFuture<'_, EngineResult<T>>,
+) -> EngineResult<T> {
+    let began = Instant::now();
+    let mut spans = traces::engine(operation);
+    let result = call.await;
+    ENGINE_TOOK.observe(&[operation], began.elapsed().as_secs_f64());
+    if let Err(error) = &result {
+        let reason = match error {
+            EngineError::Away { .. } => "away",
+            EngineError::Silent(_) => "silent",
+            EngineError::Refused { .. } => "refused",
+        };
+        ENGINE_FAILED.add(&[operation, reason], 1);
+        spans.iter_mut().for_each(|span| span.fail(error.to_string()));
     }
-
-    fn create(&self, made: CreateRequest) -> BoxFuture<'_, Result<ContainerState, EngineError>> {
-        Box::pin(async move {
-            self.expected_volumes.check(&self.endpoint, &made.body).await?;
-            self.make(made).await
-        })
-    }
-
-    fn expect_volume(&self, name: &str) {
-        self.expected_volumes.add(name);
-    }
-
-    fn start(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move {
-            let client = self.client()?;
-            deadline(
-                ACTION_TIMEOUT,
-                client.start_container(&container, None::<q::StartContainerOptions>),
-            )
-            .await
-        })
-    }
-
-    fn stop(
-        &self,
-        container: &str,
-        grace: Option<Millis>,
-    ) -> BoxFuture<'_, Result<(), EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move {
-            let client = self.client()?;
-            let seconds = grace.map(|g| i32::try_from(g.0.div_ceil(1_000)).unwrap_or(i32::MAX));
-            let options = seconds.map(|t| q::StopContainerOptionsBuilder::default().t(t).build());
-            let wait = Duration::from_millis(grace.map_or(3_600_000, |g| g.0)) + STOP_MARGIN;
-            gone_is_done(deadline(wait, client.stop_container(&container, options)).await)
-        })
-    }
-
-    fn kill(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move {
-            let client = self.client()?;
-            let options = None::<q::KillContainerOptions>;
-            gone_is_done(deadline(ACTION_TIMEOUT, client.kill_container(&container, options)).await)
-        })
-    }
-
-    fn remove(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move { self.rm(&container).await })
-    }
-
-    fn inspect(
-        &self,
-        container: &str,
-    ) -> BoxFuture<'_, Result<Option<ContainerState>, EngineError>> {
-        let container = container.to_owned();
-        Box::pin(async move { self.inspect_container(&container).await })
-    }
-
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerState>, EngineError>> {
-        Box::pin(self.list_all())
-    }
-
-    fn watch(&self) -> BoxFuture<'_, Result<BoxStream<'static, ContainerEvent>, EngineError>> {
-        Box::pin(self.events())
-    }
-
-    fn exec(&self, container: &str, hook: &Hook) -> BoxFuture<'_, Result<HookResult, EngineError>> {
-        let (container, hook) = (container.to_owned(), hook.clone());
-        Box::pin(async move { self.run_hook(&container, &hook).await })
-    }
-
-    fn info(&self) -> BoxFuture<'_, Result<Value, EngineError>> {
-        Box::pin(async { self.endpoint.json(Method::GET, "/info", None, QUERY_TIMEOUT).await })
-    }
-
-    fn request(
-        &self,
-        request: Request<HttpBody>,
-    ) -> BoxFuture<'_, Result<Response<Incoming>, EngineError>> {
-        Box::pin(self.endpoint.send(request))
-    }
+    result
 }
 
 /// Stopping or killing an exited or missing container counts as success.
-fn gone_is_done(result: Result<(), EngineError>) -> Result<(), EngineError> {
+fn gone_is_done(result: EngineResult<()>) -> EngineResult<()> {
     match result {
         Err(EngineError::Refused { status: 304 | 404, .. }) => Ok(()),
         Err(EngineError::Refused { message, .. }) if message.contains("is not running") => Ok(()),

@@ -5,9 +5,9 @@
 //! Copied bind mounts are secrets too. They are unpacked into a second tmpfs, where programs may run.
 
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64;
@@ -19,7 +19,7 @@ use nix::mount::MsFlags;
 use tokio::sync::Mutex;
 
 use super::security::Access;
-use super::{ContainerRuntime, EngineError, expansion, unpack};
+use super::{Docker, EngineResult, expansion, unpack};
 
 /// The default permission bits of a secret or config.
 const DEFAULT_MODE: u32 = 0o444;
@@ -66,7 +66,7 @@ pub struct EngineHost {
 pub struct TaskFiles {
     base: PathBuf,
     /// Held while the tmpfs is checked and mounted: a second one would hide the files in the first.
-    mounting: Arc<std::sync::Mutex<()>>,
+    mounting: Arc<parking_lot::Mutex<()>>,
     host: Arc<Mutex<Option<(Instant, EngineHost)>>>,
 }
 
@@ -82,11 +82,7 @@ impl TaskFiles {
     ///
     /// # Errors
     /// See [`EngineError`].
-    pub async fn host(
-        &self,
-        order: &TaskOrder,
-        engine: &dyn ContainerRuntime,
-    ) -> Result<EngineHost, EngineError> {
+    pub async fn host(&self, order: &TaskOrder, engine: &Docker) -> EngineResult<EngineHost> {
         let Some(spec) = &order.spec.container_spec else { return Ok(EngineHost::default()) };
         if spec.secrets.is_empty() && spec.configs.is_empty() {
             return Ok(EngineHost::default());
@@ -185,7 +181,7 @@ impl TaskFiles {
 
     pub(super) fn ensure_tmpfs(&self) -> Result<(), FilesError> {
         use nix::sys::statfs::{TMPFS_MAGIC, statfs};
-        let _one_at_a_time = self.mounting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.mounting.lock();
         make_dir(&self.base)?;
         if statfs(&self.base).is_ok_and(|s| s.filesystem_type() == TMPFS_MAGIC) {
             return Ok(());
@@ -198,7 +194,7 @@ impl TaskFiles {
     }
 
     fn ensure_copies_tmpfs(&self) -> Result<(), FilesError> {
-        let _one_at_a_time = self.mounting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.mounting.lock();
         let copies = self.copies();
         make_dir(&copies)?;
         let device = |path: &Path| path.metadata().map(|it| it.dev()).map_err(|e| broken(path, e));
@@ -220,7 +216,7 @@ pub(super) fn broken(path: &Path, source: io::Error) -> FilesError {
 }
 
 pub(super) fn make_dir(path: &Path) -> Result<(), FilesError> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|e| broken(path, e))
+    crate::disk::make_dir(path).map_err(|e| broken(path, e))
 }
 
 /// A file that is there with the same bytes is left alone: a container may be using it.

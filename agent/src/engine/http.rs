@@ -4,13 +4,13 @@
 //! it over and a client that goes away closes it. Nothing here knows what the requests mean.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
+use parking_lot::Mutex;
 use serde_json::Value;
 use transport::backoff::Backoff;
 use transport::client::{self, HttpBody, error_chain, full};
@@ -44,6 +44,8 @@ pub enum EngineError {
     Refused { status: u16, message: String },
 }
 
+pub type EngineResult<T> = Result<T, EngineError>;
+
 impl EngineError {
     /// Whether the engine reported that the object does not exist.
     #[must_use]
@@ -64,16 +66,12 @@ pub struct UnixEndpoint {
 pub struct KeptConnection(Mutex<Option<(SendRequest<HttpBody>, Instant)>>);
 
 impl KeptConnection {
-    fn lock(&self) -> MutexGuard<'_, Option<(SendRequest<HttpBody>, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn keep(
         &self,
         sender: SendRequest<HttpBody>,
         response: Response<Incoming>,
     ) -> Response<Incoming> {
-        *self.lock() = Some((sender, Instant::now()));
+        *self.0.lock() = Some((sender, Instant::now()));
         response
     }
 }
@@ -99,10 +97,7 @@ impl UnixEndpoint {
     ///
     /// # Errors
     /// [`EngineError::Away`] or [`EngineError::Silent`]; no HTTP status counts as an error here.
-    pub async fn send(
-        &self,
-        request: Request<HttpBody>,
-    ) -> Result<Response<Incoming>, EngineError> {
+    pub async fn send(&self, request: Request<HttpBody>) -> EngineResult<Response<Incoming>> {
         let mut sender = self.connect().await?;
         sender.send_request(request).await.map_err(|e| silent(&e))
     }
@@ -115,8 +110,8 @@ impl UnixEndpoint {
         &self,
         kept: &KeptConnection,
         mut request: Request<HttpBody>,
-    ) -> Result<Response<Incoming>, EngineError> {
-        let last = kept.lock().take();
+    ) -> EngineResult<Response<Incoming>> {
+        let last = kept.0.lock().take();
         if let Some((mut sender, _)) = last.filter(|(_, used)| used.elapsed() < MAX_IDLE) {
             match sender.try_send_request(request).await {
                 Ok(response) => return Ok(kept.keep(sender, response)),
@@ -130,7 +125,7 @@ impl UnixEndpoint {
         Ok(kept.keep(sender, response))
     }
 
-    async fn connect(&self) -> Result<SendRequest<HttpBody>, EngineError> {
+    async fn connect(&self) -> EngineResult<SendRequest<HttpBody>> {
         let away =
             |why: String| EngineError::Away { socket: self.socket.display().to_string(), why };
         let (began, mut backoff) = (Instant::now(), RESTART_BACKOFF);
@@ -162,7 +157,7 @@ impl UnixEndpoint {
         path: &str,
         body: Option<&Value>,
         deadline: Duration,
-    ) -> Result<Bytes, EngineError> {
+    ) -> EngineResult<Bytes> {
         let mut request = Request::builder()
             .method(method)
             .uri(path)
@@ -195,12 +190,24 @@ impl UnixEndpoint {
         path: &str,
         body: Option<&Value>,
         deadline: Duration,
-    ) -> Result<Value, EngineError> {
+    ) -> EngineResult<Value> {
         let bytes = self.call(method, path, body, deadline).await?;
         if bytes.is_empty() {
             return Ok(Value::Null);
         }
         serde_json::from_slice(&bytes).map_err(|e| EngineError::Silent(e.to_string()))
+    }
+
+    /// Reads a JSON document.
+    pub(crate) async fn get(&self, path: &str, deadline: Duration) -> EngineResult<Value> {
+        self.json(Method::GET, path, None, deadline).await
+    }
+
+    /// Reads a JSON array. Any other answer is an error: taken as an empty list, it would release
+    /// every address of standalone containers.
+    pub(crate) async fn list(&self, path: &str, deadline: Duration) -> EngineResult<Vec<Value>> {
+        let list = self.get(path, deadline).await?;
+        serde_json::from_value(list).map_err(|e| EngineError::Silent(e.to_string()))
     }
 }
 
@@ -208,7 +215,7 @@ impl UnixEndpoint {
 ///
 /// # Errors
 /// [`EngineError::Refused`] for a status from 400 on, [`EngineError::Silent`] for a broken body.
-pub async fn read(response: Response<Incoming>) -> Result<Bytes, EngineError> {
+pub async fn read(response: Response<Incoming>) -> EngineResult<Bytes> {
     let status = response.status();
     let bytes = client::read(response.into_body(), MAX_ANSWER).await;
     let bytes = bytes.map_err(|e| EngineError::Silent(e.to_string()))?;
@@ -225,6 +232,14 @@ pub fn message_of(body: &[u8]) -> String {
     let json = serde_json::from_slice::<Value>(body).ok();
     let message = json.as_ref().and_then(|json| json.get("message")?.as_str());
     message.map_or_else(|| String::from_utf8_lossy(body).trim().to_owned(), str::to_owned)
+}
+
+/// Turns the engine's "not found" into `None`.
+pub(crate) fn if_found<T>(result: EngineResult<T>) -> EngineResult<Option<T>> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 fn silent(error: &hyper::Error) -> EngineError {
@@ -270,7 +285,7 @@ mod tests {
             let response = endpoint.send_reusing(&kept, Request::new(full(""))).await;
             connections.push(read(response.expect("a response")).await.expect("a body"));
             // However slow this machine is.
-            kept.lock().iter_mut().for_each(|(_, used)| *used += MAX_IDLE * 3_600);
+            kept.0.lock().iter_mut().for_each(|(_, used)| *used += MAX_IDLE * 3_600);
         }
         assert_eq!(connections, ["0", "0", "1", "1"]);
     }

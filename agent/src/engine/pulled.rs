@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use agent_core::image_gc::ImageLedger;
 use futures_util::future::BoxFuture;
 use http::Method;
+use parking_lot::Mutex;
 use serde_json::Value;
 use transport::client::encoded;
 use transport::image_archive::strings;
 
-use super::EngineError;
-use super::http::UnixEndpoint;
+use super::http::{UnixEndpoint, if_found};
+use super::{EngineResult, items};
 use crate::disk::{self, Care};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ impl PulledImages {
     /// A damaged file counts as empty: its images then stay.
     pub(crate) fn edit<T>(&self, edit: impl FnOnce(&mut ImageLedger) -> T) -> T {
         static WRITING: Mutex<()> = Mutex::new(());
-        let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = WRITING.lock();
         let old: ImageLedger =
             serde_json::from_slice(&std::fs::read(&self.file).unwrap_or_default())
                 .unwrap_or_default();
@@ -59,8 +59,8 @@ impl PulledImages {
     pub(super) async fn record(
         self,
         reference: String,
-        pull: BoxFuture<'static, Result<(), EngineError>>,
-    ) -> Result<(), EngineError> {
+        pull: BoxFuture<'static, EngineResult<()>>,
+    ) -> EngineResult<()> {
         let before = self.list().await;
         pull.await?;
         if let (Ok(before), Ok(image)) =
@@ -75,38 +75,23 @@ impl PulledImages {
     }
 
     /// The tags of each of the engine's images.
-    pub(crate) async fn list(&self) -> Result<BTreeMap<String, BTreeSet<String>>, EngineError> {
-        Ok(self
-            .get("/images/json")
-            .await?
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(id_and_tags)
-            .collect())
+    pub(crate) async fn list(&self) -> EngineResult<BTreeMap<String, BTreeSet<String>>> {
+        Ok(items(&self.get("/images/json").await?).map(id_and_tags).collect())
     }
 
     /// The images of all containers, whoever made them.
-    pub(crate) async fn in_use(&self) -> Result<BTreeSet<String>, EngineError> {
+    pub(crate) async fn in_use(&self) -> EngineResult<BTreeSet<String>> {
         let containers = self.get("/containers/json?all=1").await?;
-        Ok(containers
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|it| Some(it["ImageID"].as_str()?.to_owned()))
-            .collect())
+        Ok(items(&containers).filter_map(|it| Some(it["ImageID"].as_str()?.to_owned())).collect())
     }
 
     /// Never by force, so the engine keeps what has come into use.
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), EngineError> {
-        match self.engine.call(Method::DELETE, &image_path(name), None, TIMEOUT).await {
-            Err(error) if !error.is_not_found() => Err(error),
-            _ => Ok(()),
-        }
+    pub(crate) async fn remove(&self, name: &str) -> EngineResult<()> {
+        if_found(self.engine.call(Method::DELETE, &image_path(name), None, TIMEOUT).await).map(drop)
     }
 
-    async fn get(&self, path: &str) -> Result<Value, EngineError> {
-        self.engine.json(Method::GET, path, None, TIMEOUT).await
+    async fn get(&self, path: &str) -> EngineResult<Value> {
+        self.engine.get(path, TIMEOUT).await
     }
 }
 

@@ -32,7 +32,7 @@ use crate::attachments::Attachments;
 use crate::config::{AgentConfig, listen_address};
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
-use crate::engine::{ContainerRuntime, security};
+use crate::engine::{Docker, security};
 use crate::local_store::{LocalStore, Member};
 use crate::session::SessionState;
 use crate::shutdown;
@@ -70,7 +70,7 @@ impl MembershipView {
 /// The dependencies of a running node.
 pub(crate) struct NodeParts {
     pub config: AgentConfig,
-    pub engine: Arc<dyn ContainerRuntime>,
+    pub engine: Arc<Docker>,
     pub net: Arc<dyn Networking>,
     pub local_store: LocalStore,
     pub files: TaskFiles,
@@ -118,11 +118,7 @@ pub struct Membership {
 
 impl Membership {
     #[must_use]
-    pub fn new(
-        config: AgentConfig,
-        engine: Arc<dyn ContainerRuntime>,
-        net: Arc<dyn Networking>,
-    ) -> Membership {
+    pub fn new(config: AgentConfig, engine: Arc<Docker>, net: Arc<dyn Networking>) -> Membership {
         let data_dir = config.data_dir.clone();
         let parts = NodeParts {
             config,
@@ -143,7 +139,7 @@ impl Membership {
         &self.parts.config
     }
 
-    pub(crate) fn runtime(&self) -> Arc<dyn ContainerRuntime> {
+    pub(crate) fn runtime(&self) -> Arc<Docker> {
         self.parts.engine.clone()
     }
 
@@ -286,8 +282,7 @@ impl Membership {
         member.managers = vec![address::of_manager(&member)];
         let Some(old) = node.take() else { return Err(MembershipError::NotIn) };
         old.stop().await;
-        let saved = self.parts.local_store.save_member(&member);
-        saved.map_err(|e| MembershipError::Disk { what: "the ledger", why: e.to_string() })?;
+        self.parts.local_store.save_member(&member).map_err(MembershipError::disk("the ledger"))?;
         let alone = self.parts.orchestrator(&member)?.force_new_cluster().await;
         let identity = self.parts.certs.load()?;
         let error = match alone {
@@ -304,8 +299,7 @@ impl Membership {
             Err(error) => error.into(),
         };
         // Restore the previous membership.
-        let saved = self.parts.local_store.save_member(&known);
-        saved.map_err(|e| MembershipError::Disk { what: "the ledger", why: e.to_string() })?;
+        self.parts.local_store.save_member(&known).map_err(MembershipError::disk("the ledger"))?;
         *node = Some(self.start(known, identity, None)?);
         Err(error)
     }
@@ -407,7 +401,6 @@ impl Membership {
     }
 
     async fn clean_up(&self, node: RunningNode) -> Result<(), MembershipError> {
-        let wrong = |what, why: String| MembershipError::Disk { what, why };
         let member = node.member().clone();
         node.empty(LEAVE_TIMEOUT).await;
         node.send_goodbye(Farewell::ForGood).await;
@@ -419,8 +412,8 @@ impl Membership {
         if let Ok(orchestrator) = self.parts.orchestrator(&member) {
             orchestrator.wipe();
         }
-        self.parts.local_store.forget().map_err(|e| wrong("the ledger", e.to_string()))?;
-        self.parts.certs.remove().map_err(|e| wrong("the certificates", e.to_string()))?;
+        self.parts.local_store.forget().map_err(MembershipError::disk("the ledger"))?;
+        self.parts.certs.remove().map_err(MembershipError::disk("the certificates"))?;
         if let Err(error) = crate::task_logs::TaskLogs::remove_all(&self.parts.config.data_dir) {
             tracing::warn!(%error, "cannot remove the stored logs");
         }
@@ -429,7 +422,7 @@ impl Membership {
             tracing::warn!(%error, "cannot remove the cache of restic");
         }
         let usage = self.parts.config.data_dir.join(crate::monitor::USAGE_FILE);
-        crate::disk::remove(&usage).map_err(|e| wrong("the usage history", e.to_string()))?;
+        crate::disk::remove(&usage).map_err(MembershipError::disk("the usage history"))?;
         self.parts.view.send_replace(MembershipView::default());
         self.parts.is_clone.store(false, Ordering::Relaxed);
         tracing::info!(node = %member.node, "left the cluster");

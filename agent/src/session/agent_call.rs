@@ -6,7 +6,6 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use http::Request;
 use model::ServiceId;
 use model::object::VolumeContent;
 use model::wire::agent_call::{
@@ -15,11 +14,11 @@ use model::wire::agent_call::{
 };
 use serde_json::Value;
 use tokio::net::TcpStream;
-use transport::client::{encoded, full};
+use transport::client::encoded;
 
 use crate::dataplane::Networking;
 use crate::dataplane::kernel::netns::{Netns, Threads};
-use crate::engine::{self, ContainerRuntime};
+use crate::engine::Docker;
 use crate::monitor::SharedUsage;
 use crate::task_logs::TaskLogs;
 
@@ -54,36 +53,38 @@ pub(super) fn is_served(path: &str) -> bool {
 pub(super) async fn serve(
     path: &str,
     body: &[u8],
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     usage: &SharedUsage,
     logs: &TaskLogs,
     net: &dyn Networking,
 ) -> io::Result<AgentResponse> {
-    Ok(match path {
-        CONNECT => AgentResponse::Raw(connect(engine, serde_json::from_slice(body)?).await?),
+    let json = match path {
+        CONNECT => {
+            return connect(engine, serde_json::from_slice(body)?).await.map(AgentResponse::Raw);
+        }
         TRAFFIC => {
             let services: BTreeSet<ServiceId> = serde_json::from_slice(body)?;
             let mut traffic = net.traffic().await;
             if let Some(traffic) = &mut traffic {
                 traffic.services.retain(|id, _| services.contains(id));
             }
-            AgentResponse::Json(serde_json::to_vec(&traffic)?)
+            serde_json::to_vec(&traffic)
         }
         ACCESS_LOG => {
             let log = net.access_log(serde_json::from_slice(body)?).await;
             let log = log.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
-            AgentResponse::Json(serde_json::to_vec(&log)?)
+            serde_json::to_vec(&log)
         }
         MESH_PATHS => {
             let paths = net.mesh_paths().await;
             let paths = paths.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
-            AgentResponse::Json(serde_json::to_vec(&paths)?)
+            serde_json::to_vec(&paths)
         }
         VOLUME_SIZES => {
             let sizes = super::volume_sizes::measure(engine, serde_json::from_slice(body)?).await?;
             let sizes =
                 VolumeSizes::from_iter(sizes.into_iter().map(|(name, it)| (name, it.bytes)));
-            AgentResponse::Json(serde_json::to_vec(&sizes)?)
+            serde_json::to_vec(&sizes)
         }
         INSPECT_COPIES => {
             let names = serde_json::from_slice(body)?;
@@ -92,33 +93,30 @@ pub(super) async fn serve(
             let local = local.map(|(name, _)| name.clone()).collect();
             let sizes = super::volume_sizes::measure(engine, local).await.unwrap_or_default();
             found.iter_mut().for_each(|(name, it)| it.usage = sizes.get(name).copied());
-            AgentResponse::Json(serde_json::to_vec(&found)?)
+            serde_json::to_vec(&found)
         }
         COMPARE_PATHS => {
             let found = super::compare_paths::compare_all(serde_json::from_slice(body)?).await?;
-            AgentResponse::Json(serde_json::to_vec(&found)?)
+            serde_json::to_vec(&found)
         }
-        LOGS => AgentResponse::Json(serde_json::to_vec(
-            &logs.search(serde_json::from_slice(body)?).await?,
-        )?),
+        LOGS => serde_json::to_vec(&logs.search(serde_json::from_slice(body)?).await?),
         TRAFFIC_HISTORY => {
             let steps = usage.lock().traffic.steps(&serde_json::from_slice(body)?);
-            AgentResponse::Json(serde_json::to_vec(&steps)?)
+            serde_json::to_vec(&steps)
         }
         USAGE_HISTORY => {
             let points = usage.lock().history(&serde_json::from_slice(body)?);
-            AgentResponse::Json(serde_json::to_vec(&points)?)
+            serde_json::to_vec(&points)
         }
-        _ => AgentResponse::Json(serde_json::to_vec(&usage.lock().current())?),
-    })
+        _ => serde_json::to_vec(&usage.lock().current()),
+    };
+    Ok(AgentResponse::Json(json?))
 }
 
 /// Connects from inside the container's network namespace, so the image needs no tool for it.
-async fn connect(engine: &dyn ContainerRuntime, target: ContainerPort) -> io::Result<TcpStream> {
-    let request = Request::get(format!("/containers/{}/json", encoded(&target.container)));
-    let request = request.header("host", "engine").body(full("")).map_err(io::Error::other)?;
-    let response = engine.request(request).await.map_err(io::Error::other)?;
-    let body = engine::http::read(response).await.map_err(io::Error::other)?;
+async fn connect(engine: &Docker, target: ContainerPort) -> io::Result<TcpStream> {
+    let path = format!("/containers/{}/json", encoded(&target.container));
+    let body = engine.get(&path).await.map_err(io::Error::other)?;
     let container: Value = serde_json::from_slice(&body)?;
     let sandbox = container["NetworkSettings"]["SandboxKey"].as_str().unwrap_or("");
     let netns = Netns::open(Path::new(sandbox))

@@ -6,20 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
-use http::Request;
 use model::Timestamp;
 use model::storage::VolumeName;
 use model::wire::agent_call::DiskUsage;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
-use transport::client::full;
 
-use crate::engine::{self, ContainerRuntime};
+use crate::disk::if_found;
+use crate::engine::{Docker, items};
 
 /// Shorter than the manager's time limit, so that the sizes that are ready reach it.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,12 +42,13 @@ struct Measurement {
 
 /// The sizes that are known within the time limit.
 pub(super) async fn measure(
-    engine: &dyn ContainerRuntime,
+    engine: &Docker,
     names: BTreeSet<VolumeName>,
 ) -> io::Result<BTreeMap<VolumeName, DiskUsage>> {
     let deadline = Instant::now() + TIMEOUT;
-    let listing = timeout_at(deadline, list(engine)).await;
-    let listing = listing.map_err(|_| io::Error::other("its engine does not respond"))??;
+    let listing = timeout_at(deadline, engine.get("/volumes")).await;
+    let listing = listing.map_err(|_| io::Error::other("its engine does not respond"))?;
+    let listing: Value = serde_json::from_slice(&listing.map_err(io::Error::other)?)?;
     let mut sizes = BTreeMap::new();
     for (name, mut walk) in walks(paths(&listing, names)) {
         let _ = timeout_at(deadline, walk.changed()).await;
@@ -60,16 +60,8 @@ pub(super) async fn measure(
     Ok(sizes)
 }
 
-async fn list(engine: &dyn ContainerRuntime) -> io::Result<Value> {
-    let request = Request::get("/volumes").header("host", "engine");
-    let request = request.body(full("")).map_err(io::Error::other)?;
-    let response = engine.request(request).await.map_err(io::Error::other)?;
-    let body = engine::http::read(response).await.map_err(io::Error::other)?;
-    Ok(serde_json::from_slice(&body)?)
-}
-
 fn paths(listing: &Value, names: BTreeSet<VolumeName>) -> Vec<(VolumeName, PathBuf)> {
-    let volumes = listing["Volumes"].as_array().into_iter().flatten();
+    let volumes = items(&listing["Volumes"]);
     let known: BTreeMap<&str, &str> =
         volumes.filter_map(|volume| Some((volume["Name"].as_str()?, data_of(volume)?))).collect();
     let locate = |name: VolumeName| {
@@ -92,7 +84,7 @@ fn data_of(volume: &Value) -> Option<&str> {
 
 /// One walk for each path: a recent one, one that is under way, or a new one.
 fn walks(paths: Vec<(VolumeName, PathBuf)>) -> Vec<(VolumeName, Walk)> {
-    let mut known = WALKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = WALKS.lock();
     known.retain(|_, walk| {
         let is_running = walk.has_changed().is_ok();
         let measured = *walk.borrow();
@@ -129,10 +121,11 @@ fn disk_usage(root: &Path) -> io::Result<DiskUsage> {
     let top = fs::metadata(root)?;
     let (mut blocks, mut linked, mut last_write) = (top.blocks(), BTreeSet::new(), None);
     let mut directories = if top.is_dir() { vec![root.to_owned()] } else { Vec::new() };
+    // A running task deletes files during the walk.
     while let Some(directory) = directories.pop() {
-        for entry in if_present(fs::read_dir(directory))?.into_iter().flatten() {
-            let Some(entry) = if_present(entry)? else { break };
-            let Some(file) = if_present(entry.metadata())? else { continue };
+        for entry in if_found(fs::read_dir(directory))?.into_iter().flatten() {
+            let Some(entry) = if_found(entry)? else { break };
+            let Some(file) = if_found(entry.metadata())? else { continue };
             if file.dev() != top.dev() {
                 continue;
             }
@@ -147,14 +140,6 @@ fn disk_usage(root: &Path) -> io::Result<DiskUsage> {
         }
     }
     Ok(DiskUsage { bytes: blocks * 512, last_write })
-}
-
-/// A running task deletes files during the walk.
-fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 #[cfg(test)]

@@ -5,13 +5,14 @@
 //! objects; changed objects are rendered in their current state.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::StreamExt as _;
 use model::api::Event;
 use orchestrator_core::access::ownership;
 use orchestrator_core::command::{ChangeKind, ObjectKey, ObjectRef};
 use orchestrator_core::state::State;
+use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
 use super::events;
@@ -119,14 +120,11 @@ impl EventBuffer {
         EventBuffer { kept: Mutex::new(kept), steps: broadcast::Sender::new(BACKLOG), reached }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BufferContent> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Buffers a state change.
     fn take(&self, change: StateChange) {
-        let mut kept = self.lock();
-        let step = match change {
+        let mut kept = self.kept.lock();
+        let reset = matches!(change, StateChange::Reset(_));
+        let (after, touched, events) = match change {
             StateChange::Applied { after, applied } => {
                 let mut touched = BTreeMap::new();
                 let changes = applied.iter().flat_map(|a| a.changes.iter());
@@ -152,28 +150,17 @@ impl EventBuffer {
                 kept.events.extend(events.iter().cloned());
                 let surplus = kept.events.len().saturating_sub(MAX_EVENTS);
                 kept.events.drain(..surplus);
-                BufferedChanges {
-                    after,
-                    touched,
-                    events,
-                    reset: false,
-                    rendered: Default::default(),
-                }
+                (after, touched, events)
             }
             StateChange::Reset(after) => {
                 kept.from = after.revision().0;
                 kept.changes.clear();
                 kept.number = 0;
-                BufferedChanges {
-                    after,
-                    touched: Vec::new(),
-                    events: Vec::new(),
-                    reset: true,
-                    rendered: Default::default(),
-                }
+                (after, Vec::new(), Vec::new())
             }
         };
-        kept.now = step.after.clone();
+        kept.now = after.clone();
+        let step = BufferedChanges { after, touched, events, reset, rendered: Default::default() };
         self.reached.send_replace(kept.now.revision().0);
         // Having no subscribers is fine. Sent under the lock, so that new positions have no gap.
         let _ = self.steps.send(Arc::new(step));
@@ -187,13 +174,13 @@ impl EventBuffer {
 
     /// The current position.
     pub(super) fn here(&self) -> BufferPosition {
-        let kept = self.lock();
+        let kept = self.kept.lock();
         BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() }
     }
 
     /// The buffered events and the current position.
     pub(super) fn with_events(&self) -> (Vec<Arc<StackEvent>>, BufferPosition) {
-        let kept = self.lock();
+        let kept = self.kept.lock();
         let place = BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() };
         (kept.events.iter().cloned().collect(), place)
     }
@@ -203,7 +190,7 @@ impl EventBuffer {
         &self,
         revision: u64,
     ) -> Result<(Vec<ChangedObject>, BufferPosition), TooOld> {
-        let kept = self.lock();
+        let kept = self.kept.lock();
         if revision < kept.from {
             return Err(TooOld { oldest: kept.from });
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::IntoResponse as _;
 use model::Timestamp;
 use model::access::AccessRole;
 use model::api::{ADMIN_KINDS, HISTORY_KINDS, HistoryLevel, HistoryRecord};
@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::Api;
 use super::caller::{self, Caller};
-use super::error::ApiError;
+use super::error::ApiResult;
 use super::request::Params;
 use crate::history::HistoryStore;
 use crate::host::clock;
@@ -36,7 +36,7 @@ struct HistoryQuery {
     caller: Arc<Caller>,
 }
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
     params
         .list("stack")
         .try_for_each(|it| caller::current().require_role(AccessRole::Viewer, it))?;
@@ -112,28 +112,22 @@ async fn follow(
 }
 
 impl HistoryQuery {
-    fn parse(params: Params) -> Result<HistoryQuery, ApiError> {
-        let invalid = |name: &str, expected: &str| {
-            ApiError::bad_request(format!(
-                "invalid {name} {:?}: expected {expected}",
-                params.text(name)
-            ))
-        };
+    fn parse(params: Params) -> ApiResult<HistoryQuery> {
         if !params.list("kinds").all(|kind| HISTORY_KINDS.contains(&kind)) {
-            return Err(invalid("kinds", &HISTORY_KINDS.join(", ")));
+            return Err(params.invalid("kinds", &HISTORY_KINDS.join(", ")));
         }
         Ok(HistoryQuery {
             since: params.time("since", clock())?.unwrap_or_default(),
             until: params.time("until", clock())?.unwrap_or(Timestamp(u64::MAX)),
             limit: match params.text("limit") {
                 "" => usize::MAX,
-                text => text.parse().map_err(|_| invalid("limit", "a number"))?,
+                text => text.parse().map_err(|_| params.invalid("limit", "a number"))?,
             },
             level: match params.text("level") {
                 "" | "info" => HistoryLevel::Info,
                 "warning" => HistoryLevel::Warning,
                 "error" => HistoryLevel::Error,
-                _ => return Err(invalid("level", "info, warning or error")),
+                _ => return Err(params.invalid("level", "info, warning or error")),
             },
             params,
             caller: caller::current(),

@@ -64,7 +64,7 @@ mod watch;
 mod watch_keyed;
 mod write;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use orchestrator_core::automation::Controllers;
@@ -72,10 +72,12 @@ use orchestrator_core::state::State;
 use tokio::sync::watch::{Ref, Sender};
 
 pub use crate::backend::ClusterApi;
-pub use error::ApiError;
+pub use error::{ApiError, ApiResult};
 
 use event_buffer::EventBuffer;
+use parking_lot::Mutex;
 pub(crate) use routes::guard::guarded;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{image_transfer, image_volumes, node_call};
 use crate::history::{HistoryStore, Recorder};
@@ -94,15 +96,9 @@ struct Inner {
     issuers: crate::oidc::Issuers,
     controllers: Sender<Controllers>,
     /// Feeds the event buffer.
-    feeder: tokio::task::JoinHandle<()>,
+    _feeder: AbortOnDropHandle<()>,
     /// The parsed CA certificates, cached by their PEM: parsing costs more than a request.
     authorities: Mutex<Arc<render::Authorities>>,
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        self.feeder.abort();
-    }
 }
 
 impl Api {
@@ -122,7 +118,7 @@ impl Api {
             recorder,
             issuers: Default::default(),
             controllers,
-            feeder,
+            _feeder: AbortOnDropHandle::new(feeder),
             authorities: Mutex::default(),
         }))
     }
@@ -137,7 +133,7 @@ impl Api {
     }
 
     /// The state, containing everything acknowledged before this call.
-    async fn read(&self) -> Result<Arc<State>, ApiError> {
+    async fn read(&self) -> ApiResult<Arc<State>> {
         Ok(self.0.cluster.read().await?)
     }
 
@@ -147,7 +143,7 @@ impl Api {
     }
 
     /// The event buffer, containing everything acknowledged before this call.
-    async fn event_buffer(&self) -> Result<&EventBuffer, ApiError> {
+    async fn event_buffer(&self) -> ApiResult<&EventBuffer> {
         let state = self.read().await?;
         self.0.event_buffer.has_reached(state.revision().0).await;
         Ok(&self.0.event_buffer)
@@ -156,8 +152,7 @@ impl Api {
     /// The authorities that nodes trust, parsed again when they change.
     fn authorities(&self, state: &State) -> Arc<render::Authorities> {
         let Some(cluster) = state.cluster() else { return Arc::default() };
-        let mut known =
-            self.0.authorities.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut known = self.0.authorities.lock();
         if !known.are_of(cluster) {
             *known = Arc::new(render::Authorities::of(cluster));
         }

@@ -3,14 +3,14 @@
 //! Until then no container protects it from a prune, and the engine would create an empty one.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::Method;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use transport::client::encoded;
 
-use super::{EngineError, QUERY_TIMEOUT, UnixEndpoint};
+use super::{EngineError, EngineResult, QUERY_TIMEOUT, UnixEndpoint};
 
 /// By then the managers have heard of a removal, and keep tasks waiting themselves.
 const LIFETIME: Duration = Duration::from_secs(300);
@@ -20,7 +20,7 @@ pub(super) struct ExpectedVolumes(Mutex<BTreeMap<String, Instant>>);
 
 impl ExpectedVolumes {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, since| since.elapsed() < LIFETIME);
         all
     }
@@ -29,11 +29,7 @@ impl ExpectedVolumes {
         self.lock().insert(name.to_owned(), Instant::now());
     }
 
-    pub(super) async fn check(
-        &self,
-        engine: &UnixEndpoint,
-        create: &Value,
-    ) -> Result<(), EngineError> {
+    pub(super) async fn check(&self, engine: &UnixEndpoint, create: &Value) -> EngineResult<()> {
         for mount in create["HostConfig"]["Mounts"].as_array().map_or(&[][..], Vec::as_slice) {
             let Some(name) = mount["Source"].as_str().filter(|it| self.lock().contains_key(*it))
             else {

@@ -2,14 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use http::Method;
 use model::TaskId;
 use serde_json::{Value, json};
 use transport::client::encoded;
 
 use super::{ACTION_TIMEOUT, Docker, QUERY_TIMEOUT};
 use crate::engine::create::CreateRequest;
-use crate::engine::http::EngineError;
+use crate::engine::http::{EngineError, EngineResult};
 use crate::engine::{labels, resources};
 
 /// The names of a task's resources, kept from other tasks until the engine lists its container.
@@ -39,18 +38,16 @@ impl Docker {
         &self,
         made: &CreateRequest,
         create: &mut Value,
-    ) -> Result<Option<Hold<'_>>, EngineError> {
+    ) -> EngineResult<Option<Hold<'_>>> {
         let (task, kinds) = (made.task, &made.reserved.kinds);
         if kinds.is_empty() {
             return Ok(None);
         }
-        let host = resources::of_host(
-            &self.endpoint.json(Method::GET, "/info", None, QUERY_TIMEOUT).await?,
-        );
+        let host = resources::of_host(&self.endpoint.get("/info", QUERY_TIMEOUT).await?);
         let filters = json!({"label": [labels::RESOURCES]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
         let listed_at = Instant::now();
-        let containers = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
+        let containers = self.endpoint.get(&path, QUERY_TIMEOUT).await?;
         let held = resources::held(&containers, &made.reserved.known);
         let named = self
             .holders

@@ -23,9 +23,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use self::source::{LogItem, LogSource};
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::request::Params;
 use super::{Api, lookup, stacks, tasks};
+use crate::host::clock;
 
 /// Frames queued for a slow client, and lines queued for the merge.
 const QUEUE: usize = 256;
@@ -83,7 +84,7 @@ pub(super) async fn of_stack(
     State(api): State<Api>,
     Path(name): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
     let services: Vec<_> =
@@ -98,7 +99,7 @@ pub(super) async fn of_service(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
     let service = lookup::service(&state, &id)?;
@@ -110,7 +111,7 @@ pub(super) async fn of_task(
     State(api): State<Api>,
     Path(id): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
     let task = tasks::find(&state, &id)?;
@@ -118,12 +119,12 @@ pub(super) async fn of_task(
     Ok(respond(api, state.clone(), of, log_query))
 }
 
-fn log_query(params: &Params) -> Result<LogQuery, ApiError> {
+fn log_query(params: &Params) -> ApiResult<LogQuery> {
     let (stdout, stderr) = (params.flag("stdout"), params.flag("stderr"));
     if !stdout && !stderr {
         return Err(ApiError::bad_request("Bad parameters: you must choose at least one stream"));
     }
-    let since = params.time("since", super::events::now())?;
+    let since = params.time("since", clock())?;
     let tail = match params.text("tail") {
         number if number.parse::<u64>().is_ok() => number.to_owned(),
         // Like the engine, treat anything but a number as `all`.
@@ -294,7 +295,7 @@ impl LogWriter {
         }
         let text =
             format!("{}{}: {why})\n", model::api::MISSING_LOG_MARKER, self.name).into_bytes();
-        let time = model::api::Moment(super::events::now()).to_string();
+        let time = model::api::Moment(clock()).to_string();
         self.line(LogLine { stream: 2, time, text }, frames).await
     }
 }

@@ -3,19 +3,20 @@
 use std::cell::RefCell;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use agent_core::net::routes::{Dial, IngressRoutes};
 use agent_core::net::udp::UdpClient;
 use agent_core::net::udp::flows::{FlowTable, IDLE_TIMEOUT};
 use model::TaskId;
+use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 use super::MAX_DATAGRAM;
@@ -54,13 +55,7 @@ struct Flow {
     socket: Arc<UdpSocket>,
     /// The way that the last request came.
     path: ReplyPath,
-    reader: AbortHandle,
-}
-
-impl Drop for Flow {
-    fn drop(&mut self) {
-        self.reader.abort();
-    }
+    _reader: AbortOnDropHandle<()>,
 }
 
 /// Shared by all of the node's UDP ports and links, so that one limit covers them.
@@ -105,7 +100,7 @@ impl TaskSockets {
         key: FlowKey,
         path: ReplyPath,
     ) -> io::Result<Arc<UdpSocket>> {
-        let (mut flows, now) = (self.flows(), self.now());
+        let (mut flows, now) = (self.flows.lock(), self.now());
         if let Some(flow) = flows.touch(key, now) {
             flow.path = path;
             return Ok(flow.socket.clone());
@@ -116,8 +111,9 @@ impl TaskSockets {
         let source = SocketAddr::new(key.client.address.ip(), port);
         let socket = dial::udp(routes, way, key.port, source)?;
         let socket = Arc::new(UdpSocket::from_std(socket.into())?);
-        let reader = tokio::spawn(self.clone().forward_replies(key, socket.clone())).abort_handle();
-        flows.insert(key, Flow { socket: socket.clone(), path, reader }, now);
+        let reader = tokio::spawn(self.clone().forward_replies(key, socket.clone()));
+        let _reader = AbortOnDropHandle::new(reader);
+        flows.insert(key, Flow { socket: socket.clone(), path, _reader }, now);
         Ok(socket)
     }
 
@@ -133,13 +129,13 @@ impl TaskSockets {
         loop {
             // An error stands for one ICMP message. The task may accept the next datagram.
             if timeout(IDLE_TIMEOUT, socket.async_io(Interest::READABLE, forward)).await.is_err() {
-                self.flows().expire(self.now());
+                self.flows.lock().expire(self.now());
             }
         }
     }
 
     fn reply(&self, key: FlowKey, payload: &[u8]) {
-        let path = self.flows().touch(key, self.now()).map(|flow| flow.path.clone());
+        let path = self.flows.lock().touch(key, self.now()).map(|flow| flow.path.clone());
         match path {
             Some(ReplyPath::Port(port)) => {
                 if let Some(port) = port.upgrade() {
@@ -156,9 +152,5 @@ impl TaskSockets {
     /// The clock of all flow tables.
     pub(super) fn now(&self) -> Duration {
         self.started.elapsed()
-    }
-
-    fn flows(&self) -> MutexGuard<'_, FlowTable<FlowKey, Flow>> {
-        self.flows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
