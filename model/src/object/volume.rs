@@ -80,6 +80,9 @@ pub struct VolumeClaim {
     pub began_empty: bool,
     /// A user moved the slot's task off the node.
     pub released: bool,
+    /// The service had this slot when it was last stopped, removed or saved in a backup.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub resumes: bool,
 }
 
 impl Volume {

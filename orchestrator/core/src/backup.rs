@@ -56,7 +56,7 @@ pub fn take(state: &State) -> Backup {
         restored: crate::volumes::backups::all_targets(state)
             .filter_map(|it| Some((it.replica.to_string(), it.record(state)?.restored.clone()?)))
             .collect(),
-        volumes: written.map(|volume| (**volume).clone()).collect(),
+        volumes: written.map(|it| crate::volumes::slots::noted(state, it, |_| true)).collect(),
     }
 }
 

@@ -308,9 +308,9 @@ impl MountChange<'_> {
             && self.replacement().is_none_or(is_prepared)
             && self.old.settings.backup.is_none()
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
-        // As when a mount is corrected that was at the wrong path.
         let was_unused = copy.content == VolumeContent::Empty
             && self.replacement().is_none()
+            && self.will_be.mounts().all(|it| it.source != self.mount.source)
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
         has_never_worked || was_unused || is_configuration || copy.content == VolumeContent::Shared
     }

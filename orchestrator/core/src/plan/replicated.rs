@@ -33,7 +33,7 @@ pub(super) fn plan<'a>(
     // After a stop, a removal or a recovery, it goes on with the data that scaling down had kept.
     let mut former = Vec::new();
     if missing as u64 == replicas {
-        former = volumes::slots::with_data(work.plan_builder.state, work.service);
+        former = volumes::slots::resumed(work.plan_builder.state, work.service);
     }
     let free =
         work.cache.unsettled_from(1).filter(|it| !taken.contains(it) && !former.contains(it));

@@ -96,7 +96,13 @@ impl BackupTarget<'_> {
         });
         let replica = self.replica.clone();
         let kind = OperationKind::Backup { repository, replica, stops, options };
-        Some(OperationSpec { kind, node: self.node?, source: None, volumes: self.volumes.clone() })
+        let (node, mut volumes) = (self.node?, self.volumes.clone());
+        if stops {
+            volumes.extend(
+                super::inner_copies(state, &self.volumes, node).iter().map(|it| it.name.clone()),
+            );
+        }
+        Some(OperationSpec { kind, node, source: None, volumes })
     }
 
     /// Whether its snapshots are dumps.

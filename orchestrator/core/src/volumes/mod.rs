@@ -211,3 +211,20 @@ pub fn data_since(state: &State, service: &Service, slot: Slot) -> Option<Timest
     let claims = location::own_claims(state, service, template, slot).into_iter();
     claims.filter(|(_, claim)| claim.writes).filter_map(|(_, claim)| claim.since).min()
 }
+
+/// The other directories inside of these that services mount on the node. Whatever stops or moves
+/// a directory's users has to include theirs.
+pub(crate) fn inner_copies<'a>(
+    state: &'a State,
+    names: &[VolumeName],
+    node: NodeId,
+) -> Vec<&'a Volume> {
+    let inner = state.volumes_on(node).map(AsRef::as_ref).filter(|it: &&Volume| {
+        !names.contains(&it.name)
+            && names.iter().any(|outer| outer.contains(&it.name))
+            && !it.claims.is_empty()
+            && it.is_intact()
+            && !state.services_mounting(&it.name).is_empty()
+    });
+    inner.collect()
+}

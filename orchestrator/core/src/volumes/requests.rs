@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use model::NodeId;
 use model::api::MoveRequest;
-use model::object::{Node, OperationKind, OperationSpec, RepositorySpec, Volume, VolumeContent};
+use model::object::{
+    Node, OperationKind, OperationSpec, RepositorySpec, Volume, VolumeClaim, VolumeContent,
+};
 use model::spec::Availability;
 use model::storage::VolumeName;
 
@@ -230,7 +232,20 @@ pub fn to_move(state: &State, request: &MoveRequest) -> Result<Option<OperationS
 /// The copy's name, and all other data on its node that its users, and theirs, need on `target`.
 fn companions(state: &State, copy: &Volume, target: NodeId) -> Vec<VolumeName> {
     let (mut names, mut open) = (BTreeSet::from([copy.name.clone()]), vec![copy]);
+    let stack_of = |it: &VolumeClaim| state.service_named(&it.service)?.spec.stack();
     while let Some(volume) = open.pop() {
+        let nested = state.nested_volumes(&volume.name).filter(|it| it.node == copy.node);
+        // Another stack's mount of a parent, such as a file browser's, is not this data.
+        let outer = nested.filter(|it| {
+            it.name.contains(&volume.name)
+                && !state.services_mounting(&it.name).is_empty()
+                && it
+                    .writers()
+                    .filter_map(stack_of)
+                    .any(|it| volume.claims.iter().filter_map(stack_of).any(|own| own == it))
+        });
+        let inner = super::inner_copies(state, std::slice::from_ref(&volume.name), copy.node);
+        open.extend(outer.chain(inner).filter(|it| names.insert(it.name.clone())));
         for claim in &volume.claims {
             let service = state.service_named(&claim.service);
             let claims = match service.and_then(|it| Some((it, it.templates.get(&it.template)?))) {

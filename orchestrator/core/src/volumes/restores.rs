@@ -186,10 +186,16 @@ pub(crate) fn to_restore_among(
             snapshot.id
         )));
     }
-    let (volumes, saved_as) = match request.rehearsal {
+    let (mut volumes, saved_as) = match request.rehearsal {
         Some(_) => (saved_volumes(snapshot), BTreeMap::new()),
         None => replaced(state, target, snapshot, request).map_err(Refusal::Conflict)?,
     };
+    // What another service writes there is not this one's to replace.
+    if let Some(node) = target.node.filter(|_| request.rehearsal.is_none()) {
+        let inner = super::inner_copies(state, &volumes, node).into_iter();
+        let inner = inner.filter(|it| it.writers().next().is_none());
+        volumes.extend(inner.map(|it| it.name.clone()));
+    }
     let kind = OperationKind::Restore {
         repository: repository.to_owned(),
         replica: replica.clone(),

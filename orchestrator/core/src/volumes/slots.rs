@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use model::object::{Service, Slot};
-use model::{Desired, Millis, Timestamp};
+use model::object::{Service, Slot, Volume};
+use model::{Desired, Millis, ServiceId, Timestamp};
 
-use super::{Policy, data_since, mounts};
+use super::{data_since, mounts};
 use crate::State;
+use crate::upgrade::Feature;
 
 /// Data made within this time counts as equally old, so that replicas that were deployed together
 /// go from the highest number down, whichever of them started first.
@@ -24,27 +25,55 @@ pub(crate) fn oldest_first(mut slots: Vec<(Timestamp, Slot)>) -> Vec<Slot> {
     slots.into_iter().map(|(_, slot)| slot).collect()
 }
 
-/// Those that have data which the service needs, in that order.
-pub(crate) fn with_data(state: &State, service: &Service) -> Vec<Slot> {
-    if Policy::of(&service.spec.labels).is_some_and(Policy::leaves_data) {
-        return Vec::new();
+/// Those with data that the service had when it ended. It goes on with them, and not with the data
+/// of a slot that was scaled away.
+pub(crate) fn resumed(state: &State, service: &Service) -> Vec<Slot> {
+    let mut slots = with_data(state, service);
+    slots.retain(|slot| {
+        let Slot::Replica(number) = slot else { return false };
+        state.claims_of(&service.spec.name, *number).iter().any(|(_, claim)| claim.resumes)
+    });
+    slots
+}
+
+/// The copy with a note of the slots that these services have now. One without any keeps its notes.
+pub(crate) fn noted(state: &State, copy: &Volume, is_meant: impl Fn(ServiceId) -> bool) -> Volume {
+    let mut copy = copy.clone();
+    for claim in copy.claims.iter_mut().filter(|_| state.has(Feature::KeptData)) {
+        if let Some(id) =
+            claim.owner.filter(|id| is_meant(*id) && held(state, *id).next().is_some())
+        {
+            claim.resumes = held(state, id).any(|it| it == Slot::Replica(claim.slot));
+        }
     }
-    let claimed = state.claiming_slots(&service.spec.name).into_iter().filter(|it| *it > 0);
-    let dated = |slot| Some((data_since(state, service, slot)?, slot));
-    oldest_first(claimed.map(Slot::Replica).filter_map(dated).collect())
+    copy
 }
 
 /// Those that it has or is about to get. A service that is scaled to 0 keeps all that have data.
 pub(crate) fn current(state: &State, service: &Service) -> BTreeSet<Slot> {
-    let (with_data, mut slots) = (with_data(state, service), BTreeSet::new());
-    let count = mounts::replicas(service).filter(|it| *it > 0);
-    let count = count.map_or(with_data.len().max(1), |it| it as usize);
-    let held = state.tasks_of(service.id).filter(|it| it.desired <= Desired::Running);
-    let mut all = held.map(|it| it.slot).chain(with_data).chain((1..).map(Slot::Replica));
+    let (count, former) = match mounts::replicas(service) {
+        Some(count @ 1..) => (count as usize, resumed(state, service)),
+        _ => {
+            let all = with_data(state, service);
+            (all.len().max(1), all)
+        }
+    };
+    let mut all = held(state, service.id).chain(former).chain((1..).map(Slot::Replica));
+    let mut slots = BTreeSet::new();
     while slots.len() < count {
         slots.extend(all.next());
     }
     slots
+}
+
+fn held(state: &State, service: ServiceId) -> impl Iterator<Item = Slot> {
+    state.tasks_of(service).filter(|it| it.desired <= Desired::Running).map(|it| it.slot)
+}
+
+fn with_data(state: &State, service: &Service) -> Vec<Slot> {
+    let claimed = state.claiming_slots(&service.spec.name).into_iter().filter(|it| *it > 0);
+    let dated = |slot| Some((data_since(state, service, slot)?, slot));
+    oldest_first(claimed.map(Slot::Replica).filter_map(dated).collect())
 }
 
 #[cfg(test)]

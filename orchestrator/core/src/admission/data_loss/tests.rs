@@ -279,12 +279,11 @@ fn directory_whose_files_have_changed_or_moved_is_no_configuration() {
 }
 
 #[test]
-fn empty_volume_may_be_dropped_or_moved() {
-    let mut world = running(FeatureLevel::LATEST, "app a:/wrong");
+fn empty_volume_may_be_dropped() {
+    let mut world = running(FeatureLevel::LATEST, "app a:/d");
     report(&mut world, "a", VolumeContent::Empty);
-    for new in ["app a:/right", "app"] {
-        assert_eq!(update(&world, spec("db", new), false), Ok(()), "{new}");
-    }
+    update(&world, spec("db", "app a:/typo"), false).expect_err("it may have data by now");
+    update(&world, spec("db", "app"), false).expect("dropped");
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::command::{Command, CommandError, Force, Response};
 use crate::state::State;
 use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
-use crate::volumes::{has_records, mounts, users};
+use crate::volumes::{has_records, mounts, slots, users};
 
 /// Keeps an entry small. The rest follows in further commands.
 const MAX_CHANGES: usize = 1_000;
@@ -241,6 +241,14 @@ impl State {
         if old.is_none_or(is_stopped) && !is_stopped(new) {
             self.accept_swapped(new, &after);
         }
+        let runs = |it: &Service| it.removed.is_none() && mounts::replicas(it) > Some(0);
+        if old.is_some_and(runs) && !runs(new) && new.job.is_none() && self.has(Feature::KeptData) {
+            let numbers = self.claiming_slots(&new.spec.name).into_iter();
+            let claims = numbers.flat_map(|it| self.claims_of(&new.spec.name, it));
+            let copies = BTreeMap::from_iter(claims.map(|(it, _)| ((&it.name, it.node), it)));
+            let noted = copies.into_values().map(|it| slots::noted(self, it, |id| id == new.id));
+            Vec::from_iter(noted).into_iter().for_each(|it| self.put_volume(it));
+        }
         if new.removed.is_some() {
             for volume in self.missing_volumes(new.id).cloned().collect::<Vec<_>>() {
                 self.put_volume(volume);
@@ -404,6 +412,7 @@ impl Transaction<'_> {
             }
             volume.claims.retain(|claim| claim.since.is_some());
             for claim in &mut volume.claims {
+                claim.resumes &= self.state.has(Feature::KeptData);
                 claim.owner = self.state.service_named(&claim.service).map(|service| service.id);
                 if std::mem::take(&mut claim.in_use) && claim.writes {
                     volume.last_written = Some(self.now);

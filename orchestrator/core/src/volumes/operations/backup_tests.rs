@@ -353,18 +353,56 @@ fn stopped_service_has_a_backup_for_each_replica_with_data() {
     assert_eq!(scale_ring(&mut ring(), 0), [1, 2]);
 }
 
-#[test]
-fn replica_that_scaling_down_has_kept_is_backed_up_and_starts_again() {
-    let mut world = ring();
-    scale_ring(&mut world, 0);
+fn reset_first_replica(world: &mut TestCluster) {
+    scale_ring(world, 0);
     let name = model::storage::VolumeName("v1".into());
     let node = world.state.volumes_named(&name).next().expect("a copy").node;
     world.propose(crate::command::Command::ForgetVolume { name, node }).expect("forgotten");
+}
+
+#[test]
+fn replica_that_scaling_down_has_kept_is_backed_up_and_starts_again() {
+    let mut world = ring();
+    reset_first_replica(&mut world);
     scale_ring(&mut world, 2);
     assert_eq!(scale_ring(&mut world, 1), [2]);
     scale_ring(&mut world, 0);
     assert_eq!(scale_ring(&mut world, 1), [2]);
+    let spec = json!(world.state.service_named("ring").expect("ring").spec);
+    world.remove("ring");
+    world.advance(Millis::from_secs(90));
+    world.create(&spec.to_string());
+    world.advance(Millis::from_secs(30));
     assert!(world.running("ring").starts_with("2 running"));
+}
+
+#[test]
+fn replica_that_was_scaled_away_does_not_replace_one_that_was_reset() {
+    let mut world = ring();
+    assert_eq!(scale_ring(&mut world, 1), [1]);
+    reset_first_replica(&mut world);
+    assert_eq!(scale_ring(&mut world, 1), [1]);
+}
+
+#[test]
+fn operations_stop_and_take_along_the_users_of_inner_directories() {
+    let mut world = cluster();
+    let labels = json!(world.state.service_named("db").expect("db").spec.labels);
+    for (name, labels, path) in [("app", labels, "/s"), ("worker", json!({}), "/s/up")] {
+        let mount = json!({"Type": "bind", "Source": path, "Target": "/d", "BindOptions": {"CreateMountpoint": true}});
+        let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": ["node.hostname==w1"]}});
+        world.create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+        world.advance(Millis::from_secs(30));
+    }
+    let target = &requests::targets(&world.state, "app").expect("a target")[0];
+    let wish = model::api::MoveRequest { name: "/s".into(), to: "w2".into(), ..Default::default() };
+    for spec in [
+        target.backup(&world.state, BackupOptions::default(), world.now).expect("data"),
+        requests::to_move(&world.state, &wish).expect("found").expect("another node"),
+    ] {
+        assert_eq!(json!(spec.volumes), json!(["/s", "/s/up"]));
+        assert_eq!(world.state.volume_users(&spec).len(), 2);
+    }
 }
 
 #[test]
