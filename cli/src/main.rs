@@ -13,8 +13,8 @@ use swarmctl::commands::access::{audit, oidc, session, token};
 use swarmctl::commands::{
     backup, ca, cluster, common, completion, config, context, convert, cp, dashboard, deploy, dev,
     edit, events, exec, explain, ingress, inspect, job, lock, logs, network, node, notify,
-    port_forward, rebalance, recover, repository, secret, service, stack, stats, status, task, top,
-    upgrade, version, volume, watch,
+    operations, port_forward, rebalance, recover, repository, secret, service, stack, stats,
+    status, task, top, upgrade, version, volume, watch,
 };
 use swarmctl::endpoint::{ApiEndpoint, EndpointArgs, environment};
 use swarmctl::{doctor, lab, takeover};
@@ -126,6 +126,9 @@ enum Command {
     Repository(repository::RepositoryCommand),
     /// Recover a lost cluster and its data from a backup repository
     Recover(recover::RecoverArgs),
+    /// List and follow deploys, rotations, moves, backups and other long work
+    #[command(subcommand)]
+    Operation(operations::OperationCommand),
     /// Manage notification channels
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
@@ -342,6 +345,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Ingress(command) => ingress::run(client, command).await?,
         Command::Repository(command) => repository::run(client, command).await?,
         Command::Recover(args) => recover::run(client, args).await?,
+        Command::Operation(command) => operations::run(client, command).await?,
         Command::Notify(command) => notify::run(client, command).await?,
         Command::Logs(args) => logs::run(client, args).await?,
         Command::Events(args) => events::run(client, args).await?,

@@ -1,18 +1,19 @@
 //! Waits for services to converge, shows their progress, and explains failures.
 //!
-//! The managers decide whether a service has converged (`/services/{id}/progress`). This module
-//! polls and displays that, then keeps watching for a while: a task that dies right after starting
-//! is not "running".
+//! A deploy's operation has the verdict. Without one, the client applies the same rule,
+//! [`model::wait`], to what `/services/{id}/progress` says.
 
 mod failure;
 mod progress;
 mod removal;
 mod timeout;
-mod tracker;
 
 use std::time::{Duration, Instant};
 
-use model::api::{CanaryState, Progress, Verdict};
+use model::api::{OperationStatus, Progress};
+use model::object::{Goal, OperationPhase};
+use model::wait::{OVERTAKEN, ServiceStatus, Tracker, WaitState};
+use model::{Millis, Timestamp};
 
 pub(crate) use self::failure::{NotConverged, last_lines, log_tail};
 use crate::client::{CallError, Client, encoded};
@@ -21,7 +22,6 @@ use failure::explained;
 use progress::ProgressDisplay;
 pub use removal::until_stopped;
 use timeout::{Timeout, TimeoutParser};
-use tracker::Tracker;
 
 /// How often progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -94,20 +94,6 @@ pub struct WaitTarget {
     goal: Goal,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Goal {
-    /// The spec that was just written; a rollback is a failure.
-    Spec,
-    /// The previous spec.
-    Rollback,
-    /// The spec of a stack's earlier revision, which older managers roll out as an update.
-    Restored,
-    /// The current spec: nothing was changed.
-    Rest,
-    /// The end of a run that was just started.
-    Run,
-}
-
 impl WaitTarget {
     /// A job whose run was just started.
     #[must_use]
@@ -140,32 +126,6 @@ impl WaitTarget {
     }
 }
 
-/// One service's progress towards this command's goal.
-#[derive(Clone, Debug, PartialEq)]
-struct ServiceStatus {
-    progress: Progress,
-    state: WaitState,
-}
-
-impl ServiceStatus {
-    /// Success waits for the managers' record, so that a rollback can return to it. It does not if the
-    /// user has chosen how long to verify, or the time is up.
-    fn is_done(&self, verify: Option<Duration>, deadline: Instant, now: Instant) -> bool {
-        let awaits_record = self.progress.is_unrecorded && verify.is_none() && now < deadline;
-        self.state == WaitState::Converged && !awaits_record
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum WaitState {
-    Waiting,
-    /// Converged, but not yet stable for long enough.
-    Verifying,
-    Converged,
-    /// It will not converge by itself, or converges to another spec.
-    Failed,
-}
-
 /// Returns when every service has converged.
 ///
 /// # Errors
@@ -177,28 +137,48 @@ pub async fn converged(
     services: &[WaitTarget],
     args: &WaitArgs,
 ) -> anyhow::Result<()> {
+    deployed(client, services, None, args).await
+}
+
+/// The same for the services of a deploy, which may have an operation.
+pub(crate) async fn deployed(
+    client: &Client,
+    services: &[WaitTarget],
+    operation: Option<u64>,
+    args: &WaitArgs,
+) -> anyhow::Result<()> {
     if args.detach || services.is_empty() {
         return Ok(());
     }
     let mut shown = ProgressDisplay::new(args.quiet);
+    let deciding = operation.filter(|_| args.awaits_record());
     tokio::select! {
-        outcome = watch(client, services, args, &mut shown) => outcome,
+        outcome = watch(client, services, deciding, args, &mut shown) => outcome,
         _ = tokio::signal::ctrl_c() => {
             shown.end();
-            anyhow::bail!(
-                "no longer waiting; the change continues (see it with: swarmctl ps, swarmctl service ps)"
-            )
+            anyhow::bail!(interrupted(operation))
         }
     }
+}
+
+/// What is said after Ctrl-C.
+pub(crate) fn interrupted(operation: Option<u64>) -> String {
+    let command = match operation {
+        Some(id) => format!("swarmctl operation wait {id}"),
+        None => "swarmctl ps, swarmctl service ps".to_owned(),
+    };
+    format!("no longer waiting; the change continues (see it with: {command})")
 }
 
 async fn watch(
     client: &Client,
     services: &[WaitTarget],
+    operation: Option<u64>,
     args: &WaitArgs,
     shown: &mut ProgressDisplay,
 ) -> anyhow::Result<()> {
-    let (mut deadline, mut most_done) = (Instant::now() + args.timeout(), 0);
+    let began = Instant::now();
+    let (mut deadline, mut most_done) = (began + args.timeout(), 0);
     let mut trackers = vec![Tracker::default(); services.len()];
     let mut trouble;
     let mut poller = Poller::new(POLL_INTERVAL);
@@ -206,18 +186,25 @@ async fn watch(
     loop {
         let retry_timeout = deadline.saturating_duration_since(Instant::now());
         let polled = poller
-            .poll(retry_timeout, async || poll(client, services, args, &mut trackers).await)
+            .poll(retry_timeout, async || {
+                poll(client, services, operation, args, &mut trackers, began).await
+            })
             .await;
         let now = Instant::now();
         match polled {
-            Ok(seen) => {
+            Ok((verdict, seen)) => {
                 (statuses, trouble) = (seen, None);
+                let phase = verdict.as_ref().map(|it| it.phase);
+                if phase == Some(OperationPhase::Done) {
+                    statuses.iter_mut().for_each(|it| it.state = WaitState::Converged);
+                }
+                let may_fail = phase.is_none_or(|it| it > OperationPhase::Done);
                 shown.show(&statuses);
-                if let Some(at) = trackers.iter().position(|tracker| tracker.is_overtaken) {
+                if let Some(at) = trackers.iter().position(|it| may_fail && it.is_overtaken) {
                     shown.end();
                     let name = &statuses[at].progress.name;
                     anyhow::bail!(
-                        "{name}: another update or a rollback has replaced this change\n\
+                        "{name}: {OVERTAKEN}\n\
                          more: swarmctl events; swarmctl explain service {name}"
                     );
                 }
@@ -227,11 +214,21 @@ async fn watch(
                 }
                 let failed: Vec<&ServiceStatus> =
                     statuses.iter().filter(|l| l.state == WaitState::Failed).collect();
-                if !failed.is_empty() {
+                if may_fail && !failed.is_empty() {
                     shown.end();
                     return Err(explained(client, &failed, "").await.into());
                 }
-                if statuses.iter().all(|status| status.is_done(args.verify, deadline, now)) {
+                if let Some(OperationStatus { error, stack, .. }) = verdict.filter(|_| may_fail) {
+                    shown.end();
+                    anyhow::bail!("{error}\nmore: swarmctl stack history {stack}");
+                }
+                // When the time is up, only the managers' record may be missing.
+                let awaits_record = args.awaits_record() && now < deadline;
+                let is_done = match phase.filter(|_| awaits_record) {
+                    Some(phase) => phase == OperationPhase::Done,
+                    None => statuses.iter().all(|it| it.is_done(awaits_record)),
+                };
+                if is_done {
                     shown.end();
                     for Progress { name, warnings, .. } in
                         statuses.iter().map(|status| &status.progress)
@@ -261,55 +258,29 @@ async fn watch(
 async fn poll(
     client: &Client,
     services: &[WaitTarget],
+    operation: Option<u64>,
     args: &WaitArgs,
     trackers: &mut [Tracker],
-) -> Result<Vec<ServiceStatus>, CallError> {
+    began: Instant,
+) -> Result<(Option<OperationStatus>, Vec<ServiceStatus>), CallError> {
+    // First, so that the services show what has led to it.
+    let verdict = match operation {
+        Some(id) => match client.get(&format!("/operations/{id}")).await {
+            // Only so many are kept after their end.
+            Err(error) if error.is_not_found() => None,
+            found => Some(found?),
+        },
+        None => None,
+    };
     let mut statuses = Vec::with_capacity(services.len());
     for (service, tracker) in services.iter().zip(trackers) {
         let query = tracker.revision.map(|it| format!("?revision={it}")).unwrap_or_default();
         let path = format!("/services/{}/progress{query}", encoded(&service.id));
         let progress: Progress = client.get(&path).await?;
-        statuses.push(tracker.see(service.goal, progress, args.verify));
+        let now = Timestamp(Millis::from(began.elapsed()).0);
+        statuses.push(tracker.see(service.goal, progress, args.verify, now));
     }
-    Ok(statuses)
-}
-
-fn state(
-    goal: Goal,
-    progress: &Progress,
-    verify: Option<Duration>,
-    good_since: Option<Instant>,
-) -> WaitState {
-    let canary = progress.canary.as_ref().map(|canary| canary.state);
-    match progress.verdict {
-        // It has come as far as it can without an operator.
-        _ if canary == Some(CanaryState::Passed) => WaitState::Converged,
-        _ if canary == Some(CanaryState::Paused) => WaitState::Failed,
-        // A deploy neither waits for a scheduled run nor fails with it.
-        _ if progress.is_scheduled => WaitState::Converged,
-        Verdict::Converged if goal == Goal::Run && !has_completed(progress) => WaitState::Waiting,
-        Verdict::Paused | Verdict::GaveUp => WaitState::Failed,
-        Verdict::Waiting => WaitState::Waiting,
-        Verdict::Converged if goal == Goal::Spec && went_back(progress) => WaitState::Failed,
-        Verdict::Converged if has_completed(progress) => WaitState::Converged,
-        Verdict::Converged => {
-            let requested = verify.unwrap_or(Duration::from_millis(progress.monitor_ms));
-            // Use both the managers' clock and the local one, which may differ.
-            let seen = good_since.map_or(Duration::ZERO, |since| since.elapsed());
-            let stable = seen.max(Duration::from_millis(progress.stable_for_ms));
-            if stable >= requested { WaitState::Converged } else { WaitState::Verifying }
-        }
-    }
-}
-
-fn went_back(progress: &Progress) -> bool {
-    progress.update.as_ref().is_some_and(|update| update.state.starts_with("rollback"))
-        || progress.canary.as_ref().is_some_and(|canary| canary.state == CanaryState::Aborted)
-}
-
-/// Whether the service ran to successful completion, leaving nothing to watch.
-fn has_completed(progress: &Progress) -> bool {
-    progress.is_job || (progress.completed > 0 && progress.completed == progress.wanted)
+    Ok((verdict, statuses))
 }
 
 /// `90s`, `5m`.
@@ -320,48 +291,7 @@ fn humane(span: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use model::api::UpdateStatus;
-
     use super::*;
-
-    fn progress(verdict: Verdict, update: &str) -> Progress {
-        let update = UpdateStatus { state: update.to_owned(), ..UpdateStatus::default() };
-        Progress { verdict, update: Some(update), monitor_ms: 5_000, ..Progress::default() }
-    }
-
-    #[test]
-    fn going_back_is_what_a_rollback_wants_and_what_an_update_fears() {
-        let back = progress(Verdict::Converged, "rollback_completed");
-        let now = Some(Duration::ZERO);
-        assert_eq!(state(Goal::Spec, &back, now, None), WaitState::Failed);
-        assert_eq!(state(Goal::Rollback, &back, now, None), WaitState::Converged);
-        assert_eq!(state(Goal::Rest, &back, now, None), WaitState::Converged);
-        let paused = progress(Verdict::Paused, "rollback_paused");
-        assert_eq!(state(Goal::Rollback, &paused, now, None), WaitState::Failed);
-    }
-
-    #[test]
-    fn tasks_must_have_run_for_the_monitor_time() {
-        let mut done = progress(Verdict::Converged, "completed");
-        assert_eq!(state(Goal::Spec, &done, None, None), WaitState::Verifying);
-        assert_eq!(state(Goal::Spec, &done, Some(Duration::ZERO), None), WaitState::Converged);
-        done.stable_for_ms = 5_000;
-        assert_eq!(state(Goal::Spec, &done, None, None), WaitState::Converged);
-        done.stable_for_ms = 0;
-        let job = Progress { is_job: true, ..done.clone() };
-        assert_eq!(state(Goal::Spec, &job, None, None), WaitState::Converged);
-        let ended = Progress { done: 1, completed: 1, wanted: 1, ..done };
-        assert_eq!(state(Goal::Spec, &ended, None, None), WaitState::Converged);
-    }
-
-    #[test]
-    fn success_waits_for_its_record_while_there_is_time() {
-        let progress = Progress { is_unrecorded: true, ..Progress::default() };
-        let status = ServiceStatus { progress, state: WaitState::Converged };
-        let (now, second) = (Instant::now(), Duration::from_secs(1));
-        assert!(!status.is_done(None, now + second, now));
-        assert!(status.is_done(None, now, now) && status.is_done(Some(second), now + second, now));
-    }
 
     #[test]
     fn a_bare_number_means_seconds() {

@@ -39,6 +39,7 @@ pub mod spec;
 pub mod storage;
 pub mod takeover;
 pub mod time;
+pub mod wait;
 pub mod wire;
 
 pub use id::{ClusterId, ConfigId, Id, NetworkId, NodeId, SecretId, ServiceId, TaskId};

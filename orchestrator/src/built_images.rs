@@ -10,11 +10,17 @@ use axum::routing::post;
 use axum::{Json, Router, extract};
 use model::built_image::{FETCH, NEEDED};
 use model::{Millis, NodeId, Timestamp};
-use orchestrator_core::built_images::{ImageCatalog, may_fetch, needed, needed_among, peers};
+use orchestrator_core::built_images::{
+    ImageCatalog, MAX_ATTEMPTS, may_fetch, needed, needed_among, peers,
+};
+use orchestrator_core::operations::image_copy;
+use orchestrator_core::upgrade::Feature;
 use tokio::sync::Semaphore;
 use transport::backoff::Backoff;
 
 use crate::backend::{ClusterApi, image_transfer};
+use crate::host::clock;
+use crate::operations::{self, queries};
 use crate::transport::AuthenticatedPeer;
 
 /// The pause between two rounds. It grows while copies fail.
@@ -23,8 +29,6 @@ const ROUNDS: Backoff = Backoff::new(Duration::from_secs(20), Duration::from_sec
 const MAX_TRANSFERS: usize = 8;
 /// Nodes that are asked at once in the search for an image.
 const SEARCH_BATCH: usize = 16;
-/// How many sources, or targets, are tried for one copy.
-const MAX_ATTEMPTS: usize = 3;
 
 /// Why a node did not get an image.
 #[derive(Debug, thiserror::Error)]
@@ -75,24 +79,24 @@ impl ImageExchange {
         }
     }
 
-    /// Makes the missing copies. Returns false if one has failed.
+    /// Begins the missing copies or, below level 4, makes them. Returns false if that has failed.
     async fn replicate(&self) -> bool {
-        let (peers, needed) = {
-            let state = self.cluster.state();
-            (peers(&state), needed(&state))
-        };
+        let (cluster, state) = (&*self.cluster, self.cluster.state());
+        let (peers, needed) = (peers(&state), needed(&state));
         let nodes = self.catalog().survey(&peers, &needed);
         self.survey(nodes).await;
         let mut succeeded = true;
         for image in &needed {
-            let targets = self.catalog().targets(&peers, image);
-            let mut result = Ok(());
-            for node in targets.into_iter().take(MAX_ATTEMPTS) {
-                result = self.deliver(image, node).await;
-                if result.is_ok() {
-                    break;
-                }
-            }
+            let spec = self.catalog().missing_copy(&peers, image);
+            let Some(spec) = spec.filter(|it| image_copy::is_due(&state, it, clock())) else {
+                continue;
+            };
+            let result = if state.has(Feature::Operations) {
+                operations::begin(cluster, spec, None).await.map(drop).map_err(|it| it.to_string())
+            } else {
+                let step = |facts: &_| image_copy::step(&state, &spec, facts);
+                queries::resolve(cluster, step).await.map_err(|it| it.message)
+            };
             if let Err(error) = result {
                 tracing::warn!(%image, %error, "cannot make a second copy of a built image");
                 succeeded = false;

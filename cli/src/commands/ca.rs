@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use model::api::{Node, Swarm, TlsInfo};
-use serde_json::Value;
 
+use super::operations::{conclude, update_cluster};
 use super::service::nanoseconds;
 use crate::client::{CallError, Client};
 use crate::output;
@@ -50,17 +50,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// When a file cannot be read or an API call fails.
 pub async fn ca(client: &Client, args: &CaArgs) -> anyhow::Result<()> {
     if args.rotate {
-        rotate(client, args).await?;
+        let operation = rotate(client, args).await?;
         if args.detach {
             return Ok(());
         }
-        follow(client, args.quiet).await?;
+        conclude(client, operation, follow(client, args.quiet)).await?;
     }
     let swarm: Swarm = client.get("/swarm").await?;
     output::print(&swarm.info.tls_info.trust_root)
 }
 
-async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<()> {
+async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<Option<u64>> {
     let read = |path: &PathBuf| {
         std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))
     };
@@ -80,9 +80,7 @@ async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<()> {
     if let Some(expiry) = args.cert_expiry {
         spec.ca_config.node_cert_expiry = expiry;
     }
-    let path = format!("/swarm/update?version={}", swarm.info.version.index);
-    let _: Value = client.post(&path, &spec).await?;
-    Ok(())
+    update_cluster(client, swarm.info.version.index, &spec).await
 }
 
 /// Waits until every node has rotated, printing the remaining nodes whenever they change.

@@ -105,7 +105,6 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     if let Some(project) = &mut specs.project {
         project.relocated.extend(args.relocate.iter().cloned());
     }
-    super::restart_policy::keep(client, &args.stack, &mut specs).await?;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
     let options = DeployOptions {
         prune: args.prune,
@@ -217,11 +216,13 @@ pub async fn finish(
     if let Some(revision) = reply.revision {
         println!("stack {stack} is at revision {revision}");
     }
-    if let Err(error) = wait::converged(client, &services, wait).await {
+    if let Err(error) = wait::deployed(client, &services, reply.operation, wait).await {
         return Err(super::deployed::with_way_back(client, stack, &reply, error).await);
     }
     if !wait.is_detached() {
-        super::deployed::ensure_current(client, stack, &reply, wait).await?;
+        if reply.operation.is_none() || !wait.awaits_record() {
+            super::deployed::ensure_current(client, stack, &reply).await?;
+        }
         super::deployed::print_urls(client, &reply).await;
     }
     Ok(())
@@ -255,7 +256,6 @@ async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode
     };
     // Objects missing from the files count as differences too.
     let mut specs = loaded.stack.specs;
-    super::restart_policy::keep(client, &args.stack, &mut specs).await?;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
     let options = DeployOptions {
         prune: Some(Prune::All),

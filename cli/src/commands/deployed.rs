@@ -1,17 +1,13 @@
 //! The end of a deploy: whether its revision still stands, and where the stack is reached.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
 use model::api::{IngressStatus, StackAction, StackReply, StackRevisionSummary};
 use model::object::DeployOutcome;
 
 use crate::client::{Client, encoded};
-use crate::poller::{Poller, RETRY_TIMEOUT, retry};
-use crate::wait::{NotConverged, WaitArgs};
-
-/// The managers record a revision's success within a second of its services'.
-const RECORD_WAIT: Duration = Duration::from_secs(3);
+use crate::poller::retry;
+use crate::wait::NotConverged;
 
 fn revisions_path(stack: &str) -> String {
     format!("/stacks/{}/revisions", encoded(stack))
@@ -38,20 +34,9 @@ pub(super) async fn ensure_current(
     client: &Client,
     stack: &str,
     reply: &StackReply,
-    wait: &WaitArgs,
 ) -> anyhow::Result<()> {
     let Some(own) = reply.revision else { return Ok(()) };
-    let (path, began, mut poller) =
-        (revisions_path(stack), Instant::now(), Poller::new(Duration::from_millis(200)));
-    let revisions = loop {
-        let all: Vec<StackRevisionSummary> =
-            poller.poll(RETRY_TIMEOUT, async || client.get(&path).await).await?;
-        let is_pending =
-            all.iter().any(|it| it.revision == own && it.outcome == Some(DeployOutcome::Pending));
-        if !is_pending || !wait.awaits_record() || began.elapsed() >= RECORD_WAIT {
-            break all;
-        }
-    };
+    let revisions = revisions(client, stack).await?;
     let is_own =
         |name: &String| reply.changes.iter().any(|it| it.kind == "service" && it.name == *name);
     match revisions.iter().find(|it| it.revision > own && it.changed.iter().any(is_own)) {

@@ -60,7 +60,8 @@ enum When {
 }
 
 impl ImageArgs {
-    /// Pins the images of a stack's services; returns the logins to send with them.
+    /// Pins the images of a stack's services, and keeps their restart policies. Returns the logins
+    /// to send with them.
     ///
     /// # Errors
     /// When a login cannot be read or the stack's services cannot be listed.
@@ -70,14 +71,17 @@ impl ImageArgs {
         stack: &str,
         specs: &mut Specs,
     ) -> anyhow::Result<Logins> {
+        let label = filters(&[("label", &format!("{STACK_LABEL}={stack}"))]);
+        let stored: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
+        specs.keep_restart_policies(|name| {
+            stored.iter().map(|it| &*it.spec).find(|it| it.name == name)
+        });
         let services = &mut specs.services;
         let logins = if self.with_registry_auth {
             Logins::of(services.iter_mut().filter_map(image_of).map(|image| &**image))?
         } else {
             Logins::default()
         };
-        let label = filters(&[("label", &format!("{STACK_LABEL}={stack}"))]);
-        let stored: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
         let running: BTreeMap<&str, &str> = stored
             .iter()
             .filter_map(|service| {

@@ -46,7 +46,6 @@ pub mod provision;
 pub mod rebalance;
 pub mod recover;
 pub mod repository;
-mod restart_policy;
 pub mod revisions;
 pub mod rollout;
 pub mod run;

@@ -5,8 +5,9 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use model::api::{OperationStatus, TransferProgress};
+use model::api::{OPERATION_HEADER, OperationStatus, TransferProgress};
 use model::object::OperationPhase;
+use model::spec::ClusterSpec;
 
 use crate::ago::ago;
 use crate::client::{Client, DockerError};
@@ -21,6 +22,70 @@ use crate::wait::{self, WaitArgs, WaitTarget};
 const PATH: &str = "/cluster-volumes/operations";
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const BAR_WIDTH: usize = 20;
+
+/// What `volume operations` lists.
+const DATA_KINDS: [&str; 6] = ["move", "backup", "restore", "check", "drain", "recovery"];
+
+/// `swarmctl operation`
+#[derive(Debug, clap::Subcommand)]
+pub enum OperationCommand {
+    /// List running and recent operations
+    #[command(visible_alias = "list", after_help = "Example:\n  swarmctl operation ls")]
+    Ls(FormatArgs),
+    /// Show the progress of an operation until it ends; exit with 1 unless it succeeds
+    #[command(after_help = "Example:\n  swarmctl operation wait 7")]
+    Wait {
+        /// The operation's number
+        id: u64,
+    },
+}
+
+/// Runs an `operation` subcommand.
+///
+/// # Errors
+/// When an API call or the awaited operation fails.
+pub async fn run(client: &Client, command: &OperationCommand) -> anyhow::Result<()> {
+    match command {
+        OperationCommand::Ls(args) => list_kinds(client, args, |_| true).await,
+        OperationCommand::Wait { id } => wait(client, *id).await,
+    }
+}
+
+/// Writes the cluster's settings. Returns the operation that this has begun, from level 4 on.
+pub(super) async fn update_cluster(
+    client: &Client,
+    version: u64,
+    spec: &ClusterSpec,
+) -> anyhow::Result<Option<u64>> {
+    let (path, body) = (format!("/swarm/update?version={version}"), serde_json::to_vec(spec)?);
+    let response = client.send(http::Method::POST, &path, &[], body.into()).await?;
+    Ok(response.headers().get(OPERATION_HEADER).and_then(|it| it.to_str().ok()?.parse().ok()))
+}
+
+/// Runs a command's own display of progress, and then takes the verdict from its operation.
+pub(super) async fn conclude(
+    client: &Client,
+    operation: Option<u64>,
+    display: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let Some(id) = operation else { return display.await };
+    // It ends the process, so that no caller takes Ctrl-C for a failure and undoes the change.
+    tokio::spawn(async move {
+        if tokio::signal::ctrl_c().await.is_ok() {
+            eprintln!("swarmctl: {}", wait::interrupted(operation));
+            std::process::exit(130);
+        }
+    });
+    display.await?;
+    let (path, mut poller) = (format!("{PATH}/{id}"), Poller::new(POLL_INTERVAL));
+    loop {
+        let now: OperationStatus =
+            poller.poll(RETRY_TIMEOUT, async || client.get(&path).await).await?;
+        if now.phase.is_final() {
+            return check(&now);
+        }
+    }
+}
 
 /// How a list is printed.
 #[derive(Debug, clap::Args)]
@@ -67,6 +132,9 @@ fn phase_text(phase: OperationPhase) -> &'static str {
         OperationPhase::Creating => "creating the services",
         OperationPhase::Restoring => "restoring data that is missing",
         OperationPhase::Starting => "starting the services",
+        OperationPhase::Probing => "checking the paths between the nodes",
+        OperationPhase::Rotating => "giving the nodes new keys",
+        OperationPhase::Switching => "switching the nodes",
         OperationPhase::Done => "done",
         OperationPhase::Failed => "failed",
         OperationPhase::Cancelled => "cancelled",
@@ -74,11 +142,20 @@ fn phase_text(phase: OperationPhase) -> &'static str {
 }
 
 pub(super) async fn list(client: &Client, args: &FormatArgs) -> anyhow::Result<()> {
-    let all: Vec<OperationStatus> = match client.get("/operations").await {
+    list_kinds(client, args, |kind| DATA_KINDS.contains(&kind)).await
+}
+
+async fn list_kinds(
+    client: &Client,
+    args: &FormatArgs,
+    is_listed: fn(&str) -> bool,
+) -> anyhow::Result<()> {
+    let mut all: Vec<OperationStatus> = match client.get("/operations").await {
         Err(error) if error.is(DockerError::UnknownPath) => client.get(PATH).await,
         all => all,
     }
     .map_err(needs_newer_managers)?;
+    all.retain(|it| is_listed(&it.kind));
     let mut table = Table::new(&["ID", "OPERATION", "STARTED", "STATE", "ERROR"]);
     for it in &all {
         table.row(
@@ -178,7 +255,7 @@ impl Follower<'_> {
                     format!("the operation may still be running (swarmctl volume wait {id})")
                 })?,
             };
-            if self.shown.is_empty() && !now.phase.is_final() {
+            if self.shown.is_empty() && !now.phase.is_final() && DATA_KINDS.contains(&&*now.kind) {
                 eprintln!(
                     "Operation {id}: {}. It goes on after Ctrl+C; `swarmctl volume wait {id}` follows it, and `swarmctl volume cancel {id}` ends it.",
                     with_pauses(&now)

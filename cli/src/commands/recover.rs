@@ -48,7 +48,7 @@ pub async fn run(client: &Client, args: &RecoverArgs) -> anyhow::Result<()> {
     let OperationPlan { summary, operation, planned, snapshot, objects, data, problems } =
         match begun {
             Err(error) if error.is(DockerError::UnknownPath) => bail!(
-                "the managers are older than this command, or this is not a swarmctl cluster (swarmctl version); set the new cluster up with this release, or upgrade it (swarmctl cluster upgrade)"
+                "the managers are older than this command, or this is not a swarmctl cluster (swarmctl version); set the new cluster up with this release, or upgrade it (swarmctl cluster upgrade, then swarmctl cluster finalize). Nothing was changed"
             ),
             begun => begun?,
         };

@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 use http::Method;
 use http_body_util::BodyExt as _;
 use model::api::{FailedTask, Progress, Verdict, WaitingTask};
+use model::wait::{ServiceStatus, headline};
 
-use super::ServiceStatus;
 use crate::ago::ago_within;
 use crate::client::Client;
 use crate::stream::next_frame;
@@ -78,36 +78,6 @@ impl std::fmt::Display for NotConverged {
 }
 
 impl std::error::Error for NotConverged {}
-
-fn headline(progress: &Progress, after: &str) -> String {
-    let Progress { name, done, wanted, .. } = progress;
-    if let Some(blocked) = &progress.blocked {
-        return format!("{name}: keeps its old tasks{after}: {blocked}");
-    }
-    let verb = if progress.is_job { "completed" } else { "run as asked" };
-    let count = format!("{done} of {wanted} tasks {verb}");
-    let update = progress.update.as_ref();
-    let update_message = update.map_or("", |u| u.message.as_str());
-    match progress.verdict {
-        Verdict::Paused => format!(
-            "{name}: the {} is paused, {count}: {update_message}",
-            if update.is_some_and(|u| u.state.starts_with("rollback")) {
-                "rollback"
-            } else {
-                "update"
-            }
-        ),
-        Verdict::GaveUp => format!("{name}: given up, {count}"),
-        Verdict::Converged if update_message.is_empty() && progress.canary.is_none() => {
-            format!("{name}: {count}, but not for long{after}")
-        }
-        Verdict::Converged if progress.canary.is_some() => {
-            format!("{name}: was rolled back, {count}")
-        }
-        Verdict::Converged => format!("{name}: was rolled back, {count}: {update_message}"),
-        Verdict::Waiting => format!("{name}: not converged{after}, {count}"),
-    }
-}
 
 /// One line per waiting task, those with their own reason first.
 fn reasons(progress: &Progress) -> Vec<String> {

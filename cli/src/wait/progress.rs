@@ -5,9 +5,9 @@ use std::io::{IsTerminal as _, Write as _};
 use anstyle::{AnsiColor, Style};
 use model::api::{CanaryState, WaitingTask};
 use model::reason::Reason;
+use model::wait::{ServiceStatus, WaitState, has_completed};
 
 use super::failure::waiting;
-use super::{ServiceStatus, WaitState, has_completed};
 use crate::screen::printable;
 
 /// Reasons under each service on a terminal.

@@ -68,3 +68,20 @@ async fn a_removal_can_be_waited_for() {
     world.cluster.catch_up();
     assert_eq!(world.get("/tasks").await, serde_json::json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deploy_and_its_operation_have_one_verdict() {
+    let world = TestCluster::start(1);
+    world.write("compose.yml", &file("1"));
+    world.ok("deploy shop -d").await;
+    assert_eq!(world.ok("operation wait 1").await, "deploy of shop, revision 1: done\n");
+    world.write("compose.yml", &file("missing"));
+    // The second changes nothing, and must not pass for that.
+    for line in ["deploy shop", "deploy shop", "operation wait 2", "operation wait 3"] {
+        let done = world.run(line).await;
+        assert!(done.code == 1 && done.err.contains("the update is paused"), "{line}: {done:?}");
+    }
+    world.ok("stack rollback shop").await;
+    assert_eq!(world.ok("operation ls --format {{.Phase}}").await, "done\nfailed\nfailed\ndone\n");
+    assert_eq!(lines(&world.ok("volume operations").await).len(), 1);
+}

@@ -46,6 +46,21 @@ pub struct Specs {
     pub assumed_one_shots: Vec<String>,
 }
 
+impl Specs {
+    /// A deployed service that is restarted by default does not become a one-shot on an assumption.
+    pub fn keep_restart_policies<'a>(
+        &mut self,
+        deployed: impl Fn(&str) -> Option<&'a ServiceSpec>,
+    ) {
+        for spec in self.services.iter_mut().filter(|it| self.assumed_one_shots.contains(&it.name))
+        {
+            if deployed(&spec.name).is_some_and(|it| it.task_template.restart_policy.is_none()) {
+                spec.task_template.restart_policy = None;
+            }
+        }
+    }
+}
+
 /// Names of what the stack uses and does not create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct External {

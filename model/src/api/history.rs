@@ -31,7 +31,7 @@ pub struct HistoryRecord {
 }
 
 /// The kinds of objects that have a history.
-pub const HISTORY_KINDS: [&str; 16] = [
+pub const HISTORY_KINDS: [&str; 17] = [
     "task",
     "service",
     "stack",
@@ -42,6 +42,7 @@ pub const HISTORY_KINDS: [&str; 16] = [
     "cluster",
     "volume",
     "operation",
+    "stack_data",
     "lease",
     "grants",
     "repository",

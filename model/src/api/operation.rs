@@ -106,15 +106,22 @@ pub struct RecoveredData {
     pub time: Option<Moment>,
 }
 
-/// A move, backup, restore, check, drain or recovery.
+/// Names the operation that `POST /swarm/update` has begun, because Docker's response has no body.
+pub const OPERATION_HEADER: &str = "swarmctl-operation";
+
+/// Long work that goes on without its client.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OperationStatus {
     #[serde(rename = "ID")]
     pub id: u64,
-    /// `move`, `backup`, `restore`, `check`, `drain` or `recovery`.
+    /// `move`, `backup`, `restore`, `check`, `drain`, `recovery`, `image-copy`, `deploy`,
+    /// `ca-rotation`, `key-rotation` or `encryption`.
     pub kind: String,
     pub description: String,
+    /// Of a deploy.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stack: String,
     /// Who asked for it; empty if a schedule began it, or that is unknown.
     pub author: String,
     /// The drain or recovery that it is a part of.

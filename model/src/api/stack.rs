@@ -19,6 +19,10 @@ pub struct StackReply {
     /// The stack's newest revision, after what was done; absent when none is kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
+    /// The operation that has the verdict. Absent below feature level 4, and if nothing was changed
+    /// and everything has converged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
     /// In execution order.
     pub changes: Vec<StackChange>,
     #[serde(deserialize_with = "nullable")]

@@ -1,5 +1,5 @@
 //! Long work that the leader drives: moves, backups and restores of volumes from feature level 3 on,
-//! drains and recoveries from level 4 on.
+//! the other kinds from level 4 on.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{BackupSubject, Replica, RepositoryAccess, SnapshotState};
-use crate::spec::is_false;
+use crate::spec::{EncryptionScope, is_false};
 use crate::storage::VolumeName;
 use crate::{NodeId, Timestamp};
 
@@ -61,6 +61,50 @@ pub enum OperationKind {
         nodes: Vec<NodeId>,
     },
     Recovery(Box<RecoverySpec>),
+    /// Gives a built image to the first of the nodes that takes it.
+    ImageCopy {
+        image: String,
+        to: Vec<NodeId>,
+    },
+    /// This and the following kinds only report on a change that has its own state machine.
+    Deploy(DeploySpec),
+    CaRotation {
+        issuer: String,
+    },
+    /// `requests` counts those that users have asked for.
+    KeyRotation {
+        requests: u64,
+    },
+    Encryption {
+        scope: EncryptionScope,
+    },
+}
+
+/// The deploy or rollback of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeploySpec {
+    pub stack: String,
+    pub revision: u64,
+    /// By name: the goal, and the task template that the deploy has left.
+    pub services: BTreeMap<String, (Goal, u64)>,
+    /// A rollback waits for no migration that it finds, even one that has failed.
+    pub spares_one_shots: bool,
+}
+
+/// What a service is expected to converge to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Goal {
+    /// The spec that was just written; a rollback is a failure.
+    Spec,
+    /// The previous spec.
+    Rollback,
+    /// The spec of a stack's earlier revision, which older managers roll out as an update.
+    Restored,
+    /// The current spec: nothing was changed.
+    Rest,
+    /// The end of a run that was just started.
+    Run,
 }
 
 /// How a backup is made and judged.
@@ -125,6 +169,12 @@ pub enum OperationPhase {
     Restoring,
     /// It waits for the services to converge.
     Starting,
+    /// The paths between nodes are tried before traffic is encrypted.
+    Probing,
+    /// Nodes get new certificates or keys.
+    Rotating,
+    /// They drop the old CA, or apply the setting of encryption.
+    Switching,
     Done,
     Failed,
     Cancelled,
@@ -192,7 +242,8 @@ impl OperationKind {
     pub fn phases(&self) -> &'static [OperationPhase] {
         use OperationPhase::{
             Checking, Completing, Copying, Creating, Draining, Dumping, Installing, Loading,
-            Moving, Restoring, Starting, Stopping, Syncing, Verifying,
+            Moving, Probing, Restoring, Rotating, Starting, Stopping, Switching, Syncing,
+            Verifying,
         };
         let BackupOptions { dumps, verifies, .. } = self.backup_options().unwrap_or_default();
         match self {
@@ -213,6 +264,11 @@ impl OperationKind {
             Self::Drain { .. } => &[Moving, Draining],
             Self::Recovery(it) if it.creates_objects => &[Loading, Creating, Restoring, Starting],
             Self::Recovery(_) => &[Restoring, Starting],
+            Self::ImageCopy { .. } => &[Copying],
+            Self::Deploy(_) => &[Starting],
+            Self::CaRotation { .. } => &[Rotating, Switching],
+            Self::KeyRotation { .. } => &[Rotating],
+            Self::Encryption { .. } => &[Probing, Switching],
         }
     }
 
@@ -234,6 +290,18 @@ impl OperationKind {
         matches!(self, Self::Drain { .. } | Self::Recovery(_))
     }
 
+    /// Whether it follows an update of the cluster's settings.
+    #[must_use]
+    pub fn follows_settings(&self) -> bool {
+        matches!(self, Self::CaRotation { .. } | Self::KeyRotation { .. } | Self::Encryption { .. })
+    }
+
+    /// Whether it works on volumes or backups. The others queue for nothing and leave nothing behind.
+    #[must_use]
+    pub fn concerns_data(&self) -> bool {
+        !self.follows_settings() && !matches!(self, Self::Deploy(_) | Self::ImageCopy { .. })
+    }
+
     /// As users read it.
     #[must_use]
     pub fn name(&self) -> &'static str {
@@ -244,6 +312,11 @@ impl OperationKind {
             Self::Check { .. } => "check",
             Self::Drain { .. } => "drain",
             Self::Recovery(_) => "recovery",
+            Self::ImageCopy { .. } => "image-copy",
+            Self::Deploy(_) => "deploy",
+            Self::CaRotation { .. } => "ca-rotation",
+            Self::KeyRotation { .. } => "key-rotation",
+            Self::Encryption { .. } => "encryption",
         }
     }
 
@@ -251,11 +324,11 @@ impl OperationKind {
     #[must_use]
     pub fn repository(&self) -> Option<&str> {
         match self {
-            Self::Move { .. } | Self::Revert | Self::Drain { .. } | Self::Recovery(_) => None,
             Self::Backup { repository, .. }
             | Self::Restore { repository, .. }
             | Self::ClusterBackup { repository }
             | Self::Check { repository } => Some(repository),
+            _ => None,
         }
     }
 
@@ -266,11 +339,7 @@ impl OperationKind {
             Self::Backup { replica, .. } => Some(BackupSubject::Replica(replica.clone())),
             Self::ClusterBackup { .. } => Some(BackupSubject::Cluster),
             Self::Check { .. } => Some(BackupSubject::Check),
-            Self::Move { .. }
-            | Self::Revert
-            | Self::Restore { .. }
-            | Self::Drain { .. }
-            | Self::Recovery(_) => None,
+            _ => None,
         }
     }
 
@@ -278,6 +347,13 @@ impl OperationKind {
     #[must_use]
     pub fn relocates(&self) -> bool {
         matches!(self, Self::Move { .. } | Self::Revert | Self::Restore { rehearsal: None, .. })
+    }
+}
+
+/// For the kinds that have no node of their own.
+impl From<OperationKind> for OperationSpec {
+    fn from(kind: OperationKind) -> OperationSpec {
+        OperationSpec { kind, node: NodeId::default(), source: None, volumes: Vec::new() }
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::built_image::{CAPABILITY, COPIES, MAX_UNNEEDED, is_built};
-use model::object::NodeState;
+use model::object::{NodeState, OperationKind, OperationSpec};
 use model::spec::{Role, TaskSpec};
 use model::{Millis, NodeId, Timestamp};
 
@@ -17,6 +17,9 @@ const GRACE: Millis = Millis::from_secs(3_600);
 
 /// Nodes that one round asks in turn, beside those that it relies on.
 const SURVEY_BATCH: usize = 32;
+
+/// How many sources, or targets, are tried for one copy.
+pub const MAX_ATTEMPTS: usize = 3;
 
 /// The built images of all services, tasks and stored revisions.
 #[must_use]
@@ -127,19 +130,28 @@ impl ImageCatalog {
         self.cursor = (self.cursor + SURVEY_BATCH) % peers.len();
         for image in needed {
             nodes.extend(peers.iter().copied().filter(|node| self.has(*node, image)).take(COPIES));
+            // One of them may have got its copy since the last round.
+            nodes.extend(self.targets(peers, image));
         }
         nodes
     }
 
     /// The nodes that could take a missing copy, best first. Empty if there are enough copies, or
     /// none to copy.
-    #[must_use]
-    pub fn targets(&self, peers: &[NodeId], image: &str) -> Vec<NodeId> {
+    fn targets(&self, peers: &[NodeId], image: &str) -> Vec<NodeId> {
         let copies = peers.iter().filter(|node| self.has(**node, image)).take(COPIES).count();
         if copies == 0 || copies == COPIES {
             return Vec::new();
         }
-        peers.iter().copied().filter(|node| !self.has(*node, image)).collect()
+        peers.iter().copied().filter(|node| !self.has(*node, image)).take(MAX_ATTEMPTS).collect()
+    }
+
+    /// The operation that makes the image's missing copy.
+    #[must_use]
+    pub fn missing_copy(&self, peers: &[NodeId], image: &str) -> Option<OperationSpec> {
+        let to = Some(self.targets(peers, image)).filter(|it| !it.is_empty())?;
+        let kind = OperationKind::ImageCopy { image: image.to_owned(), to };
+        Some(OperationSpec { node: *self.holders(peers, image).first()?, ..kind.into() })
     }
 
     /// The copies of past deploys that do not get their grace: the oldest of many, and all on a node
@@ -248,7 +260,7 @@ mod tests {
         catalog.add(peers[99], &image());
         for _ in 0..4 {
             let round = catalog.survey(&peers, &BTreeSet::from([image()]));
-            assert!(round.contains(&peers[99]) && round.len() <= SURVEY_BATCH + 1);
+            assert!(round.contains(&peers[99]) && round.len() <= SURVEY_BATCH + 1 + MAX_ATTEMPTS);
             asked.extend(round);
         }
         assert_eq!(asked.len(), peers.len());

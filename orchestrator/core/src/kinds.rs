@@ -37,6 +37,8 @@ macro_rules! keyed_kinds {
             Volume((VolumeName, NodeId)): volume, volumes, |key, _| key.clone();
             Operation(u64): operation, operations, |number, _| *number;
             Repository(String): repository, repositories, |name, _| name.clone();
+            Stack(String): stack, stacks, |name, _| name.clone();
+            StackData(String): stack_data, stack_data, |name, _| name.clone();
             Lease(String): lease, leases, |service, _| service.clone();
             Token(String): token, access.tokens, |_, token| token.name.clone();
             Provider(String): provider, access.providers, |name, _| name.clone();
@@ -153,6 +155,8 @@ impl std::fmt::Display for ObjectKey {
             Self::Volume((name, node)) => write!(f, "{node}:{}", name.0),
             Self::Operation(number) => write!(f, "{number}"),
             Self::Repository(name)
+            | Self::Stack(name)
+            | Self::StackData(name)
             | Self::Lease(name)
             | Self::Token(name)
             | Self::Provider(name)

@@ -107,7 +107,7 @@ fn load(
     };
     let loaded = compose::load_recorded(&input, deployed).map_err(text)?;
     let mut specs = loaded.stack.specs;
-    keep_restart_policies(state, &mut specs);
+    specs.keep_restart_policies(|name| Some(&*state.service_named(name)?.spec));
     let mut request = StackRequest::from(specs);
     request.source = loaded.source.map(Box::new);
     request.kept = loaded.kept;
@@ -149,18 +149,6 @@ fn refuse_relative_mounts(request: &StackRequest) -> Result<(), String> {
     Err(lines.concat()
         + "Uploaded files have no directory on the hosts. Use an absolute path, a volume or a config, or deploy \
            with `swarmctl deploy`. A read-only mount works if its files are uploaded too.")
-}
-
-/// As in `swarmctl deploy`, a running server does not become a one-shot on an assumption.
-fn keep_restart_policies(state: &state::State, specs: &mut compose::Specs) {
-    for spec in &mut specs.services {
-        let old = state.service_named(&spec.name);
-        if specs.assumed_one_shots.contains(&spec.name)
-            && old.is_some_and(|old| old.spec.task_template.restart_policy.is_none())
-        {
-            spec.task_template.restart_policy = None;
-        }
-    }
 }
 
 /// No registry is asked here, so an unchanged tag keeps the digest that it was pinned to.

@@ -79,6 +79,7 @@ pub(super) fn is_visible(state: &state::State, spec: &OperationSpec) -> bool {
         OperationKind::Backup { replica, .. } | OperationKind::Restore { replica, .. } => {
             caller.sees_service(state, &replica.service)
         }
+        OperationKind::Deploy(it) => caller.sees_stack(Some(&it.stack)),
         _ if spec.volumes.is_empty() => caller.permissions.views_all(),
         _ => spec.volumes.iter().all(|it| caller.sees_stack(ownership::of_volume(state, &it.0))),
     }
@@ -90,13 +91,14 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
 
 /// Clients of 0.2.0 cannot parse the phases of the other kinds.
 pub(super) async fn list_of_volumes(State(api): State<Api>) -> Result<Response, ApiError> {
-    list_of(&api, |kind| !kind.is_composite()).await
+    list_of(&api, |kind| kind.concerns_data() && !kind.is_composite()).await
 }
 
 async fn list_of(api: &Api, is_listed: fn(&OperationKind) -> bool) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let listed =
-        state.operations().filter(|it| is_listed(&it.spec.kind) && is_visible(&state, &it.spec));
+    let listed = state
+        .all_operations()
+        .filter(|it| is_listed(&it.spec.kind) && is_visible(&state, &it.spec));
     Ok(json(StatusCode::OK, &Vec::from_iter(listed.map(|it| describe::operation(&state, it)))))
 }
 
@@ -123,7 +125,8 @@ pub(super) async fn inspect(
 
 async fn with_progress(api: &Api, state: &state::State, operation: &Operation) -> OperationStatus {
     let mut status = describe::operation(state, operation);
-    if !operation.step.phase.is_final() && !operation.spec.kind.is_composite() {
+    let kind = &operation.spec.kind;
+    if !operation.step.phase.is_final() && kind.concerns_data() && !kind.is_composite() {
         let call = VolumeCall::Progress { token: operation.token.clone() };
         let response = queries::call(&*api.0.cluster, operation.spec.node, call);
         status.progress =
@@ -136,6 +139,13 @@ pub(super) async fn cancel(
     State(api): State<Api>,
     Path(id): Path<String>,
 ) -> Result<StatusCode, ApiError> {
+    let kind = find(&*api.read().await?, &id)?.spec.kind.clone();
+    if kind.follows_settings() || matches!(kind, OperationKind::Deploy(_)) {
+        let message = format!(
+            "operation {id} only reports on a change; roll the stack back, or change the setting again"
+        );
+        return Err(ApiError::new(StatusCode::CONFLICT, message));
+    }
     let current = async || find(&*api.read().await?, &id).map(|it| (it.number, it.step));
     loop {
         let (number, step) = current().await?;

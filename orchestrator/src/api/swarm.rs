@@ -5,7 +5,7 @@ use std::error::Error as _;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use model::api::{Peer, SwarmInfo, UnlockKey};
+use model::api::{OPERATION_HEADER, Peer, SwarmInfo, UnlockKey};
 use model::object::Cluster;
 use model::spec::ClusterSpec;
 use orchestrator_core::admission::{Refusal, admit};
@@ -59,8 +59,13 @@ pub(super) async fn update(
         unlock_key: key.map(|key| NewUnlockKey { key, rotate: rotate_key }),
         root: root.map(Box::new),
     };
+    let newest = |state: &state::State| {
+        state.all_operations().rfind(|it| it.spec.kind.follows_settings()).map(|it| it.number)
+    };
+    let before = newest(&state);
     api.write(state, command).await?;
-    Ok(StatusCode::OK.into_response())
+    let begun = newest(&api.0.cluster.state()).filter(|it| Some(*it) > before);
+    Ok((begun.map(|it| [(OPERATION_HEADER, it)]), ()).into_response())
 }
 
 /// The change to the certificate authority: the request may supply a certificate and key, or the

@@ -2,6 +2,7 @@
 
 use orchestrator_core::State;
 use orchestrator_core::access::{ownership, views};
+use orchestrator_core::admission::stack::revisions::summaries;
 use orchestrator_core::command::ObjectKey;
 use orchestrator_core::volumes::catalog::Catalog;
 use orchestrator_core::volumes::operations::describe;
@@ -25,6 +26,16 @@ pub(super) fn show(state: &State, catalog: &Catalog<'_>, key: &ObjectKey) -> Opt
             json!(describe::operation(state, found))
         }
         ObjectKey::Repository(name) => json!(describe::repository(state.repository(name)?)),
+        ObjectKey::Stack(name) => {
+            let history = state.stack(name).filter(|_| caller.sees_stack(Some(name)))?;
+            json!({"Name": name, "Revisions": summaries(state, history, state.clock())})
+        }
+        // Without the names of the stacks that share its data.
+        ObjectKey::StackData(name) => {
+            let data = state.stack_data(name).filter(|_| caller.sees_stack(Some(name)))?;
+            let paths = Value::from_iter(data.directories.iter().map(|(at, it)| (at, &*it.path)));
+            json!({"Stack": name, "Directories": paths, "Volumes": data.volumes})
+        }
         ObjectKey::Lease(service) => {
             let lease = state.lease(service).filter(|_| caller.sees_service(state, service))?;
             json!({"Service": service, "TaskID": lease.holder.to_string()})

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use model::Timestamp;
-use model::object::Operation;
+use model::object::{Operation, OperationSpec};
 use model::wire::volumes::JobError;
-use orchestrator_core::command::VolumeChange;
+use orchestrator_core::command::{Response, VolumeChange};
 use orchestrator_core::operations::{Answer, Effect, Runner};
 use orchestrator_core::volumes::operations::{describe, schedule};
 use orchestrator_core::{Batch, State};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::backend::ClusterApi;
+use crate::backend::{ClusterApi, ProposeError};
 use crate::site_certificates::context;
 
 const SCHEDULE_INTERVAL: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ async fn supervise(cluster: &Arc<dyn ClusterApi>, now: &Now) {
     loop {
         let state = cluster.state();
         tasks.retain(|_, task| !task.is_finished());
-        for number in state.operations().filter(|it| !it.is_cleaned_up).map(|it| it.number) {
+        for number in state.all_operations().filter(|it| !it.is_cleaned_up).map(|it| it.number) {
             tasks.entry(number).or_insert_with(|| {
                 AbortOnDropHandle::new(tokio::spawn(drive(cluster.clone(), now.clone(), number)))
             });
@@ -114,6 +114,19 @@ async fn propose(
         }
     }
     Ok(Answer::Done)
+}
+
+/// Begins an operation that needs no admission, or joins an equal one. Returns its number.
+pub(crate) async fn begin(
+    cluster: &dyn ClusterApi,
+    spec: OperationSpec,
+    by: Option<String>,
+) -> Result<Option<u64>, ProposeError> {
+    let batch = Batch { commands: vec![VolumeChange::Begin(spec).into()], base: None };
+    Ok(match cluster.propose(batch, by).await?.responses.first() {
+        Some(Ok(Response::Created { id, .. })) => Some(id.0 as u64),
+        _ => None,
+    })
 }
 
 async fn begin_scheduled(cluster: &dyn ClusterApi, now: &Now) {

@@ -79,6 +79,9 @@ pub(super) async fn answer(cluster: &dyn ClusterApi, query: &Query) -> Result<An
             let wanted = cluster.state().nodes().map(|it| (it.id, names.clone())).collect();
             Answer::Copies(inspect_copies(cluster, &wanted, JOB_TIMEOUT).await)
         }
+        Query::LaggingNodes(revision) => {
+            Answer::Nodes(cluster.lagging_nodes(*revision).await.map_err(JobError::transient)?)
+        }
         Query::CopyImage { image, from, to } => {
             copy_image(cluster, image, *from, *to).await?;
             Answer::Done
@@ -180,7 +183,12 @@ pub(crate) async fn copy_image(
     to: NodeId,
 ) -> Result<(), JobError> {
     let copy = async {
-        image_transfer::provide(cluster, image, from, to).await.map_err(|error| {
+        let copied = if model::built_image::is_built(image) {
+            image_transfer::copy(cluster, image, from, to).await.map(drop)
+        } else {
+            image_transfer::provide(cluster, image, from, to).await
+        };
+        copied.map_err(|error| {
             let state = cluster.state();
             JobError::transient(format!(
                 "cannot copy the image {image} to {}: {error}",

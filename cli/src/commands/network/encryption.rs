@@ -12,6 +12,7 @@ use model::spec::{EncryptionScope, NetworkEncryption};
 use serde_json::Value;
 
 use crate::client::Client;
+use crate::commands::operations::{conclude, update_cluster};
 use crate::output::{Format, print};
 use crate::poller::Poller;
 use crate::screen::printable;
@@ -105,8 +106,9 @@ pub(super) async fn run(client: &Client, command: &EncryptionCommand) -> anyhow:
                 *force || behind.is_empty() || !cluster.encryption.is_some_and(|it| it.all),
                 "nodes behind NAT are reached only through WireGuard: {behind}; nothing was changed (--force cuts them off)"
             );
-            change(client, |settings| settings.scope = EncryptionScope::New).await?;
-            follow(client, wait).await
+            let operation =
+                change(client, |settings| settings.scope = EncryptionScope::New).await?;
+            follow(client, operation, wait).await
         }
         EncryptionCommand::Rotate { every, wait } => {
             ensure!(
@@ -117,8 +119,8 @@ pub(super) async fn run(client: &Client, command: &EncryptionCommand) -> anyhow:
                 settings.force_rotate = settings.force_rotate.saturating_add(1);
                 settings.rotation_hours = every.unwrap_or(settings.rotation_hours);
             };
-            change(client, rotate).await?;
-            follow(client, wait).await
+            let operation = change(client, rotate).await?;
+            follow(client, operation, wait).await
         }
     }
 }
@@ -129,8 +131,8 @@ async fn enable(client: &Client, scope: EncryptionScope, wait: &WaitArgs) -> any
             settings.scope = scope;
         }
     };
-    change(client, widen).await?;
-    let Err(error) = follow(client, wait).await else {
+    let operation = change(client, widen).await?;
+    let Err(error) = follow(client, operation, wait).await else {
         eprintln!(
             "note: clients' connections to published ports and routes that are already open may stay in the clear between nodes until they end"
         );
@@ -144,7 +146,10 @@ async fn enable(client: &Client, scope: EncryptionScope, wait: &WaitArgs) -> any
     Err(error)
 }
 
-async fn change(client: &Client, edit: impl FnOnce(&mut NetworkEncryption)) -> anyhow::Result<()> {
+async fn change(
+    client: &Client,
+    edit: impl FnOnce(&mut NetworkEncryption),
+) -> anyhow::Result<Option<u64>> {
     // A leader of an older release would store the setting and ignore it.
     let has_mesh = match client.get::<UpgradeStatus>("/swarm/upgrade").await {
         Err(error) if error.is_not_found() => false,
@@ -153,16 +158,19 @@ async fn change(client: &Client, edit: impl FnOnce(&mut NetworkEncryption)) -> a
     ensure!(has_mesh, "encryption needs a finished upgrade: see `swarmctl cluster status`");
     let ClusterInfo { version, mut spec, .. } = client.get("/swarm").await?;
     edit(spec.network_encryption.get_or_insert_default());
-    let _: Value = client.post(&format!("/swarm/update?version={}", version.index), &spec).await?;
-    Ok(())
+    update_cluster(client, version.index, &spec).await
 }
 
-/// Prints each stage until the change is complete.
-async fn follow(client: &Client, wait: &WaitArgs) -> anyhow::Result<()> {
+async fn follow(client: &Client, operation: Option<u64>, wait: &WaitArgs) -> anyhow::Result<()> {
     if wait.detach {
         return print("Started. `swarmctl network encryption status` shows the progress.\n");
     }
     eprintln!("The cluster goes on if you interrupt this command.");
+    conclude(client, operation, show_stages(client, wait)).await
+}
+
+/// Prints each stage until the change is complete.
+async fn show_stages(client: &Client, wait: &WaitArgs) -> anyhow::Result<()> {
     let (started, mut poller) = (Instant::now(), Poller::new(POLL_INTERVAL));
     let (mut shown, mut fine_at) = (None, started);
     loop {

@@ -47,6 +47,13 @@ impl<'a> RecordWriter<'a> {
                     self.operation(after, old, new, first);
                 }
             }
+            // Recorded with its objects, because revisions also expire by themselves.
+            ObjectKey::Stack(_) => {}
+            ObjectKey::StackData(stack) => {
+                self.subject.stack.clone_from(stack);
+                let records = states.map(|it| it.stack_data(stack));
+                self.written(records.map(|it| it.map(|it| (&it.directories, &it.volumes))));
+            }
             ObjectKey::Lease(service) => self.lease(service, states),
             ObjectKey::Repository(name) => {
                 self.written(states.map(|it| it.repository(name).map(|it| &it.spec)));
@@ -161,6 +168,7 @@ impl<'a> RecordWriter<'a> {
         let status = describe::operation(state, new);
         let (what, volumes) = (&status.description, &new.spec.volumes);
         self.subject.node.clone_from(&status.node);
+        self.subject.stack.clone_from(&status.stack);
         if let OperationKind::Backup { replica, .. } | OperationKind::Restore { replica, .. } =
             &new.spec.kind
         {
@@ -170,7 +178,8 @@ impl<'a> RecordWriter<'a> {
         {
             self.subject.stack = stack.to_owned();
         }
-        if old.is_none() {
+        // The stack's own record says that a deploy began.
+        if old.is_none() && status.stack.is_empty() {
             // Whoever cancels it within the same batch has not begun it.
             let request = std::mem::replace(&mut self.request, first);
             self.requested("began", &format!("began: {what}"));

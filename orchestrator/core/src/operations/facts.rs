@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot};
-use model::object::{Operation, OperationOutcome, OperationStep, RepositoryAccess, Task};
+use model::object::{Operation, OperationOutcome, OperationStep, RepositoryAccess, Revision, Task};
 use model::storage::VolumeName;
 use model::wire::agent_call::InspectedCopies;
 use model::wire::volumes::{JobError, JobStatus};
@@ -43,6 +43,8 @@ pub enum Query {
     },
     /// What each ready node has under these names.
     Copies(BTreeSet<VolumeName>),
+    /// The ready nodes whose routes may be older than this.
+    LaggingNodes(Revision),
     CopyImage {
         image: String,
         from: NodeId,
@@ -55,6 +57,7 @@ pub enum Query {
 pub enum Answer {
     Done,
     Job(JobStatus),
+    Nodes(Vec<NodeId>),
     Snapshots(Vec<BackupSnapshot>),
     Backup {
         backup: Box<Backup>,
@@ -158,6 +161,11 @@ impl Facts {
     ) -> Step<&BTreeMap<NodeId, InspectedCopies>> {
         let query = Query::Copies(names);
         Ok(self.ask(query, |it| if let Answer::Copies(all) = it { Some(all) } else { None })??)
+    }
+
+    pub(super) fn lagging_nodes(&self, revision: Revision) -> Step<&Vec<NodeId>> {
+        let query = Query::LaggingNodes(revision);
+        Ok(self.ask(query, |it| if let Answer::Nodes(all) = it { Some(all) } else { None })??)
     }
 
     pub(super) fn copy_image(&self, image: &str, from: NodeId, to: NodeId) -> Step<()> {

@@ -6,12 +6,16 @@
 //! procedure, but keeps nothing that a new leader could not ask for again.
 //!
 //! [`Runner`] adds what all kinds share: retries with growing pauses, and the record of each step.
-//! The kinds are [`drain`], [`recovery`] and, in `transfer`, moves, backups and restores.
+//! The kinds are [`drain`], [`recovery`], [`image_copy`] and, in `transfer`, moves, backups and
+//! restores. [`deploy`] and `settings` only report on work that is done elsewhere.
 
+pub mod deploy;
 pub mod drain;
 mod facts;
+pub mod image_copy;
 pub mod recovery;
 mod runner;
+mod settings;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transfer;
@@ -20,9 +24,10 @@ use std::sync::Arc;
 
 use model::api::Verdict;
 use model::object::{
-    Operation, OperationOutcome, OperationPhase, OperationSpec, RolloutState, Service,
+    Node, Operation, OperationOutcome, OperationPhase, OperationSpec, RolloutState, Service,
 };
 use model::spec::Availability;
+use model::wait::Tracker;
 use model::wire::volumes::JobError;
 use model::{Millis, TaskState, Timestamp};
 
@@ -74,9 +79,12 @@ fn step(
     state: &State,
     operation: &Operation,
     facts: &Facts,
+    trackers: &mut Vec<Tracker>,
     context: Context,
 ) -> Step<OperationOutcome> {
-    use model::object::OperationKind::{Drain, Recovery};
+    use model::object::OperationKind::{
+        CaRotation, Deploy, Drain, Encryption, ImageCopy, KeyRotation, Recovery,
+    };
     match (&operation.spec.kind, operation.step.phase) {
         (Drain { .. } | Recovery(_), OperationPhase::Queued) => {}
         (Drain { .. } | Recovery(_), phase) if phase.is_final() => {
@@ -84,9 +92,22 @@ fn step(
         }
         (Drain { nodes }, _) => drain::step(state, operation, nodes, facts, context.now)?,
         (Recovery(spec), _) => recovery::step(state, operation, spec, facts, context)?,
+        (ImageCopy { .. }, _) => image_copy::step(state, &operation.spec, facts)?,
+        (Deploy(spec), _) => deploy::step(state, spec, facts, trackers, context.now)?,
+        (CaRotation { issuer }, phase) => settings::ca_rotation(state, issuer, phase)?,
+        (KeyRotation { .. }, phase) => settings::mesh(state, None, phase)?,
+        (Encryption { scope }, phase) => settings::mesh(state, Some(*scope), phase)?,
         _ => return transfer::step(state, operation, facts, context.now),
     }
     Ok(OperationOutcome::default())
+}
+
+fn await_nodes(state: &State, is_behind: impl Fn(&Node) -> bool) -> Step<()> {
+    let behind = state.nodes().filter(|it| is_behind(it));
+    match &Vec::from_iter(behind.map(|it| &it.description.hostname))[..] {
+        [] => Ok(()),
+        hosts => Err(Pending::Wait(Some(format!("the change is not complete on {}", few(hosts))))),
+    }
 }
 
 fn batch(change: VolumeChange) -> Batch {

@@ -1,11 +1,12 @@
 //! Takes one operation from step to step, for one term of a leader.
 
-use model::object::{Operation, OperationStep};
+use model::object::{Operation, OperationKind, OperationStep};
+use model::wait::Tracker;
 use model::wire::volumes::{JobError, JobStatus};
 use model::{Millis, Timestamp};
 
 use super::transfer::after_error;
-use super::{Answer, Facts, Pending, Query, record, step};
+use super::{Answer, Facts, Pending, Query, deploy, record, step};
 use crate::admission::Context;
 use crate::command::StepResult;
 use crate::{Batch, State};
@@ -42,6 +43,8 @@ enum Awaited {
 pub struct Runner {
     step: Option<OperationStep>,
     facts: Facts,
+    /// For the services of a deploy.
+    trackers: Vec<Tracker>,
     awaited: Option<Awaited>,
     refused: Option<JobError>,
     must_pause: bool,
@@ -66,7 +69,7 @@ impl Runner {
         }
         let next = match self.refused.take() {
             Some(error) => Err(Pending::Failed(error)),
-            None => step(state, operation, &self.facts, context),
+            None => step(state, operation, &self.facts, &mut self.trackers, context),
         };
         let is_open = !operation.step.phase.is_final();
         let has_recovered =
@@ -83,7 +86,10 @@ impl Runner {
                 if why.is_some() {
                     self.healthy_since = now + RECHECK;
                 }
-                return Effect::Watch(RECHECK);
+                return match &operation.spec.kind {
+                    OperationKind::Deploy(it) => Effect::Pause(deploy::interval(state, it)),
+                    _ => Effect::Watch(RECHECK),
+                };
             }
             Err(Pending::Ask(query)) => {
                 self.awaited = Some(Awaited::Answer(query.clone()));

@@ -21,7 +21,7 @@ use crate::volumes::operations::{is_interruptible, obstacles};
 const MAX_ATTEMPTS: u32 = 3;
 /// How long failures are retried while services are stopped: an election or an agent's restart.
 const STOPPED_PATIENCE: Millis = Millis::from_secs(20);
-/// The same while other backups wait for the repository.
+/// The same while other backups wait for the repository, or other images for their turn.
 const BACKUP_PATIENCE: Millis = Millis::from_secs(60);
 /// Otherwise: a reboot.
 const PATIENCE: Millis = Millis::from_secs(600);
@@ -153,6 +153,7 @@ pub(crate) fn after_error(
     let timeout = match kind.subject() {
         _ if operation.holds_volumes() => STOPPED_PATIENCE,
         Some(_) => BACKUP_PATIENCE,
+        None if matches!(kind, OperationKind::ImageCopy { .. }) => BACKUP_PATIENCE,
         None => PATIENCE,
     };
     let may_resume = matches!(kind, OperationKind::Move { .. })

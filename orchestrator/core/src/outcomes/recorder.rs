@@ -7,7 +7,7 @@ use model::{Millis, ServiceId, Timestamp};
 
 use super::{Health, pending};
 use crate::State;
-use crate::command::{AppliedEntry, Command, ObjectRef};
+use crate::command::{AppliedEntry, Command, ObjectKey, ObjectRef};
 use crate::upgrade::Feature;
 
 /// The shortest time between two rounds.
@@ -36,6 +36,14 @@ impl Recorder {
 
     /// Notes an applied entry, which `state` includes.
     pub fn note(&mut self, state: &State, applied: &AppliedEntry) {
+        // A revision may change no service.
+        for change in &applied.keyed {
+            if let ObjectKey::Stack(name) = &change.key
+                && pending(state, name).is_some()
+            {
+                self.stacks.insert(name.clone());
+            }
+        }
         let mut last = None;
         for change in &applied.changes {
             let id = match (change.object, &change.task) {

@@ -11,7 +11,9 @@ use model::object::Revision;
 use super::State;
 use super::stack::Origin;
 use super::transaction::{Changes, Transaction};
-use crate::command::{AppliedEntry, Batch, Command, CommandError, Entry, KeyedKind, Response};
+use crate::command::{
+    AppliedEntry, Batch, Command, CommandError, Entry, KeyedKind, Response, VolumeChange,
+};
 
 impl State {
     /// Applies the entry at `revision`. The same entries give the same state on every manager.
@@ -21,11 +23,12 @@ impl State {
         applied.keyed = keyed_changes(self);
         applied.volumes_changed = scan != self.volume_scan()
             || applied.keyed.iter().any(|it| it.key.kind() == KeyedKind::Volume)
-            || entry
-                .batch
-                .commands
-                .iter()
-                .any(|it| matches!(it, Command::ReportVolumes { .. } | Command::Volumes(_)));
+            || entry.batch.commands.iter().any(|it| match it {
+                Command::Volumes(change) if let VolumeChange::Step { number, .. } = &**change => {
+                    self.operation(*number).is_none_or(|it| it.spec.kind.concerns_data())
+                }
+                _ => matches!(it, Command::ReportVolumes { .. } | Command::Volumes(_)),
+            });
         applied
     }
 

@@ -3,7 +3,9 @@
 mod mesh;
 
 use model::lifecycle::{Desired, Owner};
-use model::object::{Absence, Cluster, Node, NodeDescription, NodeState, NodeStatus, Version};
+use model::object::{
+    Absence, Cluster, Node, NodeDescription, NodeState, NodeStatus, OperationKind, Version,
+};
 use model::spec::{ClusterSpec, EncryptionScope, NetworkSpec, NodeSpec, Role};
 use model::{ClusterId, Id, Millis, NodeId, TaskState};
 
@@ -323,6 +325,9 @@ impl Transaction<'_> {
         self.written(&mut cluster.meta);
         self.put_cluster(cluster);
         self.configure_mesh(encryption.unwrap_or_default());
+        if let Some(RootChange::Rotate(to)) = root {
+            self.report_through(OperationKind::CaRotation { issuer: to.wanted.issuer.clone() });
+        }
         Ok(Response::Updated { warnings: Vec::new() })
     }
 }

@@ -32,8 +32,8 @@ macro_rules! digest {
         pub fn digest(&mut self, state: &State) -> u64 {
             // Every field is named, so that a new one cannot be forgotten.
             let State {
-                revision, clock, level, cluster, $($all,)+ pools, stacks, leases: _, volumes: _,
-                operations: _, repositories: _, access, audit, cursors, index: _, stack_data,
+                revision, clock, level, cluster, $($all,)+ pools, stacks: _, leases: _, volumes: _,
+                operations: _, repositories: _, access, audit, cursors, index: _, stack_data: _,
             } = state;
             let last = std::mem::replace(&mut self.last, state.clone());
             $(self.map(stringify!($one), &last.$all, $all);)+
@@ -41,8 +41,6 @@ macro_rules! digest {
             let AccessState { tokens: _, providers: _, grants: _, removed_nodes } = access;
             self.map("removed node", &last.access.removed_nodes, removed_nodes);
             self.map("audit", &last.audit.records, &audit.records);
-            self.map("stack", &last.stacks, stacks);
-            self.map("stack data", &last.stack_data, stack_data);
             for (id, old, new) in changes(&last.pools, pools) {
                 self.pool(&id.to_string(), old.map(AsRef::as_ref), new.map(AsRef::as_ref));
             }

@@ -9,7 +9,10 @@ use std::sync::Arc;
 
 use model::Timestamp;
 use model::api::StackRequest;
-use model::object::{DeployOutcome, StackData, StackHistory, StackRevision};
+use model::object::{
+    DeployOutcome, DeploySpec, Goal, OperationKind, Revision, StackData, StackHistory,
+    StackRevision,
+};
 
 use super::State;
 use super::transaction::Transaction;
@@ -41,8 +44,28 @@ impl State {
         self.stack(name).and_then(|s| s.newest()).map_or(1, |r| r.number + 1)
     }
 
-    /// The stored record of a stack's data. [`crate::stack_data::of`] also covers stacks without one.
-    pub(crate) fn stack_data(&self, name: &str) -> Option<&StackData> {
+    /// The deploy of the stack's newest revision, which has written its services at `written`.
+    #[must_use]
+    pub fn deploy_of(&self, stack: &str, written: Option<Revision>) -> Option<DeploySpec> {
+        let newest = self.stack(stack)?.newest()?;
+        let changed = if newest.rollback_to.is_some() { Goal::Restored } else { Goal::Spec };
+        let services = newest.request.services.iter().filter_map(|spec| {
+            let service = self.service_named(&spec.name)?;
+            let is_changed = written == Some(Revision(service.meta.version.0));
+            let goal = if is_changed { changed } else { Goal::Rest };
+            Some((spec.name.clone(), (goal, service.template.0)))
+        });
+        Some(DeploySpec {
+            stack: stack.to_owned(),
+            revision: newest.number,
+            services: services.collect(),
+            spares_one_shots: newest.rollback_to.is_some(),
+        })
+    }
+
+    /// The stored record of a stack's data. `stack_data::of` also covers stacks without one.
+    #[must_use]
+    pub fn stack_data(&self, name: &str) -> Option<&StackData> {
         self.stack_data.get(name).map(AsRef::as_ref)
     }
 
@@ -80,6 +103,7 @@ impl Transaction<'_> {
         {
             self.set_outcome(name, pending, DeployOutcome::Superseded);
         }
+        let is_deploy = restored.is_none();
         let Origin { at, author, outcome } = restored.unwrap_or_else(|| Origin {
             at: self.now,
             author: self.by.map(str::to_owned),
@@ -102,7 +126,10 @@ impl Transaction<'_> {
         revisions.splice(..surplus, served);
         let name = name.to_owned();
         let history = Arc::new(StackHistory { name: name.clone(), revisions });
-        self.state.stacks.insert(name, history);
+        self.state.stacks.insert(name.clone(), history);
+        if is_deploy && let Some(deploy) = self.state.deploy_of(&name, Some(self.revision)) {
+            self.report_through(OperationKind::Deploy(deploy));
+        }
         self.drop_old_histories();
         Ok(Response::Done)
     }

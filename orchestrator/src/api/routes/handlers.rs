@@ -240,14 +240,18 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
 
         // The cluster
         SwarmInspect => serve(route, swarm::inspect, "Inspect the cluster").returns::<api::Swarm>(),
-        SwarmUpdate => serve(route, swarm::update, "Update the cluster's settings")
-            .query(&[
-                VERSION,
-                flag("rotateWorkerToken"),
-                flag("rotateManagerToken"),
-                flag("rotateManagerUnlockKey"),
-            ])
-            .takes::<ClusterSpec>(),
+        SwarmUpdate => serve(
+            route,
+            swarm::update,
+            "Update the cluster's settings; the header Swarmctl-Operation names what that begins",
+        )
+        .query(&[
+            VERSION,
+            flag("rotateWorkerToken"),
+            flag("rotateManagerToken"),
+            flag("rotateManagerUnlockKey"),
+        ])
+        .takes::<ClusterSpec>(),
         SwarmUnlockKey => serve(route, swarm::unlock_key, "The key that unlocks managers")
             .returns::<api::UnlockKey>(),
         SwarmUnlock => serve(route, swarm::unlock, "Unlock a manager").takes::<api::UnlockKey>(),

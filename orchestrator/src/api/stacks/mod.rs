@@ -8,14 +8,17 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use model::api::{StackReply, StackRequest, StackSummary};
+use model::object::OperationKind;
 use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use orchestrator_core::admission::Refusal;
 pub(super) use orchestrator_core::admission::stack::services_of;
 use orchestrator_core::admission::stack::{
     self, ChangedFiles, DeployOptions, PathComparisons, Prune, StackPlan, no_such_stack, stack_of,
 };
-use orchestrator_core::command::CommandError;
+use orchestrator_core::command::{AppliedEntry, ChangeKind, CommandError, ObjectKey};
+use orchestrator_core::operations::deploy::is_settled;
 use orchestrator_core::state;
+use orchestrator_core::upgrade::Feature;
 
 pub(super) use self::revisions::{diff, history, revision, rollback};
 use super::error::{ApiError, json};
@@ -159,12 +162,16 @@ async fn run(
             name: name.to_owned(),
             dry_run,
             revision,
+            operation: None,
             changes,
             warnings,
             impacts,
             kept_paths: Some(kept_paths),
         };
         let Some(batch) = batch.filter(|_| !dry_run) else {
+            if !dry_run {
+                reply.operation = operation(api, &reply, None).await?;
+            }
             return Ok(json(StatusCode::OK, &reply));
         };
         let applied = api.commit(batch).await?;
@@ -173,6 +180,7 @@ async fn run(
             None if !is_final => {}
             None => {
                 stack::write_ids(&mut reply.changes, &applied.responses);
+                reply.operation = operation(api, &reply, Some(&applied)).await?;
                 return Ok(json(StatusCode::OK, &reply));
             }
             Some(refusal) => refused = Some(refusal.clone()),
@@ -180,6 +188,35 @@ async fn run(
     }
     let last = refused.unwrap_or(CommandError::Outdated { what: "the stack".to_owned() });
     Err(last.into())
+}
+
+/// The operation that has the verdict. A new revision begins it in the same entry; a deploy that
+/// repeats a revision gets one here.
+async fn operation(
+    api: &Api,
+    reply: &StackReply,
+    applied: Option<&AppliedEntry>,
+) -> Result<Option<u64>, ApiError> {
+    for change in applied.iter().flat_map(|it| &it.keyed) {
+        if let (ObjectKey::Operation(number), ChangeKind::Created) = (&change.key, change.kind) {
+            return Ok(Some(*number));
+        }
+    }
+    let (cluster, state) = (&*api.0.cluster, api.0.cluster.state());
+    let deploy = state.deploy_of(&reply.name, applied.map(|it| it.revision));
+    let Some(mut deploy) = deploy.filter(|it| reply.revision == Some(it.revision)) else {
+        return Ok(None);
+    };
+    // The reply says what this request has spared, whatever the revision once did.
+    deploy.spares_one_shots = false;
+    deploy
+        .services
+        .retain(|name, _| reply.changes.iter().any(|it| it.kind == "service" && it.name == *name));
+    if !state.has(Feature::Operations) || is_settled(&state, &deploy, context().now) {
+        return Ok(None);
+    }
+    let (spec, by) = (OperationKind::Deploy(deploy).into(), caller::current().name.clone());
+    Ok(crate::operations::begin(cluster, spec, by).await?)
 }
 
 /// The number of the stack's newest revision.

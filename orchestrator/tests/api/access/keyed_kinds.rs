@@ -113,7 +113,7 @@ async fn viewers_see_only_the_keyed_objects_that_their_lists_show() {
         assert_eq!(get(&client, CLUSTER_VIEWER, &format!("/history?kinds={kind}")).await, "");
         assert_eq!(get(&client, ADMIN, &format!("/history?kinds={kind}&view=brief")).await, "");
     }
-    let kinds = "kinds=volume,operation,lease,grants";
+    let kinds = "kinds=volume,operation,lease,grants,stack,stack_data";
     let mut body = watch(&client, VIEWER, kinds).await;
     let watched = json!(next(&mut body).await).to_string();
     for seen in [watched, get(&client, VIEWER, &format!("/history?{kinds}")).await] {
@@ -142,7 +142,7 @@ async fn resumed_watch_removes_a_revoked_token() {
 #[tokio::test]
 async fn deployer_cancels_only_backups_of_its_stacks() {
     let client = cluster().await;
-    let check = client.cluster.state().operation(1).expect("the check").spec.clone();
+    let check = client.cluster.state().operation(3).expect("the check").spec.clone();
     let (repository, mut statuses) = ("vault".to_owned(), Vec::new());
     let replica = |service: &str| Replica { service: service.to_owned(), slot: 1 };
     let backup = |service| OperationKind::Backup {
@@ -163,33 +163,57 @@ async fn deployer_cancels_only_backups_of_its_stacks() {
             .cluster
             .apply(vec![VolumeChange::Begin(OperationSpec { kind, ..check.clone() }).into()]);
     }
-    for number in 1..=4 {
+    for number in 1..=6 {
         let line = format!("DELETE /operations/{number}");
         statuses.push(as_deployer(&client, &line, &Value::Null).await.status);
     }
-    assert_eq!(statuses, [403, 403, 403, 204]);
+    assert_eq!(statuses, [403, 409, 403, 403, 403, 204], "the first two are deploys");
 }
 
 #[tokio::test]
 async fn history_says_who_began_and_who_cancelled_an_operation() {
     let client = cluster().await;
     let result = StepResult::Failed("no space".into());
-    let step = VolumeChange::Step { number: 1, step: OperationStep::default(), result };
+    let step = VolumeChange::Step { number: 3, step: OperationStep::default(), result };
     client.cluster.apply(vec![step.into()]);
-    for line in ["POST /swarm/repositories/vault/check", "DELETE /cluster-volumes/operations/2"] {
+    for line in ["POST /swarm/repositories/vault/check", "DELETE /cluster-volumes/operations/4"] {
         client.send(request(ADMIN, line, &Value::Null)).await.ok();
     }
     let history = get(&client, ADMIN, "/history?kinds=operation").await;
     let records =
         history.lines().map(|it| serde_json::from_str::<HistoryRecord>(it).expect("JSON"));
     let expected = [
-        "1 began: check of repository vault ()",
-        "1 failed: check of repository vault: no space ()",
-        "2 began: check of repository vault (ann)",
-        "2 cancelled: check of repository vault (ann)",
+        "3 began: check of repository vault ()",
+        "3 failed: check of repository vault: no space ()",
+        "4 began: check of repository vault (ann)",
+        "4 cancelled: check of repository vault (ann)",
     ];
     assert_eq!(
         Vec::from_iter(records.map(|it| format!("{} {} ({})", it.name, it.message, it.by))),
         expected
     );
+}
+
+#[tokio::test]
+async fn deploy_names_its_operation_which_only_its_stack_sees() {
+    let client = two_stacks().await;
+    let stack = super::stack("shop", 8003);
+    let planned = as_deployer(&client, "POST /stacks/shop?dryRun=1", &stack).await.ok();
+    assert_eq!(planned["Operation"], Value::Null);
+    assert_eq!(as_deployer(&client, "POST /stacks/shop", &stack).await.ok()["Operation"], 3);
+    let listed = as_deployer(&client, "GET /operations", &Value::Null).await.ok();
+    let seen = listed
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|it| json!([it["ID"], it["Stack"], it["Author"]]));
+    assert_eq!(Value::from_iter(seen), json!([[2, "shop", "ann"], [3, "shop", "ann"]]));
+    assert_eq!(client.get("/cluster-volumes/operations").await.ok(), json!([]));
+    let swarm = client.get("/swarm").await.ok();
+    let mut spec = swarm["Spec"].clone();
+    spec["CAConfig"]["ForceRotate"] = json!(1);
+    let line = format!("POST /swarm/update?version={}", swarm["Version"]["Index"]);
+    let response = client.router.clone().oneshot(request(ADMIN, &line, &spec)).await;
+    assert_eq!(response.expect("never fails").headers()["Swarmctl-Operation"], "4");
+    assert_eq!(as_deployer(&client, "GET /operations/4", &Value::Null).await.status, 403);
 }

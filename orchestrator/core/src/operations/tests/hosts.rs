@@ -31,6 +31,10 @@ pub(super) struct Hosts {
     /// The repository: one snapshot of the volumes, and one of a cluster.
     pub(super) snapshot: Content,
     pub(super) backup: Backup,
+    pub(super) lagging: Vec<NodeId>,
+    /// The nodes that have received an image, and one that has no room for any.
+    pub(super) images: Vec<NodeId>,
+    pub(super) full: Option<NodeId>,
 }
 
 impl Hosts {
@@ -75,7 +79,15 @@ impl Hosts {
                 let copies = |node| names(node).map(|it| (it.clone(), copy.clone())).collect();
                 Answer::Copies(state.nodes().map(|it| (it.id, copies(it.id))).collect())
             }
-            Query::ImageVolumes(_) | Query::CopyImage { .. } => Answer::Done,
+            Query::ImageVolumes(_) => Answer::Done,
+            Query::LaggingNodes(_) => Answer::Nodes(self.lagging.clone()),
+            Query::CopyImage { to, .. } if self.full == Some(*to) => {
+                return Err(JobError::transient("no space"));
+            }
+            Query::CopyImage { to, .. } => {
+                self.images.push(*to);
+                Answer::Done
+            }
             Query::StartJob { number, step } => {
                 let operation = state.operation(*number).expect("an operation");
                 let job = jobs::build(state, operation, KEYS)?;

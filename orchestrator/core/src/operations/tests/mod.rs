@@ -1,5 +1,6 @@
 //! Every step of every kind of operation is repeated, failed, cancelled, and left to a new leader.
 
+mod changes;
 mod hosts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,8 +66,8 @@ impl Rig {
 
     /// The last operation that a client has begun.
     fn root(&self) -> Operation {
-        let roots = self.world.state.operations().filter(|it| it.parent.is_none());
-        Operation::clone(roots.last().expect("an operation"))
+        let mut roots = self.world.state.all_operations().filter(|it| it.parent.is_none());
+        Operation::clone(roots.next_back().expect("an operation"))
     }
 
     fn run_until(&mut self, is_reached: impl Fn(&Rig) -> bool) {
@@ -76,19 +77,28 @@ impl Rig {
             }
             self.tick();
         }
-        panic!("stuck with {:?}: {:#?}", self.fault, Vec::from_iter(self.world.state.operations()));
+        panic!(
+            "stuck with {:?}: {:#?}",
+            self.fault,
+            Vec::from_iter(self.world.state.all_operations())
+        );
     }
 
     fn finish(&mut self) -> Operation {
-        self.run_until(|it| it.world.state.operations().all(|it| it.is_cleaned_up));
+        self.run_until(|it| it.world.state.all_operations().all(|it| it.is_cleaned_up));
         self.root()
     }
 
     fn tick(&mut self) {
         self.world.now = self.world.now + TICK;
         self.world.round();
+        let (state, now) = (&self.world.state, self.world.now);
+        for command in crate::outcomes::Recorder::new(state, Timestamp(0)).plan(state, now) {
+            self.world.propose(command).expect("recorded");
+        }
+        changes::follow_orders(&mut self.world);
         self.hosts.write(&self.world.state);
-        let open = self.world.state.operations().filter(|it| !it.is_cleaned_up);
+        let open = self.world.state.all_operations().filter(|it| !it.is_cleaned_up);
         Vec::from_iter(open.map(|it| it.number)).into_iter().for_each(|it| self.drive(it));
     }
 
@@ -331,7 +341,7 @@ fn recovery_survives_every_fault_or_can_be_repeated() {
 fn drain_takes_along_data_that_arrives_meanwhile() {
     let mut rig = with_database();
     rig.drain("w1");
-    rig.run_until(|it| it.world.state.operations().count() == 2);
+    rig.run_until(|it| it.world.state.all_operations().count() == 2);
     let mounts = [json!({"Type": "volume", "Source": "late", "Target": "/late"})];
     let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": mounts}, "Placement": {"Constraints": ["node.hostname==w1"]}});
     rig.world.create(&json!({"Name": "late", "TaskTemplate": task}).to_string());
@@ -376,7 +386,7 @@ fn drain_of_a_target_waits_for_what_arrives_there() {
     let (second, last) = if target == rig.world.node("w2") { ("w2", "m1") } else { ("m1", "w2") };
     rig.drain(second);
     rig.finish();
-    assert!(rig.world.state.operations().all(|it| it.step.phase == Done));
+    assert!(rig.world.state.all_operations().all(|it| it.step.phase == Done));
     assert_eq!(rig.await_writes(), last);
 }
 

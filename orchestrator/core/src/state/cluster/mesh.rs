@@ -9,7 +9,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use model::object::{Cluster, Network, Node, NodeState};
+use model::object::{Cluster, Network, Node, NodeState, OperationKind};
 use model::spec::{EncryptionScope, NetworkEncryption};
 use model::wire::mesh::{Coverage, Generation, Mesh, MeshOrder, MeshPhase, MeshReport, SUBNET};
 use model::{Millis, NetworkId, NodeId, Timestamp};
@@ -114,7 +114,13 @@ impl Transaction<'_> {
         if is_unused(&mesh) && (is_due || cluster.mesh.is_none()) {
             return self.put_mesh(None);
         }
-        mesh.wants_rotation |= is_due || settings.force_rotate > old.force_rotate;
+        if is_due || settings.force_rotate > old.force_rotate {
+            mesh.wants_rotation = true;
+            self.report_through(OperationKind::KeyRotation { requests: settings.force_rotate });
+        }
+        if settings.scope != old.scope {
+            self.report_through(OperationKind::Encryption { scope: settings.scope });
+        }
         mesh.is_settled &= !mesh.wants_rotation && mesh.wanted == mesh.order.enforced;
         self.put_mesh(Some(mesh));
         self.advance_mesh();

@@ -19,17 +19,23 @@ use crate::upgrade::Feature;
 use crate::volumes::generations::rivals;
 use crate::volumes::operations::blockers::repository_user;
 
-/// Operations that are kept after their clean-up.
+/// Operations that are kept after their clean-up. Those on data are counted apart, so that deploys
+/// push no backup out.
 const HISTORY: usize = 100;
 const TOKEN_LENGTH: usize = 8;
 
 impl State {
     /// Oldest first, with the latest that have ended.
-    pub fn operations(&self) -> impl Iterator<Item = &Arc<Operation>> {
+    pub fn all_operations(&self) -> impl DoubleEndedIterator<Item = &Arc<Operation>> {
         self.operations.values()
     }
 
-    /// Those that have not ended.
+    /// Those that work on volumes or backups.
+    pub fn operations(&self) -> impl Iterator<Item = &Arc<Operation>> {
+        self.all_operations().filter(|it| it.spec.kind.concerns_data())
+    }
+
+    /// Those of them that have not ended.
     pub fn active_operations(&self) -> impl Iterator<Item = &Arc<Operation>> {
         self.operations().filter(|it| !it.step.phase.is_final())
     }
@@ -158,18 +164,28 @@ impl Transaction<'_> {
         );
     }
 
+    /// Begins the operation that reports on a change of this entry.
+    pub(in crate::state) fn report_through(&mut self, kind: OperationKind) {
+        if self.has(Feature::Operations) {
+            self.begin_operation(&kind.into(), None);
+        }
+    }
+
     fn begin_operation(&mut self, spec: &OperationSpec, parent: Option<&Operation>) -> Response {
         let created =
             |number: u64| Response::Created { id: Id(number.into()), warnings: Vec::new() };
-        if let Some(same) = self.state.active_operations().find(|it| it.spec == *spec) {
+        let is_same = |it: &&Arc<Operation>| !it.step.phase.is_final() && it.spec == *spec;
+        if let Some(same) = self.state.all_operations().find(is_same) {
             return created(same.number);
         }
         let number = self.state.operations.get_max().map_or(1, |(last, _)| last + 1);
+        let concerns_data = spec.kind.concerns_data();
+        let phase = if concerns_data { OperationPhase::Queued } else { spec.kind.phases()[0] };
         let operation = Operation {
             number,
             token: self.make_id().to_string().chars().take(TOKEN_LENGTH).collect(),
             spec: spec.clone(),
-            step: OperationStep::default(),
+            step: OperationStep { attempt: 0, phase },
             created_at: self.now,
             since: self.now,
             error: None,
@@ -185,7 +201,9 @@ impl Transaction<'_> {
         // A parent decides by what has become of its children.
         let ended = self.state.operations.values().rev().filter(|it| {
             let parent = it.parent.and_then(|number| self.state.operation(number));
-            it.is_cleaned_up && parent.is_none_or(|it| it.is_cleaned_up)
+            it.is_cleaned_up
+                && it.spec.kind.concerns_data() == concerns_data
+                && parent.is_none_or(|it| it.is_cleaned_up)
         });
         for old in Vec::from_iter(ended.skip(HISTORY).map(|it| it.number)) {
             self.state.operations.remove(&old);
@@ -204,7 +222,7 @@ impl Transaction<'_> {
         (new.step.phase, new.error) = match result {
             StepResult::Waiting(why) => return Some(Operation { error: why.clone(), ..new }),
             StepResult::Done(outcome) => {
-                if !old.spec.kind.is_composite() {
+                if old.spec.kind.concerns_data() && !old.spec.kind.is_composite() {
                     self.state.node(old.spec.node)?;
                 }
                 if old.holds_volumes() && self.state.blocking_user(&old.spec).is_some() {
@@ -238,7 +256,8 @@ impl Transaction<'_> {
         };
         new.may_have_installed |=
             new.step.phase == OperationPhase::Installing && new.spec.kind.relocates();
-        new.is_cleaned_up = new.step.phase.is_final() && phase == OperationPhase::Queued;
+        new.is_cleaned_up = new.step.phase.is_final()
+            && (phase == OperationPhase::Queued || !old.spec.kind.concerns_data());
         if let OperationKind::Recovery(recovery) = &mut new.spec.kind
             && new.step.phase.is_final()
         {

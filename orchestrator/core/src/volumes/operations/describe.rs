@@ -8,7 +8,7 @@ use model::object::{
     BackupRecord, BackupSubject, Operation, OperationKind, OperationPhase, OperationSpec, Replica,
     Repository, Service, SnapshotState,
 };
-use model::{Millis, Timestamp};
+use model::{Millis, NodeId, Timestamp};
 
 use super::{hostname, jobs, schedule};
 use crate::State;
@@ -44,6 +44,11 @@ pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
             )
         }
         OperationKind::Recovery(it) => format!("recovery from snapshot {:.8}", it.snapshot),
+        OperationKind::ImageCopy { image, .. } => format!("second copy of image {image}"),
+        OperationKind::Deploy(it) => format!("deploy of {}, revision {}", it.stack, it.revision),
+        OperationKind::CaRotation { .. } => "rotation of the certificate authority".to_owned(),
+        OperationKind::KeyRotation { .. } => "rotation of the encryption keys".to_owned(),
+        OperationKind::Encryption { .. } => "change of the encryption between nodes".to_owned(),
     };
     let is_cut_off =
         spec.source.is_some_and(|it| state.node(it).is_some() && !super::is_ready(state, it));
@@ -71,7 +76,11 @@ pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
         leaves_service_waiting,
         description,
         volumes,
-        node: node.to_owned(),
+        stack: match &spec.kind {
+            OperationKind::Deploy(it) => it.stack.clone(),
+            _ => String::new(),
+        },
+        node: if spec.node == NodeId::default() { "" } else { node }.to_owned(),
         source,
         ..OperationStatus::default()
     }

@@ -90,7 +90,17 @@ pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJ
     let outcome = operation.outcome.clone();
     Ok(match (&spec.kind, phase) {
         _ if phase.is_final() => VolumeJob::CleanUp { volumes },
-        (OperationKind::Revert | OperationKind::Drain { .. } | OperationKind::Recovery(_), _) => {
+        (
+            OperationKind::Revert
+            | OperationKind::Drain { .. }
+            | OperationKind::Recovery(_)
+            | OperationKind::ImageCopy { .. }
+            | OperationKind::Deploy(_)
+            | OperationKind::CaRotation { .. }
+            | OperationKind::KeyRotation { .. }
+            | OperationKind::Encryption { .. },
+            _,
+        ) => {
             return Err(JobError::permanent("it has no job"));
         }
         (_, Installing) => VolumeJob::Install { volumes },

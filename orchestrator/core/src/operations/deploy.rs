@@ -1,0 +1,95 @@
+//! The verdict on a deploy, by the rule in [`model::wait`]. The planner does the work.
+
+use model::object::{DeploySpec, Goal, Revision, StackRevision};
+use model::reason::Reason;
+use model::wait::{OVERTAKEN, Tracker, WaitState, headline};
+use model::wire::volumes::JobError;
+use model::{Millis, Timestamp};
+
+use super::{Facts, Pending, Step, await_nodes};
+use crate::diagnosis::progress::report;
+use crate::one_shot::is_one_shot;
+use crate::{Batch, State, outcomes};
+
+/// The time between two looks, each of which visits all tasks of the stack.
+pub(super) fn interval(state: &State, deploy: &DeploySpec) -> Millis {
+    let services = deploy.services.keys().filter_map(|it| state.service_named(it));
+    Millis(200 + services.map(|it| u64::from(state.task_counts(it).wanted)).sum::<u64>() / 10)
+}
+
+/// Whether the deploy has changed nothing, and has nothing to wait for.
+#[must_use]
+pub fn is_settled(state: &State, deploy: &DeploySpec, now: Timestamp) -> bool {
+    deploy.services.iter().all(|(name, (goal, _))| {
+        *goal == Goal::Rest
+            && state.service_named(name).is_some_and(|it| outcomes::is_stable(state, it, now))
+    })
+}
+
+pub(super) fn step(
+    state: &State,
+    deploy: &DeploySpec,
+    facts: &Facts,
+    trackers: &mut Vec<Tracker>,
+    now: Timestamp,
+) -> Step<()> {
+    let began = standing(state, deploy).map_err(JobError::permanent)?.at;
+    trackers.resize_with(deploy.services.len(), Tracker::default);
+    let (mut failures, mut waiting) = (Vec::new(), None);
+    for ((name, &(goal, template)), tracker) in deploy.services.iter().zip(&mut *trackers) {
+        let service = state.service_named(name).filter(|it| it.removed.is_none());
+        let service = service.ok_or_else(|| JobError::permanent(format!("{name} was removed")))?;
+        if deploy.spares_one_shots && service.meta.created_at < began && is_one_shot(state, service)
+        {
+            continue;
+        }
+        tracker.template = Some(template);
+        let status = tracker.see(goal, report(state, service, Vec::new(), now), None, now);
+        let progress = &status.progress;
+        if tracker.is_overtaken {
+            failures.push(format!("{name}: {OVERTAKEN}"));
+        } else if status.state == WaitState::Failed {
+            let cause = progress.failures.first().map(|it| format!("; {}", it.text));
+            failures.push(headline(progress, "") + &cause.unwrap_or_default());
+        } else if !status.is_done(true) && waiting.is_none() {
+            // Each new reason is an entry of the log, so it has no counts or times.
+            let mut reasons = progress.waiting.iter().filter_map(|it| it.reason.as_ref());
+            let lasting = reasons.find(|it| !matches!(it, Reason::BackOff { .. }));
+            let why = progress.blocked.clone().or(lasting.map(ToString::to_string));
+            waiting = Some(format!("{name}: {}", why.as_deref().unwrap_or("not converged yet")));
+        }
+    }
+    if !failures.is_empty() {
+        return Err(JobError::permanent(failures.join("\n")).into());
+    }
+    if waiting.is_some() {
+        return Err(Pending::Wait(waiting));
+    }
+    if let Some(revision) = trackers.iter().filter_map(|it| it.revision).max() {
+        let lagging = facts.lagging_nodes(Revision(revision))?;
+        // An agent that was stopped on purpose may stay away for long.
+        await_nodes(state, |it| lagging.contains(&it.id) && it.status.absence.is_none())?;
+    }
+    match outcomes::due_record(state, &deploy.stack, now) {
+        Some(it) => Err(Pending::Propose(vec![Batch { commands: vec![it], base: None }])),
+        None => Ok(()),
+    }
+}
+
+/// The deploy's revision, unless a later one has changed one of its services.
+fn standing<'a>(state: &'a State, deploy: &DeploySpec) -> Result<&'a StackRevision, String> {
+    let DeploySpec { stack, revision, .. } = deploy;
+    let gone = || format!("revision {revision} of stack {stack} was removed");
+    let history = state.stack(stack).ok_or_else(gone)?;
+    let own = history.revision(*revision).ok_or_else(gone)?;
+    for later in history.revisions.iter().filter(|it| it.number > *revision) {
+        let mut specs = later.request.services.iter();
+        if specs.any(|new| own.request.services.iter().any(|it| it.name == new.name && it != new)) {
+            let by = later.number;
+            return Err(format!(
+                "revision {revision} of stack {stack} was replaced by revision {by} meanwhile"
+            ));
+        }
+    }
+    Ok(own)
+}

@@ -1,0 +1,42 @@
+//! Makes the second copy of a built image, so that it outlasts the loss of a node.
+
+use model::object::{OperationKind, OperationPhase, OperationSpec};
+use model::wire::volumes::JobError;
+use model::{Millis, Timestamp};
+
+use super::{Facts, Pending, Step};
+use crate::State;
+use crate::volumes::operations::is_ready;
+
+/// How long a copy that was given up is not tried between the same nodes.
+const RETRY_AFTER: Millis = Millis::from_secs(300);
+
+/// Whether to begin a copy that is missing.
+#[must_use]
+pub fn is_due(state: &State, spec: &OperationSpec, now: Timestamp) -> bool {
+    state.all_operations().filter(|it| it.spec == *spec).all(|it| match it.step.phase {
+        OperationPhase::Done => true,
+        phase => phase.is_final() && now.since(it.since) >= RETRY_AFTER,
+    })
+}
+
+/// Copies from the spec's node.
+///
+/// # Errors
+/// That of the last target, if none takes the image.
+pub fn step(state: &State, spec: &OperationSpec, facts: &Facts) -> Step<()> {
+    let OperationKind::ImageCopy { image, to } = &spec.kind else { return Ok(()) };
+    // One at a time, so that layers that two images share travel once.
+    let mut open = state.all_operations().filter(|it| !it.is_cleaned_up).map(|it| &it.spec);
+    if open.find(|it| it.kind.name() == spec.kind.name()).is_some_and(|first| first != spec) {
+        return Err(Pending::Wait(None));
+    }
+    let mut error = JobError::permanent("its nodes are no longer ready");
+    for node in to.iter().filter(|it| is_ready(state, spec.node) && is_ready(state, **it)) {
+        match facts.copy_image(image, spec.node, *node) {
+            Err(Pending::Failed(failure)) if failure.is_transient => error = failure,
+            result => return result,
+        }
+    }
+    Err(error.into())
+}

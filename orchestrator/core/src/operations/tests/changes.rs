@@ -1,0 +1,240 @@
+//! Deploys, rotations, encryption and copies of images.
+
+use model::object::{DeployOutcome, NodeTrust, RootRotation};
+use model::spec::{EncryptionScope, NetworkEncryption};
+use model::wire::mesh::MeshReport;
+use serde_json::Value;
+
+use super::*;
+use crate::admission::Logins;
+use crate::admission::stack::{self, DeployOptions};
+use crate::command::{Command, RootChange};
+use crate::operations::image_copy;
+
+/// The first node that is behind takes the certificate and the step of the mesh that it is told to.
+pub(super) fn follow_orders(world: &mut TestCluster) {
+    let state = world.state.clone();
+    for old in state.nodes() {
+        let (node, mut description) = (old.id, Box::new(old.description.clone()));
+        description.trust = crate::project::orders(&state, node, 1).cluster.trust;
+        description.mesh = state.mesh().map(|mesh| {
+            let keys = mesh.order.generations().map(|it| (it, [1; 32])).collect();
+            Box::new(MeshReport { step: mesh.order.step, keys, ..MeshReport::default() })
+        });
+        if *description != old.description {
+            if let Some(trust) = description.trust.clone().map(Box::new) {
+                world.propose(Command::ManagerTrust { node, trust }).expect("written");
+            }
+            world.propose(Command::DescribeNode { node, description }).expect("written");
+            return;
+        }
+    }
+}
+
+fn app(image: &str) -> Value {
+    let ports = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]});
+    json!({"Name": "app", "TaskTemplate": {"ContainerSpec": {"Image": image}}, "EndpointSpec": ports})
+}
+
+impl Rig {
+    fn deploy(mut self, services: &[Value]) -> Rig {
+        self.world.break_image("bad", 1);
+        let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
+        let (options, context) = (DeployOptions::default(), Context::simulated(self.world.now));
+        let plan = stack::deploy(&self.world.state, "shop", &request, &options, context);
+        let _ = self.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+        self
+    }
+
+    fn done(mut self) -> Rig {
+        let end = self.finish();
+        assert_eq!((end.step.phase, end.error), (Done, None));
+        self
+    }
+
+    fn assert_fails(&mut self, number: u64, text: &str) {
+        self.finish();
+        let end = self.world.state.operation(number).expect("kept");
+        assert!(
+            end.step.phase == Failed && end.error.as_ref().is_some_and(|it| it.contains(text)),
+            "{end:?}"
+        );
+    }
+
+    fn encrypt(mut self, scope: EncryptionScope, force_rotate: u64) -> Rig {
+        let cluster = self.world.state.cluster().expect("a cluster");
+        let mut spec = cluster.spec.clone();
+        spec.network_encryption =
+            Some(NetworkEncryption { scope, force_rotate, ..Default::default() });
+        self.world.client(Command::update_cluster(cluster.meta.version, spec)).expect("set");
+        self
+    }
+
+    fn rotate_ca(mut self, to: &str) -> Rig {
+        let cluster = self.world.state.cluster().expect("a cluster");
+        let trust = |it: &str| NodeTrust { issuer: it.into(), roots: [it.into()].into() };
+        let mut command = Command::update_cluster(cluster.meta.version, cluster.spec.clone());
+        if let Command::UpdateCluster { root, .. } = &mut command {
+            *root = Some(Box::new(RootChange::Rotate(Box::new(RootRotation {
+                ca: cluster.ca.clone(),
+                cross_cert_pem: String::new(),
+                wanted: trust(to),
+                present: trust("old"),
+                tokens: cluster.tokens.clone(),
+            }))));
+        }
+        self.world.client(command).expect("begun");
+        self
+    }
+}
+
+#[test]
+fn deploy_survives_every_fault_and_is_done_only_once_it_has_served() {
+    check_every_step(
+        || with_database().deploy(&[app("one")]),
+        |rig, end| {
+            let outcome = rig.world.state.stack("shop").and_then(|it| it.newest()?.outcome);
+            assert!(outcome == Some(DeployOutcome::Served) || end != Done);
+        },
+    );
+}
+
+#[test]
+fn deploy_fails_when_it_is_paused_or_rolled_back() {
+    for (action, text) in [("pause", "the update is paused"), ("rollback", "was rolled back")] {
+        let mut bad = app("bad");
+        bad["UpdateConfig"] = json!({"FailureAction": action});
+        with_database().deploy(&[app("one")]).done().deploy(&[bad]).assert_fails(2, text);
+    }
+}
+
+#[test]
+fn deploy_fails_when_it_is_overtaken_before_a_leader_has_seen_it() {
+    let begun = || with_database().deploy(&[app("one")]);
+    begun().deploy(&[app("two")]).done().assert_fails(1, "replaced by revision 2");
+    let mut rig = begun();
+    rig.world.update("app", |spec| spec.task_template.force_update += 1);
+    rig.assert_fails(1, "another update");
+    let mut rig = begun();
+    rig.world.remove("app");
+    rig.assert_fails(1, "app was removed");
+}
+
+#[test]
+fn deploy_waits_for_a_lagging_node_and_is_no_work_on_data() {
+    let mut rig = with_database().deploy(&[app("one")]);
+    rig.hosts.lagging.push(rig.world.node("w2"));
+    rig.run_until(|it| it.root().error.is_some_and(|it| it.ends_with("on w2")));
+    let revision = rig.world.state.revision();
+    (0..80).for_each(|_| rig.tick());
+    assert_eq!(rig.world.state.revision(), revision, "waiting writes nothing");
+    assert_eq!(rig.world.state.active_operations().count(), 0);
+    rig.hosts.lagging.clear();
+    rig.done();
+}
+
+#[test]
+fn rollback_does_not_wait_for_a_failed_migration() {
+    let stack = |image| {
+        let task =
+            json!({"ContainerSpec": {"Image": image}, "RestartPolicy": {"Condition": "none"}});
+        let mut app = app("one");
+        app["DependsOn"] =
+            json!([{"Service": "migrate", "Condition": "service_completed_successfully"}]);
+        [json!({"Name": "migrate", "TaskTemplate": task}), app]
+    };
+    let mut rig = with_database();
+    rig.world.break_image("schema", 0);
+    let mut rig = rig.deploy(&stack("schema")).done().deploy(&stack("bad"));
+    rig.assert_fails(2, "migrate: given up");
+    rig.world.break_image("schema", 1);
+    let (state, context) = (&rig.world.state, Context::simulated(rig.world.now));
+    let target = state.stack("shop").and_then(|it| it.revision(1)).expect("kept");
+    let plan = stack::roll_back(state, "shop", target, Logins::default(), false, context);
+    let _ = rig.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+    rig.done();
+}
+
+#[test]
+fn deploys_push_no_backup_out() {
+    let mut rig = begun(volume_tests::backup)().done();
+    for number in 0..120 {
+        rig = rig.deploy(&[app(&format!("app:{number}"))]);
+        rig.tick();
+    }
+    assert_eq!(rig.world.state.operations().count(), 1);
+    assert!(rig.world.state.all_operations().count() < 110);
+}
+
+#[test]
+fn released_levels_begin_no_operation() {
+    let rig = Rig::of(TestCluster::at_level(FeatureLevel::V3, 1)).deploy(&[app("one")]);
+    let rig = rig.encrypt(EncryptionScope::All, 1).rotate_ca("new");
+    assert_eq!(rig.world.state.all_operations().count(), 0);
+}
+
+#[test]
+fn ca_rotation_survives_every_fault() {
+    check_every_step(
+        || with_database().rotate_ca("new"),
+        |rig, end| {
+            let state = &rig.world.state;
+            let wanted = &state.cluster().expect("a cluster").trust;
+            assert!(state.nodes().all(|it| it.description.trust == *wanted) || end != Done);
+        },
+    );
+}
+
+#[test]
+fn encryption_and_key_rotation_survive_every_fault() {
+    let check = |rig: &mut Rig, end| {
+        let mesh = rig.world.state.mesh().expect("a mesh");
+        assert!(mesh.is_settled && mesh.order.enforced.everything || end != Done);
+    };
+    let enabled = || with_database().encrypt(EncryptionScope::All, 0);
+    check_every_step(enabled, check);
+    check_every_step(|| enabled().done().encrypt(EncryptionScope::All, 1), check);
+    check_every_step(|| enabled().done().encrypt(EncryptionScope::New, 0), |_, _| ());
+}
+
+#[test]
+fn setting_that_is_replaced_fails_its_operation() {
+    with_database().rotate_ca("a").rotate_ca("b").done().assert_fails(1, "replaced");
+    let rig = with_database().encrypt(EncryptionScope::All, 0).encrypt(EncryptionScope::New, 0);
+    rig.done().assert_fails(1, "replaced");
+}
+
+/// From m1, while w1 has no room.
+fn copying(targets: &[&str]) -> Rig {
+    let mut rig = with_database();
+    let to = targets.iter().map(|it| rig.world.node(it)).collect();
+    let spec =
+        on_manager(OperationKind::ImageCopy { image: "app".into(), to }, rig.world.node("m1"));
+    rig.hosts.full = Some(rig.world.node("w1"));
+    rig.world.propose(VolumeChange::Begin(spec).into()).expect("begun");
+    rig
+}
+
+#[test]
+fn image_copy_survives_every_fault() {
+    check_every_step(
+        || copying(&["w1", "w2"]),
+        |rig, end| {
+            assert!(rig.hosts.images.contains(&rig.world.node("w2")) || end != Done);
+        },
+    );
+}
+
+#[test]
+fn image_copy_that_has_failed_is_tried_again_later() {
+    let mut rig = copying(&["w1"]);
+    rig.assert_fails(1, "no space");
+    let is_due = |after| {
+        image_copy::is_due(
+            &rig.world.state,
+            &rig.root().spec,
+            rig.world.now + Millis::from_secs(after),
+        )
+    };
+    assert!(!is_due(20) && is_due(300));
+}
