@@ -29,10 +29,10 @@ pub struct Event {
 
 /// What an event is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Actor {
     #[serde(rename = "ID")]
     pub id: String,
-    #[serde(rename = "Attributes", deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub attributes: Labels,
 }

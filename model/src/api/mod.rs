@@ -112,16 +112,12 @@ pub struct ErrorBody {
 
 /// The response to a create request, except for networks ([`NetworkCreated`]).
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Created {
     #[serde(rename = "ID")]
     pub id: String,
     /// Settings that were accepted but will not take full effect.
-    #[serde(
-        rename = "Warnings",
-        deserialize_with = "crate::spec::nullable",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(deserialize_with = "crate::spec::nullable", skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 

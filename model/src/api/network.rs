@@ -68,29 +68,25 @@ pub struct ConfigFrom {
 
 /// A service on a network, with `verbose=true`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct NetworkService {
     #[serde(rename = "VIP")]
     pub vip: String,
-    #[serde(rename = "Ports")]
     pub ports: Vec<String>,
     #[serde(rename = "LocalLBIndex")]
     pub local_lb_index: i64,
-    #[serde(rename = "Tasks")]
     pub tasks: Vec<NetworkTask>,
 }
 
 /// A task on a network, with `verbose=true`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct NetworkTask {
-    #[serde(rename = "Name")]
     pub name: String,
     #[serde(rename = "EndpointID")]
     pub endpoint_id: String,
     #[serde(rename = "EndpointIP")]
     pub endpoint_ip: String,
-    #[serde(rename = "Info")]
     pub info: Option<Labels>,
 }
 

@@ -50,41 +50,25 @@ pub struct NodeEncryption {
 
 /// What a node reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct NodeDescription {
-    #[serde(rename = "Hostname")]
     pub hostname: String,
-    #[serde(rename = "Platform")]
     pub platform: Platform,
-    #[serde(rename = "Resources")]
     pub resources: Resources,
-    #[serde(rename = "Engine")]
     pub engine: Engine,
     #[serde(rename = "TLSInfo")]
     pub tls_info: TlsInfo,
     /// Ours: the version of the agent.
-    #[serde(rename = "AgentVersion", skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub agent_version: String,
     /// Ours: the capabilities of the kernel and the engine.
-    #[serde(
-        rename = "Capabilities",
-        deserialize_with = "nullable",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub capabilities: Vec<String>,
     /// Ours: published ports that the node could not open.
-    #[serde(
-        rename = "ClosedPorts",
-        deserialize_with = "nullable",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub closed_ports: Vec<ClosedPort>,
     /// Ours: warnings about the host.
-    #[serde(
-        rename = "Warnings",
-        deserialize_with = "nullable",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 

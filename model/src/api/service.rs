@@ -95,16 +95,12 @@ pub struct AutomaticAction {
 
 /// How the service is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Endpoint {
-    #[serde(rename = "Spec", deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub spec: EndpointSpec,
     /// Includes the assigned published ports.
-    #[serde(
-        rename = "Ports",
-        deserialize_with = "nullable",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PortConfig>,
     #[serde(
         rename = "VirtualIPs",
@@ -116,12 +112,12 @@ pub struct Endpoint {
 
 /// The service's address on one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct VirtualIp {
     #[serde(rename = "NetworkID")]
     pub network_id: String,
     /// With the prefix length: clients fail without it. Absent on `host` and the like.
-    #[serde(rename = "Addr", skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub addr: String,
 }
 

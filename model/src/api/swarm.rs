@@ -104,12 +104,11 @@ pub struct SwarmInfo {
 
 /// A manager and where it listens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Peer {
     #[serde(rename = "NodeID")]
     pub node_id: String,
     /// `host:port`.
-    #[serde(rename = "Addr")]
     pub addr: String,
 }
 

@@ -68,16 +68,15 @@ pub struct TaskStatus {
 
 /// The container of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ContainerStatus {
     #[serde(rename = "ContainerID")]
     pub container_id: String,
     #[serde(rename = "PID")]
     pub pid: i64,
-    #[serde(rename = "ExitCode")]
     pub exit_code: i64,
     /// Ours: the directories of the host that were created for the container.
-    #[serde(rename = "CreatedDirectories", skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub created_directories: Vec<String>,
 }
 

@@ -7,26 +7,26 @@ use super::{Driver, Extra, Labels, nullable};
 
 /// Docker's swarm `Spec`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ClusterSpec {
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub name: String,
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub labels: Labels,
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub orchestration: Orchestration,
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub raft: RaftSettings,
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub dispatcher: Dispatcher,
-    #[serde(default, rename = "CAConfig", deserialize_with = "nullable")]
+    #[serde(rename = "CAConfig", deserialize_with = "nullable")]
     pub ca_config: CaConfig,
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub task_defaults: TaskDefaults,
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub encryption_config: EncryptionConfig,
     /// Ours. An update without it keeps the stored one, because Docker's clients drop it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub network_encryption: Option<NetworkEncryption>,
     #[serde(flatten)]
     pub extra: Extra,

@@ -8,76 +8,71 @@ use crate::{ConfigId, SecretId};
 
 /// Docker's `ContainerSpec`, with the fields Docker's services lack at the end.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ContainerSpec {
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(deserialize_with = "nullable")]
     pub image: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Labels::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Labels::is_empty")]
     pub labels: Labels,
     /// Replaces the image's entry point.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
     /// Replaces the image's command.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub args: Vec<String>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub hostname: String,
     /// `NAME=value`, or `NAME` to unset one of the image's.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub env: Vec<String>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub dir: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub user: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub privileges: Option<Privileges>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub init: Option<bool>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub stop_signal: String,
-    #[serde(
-        default,
-        rename = "TTY",
-        deserialize_with = "nullable",
-        skip_serializing_if = "is_false"
-    )]
+    #[serde(rename = "TTY", deserialize_with = "nullable", skip_serializing_if = "is_false")]
     pub tty: bool,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_false")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_false")]
     pub open_stdin: bool,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_false")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_false")]
     pub read_only: bool,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<Mount>,
     /// Nanoseconds between stop signal and kill; absent means 10 s.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_grace_period: Option<i64>,
-    #[serde(default, alias = "HealthCheck", skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "HealthCheck", skip_serializing_if = "Option::is_none")]
     pub healthcheck: Option<HealthConfig>,
     /// Lines of `/etc/hosts`: `IP name [name …]`.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
-    #[serde(default, rename = "DNSConfig", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "DNSConfig", skip_serializing_if = "Option::is_none")]
     pub dns_config: Option<DnsConfig>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<SecretReference>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub configs: Vec<ConfigReference>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub isolation: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Labels::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Labels::is_empty")]
     pub sysctls: Labels,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub capability_add: Vec<String>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub capability_drop: Vec<String>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub ulimits: Vec<Ulimit>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub oom_score_adj: i64,
     /// Ours: everything else that an engine can do for a container.
-    #[serde(default, rename = "Engine", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "Engine", skip_serializing_if = "Option::is_none")]
     pub engine: Option<Box<EngineOptions>>,
     #[serde(flatten)]
     pub extra: Extra,
@@ -197,34 +192,33 @@ pub struct DeviceMapping {
 
 /// GPUs and the like.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct DeviceRequest {
-    #[serde(rename = "Driver", skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub driver: String,
     /// -1 for all.
-    #[serde(rename = "Count", skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub count: i64,
     #[serde(rename = "DeviceIDs", skip_serializing_if = "Vec::is_empty")]
     pub device_ids: Vec<String>,
-    #[serde(rename = "Capabilities")]
     pub capabilities: Vec<Vec<String>>,
-    #[serde(rename = "Options", skip_serializing_if = "Labels::is_empty")]
+    #[serde(skip_serializing_if = "Labels::is_empty")]
     pub options: Labels,
 }
 
 /// Docker's `Privileges` of a service.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Privileges {
-    #[serde(rename = "CredentialSpec", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub credential_spec: Option<serde_json::Value>,
     #[serde(rename = "SELinuxContext", skip_serializing_if = "Option::is_none")]
     pub selinux_context: Option<SeLinuxContext>,
-    #[serde(rename = "Seccomp", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub seccomp: Option<SecurityMode>,
-    #[serde(rename = "AppArmor", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub app_armor: Option<SecurityMode>,
-    #[serde(rename = "NoNewPrivileges", skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "is_false")]
     pub no_new_privileges: bool,
     #[serde(flatten)]
     pub extra: Extra,
@@ -259,26 +253,26 @@ pub struct SecurityMode {
 
 /// A volume, a directory of the host, a tmpfs or an image in the container's tree.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Mount {
     /// `bind`, `volume`, `tmpfs`, `image`, `npipe` or `cluster`.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub r#type: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub source: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub target: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_false")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_false")]
     pub read_only: bool,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub consistency: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub bind_options: Option<BindOptions>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub volume_options: Option<VolumeOptions>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub image_options: Option<ImageOptions>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub tmpfs_options: Option<TmpfsOptions>,
     #[serde(flatten)]
     pub extra: Extra,
@@ -390,14 +384,13 @@ pub struct DnsConfig {
 
 /// A secret as a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct SecretReference {
-    #[serde(rename = "File", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<FileTarget>,
     /// An id as text; clients also send a name here, which is resolved when stored.
     #[serde(rename = "SecretID")]
     pub secret_id: String,
-    #[serde(rename = "SecretName")]
     pub secret_name: String,
 }
 
@@ -411,17 +404,16 @@ impl SecretReference {
 
 /// A config as a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ConfigReference {
-    #[serde(rename = "File", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<FileTarget>,
     /// Set instead of `File` when the config is used by the runtime (credential specs).
-    #[serde(rename = "Runtime", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<super::Empty>,
     /// An id as text; clients also send a name here, which is resolved when stored.
     #[serde(rename = "ConfigID")]
     pub config_id: String,
-    #[serde(rename = "ConfigName")]
     pub config_name: String,
 }
 
@@ -435,17 +427,15 @@ impl ConfigReference {
 
 /// Where and how a secret or config appears.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct FileTarget {
     /// Relative to `/run/secrets` for secrets, to `/` for configs.
-    #[serde(rename = "Name")]
     pub name: String,
     #[serde(rename = "UID")]
     pub uid: String,
     #[serde(rename = "GID")]
     pub gid: String,
     /// Permission bits, as a decimal number.
-    #[serde(rename = "Mode")]
     pub mode: u32,
 }
 

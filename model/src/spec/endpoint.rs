@@ -11,15 +11,15 @@ use crate::NetworkId;
 
 /// A network that every task of the service joins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct NetworkAttachmentConfig {
     /// Name or id as clients send it; the id once stored.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub target: String,
     /// Further names of the service on this network.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Labels::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Labels::is_empty")]
     pub driver_opts: Labels,
     #[serde(flatten)]
     pub extra: Extra,
@@ -35,12 +35,12 @@ impl NetworkAttachmentConfig {
 
 /// Docker's `EndpointSpec`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct EndpointSpec {
     /// `vip` or `dnsrr`; empty means `vip`.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub mode: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PortConfig>,
     #[serde(flatten)]
     pub extra: Extra,
@@ -48,23 +48,22 @@ pub struct EndpointSpec {
 
 /// One published port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct PortConfig {
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub name: String,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub protocol: Protocol,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub target_port: u16,
     /// 0 or absent: one is chosen from 30000 up.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub published_port: u16,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub publish_mode: PublishMode,
     /// Ours: the only address of the host that it is open on; several are parted by commas. Absent: all. An
     /// ingress port knows addresses of loopback only.
     #[serde(
-        default,
         rename = "HostIP",
         deserialize_with = "text",
         skip_serializing_if = "String::is_empty"

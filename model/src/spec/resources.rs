@@ -7,11 +7,11 @@ use super::{Extra, is_zero, nullable};
 
 /// Limits and reservations.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ResourceRequirements {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<Limits>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub reservations: Option<Resources>,
     #[serde(flatten)]
     pub extra: Extra,
@@ -19,28 +19,14 @@ pub struct ResourceRequirements {
 
 /// What a task may use at most. 0 means no limit.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Limits {
     /// Billionths of a CPU.
-    #[serde(
-        default,
-        rename = "NanoCPUs",
-        deserialize_with = "nullable",
-        skip_serializing_if = "is_zero"
-    )]
+    #[serde(rename = "NanoCPUs", deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub nano_cpus: i64,
-    #[serde(
-        default,
-        rename = "MemoryBytes",
-        deserialize_with = "nullable",
-        skip_serializing_if = "is_zero"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub memory_bytes: i64,
-    #[serde(
-        default,
-        rename = "Pids",
-        deserialize_with = "nullable",
-        skip_serializing_if = "is_zero"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub pids: i64,
     #[serde(flatten)]
     pub extra: Extra,
@@ -48,28 +34,14 @@ pub struct Limits {
 
 /// What is set aside for a task, or what a node has.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Resources {
     /// Billionths of a CPU.
-    #[serde(
-        default,
-        rename = "NanoCPUs",
-        deserialize_with = "nullable",
-        skip_serializing_if = "is_zero"
-    )]
+    #[serde(rename = "NanoCPUs", deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub nano_cpus: i64,
-    #[serde(
-        default,
-        rename = "MemoryBytes",
-        deserialize_with = "nullable",
-        skip_serializing_if = "is_zero"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub memory_bytes: i64,
-    #[serde(
-        default,
-        rename = "GenericResources",
-        deserialize_with = "nullable",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub generic_resources: Vec<GenericResource>,
     #[serde(flatten)]
     pub extra: Extra,
@@ -77,11 +49,11 @@ pub struct Resources {
 
 /// A resource of a user-given kind: a number of equal ones, or one by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct GenericResource {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub discrete_resource_spec: Option<DiscreteResource>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub named_resource_spec: Option<NamedResource>,
 }
 
@@ -103,18 +75,18 @@ pub struct NamedResource {
 
 /// Where tasks may run and how they spread.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Placement {
     /// `key==value` or `key!=value`, all must hold.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub constraints: Vec<String>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub preferences: Vec<PlacementPreference>,
     /// Per node; 0 means no limit.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_zero")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub max_replicas: u64,
     /// What the image exists for; empty means anything.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub platforms: Vec<Platform>,
     #[serde(flatten)]
     pub extra: Extra,
@@ -140,16 +112,11 @@ pub struct SpreadOver {
 
 /// An architecture and an operating system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Platform {
-    #[serde(
-        default,
-        rename = "Architecture",
-        deserialize_with = "nullable",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub architecture: String,
     #[serde(
-        default,
         rename = "OS",
         deserialize_with = "nullable",
         skip_serializing_if = "String::is_empty"
