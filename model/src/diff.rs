@@ -31,45 +31,32 @@ pub enum Lists {
 #[must_use]
 pub fn differences(before: &Value, after: &Value, path: &str, lists: Lists) -> Vec<KeyChange> {
     let mut found = Vec::new();
-    Comparison { lists, found: &mut found }.compare(path, before, after);
+    compare(path, before, after, lists, &mut found);
     found
 }
 
-struct Comparison<'a> {
-    lists: Lists,
-    found: &'a mut Vec<KeyChange>,
-}
-
-impl Comparison<'_> {
-    fn compare(&mut self, path: &str, before: &Value, after: &Value) {
-        if before == after || (is_unset(before) && is_unset(after)) {
-            return;
-        }
-        match (before, after) {
-            (Value::Object(before), Value::Object(after)) => self.objects(path, before, after),
-            (Value::Null, Value::Object(after)) => self.objects(path, &Map::new(), after),
-            (Value::Object(before), Value::Null) => self.objects(path, before, &Map::new()),
-            (Value::Array(before), Value::Array(after))
-                if self.lists == Lists::ByItem && before.len() == after.len() =>
-            {
-                for (index, (before, after)) in before.iter().zip(after).enumerate() {
-                    self.compare(&format!("{path}[{index}]"), before, after);
-                }
-            }
-            (before, after) => {
-                let set = |value: &Value| (!value.is_null()).then(|| value.clone());
-                let path = path.to_owned();
-                self.found.push(KeyChange { path, before: set(before), after: set(after) });
-            }
-        }
+fn compare(path: &str, before: &Value, after: &Value, lists: Lists, found: &mut Vec<KeyChange>) {
+    if before == after || (is_unset(before) && is_unset(after)) {
+        return;
     }
-
-    fn objects(&mut self, path: &str, before: &Map<String, Value>, after: &Map<String, Value>) {
-        let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-        for key in keys {
-            let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-            let of = |map: &Map<String, Value>| map.get(key).cloned().unwrap_or_default();
-            self.compare(&path, &of(before), &of(after));
+    match (before, after) {
+        (Value::Object(_) | Value::Null, Value::Object(_) | Value::Null) => {
+            let objects = [before, after].into_iter().filter_map(Value::as_object);
+            for key in BTreeSet::from_iter(objects.flat_map(Map::keys)) {
+                let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                compare(&path, &before[key], &after[key], lists, found);
+            }
+        }
+        (Value::Array(before), Value::Array(after))
+            if lists == Lists::ByItem && before.len() == after.len() =>
+        {
+            for (index, (before, after)) in before.iter().zip(after).enumerate() {
+                compare(&format!("{path}[{index}]"), before, after, lists, found);
+            }
+        }
+        (before, after) => {
+            let set = |value: &Value| (!value.is_null()).then(|| value.clone());
+            found.push(KeyChange { path: path.to_owned(), before: set(before), after: set(after) });
         }
     }
 }

@@ -53,22 +53,10 @@ impl FromStr for Id {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let wrong = || ParseIdError(text.to_owned());
-        if text.len() != DIGITS {
+        if text.len() != DIGITS || !text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'z')) {
             return Err(wrong());
         }
-        let mut value: u128 = 0;
-        for byte in text.bytes() {
-            let digit = match byte {
-                b'0'..=b'9' => byte - b'0',
-                b'a'..=b'z' => byte - b'a' + 10,
-                _ => return Err(wrong()),
-            };
-            value = value
-                .checked_mul(36)
-                .and_then(|v| v.checked_add(u128::from(digit)))
-                .ok_or_else(wrong)?;
-        }
-        Ok(Id(value))
+        u128::from_str_radix(text, 36).map(Id).map_err(|_| wrong())
     }
 }
 

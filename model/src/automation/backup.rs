@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::cron::{Timetable, time_zone};
+use super::cron::Timetable;
 use super::labels::{Errors, LabelGroup, value};
 use super::schedule::timetable;
 use crate::Millis;
@@ -89,12 +89,7 @@ impl BackupPolicy {
         let keys =
             ["repository", "schedule", "timezone", "mode", "dump", "restore", "paths", "timeout"];
         BACKUP.only(labels, &[&keys[..], &KEEP, &CHECKS].concat(), errors);
-        let zone = value(
-            labels,
-            &BACKUP.label("timezone"),
-            "a time zone such as Europe/Berlin",
-            time_zone,
-        );
+        let zone = BACKUP.time_zone(labels);
         let timetable = timetable(labels, BACKUP.label("schedule"), errors.take(zone));
         let timetable = errors.take(timetable.map(Some));
         let repository = text(spec, "repository").filter(|it| !it.contains([':', '/']));

@@ -2,6 +2,9 @@
 
 use std::ops::Bound;
 
+use jiff::tz::TimeZone;
+
+use super::cron::time_zone;
 use crate::spec::Labels;
 use crate::{Millis, duration};
 
@@ -91,6 +94,10 @@ impl LabelGroup {
         value(labels, &self.label(key), "a duration such as 10m", |text| {
             duration::parse(text).ok().filter(|nanos| *nanos >= 0).map(Millis::from_nanos)
         })
+    }
+
+    pub(super) fn time_zone(self, labels: &Labels) -> Result<Option<TimeZone>, LabelError> {
+        value(labels, &self.label("timezone"), "a time zone such as Europe/Berlin", time_zone)
     }
 }
 

@@ -1,6 +1,6 @@
 //! When a job runs, from our labels or those of swarm-cronjob.
 
-use super::cron::{Timetable, time_zone};
+use super::cron::Timetable;
 use super::labels::{Errors, LabelError, LabelGroup, flag, value};
 use crate::Millis;
 use crate::spec::{Labels, ServiceSpec};
@@ -85,12 +85,7 @@ impl Schedule {
                 SCHEDULE.error("cron", "a schedule needs the mode replicated-job or global-job"),
             );
         }
-        let zone = value(
-            labels,
-            &SCHEDULE.label("timezone"),
-            "a time zone such as Europe/Berlin",
-            time_zone,
-        );
+        let zone = SCHEDULE.time_zone(labels);
         let overlap = |text: &str| match text {
             "skip" => Some(Overlap::Skip),
             "queue" => Some(Overlap::Queue),
