@@ -13,8 +13,8 @@ pub use project::{Project, project};
 
 use crate::source::Span;
 use crate::yaml::emit::emit;
-use crate::yaml::{Map, MapEntry, Node, Value};
-use flags::{Flag, FlagValue};
+use crate::yaml::{Map, MapEntry, Node, Value, map_of};
+use flags::{ComposeTarget, Flag, FlagValue};
 
 /// A Compose file converted from a command line.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,17 +47,12 @@ pub enum ConvertError {
 /// The arguments are not a valid `docker run` command.
 pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
     let mut words = words.iter().map(String::as_str).peekable();
-    if words.peek().is_some_and(|w| matches!(*w, "docker" | "podman")) {
-        words.next();
-        if words.peek() == Some(&"container") {
-            words.next();
-        }
-        match words.next() {
-            Some("run" | "create") => {}
-            _ => return Err(ConvertError::NotRun),
-        }
-    } else if words.peek().is_some_and(|w| matches!(*w, "run" | "create")) {
-        words.next();
+    let is_verb = |word: &&str| matches!(*word, "run" | "create");
+    if words.next_if(|word| matches!(*word, "docker" | "podman")).is_some() {
+        words.next_if_eq(&"container");
+        words.next_if(is_verb).ok_or(ConvertError::NotRun)?;
+    } else {
+        words.next_if(is_verb);
     }
     let mut made = Draft::default();
     let mut image = None;
@@ -68,22 +63,18 @@ pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
         }
         if let Some(long) = word.strip_prefix("--") {
             let (name, value) = match long.split_once('=') {
-                Some((name, value)) => (name, Some(value.to_owned())),
+                Some((name, value)) => (name, Some(value)),
                 None => (long, None),
             };
             let flag = flags::long(name).ok_or_else(|| ConvertError::Unknown {
                 option: format!("--{name}"),
                 near: flags::near(name),
             })?;
-            let value = match (flag.takes, value) {
-                (FlagValue::Nothing, given) => given.unwrap_or_else(|| "true".to_owned()),
-                (FlagValue::Value, Some(given)) => given,
-                (FlagValue::Value, None) => words
-                    .next()
-                    .map(str::to_owned)
-                    .ok_or_else(|| ConvertError::NoValue(format!("--{name}")))?,
+            let value = match flag.takes {
+                FlagValue::Nothing => value.or(Some("true")),
+                FlagValue::Value => value.or_else(|| words.next()),
             };
-            made.option(flag, &value);
+            made.option(flag, value.ok_or_else(|| ConvertError::NoValue(format!("--{name}")))?);
         } else if let Some(shorts) = word.strip_prefix('-').filter(|s| !s.is_empty()) {
             let mut rest = shorts;
             while let Some(letter) = rest.chars().next() {
@@ -97,14 +88,11 @@ pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
                     continue;
                 }
                 let value = if rest.is_empty() {
-                    words
-                        .next()
-                        .map(str::to_owned)
-                        .ok_or_else(|| ConvertError::NoValue(format!("-{letter}")))?
+                    words.next().ok_or_else(|| ConvertError::NoValue(format!("-{letter}")))?
                 } else {
-                    rest.trim_start_matches('=').to_owned()
+                    rest.trim_start_matches('=')
                 };
-                made.option(flag, &value);
+                made.option(flag, value);
                 break;
             }
         } else {
@@ -145,74 +133,46 @@ struct Draft {
 impl Draft {
     fn option(&mut self, flag: &Flag, value: &str) {
         match flag.to {
-            flags::ComposeTarget::Text(key) => self.set(key, text(value)),
-            flags::ComposeTarget::Bool(key) => self.set(key, Value::Bool(value != "false")),
-            flags::ComposeTarget::Item(key) => self.push(key, text(value)),
-            flags::ComposeTarget::Pair(key) => self.push(key, text(value)),
-            flags::ComposeTarget::Under(outer, inner) => {
-                let map = self.map(outer);
-                map.insert(inner.to_owned(), entry(text(value)));
-            }
-            flags::ComposeTarget::Nothing(reason) => {
+            ComposeTarget::Text(key) => self.set(key, text(value)),
+            ComposeTarget::Bool(key) => self.set(key, Value::Bool(value != "false")),
+            ComposeTarget::Item(key) => self.push(key, text(value)),
+            ComposeTarget::Under(outer, inner) => self.set_under(outer, inner, text(value)),
+            ComposeTarget::Nothing(reason) => {
                 self.notes.push(format!("--{} is left out: {reason}", flag.name));
             }
-            flags::ComposeTarget::Name => self.name = Some(value.to_owned()),
-            flags::ComposeTarget::Volume => self.volume(value),
-            flags::ComposeTarget::Mount => self.mount(value),
-            flags::ComposeTarget::Network => self.network(value),
-            flags::ComposeTarget::Alias => self.aliases.push(value.to_owned()),
-            flags::ComposeTarget::Seconds(key) => self.set(key, text(&format!("{value}s"))),
-            flags::ComposeTarget::Restart => self.set("restart", text(value)),
-            flags::ComposeTarget::Health(key) => {
-                let value = match key {
-                    "retries" => value.parse().map_or_else(|_| text(value), Value::Int),
-                    _ => text(value),
-                };
-                self.map("healthcheck").insert(key.to_owned(), entry(value));
+            ComposeTarget::Name => self.name = Some(value.to_owned()),
+            ComposeTarget::Volume => self.volume(value),
+            ComposeTarget::Mount => self.mount(value),
+            ComposeTarget::Network => self.network(value),
+            ComposeTarget::Alias => self.aliases.push(value.to_owned()),
+            ComposeTarget::Seconds(key) => self.set(key, text(&format!("{value}s"))),
+            ComposeTarget::Health("retries") => {
+                self.set_under("healthcheck", "retries", number(value))
             }
-            flags::ComposeTarget::NoHealth => {
-                self.map("healthcheck").insert("disable", entry(Value::Bool(true)));
-            }
-            flags::ComposeTarget::Ulimit => self.ulimit(value),
-            flags::ComposeTarget::Int(key) => {
-                self.set(key, value.parse().map_or_else(|_| text(value), Value::Int));
-            }
-            flags::ComposeTarget::Gpus => {
-                if value == "all" {
-                    self.set("gpus", text(value));
-                } else {
-                    self.set("gpus", list(vec![Value::Map(gpu_request(value))]));
-                }
-            }
-            flags::ComposeTarget::LogOption => {
+            ComposeTarget::Health(key) => self.set_under("healthcheck", key, text(value)),
+            ComposeTarget::NoHealth => self.set_under("healthcheck", "disable", Value::Bool(true)),
+            ComposeTarget::Ulimit => self.ulimit(value),
+            ComposeTarget::Int(key) => self.set(key, number(value)),
+            ComposeTarget::Gpus if value == "all" => self.set("gpus", text(value)),
+            ComposeTarget::Gpus => self.set("gpus", list(vec![Value::Map(gpu_request(value))])),
+            ComposeTarget::LogOption => {
                 let (key, value) = value.split_once('=').unwrap_or((value, ""));
-                let logging = self.map("logging");
-                let options =
-                    logging.get_or_insert_with("options", || entry(Value::Map(Map::new())));
-                if let Some(map) = options.node.as_map_mut() {
-                    map.insert(key.to_owned(), entry(text(value)));
-                }
+                let options = under(under(&mut self.service, "logging"), "options");
+                options.insert(key.into(), entry(text(value)));
             }
         }
     }
 
     fn set(&mut self, key: &str, value: Value) {
-        self.service.insert(key.to_owned(), entry(value));
+        self.service.insert(key.into(), entry(value));
+    }
+
+    fn set_under(&mut self, outer: &str, key: &str, value: Value) {
+        under(&mut self.service, outer).insert(key.into(), entry(value));
     }
 
     fn push(&mut self, key: &str, value: Value) {
-        let slot = self.service.get_or_insert_with(key, || entry(Value::List(Vec::new())));
-        if let Value::List(items) = &mut slot.node.value {
-            items.push(node(value));
-        }
-    }
-
-    fn map(&mut self, key: &str) -> &mut Map {
-        let slot = self.service.get_or_insert_with(key, || entry(Value::Map(Map::new())));
-        if slot.node.as_map().is_none() {
-            slot.node.value = Value::Map(Map::new());
-        }
-        slot.node.as_map_mut().expect("it was just made one")
+        push(&mut self.service, key, value);
     }
 
     fn volume(&mut self, value: &str) {
@@ -228,34 +188,28 @@ impl Draft {
     /// `type=volume,source=x,target=/y,readonly`
     fn mount(&mut self, value: &str) {
         let mut long = Map::new();
-        long.insert("type".to_owned(), entry(text("volume")));
+        long.insert("type".into(), entry(text("volume")));
         for part in value.split(',') {
             let (key, given) = part.split_once('=').unwrap_or((part, "true"));
-            let (key, value) = match key {
-                "type" => ("type", text(given)),
-                "source" | "src" => ("source", text(given)),
-                "target" | "dst" | "destination" => ("target", text(given)),
-                "readonly" | "ro" => ("read_only", Value::Bool(given != "false" && given != "0")),
+            let (outer, key, value) = match key {
+                "type" => (None, "type", text(given)),
+                "source" | "src" => (None, "source", text(given)),
+                "target" | "dst" | "destination" => (None, "target", text(given)),
+                "readonly" | "ro" => {
+                    (None, "read_only", Value::Bool(given != "false" && given != "0"))
+                }
+                "bind-propagation" => (Some("bind"), "propagation", text(given)),
+                "volume-nocopy" => (Some("volume"), "nocopy", Value::Bool(given != "false")),
+                "volume-subpath" => (Some("volume"), "subpath", text(given)),
+                "tmpfs-size" => (Some("tmpfs"), "size", text(given)),
+                "tmpfs-mode" => (Some("tmpfs"), "mode", text(given)),
                 _ => {
-                    let (outer, inner, value) = match key {
-                        "bind-propagation" => ("bind", "propagation", text(given)),
-                        "volume-nocopy" => ("volume", "nocopy", Value::Bool(given != "false")),
-                        "volume-subpath" => ("volume", "subpath", text(given)),
-                        "tmpfs-size" => ("tmpfs", "size", text(given)),
-                        "tmpfs-mode" => ("tmpfs", "mode", text(given)),
-                        _ => {
-                            self.notes.push(format!("`{part}` of --mount is left out"));
-                            continue;
-                        }
-                    };
-                    let slot = long.get_or_insert_with(outer, || entry(Value::Map(Map::new())));
-                    if let Some(options) = slot.node.as_map_mut() {
-                        options.insert(inner.to_owned(), entry(value));
-                    }
+                    self.notes.push(format!("`{part}` of --mount is left out"));
                     continue;
                 }
             };
-            long.insert(key.to_owned(), entry(value));
+            let place = if let Some(outer) = outer { under(&mut long, outer) } else { &mut long };
+            place.insert(key.into(), entry(value));
         }
         let get = |key: &str| long.get(key).and_then(|e| e.node.as_str()).unwrap_or("");
         if get("type") == "volume" && !get("source").is_empty() {
@@ -279,65 +233,53 @@ impl Draft {
 
     fn ulimit(&mut self, value: &str) {
         let Some((name, limits)) = value.split_once('=') else { return };
-        let number = |t: &str| t.parse().map_or_else(|_| text(t), Value::Int);
         let value = match limits.split_once(':') {
-            Some((soft, hard)) => Value::Map(Map::from_iter([
-                ("soft".to_owned(), entry(number(soft))),
-                ("hard".to_owned(), entry(number(hard))),
-            ])),
+            Some((soft, hard)) => map([("soft", number(soft)), ("hard", number(hard))]),
             None => number(limits),
         };
-        self.map("ulimits").insert(name.to_owned(), entry(value));
+        self.set_under("ulimits", name, value);
     }
 
     fn finish(mut self, image: &str) -> Converted {
-        if !self.networks.is_empty() {
-            let uses = self.networks.iter().map(|name| {
-                let value = if self.aliases.is_empty() {
-                    Value::Null
-                } else {
-                    let aliases = self.aliases.iter().map(|a| text(a)).collect();
-                    Value::Map(Map::from_iter([("aliases".to_owned(), entry(list(aliases)))]))
-                };
-                (name.clone(), entry(value))
-            });
-            let uses = Value::Map(uses.collect());
-            self.service.insert("networks".to_owned(), entry(uses));
-        }
-        let name = self.name.take().map_or_else(|| name_of(image), |name| name_of(&name));
-        let service = Value::Map(std::mem::take(&mut self.service));
+        let aliases = map([("aliases", list(self.aliases.iter().map(|a| text(a)).collect()))]);
+        let usage = if self.aliases.is_empty() { Value::Null } else { aliases };
+        section(&mut self.service, "networks", &self.networks, |_| usage.clone());
         let mut file = Map::new();
-        let services = Map::from_iter([(name, entry(service))]);
-        file.insert("services".to_owned(), entry(Value::Map(services)));
-        let networks = std::mem::take(&mut self.networks);
-        section(&mut file, "networks", networks, |_| {
-            Value::Map(Map::from_iter([("external".to_owned(), entry(Value::Bool(true)))]))
+        let name = name_of(self.name.as_deref().unwrap_or(image));
+        under(&mut file, "services").insert(name.into(), entry(Value::Map(self.service)));
+        section(&mut file, "networks", &self.networks, |_| map([("external", Value::Bool(true))]));
+        section(&mut file, "volumes", &self.volumes, |name| match self.volume_names {
+            VolumeNames::Stack => map([]),
+            VolumeNames::Kept => map([("name", text(name))]),
         });
-        let volumes = std::mem::take(&mut self.volumes);
-        section(&mut file, "volumes", volumes, |name| match self.volume_names {
-            VolumeNames::Stack => Value::Map(Map::new()),
-            VolumeNames::Kept => {
-                Value::Map(Map::from_iter([("name".to_owned(), entry(text(name)))]))
-            }
-        });
-        // Command-line values are literal and must not be interpolated.
-        let mut root = node(Value::Map(file));
-        crate::document::escape(&mut root);
-        Converted { yaml: emit(&root), notes: self.notes }
+        Converted { yaml: to_yaml(file), notes: self.notes }
     }
 }
 
-fn section(file: &mut Map, name: &str, keys: Vec<String>, value: impl Fn(&str) -> Value) {
-    if !keys.is_empty() {
-        let map: Map = keys
-            .into_iter()
-            .map(|key| {
-                let value = entry(value(&key));
-                (key, value)
-            })
-            .collect();
-        file.insert(name.to_owned(), entry(Value::Map(map)));
+fn section(parent: &mut Map, name: &str, keys: &[String], value: impl Fn(&str) -> Value) {
+    for key in keys {
+        under(parent, name).insert(key.into(), entry(value(key)));
     }
+}
+
+/// The mapping under this key, which is added if it is missing.
+fn under<'m>(parent: &'m mut Map, key: &str) -> &'m mut Map {
+    let slot = parent.entry(key.into()).or_insert_with(|| entry(map([])));
+    slot.node.as_map_mut().expect("no option gives this key a value of another type")
+}
+
+fn push(parent: &mut Map, key: &str, value: Value) {
+    let slot = parent.entry(key.into()).or_insert_with(|| entry(list(Vec::new())));
+    if let Value::List(items) = &mut slot.node.value {
+        items.push(node(value));
+    }
+}
+
+fn to_yaml(file: Map) -> String {
+    // The values are literal and must not be interpolated.
+    let mut root = node(Value::Map(file));
+    crate::document::escape(&mut root);
+    emit(&root)
 }
 
 /// `2`, `count=2`, `"device=0,1"`, `driver=nvidia,capabilities=utility`.
@@ -359,12 +301,9 @@ fn gpu_request(value: &str) -> Map {
             None => part,
         };
         if key == "count" || key == "driver" {
-            request.insert(key.to_owned(), entry(text(value)));
-            continue;
-        }
-        let slot = request.get_or_insert_with(key, || entry(list(Vec::new())));
-        if let Value::List(items) = &mut slot.node.value {
-            items.push(node(text(value)));
+            request.insert(key.into(), entry(text(value)));
+        } else {
+            push(&mut request, key, text(value));
         }
     }
     request
@@ -381,6 +320,14 @@ fn name_of(image: &str) -> String {
 
 fn text(value: &str) -> Value {
     Value::Str(value.into())
+}
+
+fn number(value: &str) -> Value {
+    value.parse().map_or_else(|_| text(value), Value::Int)
+}
+
+fn map<const N: usize>(entries: [(&str, Value); N]) -> Value {
+    map_of(entries, Span::default())
 }
 
 fn list(values: Vec<Value>) -> Value {

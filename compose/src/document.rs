@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use crate::schema::service::SERVICE_SHAPE;
 use crate::schema::{Shape, ValueKind, top};
 use crate::yaml::emit::emit;
-use crate::yaml::{MapEntry, Node, Value, map_of};
+use crate::yaml::{Map, MapEntry, Node, Value};
 
 /// A Compose file that describes the stack; reads back to the same stack.
 ///
@@ -46,7 +46,7 @@ impl Document {
 /// True when a network, volume, secret or config is not the stack's own.
 #[must_use]
 pub fn is_external(node: &Node) -> bool {
-    node.get("external").and_then(Node::as_bool) == Some(true)
+    node.flag("external")
 }
 
 /// The document of a merged tree.
@@ -72,7 +72,7 @@ fn normal(mut file: Node, name: &str) -> Node {
         let span = map.first().map(|(_, e)| e.key).unwrap_or_default();
         if map.contains_key("name") {
             let node = Node::text(name, span);
-            map.insert("name".to_owned(), MapEntry { key: span, node });
+            map.insert("name".into(), MapEntry { key: span, node });
         }
     }
     file
@@ -80,19 +80,18 @@ fn normal(mut file: Node, name: &str) -> Node {
 
 /// Empty network and volume definitions become `{}`; external ones get an explicit name.
 fn name_external(file: &mut Node, section: &str) {
-    let section = file.as_map_mut().and_then(|m| m.get_mut(section));
-    let Some(map) = section.and_then(|e| e.node.as_map_mut()) else { return };
+    let Some(map) = file.map_mut(section) else { return };
     for (key, entry) in map.iter_mut() {
         let span = entry.key;
         if entry.node.value == Value::Null {
-            entry.node.value = map_of(Vec::<(String, Value)>::new(), span);
+            entry.node.value = Value::Map(Map::new());
         }
         let external = is_external(&entry.node);
         if let Some(thing) = entry.node.as_map_mut()
             && external
         {
             let name = MapEntry { key: span, node: Node::text(key.clone(), span) };
-            let own = thing.get_or_insert_with("name", || name.clone());
+            let own = thing.entry("name".into()).or_insert_with(|| name.clone());
             if own.node.is_empty() {
                 *own = name;
             }

@@ -31,7 +31,7 @@ use crate::source::{SourceId, Sources, Span, to_u32};
 use crate::spec;
 use crate::yaml::encoding::{EncodingError, decode, decode_any};
 use crate::yaml::parse::{self, Reading};
-use crate::yaml::{Mark, Node, Value, map_of};
+use crate::yaml::{Map, Mark, Node, Value, map_of};
 use crate::{Loaded, Normalised, Stack, check};
 
 /// Files that may take part, by `include` and `extends`: enough for anything real.
@@ -358,8 +358,8 @@ impl Loader<'_> {
         let mut canon = Canon::new(&self.sources, &mut self.problems);
         let path = KeyPath::ROOT;
         for section in ["networks", "volumes", "secrets", "configs"] {
-            if let Some(entry) = tree.as_map_mut().and_then(|m| m.get_mut(section)) {
-                canon.external_names(&mut entry.node, &path.key(section));
+            if let Some(node) = tree.get_mut(section) {
+                canon.external_names(node, &path.key(section));
             }
         }
         canon.node(tree, &FILE, &path);
@@ -479,7 +479,7 @@ fn unmark(node: &mut Node) {
 
 /// An empty mapping at `span`.
 fn empty_map(span: Span) -> Node {
-    Node::new(map_of(Vec::<(String, Value)>::new(), span), span)
+    Node::new(Value::Map(Map::new()), span)
 }
 
 fn warning(span: Span, path: &KeyPath<'_>, message: String) -> Problem {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::schema::{Bare, Merge, Shape, Short, ValueKind};
+use crate::schema::{ANY, Bare, Merge, Short, ValueKind};
 use crate::yaml::{Map, MapEntry, Mark, Node, Value};
 
 /// Merges `over` into `base`, both of type `kind`.
@@ -93,9 +93,8 @@ fn one(base: &mut Node, over: Node, kind: &'static ValueKind, rule: Merge) {
         }
         Merge::FileUses => file_uses(base, over),
         Merge::Health => {
-            let disables = |n: &Node| n.get("disable").and_then(Node::as_bool) == Some(true);
             let tests = over.get("test").is_some();
-            if disables(&over) && !tests {
+            if over.flag("disable") && !tests {
                 *base = over;
             } else {
                 if tests && let Some(map) = base.as_map_mut() {
@@ -105,8 +104,7 @@ fn one(base: &mut Node, over: Node, kind: &'static ValueKind, rule: Merge) {
             }
         }
         Merge::Definition => {
-            let external = |n: &Node| n.get("external").and_then(Node::as_bool) == Some(true);
-            if external(base) == external(&over) || over.is_empty() {
+            if base.flag("external") == over.flag("external") || over.is_empty() {
                 merge(base, over, kind);
             } else {
                 *base = over;
@@ -193,9 +191,10 @@ fn file_uses(base: &mut Node, over: Node) {
 
 /// The type and merge rule of the value under `key`.
 fn inside(kind: &'static ValueKind, key: &str) -> (&'static ValueKind, Merge) {
-    const ANY: ValueKind = ValueKind::Any;
     match kind {
-        ValueKind::Object(shape) => of_shape(shape, key),
+        ValueKind::Object(shape) => {
+            shape.field(key).map_or((&ANY, Merge::Deep), |field| (field.kind, field.merge))
+        }
         ValueKind::Nullable(inner) => inside(inner, key),
         ValueKind::Short { long, .. } => inside(long, key),
         ValueKind::Map(item) | ValueKind::Named(item) => (item, rule_of_item(item)),
@@ -205,11 +204,6 @@ fn inside(kind: &'static ValueKind, key: &str) -> (&'static ValueKind, Merge) {
         ValueKind::Pairs(Bare::Empty) => (&ANY, Merge::Later),
         _ => (&ANY, Merge::Deep),
     }
-}
-
-fn of_shape(shape: &'static Shape, key: &str) -> (&'static ValueKind, Merge) {
-    const ANY: ValueKind = ValueKind::Any;
-    shape.field(key).map_or((&ANY, Merge::Deep), |field| (field.kind, field.merge))
 }
 
 /// A limit of one name is replaced as a whole.

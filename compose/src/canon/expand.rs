@@ -27,25 +27,12 @@ impl Canon<'_> {
     }
 
     fn depends_on(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        match &mut node.value {
-            Value::List(_) => {
-                self.names_to_map(node, path);
-                let Some(map) = node.as_map_mut() else { return };
-                for (_, entry) in map.iter_mut() {
-                    let condition = Value::Str("service_started".into());
-                    entry.node.value = map_of([("condition", condition)], entry.node.span);
-                }
-            }
-            Value::Map(map) => {
-                // Compose fills in the condition of an empty entry as well.
-                for (_, entry) in map.iter_mut() {
-                    if entry.node.value == Value::Null {
-                        let condition = Value::Str("service_started".into());
-                        entry.node.value = map_of([("condition", condition)], entry.node.span);
-                    }
-                }
-            }
-            _ => {}
+        self.names_to_map(node, path);
+        let Some(map) = node.as_map_mut() else { return };
+        // Compose fills in the condition of an empty entry as well.
+        for entry in map.values_mut().filter(|entry| entry.node.value == Value::Null) {
+            let condition = Value::Str("service_started".into());
+            entry.node.value = map_of([("condition", condition)], entry.node.span);
         }
     }
 
@@ -172,7 +159,7 @@ impl Canon<'_> {
                         && !map.contains_key("device_ids")
                     {
                         let count = Node::text("all", item.span);
-                        map.insert("count", MapEntry { key: item.span, node: count });
+                        map.insert("count".into(), MapEntry { key: item.span, node: count });
                     }
                 }
             }
@@ -327,13 +314,10 @@ impl Canon<'_> {
                 }
                 for one in read {
                     let mut copy = item.clone();
-                    if let Some(entry) = copy.as_map_mut().and_then(|m| m.get_mut("published")) {
-                        entry.node.value = Value::Int(one.published.unwrap_or(0).into());
-                    }
-                    if one.published.is_none()
-                        && let Some(map) = copy.as_map_mut()
-                    {
-                        map.shift_remove("published");
+                    let Some(map) = copy.as_map_mut() else { continue };
+                    match one.published {
+                        Some(port) => map["published"].node.value = Value::Int(port.into()),
+                        None => drop(map.shift_remove("published")),
                     }
                     ports.push(copy);
                 }
@@ -365,7 +349,7 @@ impl Canon<'_> {
                 );
                 continue;
             }
-            thing.insert("name", name);
+            thing.insert("name".into(), name);
         }
     }
 }

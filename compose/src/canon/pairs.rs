@@ -113,7 +113,7 @@ impl Canon<'_> {
                 .related(earlier, "first here"),
             );
         }
-        map.insert(key, MapEntry { key: span, node });
+        map.insert(key.into(), MapEntry { key: span, node });
     }
 
     pub(super) fn hosts(&mut self, node: &mut Node, path: &KeyPath<'_>) {

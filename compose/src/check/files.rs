@@ -4,13 +4,11 @@ use super::Check;
 use crate::path::KeyPath;
 use crate::problem::Missing;
 use crate::spec::is_external;
-use crate::yaml::Node;
 
 impl Check<'_> {
     pub(super) fn files(&mut self, section: &str, path: &KeyPath<'_>) {
         const SOURCES: [&str; 4] = ["file", "environment", "content", "driver"];
-        let file = self.file;
-        for (name, entry) in file.get(section).and_then(Node::as_map).into_iter().flatten() {
+        for (name, entry) in self.file.entries(section) {
             let path = path.key(name);
             let thing = &entry.node;
             let Some(map) = thing.as_map() else { continue };
@@ -24,7 +22,7 @@ impl Check<'_> {
             }
             let given: Vec<&str> = SOURCES
                 .into_iter()
-                .filter(|s| match map.get(s) {
+                .filter(|s| match map.get(*s) {
                     Some(entry) => *s == "content" || !entry.node.is_empty(),
                     None => false,
                 })
@@ -43,7 +41,7 @@ impl Check<'_> {
                 }
                 [_] => {}
                 [first, second, ..] => {
-                    let span = map.get(second).map_or(entry.key, |e| e.key);
+                    let span = map.get(*second).map_or(entry.key, |e| e.key);
                     let message = format!("`{first}` and `{second}` are both given");
                     self.error(span, &path, message).help = Some("keep one".to_owned());
                 }

@@ -135,15 +135,7 @@ impl Check<'_> {
 
 /// Entries of a list under `key`, with their places in it.
 fn items<'n>(node: &'n Node, key: &str) -> impl Iterator<Item = (usize, &'n Node)> {
-    node.get(key).map(Node::items).unwrap_or_default().iter().enumerate()
-}
-
-/// Entries of a mapping under `key`.
-fn entries<'n>(
-    node: &'n Node,
-    key: &str,
-) -> impl Iterator<Item = (&'n Text, &'n crate::yaml::MapEntry)> {
-    node.get(key).and_then(Node::as_map).into_iter().flatten()
+    node.list(key).iter().enumerate()
 }
 
 #[cfg(test)]

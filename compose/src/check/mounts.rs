@@ -88,7 +88,7 @@ impl Check<'_> {
         if needs && source.is_empty() {
             self.refusal(span, path, format!("a mount of type {kind} needs a `source`"));
         }
-        if kind != "bind" && mount.get("x-copy").and_then(Node::as_bool) == Some(true) {
+        if kind != "bind" && mount.flag("x-copy") {
             self.error(span, path, format!("`x-copy` is for bind mounts, not for the type {kind}"));
         }
         if kind == "tmpfs" && !source.is_empty() {

@@ -12,8 +12,7 @@ use crate::yaml::Node;
 impl Check<'_> {
     pub(super) fn networks(&mut self, path: &KeyPath<'_>) {
         let mut subnets: Vec<(IpNet, Span)> = Vec::new();
-        let file = self.file;
-        for (name, entry) in file.get("networks").and_then(Node::as_map).into_iter().flatten() {
+        for (name, entry) in self.file.entries("networks") {
             let path = path.key(name);
             let network = &entry.node;
             if is_external(network) {
@@ -83,7 +82,7 @@ impl Check<'_> {
     /// An external definition needs only a name. Many real files add creation options, which is harmless.
     pub(super) fn external(&mut self, thing: &Node, others: &[&str], path: &KeyPath<'_>) {
         for key in others {
-            if let Some(entry) = thing.as_map().and_then(|m| m.get(key))
+            if let Some(entry) = thing.as_map().and_then(|m| m.get(*key))
                 && !entry.node.is_empty()
             {
                 self.warn(
@@ -97,8 +96,7 @@ impl Check<'_> {
     }
 
     pub(super) fn volumes(&mut self, path: &KeyPath<'_>) {
-        let file = self.file;
-        for (name, entry) in file.get("volumes").and_then(Node::as_map).into_iter().flatten() {
+        for (name, entry) in self.file.entries("volumes") {
             if is_external(&entry.node) {
                 self.external(&entry.node, &["driver", "driver_opts", "labels"], &path.key(name));
             }

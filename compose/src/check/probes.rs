@@ -1,6 +1,6 @@
 //! Checks `x-probes` by the rules of the labels that it becomes.
 
-use super::{Check, entries};
+use super::Check;
 use crate::path::KeyPath;
 use crate::schema::probes::PROBES;
 use crate::spec::probes::labels_of;
@@ -9,14 +9,14 @@ use crate::yaml::Node;
 impl Check<'_> {
     pub(super) fn probes(&mut self, service: &Node, path: &KeyPath<'_>) {
         // As an unknown extension it would be ignored without a word.
-        if let Some((_, entry)) = entries(service, "deploy").find(|(key, _)| *key == "x-probes")
+        if let Some((_, entry)) = service.entries("deploy").find(|(key, _)| *key == "x-probes")
             && PROBES.shares_key_with(&entry.node)
         {
             let message = "`x-probes` does not belong under `deploy`".to_owned();
             self.error(entry.key, &path.key("deploy").key("x-probes"), message).help =
                 Some("did you mean `x-probes` beside `image`?".to_owned());
         }
-        for (kind, entry) in entries(service, "x-probes") {
+        for (kind, entry) in service.entries("x-probes") {
             self.probe(kind, &entry.node, &path.key("x-probes").key(kind));
         }
     }

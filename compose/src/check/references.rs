@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::{Check, entries, items};
+use super::{Check, items};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
 use crate::problem::Missing;
 use crate::source::Span;
 use crate::spec::names::{BrokenLink, LinkFault, ServiceAliases};
-use crate::yaml::{Map, Node};
+use crate::yaml::{Map, Node, Text};
 
 impl Check<'_> {
     pub(super) fn references(&mut self, name: &str, service: &Node, path: &KeyPath<'_>) {
         let key = path.key("networks");
-        for (network, entry) in entries(service, "networks") {
+        for (network, entry) in service.entries("networks") {
             if network != "default" {
                 self.defined("networks", network, entry.key, &key.key(network));
             }
@@ -40,7 +40,7 @@ impl Check<'_> {
             self.defined("configs", config.as_str().unwrap_or(""), config.span, &path);
         }
         let key = path.key("depends_on");
-        for (other, entry) in entries(service, "depends_on") {
+        for (other, entry) in service.entries("depends_on") {
             let required = entry.node.get("required").and_then(Node::as_bool) != Some(false);
             if other == name {
                 self.error(entry.key, &key, "the service depends on itself".to_owned());
@@ -71,10 +71,10 @@ impl Check<'_> {
         }
         let key = path.key("links");
         for (index, link) in items(service, "links") {
-            let other = link.as_str().unwrap_or("").split(':').next().unwrap_or("").to_owned();
-            let known = self.section("services").is_some_and(|m| m.contains_key(&other));
+            let other = link.as_str().unwrap_or("").split(':').next().unwrap_or("");
+            let known = self.section("services").is_some_and(|m| m.contains_key(other));
             if !known {
-                let help = self.near("services", &other);
+                let help = self.near("services", other);
                 let problem =
                     self.warn(link.span, &key.index(index), format!("undefined service `{other}`"));
                 problem.missing = Some(Missing::Definition("services"));
@@ -131,7 +131,7 @@ impl Check<'_> {
         let singular = section.trim_end_matches('s');
         let near = self.near(section, name);
         let few = self.section(section).filter(|map| !map.is_empty() && map.len() <= 30);
-        let allowed = few.map(|map| map.keys().collect::<Vec<_>>().join(", "));
+        let allowed = few.map(|map| map.keys().map(Text::as_str).collect::<Vec<_>>().join(", "));
         let problem = self.error(span, path, format!("undefined {singular} `{name}`"));
         problem.missing = Some(Missing::Definition(section));
         problem.allowed = allowed;
@@ -145,7 +145,7 @@ impl Check<'_> {
         if self.problems.len() > 200 {
             return None;
         }
-        did_you_mean(name, self.section(section)?.keys())
+        did_you_mean(name, self.section(section)?.keys().map(Text::as_str))
     }
 
     /// Services that wait for each other in a cycle.
@@ -182,7 +182,7 @@ impl Check<'_> {
                 trail.push(current);
                 on_trail.insert(current);
                 steps.push(
-                    entries(&entry.node, "depends_on").map(|(other, _)| other.as_str()).collect(),
+                    entry.node.entries("depends_on").map(|(other, _)| other.as_str()).collect(),
                 );
             }
         }

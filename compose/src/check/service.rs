@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{Check, entries, items};
+use super::{Check, items};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
 use crate::problem::{Missing, Severity};
@@ -83,10 +83,7 @@ impl Check<'_> {
         let Some(health) = service.get("healthcheck") else { return };
         let path = path.key("healthcheck");
         let words = health.strings("test");
-        if health.get("disable").and_then(crate::yaml::Node::as_bool) == Some(true)
-            && !words.is_empty()
-            && words != ["NONE"]
-        {
+        if health.flag("disable") && !words.is_empty() && words != ["NONE"] {
             let span = health.get("disable").map_or(health.span, |n| n.span);
             let message = "`disable` and `test` contradict each other".to_owned();
             self.error(span, &path, message).help = Some("keep one of the two".to_owned());
@@ -210,7 +207,8 @@ impl Check<'_> {
                 problem.help = help;
             }
         }
-        let on_networks = entries(service, "networks")
+        let on_networks = service
+            .entries("networks")
             .filter_map(|(_, e)| e.node.get("mac_address"))
             .chain(service.get("mac_address"));
         for node in on_networks.collect::<Vec<_>>() {
@@ -244,7 +242,7 @@ impl Check<'_> {
             }
         }
         let key = path.key("ulimits");
-        for (name, entry) in entries(service, "ulimits") {
+        for (name, entry) in service.entries("ulimits") {
             let limit = |k: &str| entry.node.get(k).and_then(Node::as_int);
             if let (Some(soft), Some(hard)) = (limit("soft"), limit("hard"))
                 && hard >= 0

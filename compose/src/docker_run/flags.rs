@@ -27,8 +27,6 @@ pub(super) enum ComposeTarget {
     Bool(&'static str),
     /// A further item of this list.
     Item(&'static str),
-    /// A further `key=value` of this list.
-    Pair(&'static str),
     /// A string under a key under a key.
     Under(&'static str, &'static str),
     /// A number of seconds.
@@ -42,7 +40,6 @@ pub(super) enum ComposeTarget {
     Mount,
     Network,
     Alias,
-    Restart,
     Name,
     /// Nowhere, for this reason.
     Nothing(&'static str),
@@ -77,7 +74,7 @@ pub(super) fn near(name: &str) -> Option<String> {
 
 static FLAGS: &[Flag] = &[
     value("add-host", ComposeTarget::Item("extra_hosts")),
-    value("annotation", ComposeTarget::Pair("annotations")),
+    value("annotation", ComposeTarget::Item("annotations")),
     or(value("attach", ComposeTarget::Nothing("nothing is attached to a terminal")), 'a'),
     value("blkio-weight", ComposeTarget::Under("blkio_config", "weight")),
     value("cap-add", ComposeTarget::Item("cap_add")),
@@ -104,7 +101,7 @@ static FLAGS: &[Flag] = &[
     value("dns-search", ComposeTarget::Item("dns_search")),
     value("domainname", ComposeTarget::Text("domainname")),
     value("entrypoint", ComposeTarget::Item("entrypoint")),
-    or(value("env", ComposeTarget::Pair("environment")), 'e'),
+    or(value("env", ComposeTarget::Item("environment")), 'e'),
     value("env-file", ComposeTarget::Item("env_file")),
     value("expose", ComposeTarget::Item("expose")),
     value("gpus", ComposeTarget::Gpus),
@@ -122,7 +119,7 @@ static FLAGS: &[Flag] = &[
     value("ip6", ComposeTarget::Nothing("tasks get their addresses from the network: use names")),
     value("ipc", ComposeTarget::Text("ipc")),
     value("isolation", ComposeTarget::Text("isolation")),
-    or(value("label", ComposeTarget::Pair("labels")), 'l'),
+    or(value("label", ComposeTarget::Item("labels")), 'l'),
     value("label-file", ComposeTarget::Item("label_file")),
     value("link", ComposeTarget::Nothing("services on one network find each other by name")),
     value("log-driver", ComposeTarget::Under("logging", "driver")),
@@ -150,7 +147,7 @@ static FLAGS: &[Flag] = &[
     value("pull", ComposeTarget::Text("pull_policy")),
     or(switch("quiet", ComposeTarget::Nothing("it concerns the command's own output")), 'q'),
     switch("read-only", ComposeTarget::Bool("read_only")),
-    value("restart", ComposeTarget::Restart),
+    value("restart", ComposeTarget::Text("restart")),
     switch("rm", ComposeTarget::Nothing("ended tasks are cleaned up by the cluster")),
     value("runtime", ComposeTarget::Text("runtime")),
     value("security-opt", ComposeTarget::Item("security_opt")),
@@ -159,7 +156,7 @@ static FLAGS: &[Flag] = &[
     value("stop-signal", ComposeTarget::Text("stop_signal")),
     value("stop-timeout", ComposeTarget::Seconds("stop_grace_period")),
     value("storage-opt", ComposeTarget::Nothing("write it by hand as `storage_opt`")),
-    value("sysctl", ComposeTarget::Pair("sysctls")),
+    value("sysctl", ComposeTarget::Item("sysctls")),
     value("tmpfs", ComposeTarget::Item("tmpfs")),
     or(switch("tty", ComposeTarget::Bool("tty")), 't'),
     value("ulimit", ComposeTarget::Ulimit),

@@ -5,9 +5,9 @@
 
 use serde_json::Value as Json;
 
-use super::{ConvertError, Converted, Draft, VolumeNames, entry, list, text};
+use super::{ConvertError, Converted, Draft, VolumeNames, entry, list, map, text};
 use crate::quantity::duration;
-use crate::yaml::{Map, Value};
+use crate::yaml::Value;
 
 /// Converts a container to a Compose file.
 ///
@@ -194,7 +194,7 @@ fn host(made: &mut Draft, host: &Json) {
         made.set("mem_swappiness", Value::Int(swappiness));
     }
     if let Some(weight) = host["BlkioWeight"].as_i64().filter(|w| *w != 0) {
-        made.map("blkio_config").insert("weight".to_owned(), entry(Value::Int(weight)));
+        made.set_under("blkio_config", "weight", Value::Int(weight));
     }
     if let Some(size) = host["ShmSize"].as_i64().filter(|s| *s != 0 && *s != 64 << 20) {
         made.set("shm_size", text(&size.to_string()));
@@ -215,7 +215,7 @@ fn host(made: &mut Draft, host: &Json) {
     {
         for (name, value) in host[field].as_object().into_iter().flatten() {
             let value = text(value.as_str().unwrap_or(""));
-            made.map(key).insert(name.clone(), entry(value));
+            made.set_under(key, name, value);
         }
     }
     for (path, options) in host["Tmpfs"].as_object().into_iter().flatten() {
@@ -223,13 +223,9 @@ fn host(made: &mut Draft, host: &Json) {
         made.push("tmpfs", text(&options.map_or(path.clone(), |o| format!("{path}:{o}"))));
     }
     for limit in host["Ulimits"].as_array().into_iter().flatten() {
-        let number = |key: &str| entry(Value::Int(limit[key].as_i64().unwrap_or(0)));
-        let both = Map::from_iter([
-            ("soft".to_owned(), number("Soft")),
-            ("hard".to_owned(), number("Hard")),
-        ]);
-        let name = limit["Name"].as_str().unwrap_or("").to_owned();
-        made.map("ulimits").insert(name, entry(Value::Map(both)));
+        let number = |key: &str| Value::Int(limit[key].as_i64().unwrap_or(0));
+        let both = map([("soft", number("Soft")), ("hard", number("Hard"))]);
+        made.set_under("ulimits", limit["Name"].as_str().unwrap_or(""), both);
     }
     logging(made, &host["LogConfig"]);
     if let Some(requests) = host["DeviceRequests"].as_array().filter(|r| !r.is_empty()) {
@@ -243,11 +239,11 @@ fn logging(made: &mut Draft, log: &Json) {
     if options.is_none() && matches!(driver, "" | "json-file") {
         return;
     }
-    made.map("logging").insert("driver".to_owned(), entry(text(driver)));
+    made.set_under("logging", "driver", text(driver));
     if let Some(options) = options {
-        let map = options.iter().map(|(k, v)| (k.clone(), entry(text(v.as_str().unwrap_or("")))));
+        let map = options.iter().map(|(k, v)| (k.into(), entry(text(v.as_str().unwrap_or("")))));
         let map = Value::Map(map.collect());
-        made.map("logging").insert("options".to_owned(), entry(map));
+        made.set_under("logging", "options", map);
     }
 }
 
@@ -333,11 +329,11 @@ fn health(made: &mut Draft, check: &Json, own: &Json) {
         return;
     }
     if test == ["NONE"] {
-        made.map("healthcheck").insert("disable".to_owned(), entry(Value::Bool(true)));
+        made.set_under("healthcheck", "disable", Value::Bool(true));
         return;
     }
     let test = list(test.iter().map(|w| text(w)).collect());
-    made.map("healthcheck").insert("test".to_owned(), entry(test));
+    made.set_under("healthcheck", "test", test);
     for (key, field) in [
         ("interval", "Interval"),
         ("timeout", "Timeout"),
@@ -345,11 +341,11 @@ fn health(made: &mut Draft, check: &Json, own: &Json) {
         ("start_interval", "StartInterval"),
     ] {
         if let Some(nanos) = check[field].as_i64().filter(|n| *n > 0) {
-            made.map("healthcheck").insert(key.to_owned(), entry(text(&duration::text(nanos))));
+            made.set_under("healthcheck", key, text(&duration::text(nanos)));
         }
     }
     if let Some(retries) = check["Retries"].as_i64().filter(|n| *n > 0) {
-        made.map("healthcheck").insert("retries".to_owned(), entry(Value::Int(retries)));
+        made.set_under("healthcheck", "retries", Value::Int(retries));
     }
 }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value as Json, json};
 
 use super::inspect::{making, strings};
-use super::{ConvertError, Converted, entry, list, node, text};
+use super::{ConvertError, Converted, entry, list, map, node, text, to_yaml};
 use crate::yaml::emit::emit;
 use crate::yaml::{Map, Value};
 
@@ -64,7 +64,7 @@ pub fn project(project: &Project<'_>) -> Result<Converted, ConvertError> {
     for (name, mut containers) in services {
         containers.sort_by_key(|c| label(c, NUMBER).and_then(|n| n.parse::<u64>().ok()));
         let service = service(project, &mut made, name, &containers, &names)?;
-        made.services.insert(name.to_owned(), entry(Value::Map(service)));
+        made.services.insert(name.into(), entry(Value::Map(service)));
     }
     let mut file = Map::new();
     for (key, section) in [
@@ -74,12 +74,10 @@ pub fn project(project: &Project<'_>) -> Result<Converted, ConvertError> {
         ("secrets", made.secrets),
     ] {
         if !section.is_empty() {
-            file.insert(key.to_owned(), entry(Value::Map(section)));
+            file.insert(key.into(), entry(Value::Map(section)));
         }
     }
-    let mut root = node(Value::Map(file));
-    crate::document::escape(&mut root);
-    Ok(Converted { yaml: emit(&root), notes: made.notes })
+    Ok(Converted { yaml: to_yaml(file), notes: made.notes })
 }
 
 fn label<'j>(container: &'j Json, key: &str) -> Option<&'j str> {
@@ -101,7 +99,7 @@ fn service(
     let mut making = making(&container, image)?;
     for volume in making.volumes.drain(..) {
         let external = map([("external", Value::Bool(true))]);
-        sections.volumes.insert(volume, entry(external));
+        sections.volumes.insert(volume.into(), entry(external));
     }
     making.networks.clear();
     sections.notes.extend(making.notes.drain(..).map(|note| format!("{name}: {note}")));
@@ -135,12 +133,12 @@ fn service(
     let mut deploy = Map::new();
     if containers.len() > 1 {
         let replicas = i64::try_from(containers.len()).unwrap_or(i64::MAX);
-        deploy.insert("replicas".to_owned(), entry(Value::Int(replicas)));
+        deploy.insert("replicas".into(), entry(Value::Int(replicas)));
     }
     if unpushed || has_data(&container) {
         let here = text(&format!("node.hostname == {}", project.host));
         let placement = map([("constraints", list(vec![here]))]);
-        deploy.insert("placement".to_owned(), entry(placement));
+        deploy.insert("placement".into(), entry(placement));
     }
     if !deploy.is_empty() {
         making.set("deploy", Value::Map(deploy));
@@ -164,7 +162,7 @@ fn secrets(container: &mut Json, sections: &mut Sections, service: &str) -> Vec<
         } else {
             text(&key)
         });
-        sections.secrets.insert(key, entry(definition));
+        sections.secrets.insert(key.into(), entry(definition));
         true
     };
     let host = &mut container["HostConfig"];
@@ -276,12 +274,12 @@ fn networks(
         let mut definition = Map::new();
         match known.filter(|_| key.is_some()) {
             Some(network) if network["Internal"] == true => {
-                definition.insert("internal".to_owned(), entry(Value::Bool(true)));
+                definition.insert("internal".into(), entry(Value::Bool(true)));
             }
             Some(_) => {}
             None => {
-                definition.insert("external".to_owned(), entry(Value::Bool(true)));
-                if !sections.networks.contains_key(name) {
+                definition.insert("external".into(), entry(Value::Bool(true)));
+                if !sections.networks.contains_key(name.as_str()) {
                     sections.notes.push(format!(
                         "the network `{name}` is not the project's: create it in the cluster with `swarmctl network create {name}`"
                     ));
@@ -293,9 +291,9 @@ fn networks(
         let aliases: Vec<Value> =
             aliases.iter().filter(|alias| !usual(alias)).map(|alias| text(alias)).collect();
         let how = if aliases.is_empty() { Value::Null } else { map([("aliases", list(aliases))]) };
-        found.insert(key.to_owned(), entry(how));
+        found.insert(key.into(), entry(how));
         if key != "default" || !definition.is_empty() {
-            sections.networks.insert(key.to_owned(), entry(Value::Map(definition)));
+            sections.networks.insert(key.into(), entry(Value::Map(definition)));
         }
     }
     let only = found.get("default").filter(|_| found.len() == 1);
@@ -317,11 +315,11 @@ fn depends_on(line: &str, services: &BTreeSet<&str>) -> Map {
         let Some(service) = parts.next().filter(|name| services.contains(name)) else { continue };
         let mut how = Map::new();
         let condition = parts.next().unwrap_or("service_started");
-        how.insert("condition".to_owned(), entry(text(condition)));
+        how.insert("condition".into(), entry(text(condition)));
         if parts.next() == Some("true") {
-            how.insert("restart".to_owned(), entry(Value::Bool(true)));
+            how.insert("restart".into(), entry(Value::Bool(true)));
         }
-        found.insert(service.to_owned(), entry(Value::Map(how)));
+        found.insert(service.into(), entry(Value::Map(how)));
     }
     found
 }
@@ -344,8 +342,4 @@ fn has_data(container: &Json) -> bool {
         || mounts.any(|mount| {
             mount["Source"].as_str().is_some_and(|source| !source.is_empty() && !everywhere(source))
         })
-}
-
-fn map<const N: usize>(entries: [(&str, Value); N]) -> Value {
-    Value::Map(entries.into_iter().map(|(key, value)| (key.to_owned(), entry(value))).collect())
 }

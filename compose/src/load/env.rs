@@ -11,12 +11,8 @@ use super::{FileContext, Loader, MAX_VARIABLE_BYTES, empty_map, warning};
 /// Fills variables without a value from the caller's environment. As the docker CLI does, an empty
 /// value counts as none here.
 pub(super) fn fill_in(tree: &mut Node, lookup: &dyn Fn(&str) -> Option<String>) {
-    for service in services(tree) {
-        let Some(map) = service.as_map_mut() else { continue };
-        let Some(variables) = map.get_mut("environment").and_then(|e| e.node.as_map_mut()) else {
-            continue;
-        };
-        for (name, entry) in variables.iter_mut() {
+    for (_, service) in tree.map_mut("services").into_iter().flatten() {
+        for (name, entry) in service.node.map_mut("environment").into_iter().flatten() {
             if entry.node.is_empty()
                 && let Some(value) = lookup(name)
             {
@@ -24,14 +20,6 @@ pub(super) fn fill_in(tree: &mut Node, lookup: &dyn Fn(&str) -> Option<String>) 
             }
         }
     }
-}
-
-pub(super) fn services(tree: &mut Node) -> impl Iterator<Item = &mut Node> {
-    tree.as_map_mut()
-        .and_then(|m| m.get_mut("services"))
-        .and_then(|e| e.node.as_map_mut())
-        .into_iter()
-        .flat_map(|map| map.values_mut().map(|e| &mut e.node))
 }
 
 impl Loader<'_> {
@@ -47,11 +35,9 @@ impl Loader<'_> {
     }
 
     fn read_into(&mut self, tree: &mut Node, from: &str, into: &str, place: &FileContext) {
-        let services = tree.as_map_mut().and_then(|m| m.get_mut("services"));
-        let Some(services) = services.and_then(|e| e.node.as_map_mut()) else { return };
+        let Some(services) = tree.map_mut("services") else { return };
         for (service_name, entry) in services.iter_mut() {
-            let path = KeyPath::ROOT;
-            let path = path.key("services");
+            let path = KeyPath::ROOT.key("services");
             let path = path.key(service_name);
             let Some(service) = entry.node.as_map_mut() else { continue };
             let Some(files) = service.shift_remove(from) else { continue };
@@ -60,23 +46,17 @@ impl Loader<'_> {
                 let path = path.key(from);
                 let path = path.index(index);
                 for (name, value, span) in self.recorded_variables(file, &path, place) {
-                    let value = value.map_or(
-                        if into == "labels" { Some(Value::Str(Text::default())) } else { None },
-                        |v| Some(Value::Str(v.into())),
-                    );
-                    if let Some(value) = value {
-                        all.insert(name, MapEntry { key: span, node: Node::new(value, span) });
+                    if let Some(value) = value.or((into == "labels").then(String::new)) {
+                        let node = Node::text(value, span);
+                        all.insert(name.into(), MapEntry { key: span, node });
                     }
                 }
             }
-            let own = service.get_or_insert_with(into, || MapEntry {
-                key: files.key,
-                node: empty_map(files.node.span),
-            });
+            let own = service
+                .entry(into.into())
+                .or_insert_with(|| MapEntry { key: files.key, node: empty_map(files.node.span) });
             if let Some(own) = own.node.as_map_mut() {
-                for (name, entry) in std::mem::take(own) {
-                    all.insert(name, entry);
-                }
+                all.append(own);
                 *own = all;
             }
         }
@@ -133,13 +113,10 @@ impl Loader<'_> {
         let Some(name) = named.and_then(Node::as_str) else { return Vec::new() };
         let span = named.map_or(file.span, |n| n.span);
         let required = file.get("required").and_then(Node::as_bool) != Some(false);
-        let bytes = match self.reader.read(name) {
-            Err(_) if !required => return Vec::new(),
-            _ => match self.named_file(name, span, path) {
-                Some(bytes) => bytes,
-                None => return Vec::new(),
-            },
-        };
+        if !required && self.reader.read(name).is_err() {
+            return Vec::new();
+        }
+        let Some(bytes) = self.named_file(name, span, path) else { return Vec::new() };
         if !self.has_room_for(bytes.len(), span, path) {
             return Vec::new();
         }

@@ -18,10 +18,7 @@ impl Loader<'_> {
     /// Resolves `extends` of every service of `tree`, which is the file at `path`.
     pub(super) fn extend_services(&mut self, tree: &mut Node, path: &str, place: &FileContext) {
         let names: Vec<String> = tree
-            .get("services")
-            .and_then(Node::as_map)
-            .into_iter()
-            .flatten()
+            .entries("services")
             .filter(|(_, e)| e.node.get("extends").is_some())
             .map(|(name, _)| name.to_string())
             .collect();
@@ -43,8 +40,7 @@ impl Loader<'_> {
         let Some(extends) = service.as_map_mut().and_then(|m| m.shift_remove("extends")) else {
             return;
         };
-        let root = KeyPath::ROOT;
-        let services = root.key("services");
+        let services = KeyPath::ROOT.key("services");
         let own = services.key(name);
         let own = own.key("extends");
         let span = extends.node.span;
@@ -116,8 +112,7 @@ impl Loader<'_> {
 }
 
 fn service_mut<'n>(tree: &'n mut Node, name: &str) -> Option<&'n mut Node> {
-    let services = tree.as_map_mut()?.get_mut("services")?;
-    Some(&mut services.node.as_map_mut()?.get_mut(name)?.node)
+    tree.get_mut("services")?.get_mut(name)
 }
 
 fn find<'n>(tree: &'n Node, name: &str) -> Option<&'n Node> {
@@ -125,9 +120,5 @@ fn find<'n>(tree: &'n Node, name: &str) -> Option<&'n Node> {
 }
 
 fn names(tree: &Node) -> BTreeSet<String> {
-    tree.get("services")
-        .and_then(Node::as_map)
-        .into_iter()
-        .flat_map(|m| m.keys().map(str::to_owned))
-        .collect()
+    tree.entries("services").map(|(name, _)| name.to_string()).collect()
 }

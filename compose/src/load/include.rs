@@ -22,8 +22,7 @@ impl Loader<'_> {
         let Some(include) = tree.as_map_mut().and_then(|m| m.shift_remove("include")) else {
             return tree;
         };
-        let root = KeyPath::ROOT;
-        let key = root.key("include");
+        let key = KeyPath::ROOT.key("include");
         let mut whole = empty_map(include.node.span);
         for (index, item) in include.node.items().iter().enumerate() {
             if let Some(other) = self.included(item, &key.index(index), path, place) {
@@ -107,7 +106,7 @@ impl Loader<'_> {
             let Some(theirs) = other.shift_remove(section) else { continue };
             match map.get_mut(section) {
                 None => {
-                    map.insert(section.to_owned(), theirs);
+                    map.insert(section.into(), theirs);
                 }
                 Some(ours) => self.join_section(section, ours, theirs),
             }
@@ -129,8 +128,7 @@ impl Loader<'_> {
             if own.node.to_json() == entry.node.to_json() {
                 continue;
             }
-            let root = KeyPath::ROOT;
-            let path = root.key(section);
+            let path = KeyPath::ROOT.key(section);
             self.problems.push(
                 Problem::error(
                     own.key,

@@ -1,45 +1,42 @@
 //! Makes the paths of one file absolute while its base directory is known.
 
+use crate::document::is_external;
 use crate::path::{absolute, is_windows};
 use crate::source::{Sources, Span};
-use crate::yaml::{Map, Node, Value};
+use crate::yaml::{Node, Value};
 
 /// Resolves every path below `tree` that names something on this machine or on the nodes.
 pub(super) fn resolve(tree: &mut Node, dir: &str, home: Option<&str>) {
-    let Some(file) = tree.as_map_mut() else { return };
     for section in ["secrets", "configs"] {
-        for thing in things(file, section) {
-            if thing.get("external").and_then(Node::as_bool) != Some(true) {
+        for thing in things(tree, section) {
+            if !is_external(thing) {
                 set(thing, "file", dir, home);
             }
         }
     }
-    for service in things(file, "services") {
-        let Some(map) = service.as_map_mut() else { continue };
-        for item in items(map, "volumes") {
+    for service in things(tree, "services") {
+        for item in items(service, "volumes") {
             if item.str("type") == Some("bind") {
                 set(item, "source", dir, home);
             }
         }
-        for item in items(map, "env_file") {
+        for item in items(service, "env_file") {
             set(item, "path", dir, home);
         }
-        for item in items(map, "label_file") {
+        for item in items(service, "label_file") {
             one(item, dir, home);
         }
-        for item in items(map, "security_opt") {
+        for item in items(service, "security_opt") {
             profile(item, dir, home);
         }
-        if let Some(entry) = map.get_mut("extends") {
-            set(&mut entry.node, "file", dir, home);
+        if let Some(extends) = service.get_mut("extends") {
+            set(extends, "file", dir, home);
         }
     }
-    for item in items(file, "include") {
-        if let Some(map) = item.as_map_mut() {
-            for key in ["path", "env_file"] {
-                for path in items(map, key) {
-                    one(path, dir, home);
-                }
+    for item in items(tree, "include") {
+        for key in ["path", "env_file"] {
+            for path in items(item, key) {
+                one(path, dir, home);
             }
         }
         set(item, "project_directory", dir, home);
@@ -48,13 +45,11 @@ pub(super) fn resolve(tree: &mut Node, dir: &str, home: Option<&str>) {
 
 /// The sources of bind mounts that depend on the checkout: `./data`, and `$PWD/data` too.
 pub(super) fn relative_sources(tree: &Node, sources: &Sources) -> Vec<Span> {
-    let services = tree.get("services").and_then(Node::as_map).into_iter().flatten();
+    let services = tree.entries("services");
     let mounts = services.filter_map(|(_, it)| it.node.get("volumes")).flat_map(Node::items);
     let binds = mounts.filter(|it| it.str("type") == Some("bind"));
     let is_relative = |node: &&Node| {
-        let Span { source, start, end } = node.span;
-        let written = sources.get(source).and_then(|it| it.text.get(start as usize..end as usize));
-        let written = written.unwrap_or_default().trim_start_matches(['"', '\'']);
+        let written = sources.text(node.span).trim_start_matches(['"', '\'']);
         node.as_str().is_some_and(|it| !it.starts_with(['/', '~']))
             || ["$PWD/", "$PWD:", "${PWD}", "${PWD:", "${PWD-"]
                 .iter()
@@ -63,26 +58,20 @@ pub(super) fn relative_sources(tree: &Node, sources: &Sources) -> Vec<Span> {
     binds.filter_map(|it| it.get("source")).filter(is_relative).map(|it| it.span).collect()
 }
 
-fn things<'n>(file: &'n mut Map, section: &str) -> impl Iterator<Item = &'n mut Node> {
-    file.get_mut(section)
-        .and_then(|e| e.node.as_map_mut())
-        .into_iter()
-        .flat_map(|map| map.values_mut().map(|e| &mut e.node))
+fn things<'n>(file: &'n mut Node, section: &str) -> impl Iterator<Item = &'n mut Node> {
+    file.map_mut(section).into_iter().flatten().map(|(_, entry)| &mut entry.node)
 }
 
-fn items<'n>(map: &'n mut Map, key: &str) -> impl Iterator<Item = &'n mut Node> {
-    map.get_mut(key)
-        .and_then(|e| match &mut e.node.value {
-            Value::List(items) => Some(items),
-            _ => None,
-        })
-        .into_iter()
-        .flatten()
+fn items<'n>(node: &'n mut Node, key: &str) -> &'n mut [Node] {
+    match node.get_mut(key).map(|it| &mut it.value) {
+        Some(Value::List(items)) => items,
+        _ => &mut [],
+    }
 }
 
 fn set(node: &mut Node, key: &str, dir: &str, home: Option<&str>) {
-    if let Some(entry) = node.as_map_mut().and_then(|m| m.get_mut(key)) {
-        one(&mut entry.node, dir, home);
+    if let Some(path) = node.get_mut(key) {
+        one(path, dir, home);
     }
 }
 

@@ -16,10 +16,8 @@ pub(super) fn active(input: &Input<'_>, variables: &BTreeMap<String, String>) ->
 
 /// Leaves out the services of other profiles, with a note; and the dependencies on them.
 pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut Vec<Problem>) {
-    let services = tree.as_map_mut().and_then(|m| m.get_mut("services"));
-    let Some(services) = services.and_then(|e| e.node.as_map_mut()) else { return };
-    let path = KeyPath::ROOT;
-    let path = path.key("services");
+    let Some(services) = tree.map_mut("services") else { return };
+    let path = KeyPath::ROOT.key("services");
     let mut left_out = BTreeSet::new();
     services.retain(|name, entry| {
         let profiles = entry.node.strings("profiles");
@@ -44,7 +42,7 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
     for (name, entry) in services.iter_mut() {
         let Some(map) = entry.node.as_map_mut() else { continue };
         map.shift_remove("profiles");
-        let Some(dependencies) = map.get_mut("depends_on").and_then(|e| e.node.as_map_mut()) else {
+        let Some(dependencies) = entry.node.map_mut("depends_on") else {
             continue;
         };
         dependencies.retain(|other, dependency| {

@@ -65,7 +65,7 @@ impl Loader<'_> {
     /// Gives the deployed builds to the services that still ask for them.
     pub(super) fn keep_builds(&mut self, file: &mut Node) {
         let Some(deployed) = self.deployed else { return };
-        let Some(services) = section_mut(file, "services") else { return };
+        let Some(services) = file.map_mut("services") else { return };
         let builds = &deployed.source.builds;
         let built: BTreeSet<String> = services
             .values()
@@ -124,7 +124,7 @@ impl Loader<'_> {
                 self.record.source.origins.insert(id, origin.to_owned());
             }
             for (key, name) in kept {
-                let entry = section_mut(file, section).and_then(|it| it.get_mut(key.as_str()));
+                let entry = file.map_mut(section).and_then(|it| it.get_mut(key.as_str()));
                 let Some(entry) = entry else { continue };
                 let span = entry.key;
                 let Some(map) = entry.node.as_map_mut() else { continue };
@@ -221,7 +221,7 @@ impl Loader<'_> {
             }
         }
         for (_, service) in entries(file, "services") {
-            let mounts = service.get("volumes").into_iter().flat_map(Node::items);
+            let mounts = service.list("volumes").iter();
             let binds = mounts.filter(|mount| mount.str("type") == Some("bind"));
             let paths = binds.filter_map(|mount| mount.str("source")).map(|it| absolute("/", it));
             source.filled_mounts.extend(paths.filter(|path| self.reader.has_content(path)));
@@ -313,14 +313,9 @@ fn variable_of<'a>(service: &'a ServiceSpec, name: &str) -> Option<&'a str> {
 }
 
 fn entries<'a>(file: &'a Node, section: &'a str) -> impl Iterator<Item = (&'a str, &'a Node)> {
-    let map = file.get(section).and_then(Node::as_map);
-    map.into_iter().flatten().map(|(key, entry)| (key.as_str(), &entry.node))
-}
-
-fn section_mut<'a>(file: &'a mut Node, section: &str) -> Option<&'a mut Map> {
-    file.as_map_mut()?.get_mut(section)?.node.as_map_mut()
+    file.entries(section).map(|(key, entry)| (key.as_str(), &entry.node))
 }
 
 fn set(map: &mut Map, key: &str, text: &str, span: Span) {
-    map.insert(key.to_owned(), MapEntry { key: span, node: Node::text(text, span) });
+    map.insert(key.into(), MapEntry { key: span, node: Node::text(text, span) });
 }

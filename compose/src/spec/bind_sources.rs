@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::archive::{self, Archive, MAX_BYTES};
 use model::spec::{BindSource, BindUse, CopyPolicy, Project};
 
-use super::{SpecSource, flag, string};
+use super::{SpecSource, string};
 use crate::input::ReadError;
 use crate::problem::{Problem, Severity};
 use crate::source::Span;
@@ -27,7 +27,7 @@ pub(crate) fn collect(
     problems: &mut Vec<Problem>,
 ) -> Vec<BindSource> {
     let binds = binds(input);
-    let writable = binds.iter().filter(|bind| !flag(bind.mount, "read_only"));
+    let writable = binds.iter().filter(|bind| !bind.mount.flag("read_only"));
     // A tool that mounts the whole host does not make the project its data.
     let written: BTreeSet<&str> = writable
         .map(|bind| bind.source.as_str())
@@ -36,7 +36,7 @@ pub(crate) fn collect(
     let mut by_source: BTreeMap<&str, Vec<(&Bind<'_>, CopyPolicy)>> = BTreeMap::new();
     for bind in &binds {
         match policy(input, bind, project, &written) {
-            Some(CopyPolicy::Always) if !flag(bind.mount, "read_only") => problems.push(
+            Some(CopyPolicy::Always) if !bind.mount.flag("read_only") => problems.push(
                 Problem::error(bind.mount.span, &bind.key, "only a read-only mount can be copied")
                     .help("add `read_only: true`, or remove `x-copy`"),
             ),
@@ -82,7 +82,7 @@ pub(crate) fn project(
             targets.insert(string(mount, "target"));
         }
     }
-    let volumes = input.section("volumes").into_iter().flatten();
+    let volumes = input.file.entries("volumes");
     let own = volumes.map(|(_, entry)| &entry.node).filter(|it| !super::is_external(it));
     project.named_volumes = own.filter_map(|it| it.str("name")).map(str::to_owned).collect();
     project
@@ -90,7 +90,7 @@ pub(crate) fn project(
 
 fn binds<'a>(input: &'a SpecSource<'_>) -> Vec<Bind<'a>> {
     let mut binds = Vec::new();
-    for (name, entry) in input.section("services").into_iter().flatten() {
+    for (name, entry) in input.file.entries("services") {
         let (name, service) = (name.as_str(), &entry.node);
         let from = service.strings("volumes_from");
         let others = from.iter().filter_map(|from| from.split(':').next());
@@ -124,7 +124,7 @@ fn policy(
     if let Some(copy) = mount.get("x-copy").and_then(Node::as_bool) {
         return Some(if copy { CopyPolicy::Always } else { CopyPolicy::Never });
     }
-    let is_output = !flag(mount, "read_only") && written.contains(source.as_str());
+    let is_output = !mount.flag("read_only") && written.contains(source.as_str());
     if project == "/" || !(contains(project, source) || is_output) {
         return None;
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::spec::{ContainerSpec, DnsConfig, HealthConfig, Privileges, Ulimit};
 use serde_json::json;
 
-use super::{SpecSource, engine, files, flag, int, mounts, nanos, probes, string, text_map};
+use super::{SpecSource, engine, files, int, mounts, nanos, probes, string, text_map};
 use crate::path::KeyPath;
 use crate::problem::Problem;
 use crate::quantity::image;
@@ -37,9 +37,9 @@ pub(super) fn container(
         privileges: Some(privileges(service)),
         init: service.get("init").and_then(Node::as_bool),
         stop_signal: string(service, "stop_signal"),
-        tty: flag(service, "tty"),
-        open_stdin: flag(service, "stdin_open"),
-        read_only: flag(service, "read_only"),
+        tty: service.flag("tty"),
+        open_stdin: service.flag("stdin_open"),
+        read_only: service.flag("read_only"),
         mounts: mounts::mounts(source, service),
         stop_grace_period: nanos(service, "stop_grace_period"),
         healthcheck: service.get("healthcheck").map(health),
@@ -60,9 +60,8 @@ pub(super) fn container(
 
 /// `environment` as `NAME=value`, sorted; `NAME` alone where it has no value.
 pub(super) fn variables(node: &Node) -> Vec<String> {
-    let Some(map) = node.get("environment").and_then(Node::as_map) else { return Vec::new() };
-    let mut out: Vec<String> = map
-        .iter()
+    let mut out: Vec<String> = node
+        .entries("environment")
         .map(|(name, entry)| match entry.node.as_str() {
             Some(value) => [name.as_str(), "=", value].concat(),
             None => name.to_string(),
@@ -84,7 +83,7 @@ fn privileges(service: &Node) -> Privileges {
 }
 
 fn health(node: &Node) -> HealthConfig {
-    if flag(node, "disable") {
+    if node.flag("disable") {
         return HealthConfig { test: vec!["NONE".to_owned()], ..HealthConfig::default() };
     }
     HealthConfig {
@@ -136,10 +135,7 @@ fn capability(text: &str) -> String {
 
 fn ulimits(service: &Node) -> Vec<Ulimit> {
     let mut out: Vec<Ulimit> = service
-        .get("ulimits")
-        .and_then(Node::as_map)
-        .into_iter()
-        .flatten()
+        .entries("ulimits")
         .map(|(name, entry)| {
             let one = entry.node.as_int();
             Ulimit {

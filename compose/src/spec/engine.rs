@@ -3,7 +3,7 @@
 use model::spec::{DeviceMapping, DeviceRequest, EngineOptions, Extra, Hook};
 use serde_json::{Value as Json, json};
 
-use super::{SpecSource, bytes, flag, int, string, text_map};
+use super::{SpecSource, bytes, int, string, text_map};
 use crate::path::KeyPath;
 use crate::problem::Problem;
 use crate::schema::service::SERVICE_SHAPE;
@@ -22,7 +22,7 @@ pub(super) fn engine(
             || key == "networks" && has_own_address(service)
     };
     let on_gpus = || service.get("deploy").is_some_and(|d| d.get("resources").is_some());
-    if !service.as_map()?.keys().any(asks) && !on_gpus() {
+    if !service.as_map()?.keys().any(|key| asks(key)) && !on_gpus() {
         return None;
     }
     let (of_cdi, of_host): (Vec<String>, Vec<String>) =
@@ -36,7 +36,7 @@ pub(super) fn engine(
         });
     }
     let options = EngineOptions {
-        privileged: flag(service, "privileged"),
+        privileged: service.flag("privileged"),
         pull_policy: string(service, "pull_policy"),
         platform: string(service, "platform"),
         domainname: string(service, "domainname"),
@@ -81,8 +81,7 @@ pub(super) fn engine(
 
 /// True when a network is joined with a MAC address.
 fn has_own_address(service: &Node) -> bool {
-    let networks = service.get("networks").and_then(Node::as_map).into_iter().flatten();
-    networks.into_iter().any(|(_, use_)| use_.node.get("mac_address").is_some())
+    service.entries("networks").any(|(_, use_)| use_.node.get("mac_address").is_some())
 }
 
 /// A mode that is not another container's, which may be on another node.
@@ -111,7 +110,7 @@ fn security(
     problems: &mut Vec<Problem>,
 ) -> Vec<String> {
     let key = path.key("security_opt");
-    let items = service.get("security_opt").map(Node::items).unwrap_or_default();
+    let items = service.list("security_opt");
     let mut out = Vec::new();
     for (index, item) in items.iter().enumerate() {
         let Some(text) = item.as_str() else { continue };
@@ -148,13 +147,8 @@ fn is_cdi(device: &str) -> bool {
 
 /// The service's own, else the one of its only network.
 fn mac_address(service: &Node) -> String {
-    if let Some(own) = service.str("mac_address") {
-        return own.to_owned();
-    }
-    let Some(networks) = service.get("networks").and_then(Node::as_map) else {
-        return String::new();
-    };
-    networks.iter().find_map(|(_, e)| e.node.str("mac_address")).unwrap_or("").to_owned()
+    let of_network = || service.entries("networks").find_map(|(_, e)| e.node.str("mac_address"));
+    service.str("mac_address").or_else(of_network).unwrap_or("").to_owned()
 }
 
 fn network_mode(service: &Node) -> String {
@@ -191,12 +185,9 @@ fn device(text: &str) -> DeviceMapping {
 
 /// `gpus`, and `deploy.resources.reservations.devices`.
 fn requests(service: &Node) -> Vec<DeviceRequest> {
-    let gpus = service.get("gpus").map(Node::items).unwrap_or_default();
-    let devices = service
-        .get("deploy")
-        .and_then(|d| d.get("resources")?.get("reservations")?.get("devices"))
-        .map(Node::items)
-        .unwrap_or_default();
+    let gpus = service.list("gpus");
+    let reserved = service.get("deploy").and_then(|d| d.get("resources")?.get("reservations"));
+    let devices = reserved.map_or(&[][..], |it| it.list("devices"));
     let gpus = gpus.iter().map(|n| {
         let mut request = request(n);
         if let Some(set) = request.capabilities.first_mut()
@@ -243,9 +234,7 @@ fn blkio(node: &Node) -> Extra {
         ("weight_device", "BlkioWeightDevice", "weight"),
     ] {
         let items: Vec<Json> = node
-            .get(key)
-            .map(Node::items)
-            .unwrap_or_default()
+            .list(key)
             .iter()
             .map(|n| {
                 let name = if value == "rate" { "Rate" } else { "Weight" };
@@ -261,14 +250,12 @@ fn blkio(node: &Node) -> Extra {
 
 fn hooks(service: &Node, key: &str) -> Vec<Hook> {
     service
-        .get(key)
-        .map(Node::items)
-        .unwrap_or_default()
+        .list(key)
         .iter()
         .map(|n| Hook {
             command: n.strings("command"),
             user: string(n, "user"),
-            privileged: flag(n, "privileged"),
+            privileged: n.flag("privileged"),
             working_dir: string(n, "working_dir"),
             env: super::container::variables(n),
         })

@@ -19,7 +19,7 @@ struct LabelSource<'a> {
 
 pub(super) fn is_used(service: &Node) -> bool {
     let Some(deploy) = service.get("deploy") else { return false };
-    let mut labels = deploy.get("labels").and_then(Node::as_map).into_iter().flatten();
+    let mut labels = deploy.entries("labels");
     service_labels().any(|it| deploy.get(it.field.name).is_some())
         || labels
             .any(|(name, _)| name.starts_with("swarmctl.") || name.starts_with("swarm.cronjob."))

@@ -32,7 +32,7 @@ pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
             content(source, "secrets", key, entry, MAX_SECRET_BYTES, problems)
         };
         let mut labels = source.labels(Some(entry));
-        if super::flag(entry, "x-certificate") {
+        if entry.flag("x-certificate") {
             labels.insert(model::routing::CERTIFICATE_LABEL.to_owned(), "true".to_owned());
         }
         out.secrets.push(SecretSpec {
@@ -68,9 +68,8 @@ pub(super) fn configs(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
 
 fn sorted<'a>(source: &'a SpecSource<'_>, section: &str) -> Vec<(&'a Text, &'a Node)> {
     let mut all: Vec<_> = source
-        .section(section)
-        .into_iter()
-        .flatten()
+        .file
+        .entries(section)
         .map(|(key, entry)| (key, &entry.node))
         .filter(|(_, node)| node.as_map().is_some())
         .collect();
@@ -93,8 +92,7 @@ fn content(
     max: usize,
     problems: &mut Vec<Problem>,
 ) -> String {
-    let path = KeyPath::ROOT;
-    let path = path.key(section);
+    let path = KeyPath::ROOT.key(section);
     let path = path.key(key);
     let data = if let Some(file) = node.get("file").filter(|f| !f.is_empty()) {
         let name = file.as_str().unwrap_or("");
@@ -155,9 +153,7 @@ fn content(
 /// The secrets that a service uses, by name.
 pub(super) fn secret_references(source: &SpecSource<'_>, service: &Node) -> Vec<SecretReference> {
     let mut out: Vec<SecretReference> = service
-        .get("secrets")
-        .map(Node::items)
-        .unwrap_or_default()
+        .list("secrets")
         .iter()
         .filter(|n| n.as_map().is_some())
         .map(|node| SecretReference {
@@ -173,9 +169,7 @@ pub(super) fn secret_references(source: &SpecSource<'_>, service: &Node) -> Vec<
 /// The configs that a service uses, by name; one for its credential spec among them.
 pub(super) fn config_references(source: &SpecSource<'_>, service: &Node) -> Vec<ConfigReference> {
     let mut out: Vec<ConfigReference> = service
-        .get("configs")
-        .map(Node::items)
-        .unwrap_or_default()
+        .list("configs")
         .iter()
         .filter(|n| n.as_map().is_some())
         .map(|node| ConfigReference {

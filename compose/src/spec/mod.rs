@@ -123,8 +123,7 @@ fn services(
     problems: &mut Vec<Problem>,
 ) {
     if let Some(services) = source.section("services") {
-        let path = KeyPath::ROOT;
-        let path = path.key("services");
+        let path = KeyPath::ROOT.key("services");
         let mut sorted: Vec<(&Text, &Node)> = services.iter().map(|(k, e)| (k, &e.node)).collect();
         sorted.sort_unstable_by_key(|(name, _)| *name);
         out.services.reserve(sorted.len());
@@ -162,21 +161,13 @@ pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -
 
 /// The mapping of strings under `key`.
 fn text_map(node: &Node, key: &str) -> Labels {
-    let Some(map) = node.get(key).and_then(Node::as_map) else { return Labels::new() };
-    let mut out = Labels::new();
-    for (key, entry) in map {
-        out.insert(key.to_string(), entry.node.scalar_text().unwrap_or_default());
-    }
-    out
+    let text = |node: &Node| node.scalar_text().unwrap_or_default();
+    node.entries(key).map(|(key, entry)| (key.to_string(), text(&entry.node))).collect()
 }
 
 /// The string under `key`, empty when there is none.
 fn string(node: &Node, key: &str) -> String {
     node.str(key).unwrap_or("").to_owned()
-}
-
-fn flag(node: &Node, key: &str) -> bool {
-    node.get(key).and_then(Node::as_bool) == Some(true)
 }
 
 fn int(node: &Node, key: &str) -> Option<i64> {

@@ -7,7 +7,7 @@ use model::spec::{
 };
 use serde_json::json;
 
-use super::{SpecSource, flag, is_external, string, text_map};
+use super::{SpecSource, is_external, string, text_map};
 use crate::yaml::{Map, Node};
 
 /// The mounts of a service, in the order of the file; those of `volumes_from` follow.
@@ -26,7 +26,7 @@ pub(super) fn mounts(source: &SpecSource<'_>, service: &Node) -> Vec<Mount> {
             }
         }
     }
-    if flag(service, "use_api_socket") {
+    if service.flag("use_api_socket") {
         const SOCKET: &str = "/var/run/docker.sock";
         if out.iter().all(|m| m.target != SOCKET) {
             out.push(Mount {
@@ -64,9 +64,8 @@ pub(super) fn exclusive_labels(source: &SpecSource<'_>, service: &Node) -> Label
 /// Names of the volumes in use that must exist before.
 pub(super) fn external(source: &SpecSource<'_>) -> Vec<String> {
     let mut out: Vec<String> = source
-        .section("volumes")
-        .into_iter()
-        .flatten()
+        .file
+        .entries("volumes")
         .filter(|(_, e)| is_external(&e.node))
         .map(|(key, _)| source.full_name("volumes", key))
         .collect();
@@ -76,9 +75,7 @@ pub(super) fn external(source: &SpecSource<'_>) -> Vec<String> {
 
 fn own(source: &SpecSource<'_>, service: &Node) -> Vec<Mount> {
     service
-        .get("volumes")
-        .map(Node::items)
-        .unwrap_or_default()
+        .list("volumes")
         .iter()
         .filter(|n| n.as_map().is_some())
         .map(|node| mount(source, node))
@@ -91,7 +88,7 @@ fn mount(source: &SpecSource<'_>, node: &Node) -> Mount {
         r#type: kind.to_owned(),
         source: string(node, "source"),
         target: string(node, "target"),
-        read_only: flag(node, "read_only"),
+        read_only: node.flag("read_only"),
         consistency: string(node, "consistency"),
         ..Mount::default()
     };
@@ -129,7 +126,7 @@ fn volume(source: &SpecSource<'_>, node: &Node, mut base: Mount) -> Mount {
     base.source = source.full_name("volumes", &key);
     let mut options = VolumeOptions::default();
     if let Some(given) = node.get("volume") {
-        options.no_copy = flag(given, "nocopy");
+        options.no_copy = given.flag("nocopy");
         options.subpath = string(given, "subpath");
     }
     if !definition.is_some_and(is_external) {
@@ -174,8 +171,8 @@ fn bind(node: &Node) -> BindOptions {
     BindOptions {
         propagation: string(node, "propagation"),
         non_recursive: recursive == "disabled",
-        create_mountpoint: flag(node, "create_host_path"),
-        if_new: flag(node, "create_host_path") && node.as_map().is_some_and(is_implied),
+        create_mountpoint: node.flag("create_host_path"),
+        if_new: node.flag("create_host_path") && node.as_map().is_some_and(is_implied),
         extra,
     }
 }

@@ -51,9 +51,8 @@ struct ServiceLink<'a> {
 
 impl<'a> ServiceAliases<'a> {
     pub(crate) fn of(file: &'a Node) -> ServiceAliases<'a> {
-        let services = file.get("services").and_then(Node::as_map);
         let services: BTreeMap<&str, &Node> =
-            services.into_iter().flatten().map(|(name, e)| (name.as_str(), &e.node)).collect();
+            file.entries("services").map(|(name, e)| (name.as_str(), &e.node)).collect();
         let links: Vec<ServiceLink<'_>> =
             services.iter().flat_map(|(service, node)| links_of(service, node)).collect();
         let containers: Vec<(&str, &str)> = services
@@ -138,7 +137,7 @@ impl<'a> ServiceAliases<'a> {
 }
 
 fn links_of<'a>(service: &'a str, node: &'a Node) -> impl Iterator<Item = ServiceLink<'a>> {
-    let items = node.get("links").map(Node::items).unwrap_or_default();
+    let items = node.list("links");
     items.iter().enumerate().filter_map(move |(index, item)| {
         let text = item.as_str()?;
         let (target, alias) = text.split_once(':').unwrap_or((text, text));

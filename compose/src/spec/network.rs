@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use model::spec::{Ipam, IpamConfig, NetworkAttachmentConfig, NetworkSpec};
 
 use super::names::ServiceAliases;
-use super::{SpecSource, Specs, flag, is_external, string, text_map};
-use crate::yaml::{Map, Node};
+use super::{SpecSource, Specs, is_external, string, text_map};
+use crate::yaml::{Map, Node, Text};
 
 /// The network of services that name none.
 pub(super) const DEFAULT: &str = "default";
@@ -14,7 +14,7 @@ pub(super) const DEFAULT: &str = "default";
 /// Requests for every network in use that is the stack's own.
 pub(super) fn networks(source: &SpecSource<'_>, out: &mut Specs) {
     let mut used = BTreeSet::new();
-    for (_, entry) in source.section("services").into_iter().flatten() {
+    for (_, entry) in source.file.entries("services") {
         used.extend(keys_of(&entry.node));
     }
     for key in used {
@@ -36,7 +36,7 @@ pub(super) fn keys_of(service: &Node) -> impl Iterator<Item = &str> {
     let joins = service.as_map().is_some() && !has_own_mode(service);
     let named = service.get("networks").and_then(Node::as_map).filter(|_| joins);
     let none_named = joins && named.is_none_or(Map::is_empty);
-    let keys = named.into_iter().flat_map(|map| map.keys());
+    let keys = named.into_iter().flat_map(|map| map.keys().map(Text::as_str));
     keys.chain(none_named.then_some(DEFAULT))
 }
 
@@ -59,8 +59,8 @@ fn network(source: &SpecSource<'_>, name: String, definition: Option<&Node>) -> 
         enable_ipv4: node.get("enable_ipv4").and_then(Node::as_bool),
         enable_ipv6: node.get("enable_ipv6").and_then(Node::as_bool),
         ipam: node.get("ipam").and_then(ipam),
-        internal: flag(node, "internal"),
-        attachable: flag(node, "attachable"),
+        internal: node.flag("internal"),
+        attachable: node.flag("attachable"),
         options: text_map(node, "driver_opts"),
         labels: source.labels(definition),
         ..NetworkSpec::default()
@@ -69,8 +69,7 @@ fn network(source: &SpecSource<'_>, name: String, definition: Option<&Node>) -> 
 
 fn ipam(node: &Node) -> Option<Ipam> {
     let driver = string(node, "driver");
-    let config: Vec<IpamConfig> =
-        node.get("config").map(|c| c.items().iter().map(pool).collect()).unwrap_or_default();
+    let config: Vec<IpamConfig> = node.list("config").iter().map(pool).collect();
     let options = text_map(node, "options");
     (!driver.is_empty() || !config.is_empty() || !options.is_empty()).then(|| Ipam {
         driver,

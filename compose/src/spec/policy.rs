@@ -7,7 +7,7 @@ use model::spec::{
     ReplicatedJob, RestartPolicy, ServiceMode, SpreadOver, UpdateConfig,
 };
 
-use super::{SpecSource, count, flag, nanos, string};
+use super::{SpecSource, count, nanos, string};
 use crate::document::is_kept;
 use crate::yaml::Node;
 
@@ -42,10 +42,7 @@ pub(super) struct OneShots<'a> {
 
 impl<'a> OneShots<'a> {
     pub(super) fn of(file: &'a Node) -> OneShots<'a> {
-        let services = || {
-            let services = file.get("services").and_then(Node::as_map);
-            services.into_iter().flatten().map(|(_, entry)| &entry.node)
-        };
+        let services = || file.entries("services").map(|(_, entry)| &entry.node);
         let awaited_with = |condition: &str| -> BTreeSet<&'a str> {
             let dependencies = services().filter_map(|s| s.get("depends_on")?.as_map()).flatten();
             dependencies
@@ -71,7 +68,7 @@ impl<'a> OneShots<'a> {
     fn is_server(&self, name: &str, service: &Node) -> bool {
         let has = |key: &str| is_kept(service, key);
         let has_check = service.get("healthcheck").is_some_and(|check| {
-            !flag(check, "disable")
+            !check.flag("disable")
                 && check.strings("test").first().is_some_and(|word| word != "NONE")
         });
         // Set-up scripts have health checks too, or inherit the keys of their server.
@@ -146,10 +143,8 @@ pub(super) fn update(deploy: Option<&Node>, key: &str) -> Option<UpdateConfig> {
 pub(super) fn placement(service: &Node) -> Placement {
     let node = service.get("deploy").and_then(|d| d.get("placement"));
     let preferences = node
-        .and_then(|n| n.get("preferences"))
-        .map(Node::items)
-        .unwrap_or_default()
         .iter()
+        .flat_map(|n| n.list("preferences"))
         .map(|p| PlacementPreference {
             spread: Some(SpreadOver { spread_descriptor: string(p, "spread") }),
             ..PlacementPreference::default()
@@ -185,10 +180,7 @@ fn platform(text: &str) -> Platform {
 /// `depends_on`, by the other services' full names. Those that the stack does not have are left out.
 pub(super) fn dependencies(source: &SpecSource<'_>, service: &Node) -> Vec<Dependency> {
     let mut out: Vec<Dependency> = service
-        .get("depends_on")
-        .and_then(Node::as_map)
-        .into_iter()
-        .flatten()
+        .entries("depends_on")
         .filter(|(key, _)| source.definition("services", key).is_some())
         .map(|(key, entry)| Dependency {
             service: source.scoped(key),
@@ -199,7 +191,7 @@ pub(super) fn dependencies(source: &SpecSource<'_>, service: &Node) -> Vec<Depen
                 }
                 _ => DependencyCondition::Started,
             },
-            restart: flag(&entry.node, "restart"),
+            restart: entry.node.flag("restart"),
             optional: entry.node.get("required").and_then(Node::as_bool) == Some(false),
         })
         .collect();

@@ -9,7 +9,7 @@ use crate::yaml::Node;
 
 /// How the service is reached from outside.
 pub(super) fn endpoint(node: &Node) -> EndpointSpec {
-    let items = node.get("ports").map(Node::items).unwrap_or_default();
+    let items = node.list("ports");
     let mut ports: Vec<PortConfig> =
         items.iter().filter(|item| item.as_map().is_some()).map(port).collect();
     ports.sort_by_key(|p| p.published_port);

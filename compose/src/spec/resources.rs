@@ -18,48 +18,24 @@ pub(super) fn resources(service: &Node) -> ResourceRequirements {
 }
 
 fn limits(service: &Node, node: Option<&Node>) -> Option<Limits> {
-    let given = node.map(|n| Limits {
-        nano_cpus: nano_cpus(n).unwrap_or(0),
-        memory_bytes: bytes(n, "memory").unwrap_or(0),
-        pids: int(n, "pids").unwrap_or(0),
-        ..Limits::default()
-    });
-    let own = Limits {
-        nano_cpus: nano_cpus(service).unwrap_or(0),
-        memory_bytes: bytes(service, "mem_limit").unwrap_or(0),
-        pids: int(service, "pids_limit").unwrap_or(0),
+    let limits = Limits {
+        nano_cpus: or(node.and_then(nano_cpus), nano_cpus(service)),
+        memory_bytes: or(node.and_then(|n| bytes(n, "memory")), bytes(service, "mem_limit")),
+        pids: or(node.and_then(|n| int(n, "pids")), int(service, "pids_limit")),
         ..Limits::default()
     };
-    if own == Limits::default() {
-        return given;
-    }
-    let given = given.unwrap_or_default();
-    Some(Limits {
-        nano_cpus: or(given.nano_cpus, own.nano_cpus),
-        memory_bytes: or(given.memory_bytes, own.memory_bytes),
-        pids: or(given.pids, own.pids),
-        ..Limits::default()
-    })
+    (node.is_some() || limits != Limits::default()).then_some(limits)
 }
 
 fn reservations(service: &Node, node: Option<&Node>) -> Option<Resources> {
-    let own = bytes(service, "mem_reservation").unwrap_or(0);
-    if node.is_none() && own == 0 {
-        return None;
-    }
-    let generic = node
-        .and_then(|n| n.get("generic_resources"))
-        .map(Node::items)
-        .unwrap_or_default()
-        .iter()
-        .map(generic)
-        .collect();
-    Some(Resources {
+    let generic = node.iter().flat_map(|n| n.list("generic_resources")).map(generic).collect();
+    let reserved = Resources {
         nano_cpus: node.and_then(nano_cpus).unwrap_or(0),
-        memory_bytes: or(node.and_then(|n| bytes(n, "memory")).unwrap_or(0), own),
+        memory_bytes: or(node.and_then(|n| bytes(n, "memory")), bytes(service, "mem_reservation")),
         generic_resources: generic,
         ..Resources::default()
-    })
+    };
+    (node.is_some() || reserved != Resources::default()).then_some(reserved)
 }
 
 fn generic(node: &Node) -> GenericResource {
@@ -76,6 +52,6 @@ fn nano_cpus(node: &Node) -> Option<i64> {
     cpus::parse(node.str("cpus")?).ok()
 }
 
-fn or(first: i64, second: i64) -> i64 {
-    if first == 0 { second } else { first }
+fn or(first: Option<i64>, second: Option<i64>) -> i64 {
+    first.filter(|it| *it != 0).or(second).unwrap_or(0)
 }

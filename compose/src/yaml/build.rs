@@ -223,7 +223,7 @@ impl<'t, 'p> Builder<'t, 'p> {
                             (&mut there.node.value, first.node.value)
                         {
                             for (key, entry) in first {
-                                all.get_or_insert_with(&key, || entry);
+                                all.entry(key).or_insert(entry);
                             }
                         }
                         twice = Some(name);
@@ -289,7 +289,7 @@ impl<'t, 'p> Builder<'t, 'p> {
                 continue;
             };
             for (key, entry) in other {
-                map.get_or_insert_with(&key, || entry);
+                map.entry(key).or_insert(entry);
             }
         }
         Ok(())

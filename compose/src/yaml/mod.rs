@@ -6,17 +6,18 @@
 mod build;
 pub mod emit;
 pub mod encoding;
-mod map;
 pub mod parse;
 mod recover;
 mod repair;
 pub mod scalar;
 
-pub use map::Map;
 /// A string in the tree. Nearly all are short and stored inline, without an allocation.
 pub use smol_str::SmolStr as Text;
 
 use crate::source::Span;
+
+/// A mapping in source order. Equal when the same keys have the same entries, in whatever order.
+pub type Map = indexmap::IndexMap<Text, MapEntry>;
 
 /// A value and its place.
 #[derive(Clone, Debug, PartialEq)]
@@ -137,9 +138,35 @@ impl Node {
     /// The strings of the list `key`.
     #[must_use]
     pub fn strings(&self, key: &str) -> Vec<String> {
-        self.get(key)
-            .map(|n| n.items().iter().filter_map(|i| i.as_str().map(str::to_owned)).collect())
-            .unwrap_or_default()
+        self.list(key).iter().filter_map(Node::as_str).map(str::to_owned).collect()
+    }
+
+    /// The items of the list under this key; none if there is no list.
+    #[must_use]
+    pub fn list(&self, key: &str) -> &[Node] {
+        self.get(key).map_or(&[], Node::items)
+    }
+
+    /// The entries of the mapping under this key; none if there is no mapping.
+    #[must_use]
+    pub fn entries(&self, key: &str) -> indexmap::map::Iter<'_, Text, MapEntry> {
+        self.get(key).and_then(Node::as_map).map(Map::iter).unwrap_or_default()
+    }
+
+    /// Whether the value under this key is `true`.
+    #[must_use]
+    pub fn flag(&self, key: &str) -> bool {
+        self.get(key).and_then(Node::as_bool) == Some(true)
+    }
+
+    /// The value under this key, even if it is null.
+    pub fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
+        Some(&mut self.as_map_mut()?.get_mut(key)?.node)
+    }
+
+    /// The mapping under this key.
+    pub fn map_mut(&mut self, key: &str) -> Option<&mut Map> {
+        self.get_mut(key)?.as_map_mut()
     }
 
     /// True when nothing is in it: null, empty text, list or mapping.
