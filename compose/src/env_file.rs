@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::interpolate::template::{Lookup, substitute};
-use crate::problem::{Problem, Severity};
+use crate::problem::Problem;
 use crate::source::{SourceId, Span, to_u32};
 
 /// The two forms of such a file.
@@ -32,10 +32,8 @@ pub fn parse(
     if let Some(at) = text.trim_end().find('\r').filter(|_| !text.trim_end().contains('\n')) {
         let span = Span { source, start: 0, end: to_u32(at) };
         let message = "lines end with CR alone, so the file is read as one line";
-        problems.push(
-            Problem::new(Severity::Warning, span, "", message)
-                .help("save it with LF or CRLF line ends"),
-        );
+        problems
+            .push(Problem::warning(span, "", message).help("save it with LF or CRLF line ends"));
     }
     match form {
         Form::Raw => raw(text, source, lookup, problems),
@@ -70,7 +68,7 @@ fn raw(
         let kept = line.split_once('=').and_then(|(_, value)| kept_as_is(value, &is_known));
         if let Some(what) = kept {
             let message = format!("{what} stays in the value as it is written");
-            problems.push(Problem::new(Severity::Warning, span, "", message).help(AS_COMPOSE));
+            problems.push(Problem::warning(span, "", message).help(AS_COMPOSE));
         }
         let (name, value) = match line.split_once('=') {
             Some((name, value)) => (name, Some(value)),
@@ -93,8 +91,7 @@ fn raw(
             // `NAME = value` and `export NAME=value`, as Compose reads them.
             let what = if exported { "the word `export`" } else { "the blank before `=`" };
             problems.push(
-                Problem::new(
-                    Severity::Warning,
+                Problem::warning(
                     span,
                     "",
                     format!("{what} of `{bare}` has no effect and is dropped"),
@@ -296,7 +293,7 @@ impl Dotenv<'_, '_> {
 
     fn error(&mut self, start: usize, message: String) {
         let span = self.span(start);
-        self.problems.push(Problem::new(Severity::Error, span, "", message));
+        self.problems.push(Problem::error(span, "", message));
     }
 
     fn span(&self, start: usize) -> Span {

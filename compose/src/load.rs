@@ -421,8 +421,7 @@ impl Loader<'_> {
             let (start, end) = (to_u32(at), to_u32(at + 1));
             let span = Span { source: id, start, end };
             self.problems.push(
-                Problem::new(
-                    Severity::Warning,
+                Problem::warning(
                     span,
                     "",
                     format!("`{name}` is not UTF-8 and is read as Windows-1252"),
@@ -443,12 +442,8 @@ impl Loader<'_> {
                     ReadError::Other(_) => "it must be a file that can be read".to_owned(),
                 };
                 self.problems.push(
-                    Problem::error(
-                        span,
-                        path.to_string(),
-                        format!("`{name}` cannot be read: {error}"),
-                    )
-                    .help(help),
+                    Problem::error(span, path, format!("`{name}` cannot be read: {error}"))
+                        .help(help),
                 );
                 None
             }
@@ -480,8 +475,4 @@ fn unmark(node: &mut Node) {
 /// An empty mapping at `span`.
 fn empty_map(span: Span) -> Node {
     Node::new(Value::Map(Map::new()), span)
-}
-
-fn warning(span: Span, path: &KeyPath<'_>, message: String) -> Problem {
-    Problem::new(Severity::Warning, span, path.to_string(), message)
 }

@@ -67,8 +67,14 @@ pub struct Problem {
 impl Problem {
     /// An error at `span`.
     #[must_use]
-    pub fn error(span: Span, path: impl Into<String>, message: impl Into<String>) -> Problem {
+    pub fn error(span: Span, path: impl ToString, message: impl Into<String>) -> Problem {
         Problem::new(Severity::Error, span, path, message)
+    }
+
+    /// A warning at this place.
+    #[must_use]
+    pub fn warning(span: Span, path: impl ToString, message: impl Into<String>) -> Problem {
+        Problem::new(Severity::Warning, span, path, message)
     }
 
     /// Any problem at `span`.
@@ -76,14 +82,14 @@ impl Problem {
     pub fn new(
         severity: Severity,
         span: Span,
-        path: impl Into<String>,
+        path: impl ToString,
         message: impl Into<String>,
     ) -> Problem {
         Problem {
             severity,
             span: Some(span),
             location: None,
-            path: path.into(),
+            path: path.to_string(),
             message: message.into(),
             allowed: None,
             help: None,

@@ -46,13 +46,8 @@ impl Canon<'_> {
             let Value::Str(name) = item.value else { continue };
             if let Some(first) = map.get(&name).map(|e: &MapEntry| e.key) {
                 self.problems.push(
-                    Problem::new(
-                        Severity::Warning,
-                        item.span,
-                        path.to_string(),
-                        format!("`{name}` is given twice"),
-                    )
-                    .related(first, "first here"),
+                    Problem::warning(item.span, path, format!("`{name}` is given twice"))
+                        .related(first, "first here"),
                 );
             }
             let node = Node { value: Value::Null, span: item.span, mark: item.mark };
@@ -74,10 +69,9 @@ impl Canon<'_> {
         for option in &short.unknown {
             let known = ["ro", "rw", "nocopy", "z", "Z"].into_iter().chain(volume::PROPAGATIONS);
             self.problems.push(
-                Problem::new(
-                    Severity::Warning,
+                Problem::warning(
                     node.span,
-                    path.to_string(),
+                    path,
                     format!("the mount option `{option}` has no effect"),
                 )
                 .allowed(volume::ALLOWED)
@@ -93,7 +87,7 @@ impl Canon<'_> {
             let message =
                 "a node without this directory refuses the task: absolute paths are not created";
             self.problems.push(
-                Problem::new(Severity::Note, span, path.to_string(), message).help(
+                Problem::new(Severity::Note, span, path, message).help(
                     "to create it: `{type: bind, source: …, target: …, bind: {create_host_path: true}}`",
                 ),
             );
@@ -266,10 +260,9 @@ impl Canon<'_> {
         let small = |part: &str| part.parse::<u8>().is_ok_and(|n| n < 60);
         if small(first) && small(second) && self.sources.text(item.span) == text {
             self.problems.push(
-                Problem::new(
-                    Severity::Warning,
+                Problem::warning(
                     item.span,
-                    path.to_string(),
+                    path,
                     format!("`{text}` is a number to base 60 for some YAML readers"),
                 )
                 .help(format!("quote it: \"{text}\"")),
@@ -284,7 +277,7 @@ impl Canon<'_> {
         } else {
             self.ports_left = 0;
             let message = "too many ports are published".to_owned();
-            self.problems.push(Problem::error(item.span, path.to_string(), message));
+            self.problems.push(Problem::error(item.span, path, message));
         }
         room
     }
@@ -341,7 +334,7 @@ impl Canon<'_> {
                 self.problems.push(
                     Problem::error(
                         name.key,
-                        path.key(key).key("external").to_string(),
+                        path.key(key).key("external"),
                         "`external.name` and `name` are both given",
                     )
                     .related(own.key, "the other name")

@@ -48,7 +48,7 @@ impl Canon<'_> {
         };
         let message = format!("`{key}` has no effect here");
         let path = path.key(key).to_string();
-        self.problems.push(Problem::new(Severity::Warning, entry.key, path, message).help(help));
+        self.problems.push(Problem::warning(entry.key, path, message).help(help));
     }
 
     /// Checks one of our `x-` keys. Returns false, with a warning in place of the errors, if the
@@ -68,7 +68,7 @@ impl Canon<'_> {
             "`{}` is not in swarmctl's format and is ignored: {}",
             field.name, error.message
         );
-        let mut warning = Problem::new(Severity::Warning, entry.key, path.to_string(), message);
+        let mut warning = Problem::warning(entry.key, path, message);
         warning.allowed.clone_from(&error.allowed);
         self.problems.truncate(before);
         self.problems

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use crate::nearest::{did_you_mean, nearest};
 use crate::path::KeyPath;
-use crate::problem::{Missing, Problem, Severity};
+use crate::problem::{Missing, Problem};
 use crate::schema::{Field, Others, Shape, ValueKind, service, top};
 use crate::source::{Sources, Span};
 use crate::yaml::{Map, Mark, Node, Text, Value};
@@ -110,7 +110,7 @@ impl Canon<'_> {
         for key in shape.required {
             if !map.contains_key(*key) {
                 self.problems.push(
-                    Problem::error(span, path.to_string(), format!("`{key}` is missing"))
+                    Problem::error(span, path, format!("`{key}` is missing"))
                         .missing(Missing::Value)
                         .help(format!("add `{key}:`")),
                 );
@@ -148,7 +148,7 @@ impl Canon<'_> {
     fn unknown_key(&mut self, key: &str, span: Span, path: &KeyPath<'_>, shape: &'static Shape) {
         if self.problems.len() > MAX_PROBLEMS_WITH_HINTS {
             let message = format!("unknown key `{key}`");
-            self.problems.push(Problem::error(span, path.key(key).to_string(), message));
+            self.problems.push(Problem::error(span, path.key(key), message));
             return;
         }
         let names = || shape.fields.iter().map(|f| f.name);
@@ -156,7 +156,7 @@ impl Canon<'_> {
         let mut allowed: Vec<&str> = names().collect();
         allowed.sort_unstable();
         self.problems.push(
-            Problem::error(span, path.key(key).to_string(), format!("unknown key `{key}`"))
+            Problem::error(span, path.key(key), format!("unknown key `{key}`"))
                 .allowed(if shape.extensions {
                     format!("{}, x-…", allowed.join(", "))
                 } else {
@@ -185,10 +185,9 @@ impl Canon<'_> {
 
     fn let_through(&mut self, key: &str, span: Span, path: &KeyPath<'_>, shape: &'static Shape) {
         self.problems.push(
-            Problem::new(
-                Severity::Warning,
+            Problem::warning(
                 span,
-                path.key(key).to_string(),
+                path.key(key),
                 format!("the key `{key}` has no effect here and is ignored"),
             )
             .maybe_help(did_you_mean(key, shape.fields.iter().map(|f| f.name))),
@@ -210,7 +209,7 @@ impl Canon<'_> {
             if key.is_empty() || !key.chars().all(fine) {
                 let mut problem = Problem::error(
                     entry.key,
-                    path.key(key).to_string(),
+                    path.key(key),
                     format!("`{key}` is not a valid name"),
                 )
                 .allowed("letters, digits, `.`, `_` and `-`");
@@ -256,10 +255,9 @@ impl Canon<'_> {
             };
             let what = item.scalar_text().map_or("this".to_owned(), |t| format!("`{t}`"));
             self.problems.push(
-                Problem::new(
-                    Severity::Warning,
+                Problem::warning(
                     item.span,
-                    path.index(index - 1).to_string(),
+                    path.index(index - 1),
                     format!("{what} is given twice"),
                 )
                 .related(first, "first here"),
@@ -352,7 +350,7 @@ impl Canon<'_> {
         path: &KeyPath<'_>,
     ) {
         let mut problem =
-            Problem::error(node.span, path.to_string(), message).allowed(allowed).maybe_help(help);
+            Problem::error(node.span, path, message).allowed(allowed).maybe_help(help);
         problem.missing = (node.value == Value::Null).then_some(Missing::Value);
         self.problems.push(problem);
         node.value = Value::Null;

@@ -2,7 +2,7 @@
 
 use super::{Canon, Expected};
 use crate::path::KeyPath;
-use crate::problem::{Problem, Severity};
+use crate::problem::Problem;
 use crate::schema::Bare;
 use crate::yaml::{Map, MapEntry, Mark, Node, Text, Value};
 
@@ -56,7 +56,7 @@ impl Canon<'_> {
                         let message =
                             format!("`{written}` is a number in YAML and becomes `{text}`");
                         self.problems.push(
-                            Problem::new(Severity::Warning, node.span, path.to_string(), message)
+                            Problem::warning(node.span, path, message)
                                 .help(format!("to keep it, quote it: \"{written}\"")),
                         );
                     }
@@ -95,22 +95,14 @@ impl Canon<'_> {
         if key.is_empty() {
             // The remainder of `- ${LABEL}` when the variable is empty.
             let message = format!("`{text}` has no name and is left out");
-            self.problems.push(
-                Problem::new(Severity::Warning, span, path.to_string(), message)
-                    .allowed("`key=value`"),
-            );
+            self.problems.push(Problem::warning(span, path, message).allowed("`key=value`"));
             return;
         };
         let node = Node { value, span, mark };
         if let Some(earlier) = map.get(key).map(|e| e.key) {
             self.problems.push(
-                Problem::new(
-                    Severity::Warning,
-                    span,
-                    path.to_string(),
-                    format!("`{key}` is given twice; this one counts"),
-                )
-                .related(earlier, "first here"),
+                Problem::warning(span, path, format!("`{key}` is given twice; this one counts"))
+                    .related(earlier, "first here"),
             );
         }
         map.insert(key.into(), MapEntry { key: span, node });

@@ -3,7 +3,7 @@
 use super::{Canon, Expected};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
-use crate::problem::{Problem, Severity};
+use crate::problem::Problem;
 use crate::quantity::{cpus, duration, size, words};
 use crate::schema::SizeForm;
 use crate::yaml::{Node, Value, scalar};
@@ -250,13 +250,8 @@ impl Canon<'_> {
         // The name that `restart` uses for it.
         if words.contains(&"any") && matches!(text.as_str(), "always" | "unless-stopped") {
             self.problems.push(
-                Problem::new(
-                    Severity::Warning,
-                    node.span,
-                    path.to_string(),
-                    format!("`{text}` is called `any` here"),
-                )
-                .allowed(words.join(", ")),
+                Problem::warning(node.span, path, format!("`{text}` is called `any` here"))
+                    .allowed(words.join(", ")),
             );
             node.value = Value::Str("any".into());
             return;

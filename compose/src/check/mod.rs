@@ -18,7 +18,7 @@ use crate::path::KeyPath;
 use crate::problem::{Missing, Problem, Severity};
 use crate::source::{Sources, Span};
 use crate::spec::Specs;
-use crate::yaml::{Map, Node, Text};
+use crate::yaml::{Map, Node};
 
 /// The input of the checks, and the problems found.
 struct Check<'a> {
@@ -92,8 +92,7 @@ const MAX_LABEL_BYTES: usize = 63;
 
 impl Check<'_> {
     fn error(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
-        self.problems.push(Problem::error(span, path.to_string(), message));
-        self.last()
+        self.problems.push_mut(Problem::error(span, path, message))
     }
 
     /// Reports a value that only an engine would reject. If it comes from a variable this is a
@@ -107,17 +106,11 @@ impl Check<'_> {
     }
 
     fn warn(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
-        self.problems.push(Problem::new(Severity::Warning, span, path.to_string(), message));
-        self.last()
+        self.problems.push_mut(Problem::warning(span, path, message))
     }
 
     fn note(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
-        self.problems.push(Problem::new(Severity::Note, span, path.to_string(), message));
-        self.last()
-    }
-
-    fn last(&mut self) -> &mut Problem {
-        self.problems.last_mut().expect("one was just put in")
+        self.problems.push_mut(Problem::new(Severity::Note, span, path, message))
     }
 
     /// The entries of a section.

@@ -7,9 +7,12 @@ use crate::path::{KeyPath, is_windows};
 use crate::source::Span;
 use crate::yaml::Node;
 
+/// Where each target was first used.
+type Targets = BTreeMap<String, Span>;
+
 impl Check<'_> {
     pub(super) fn mounts(&mut self, service: &Node, path: &KeyPath<'_>) {
-        let mut taken: BTreeMap<String, Span> = BTreeMap::new();
+        let mut taken = Targets::new();
         let key = path.key("volumes");
         for (index, mount) in items(service, "volumes") {
             if mount.as_map().is_none() {
@@ -28,7 +31,7 @@ impl Check<'_> {
             self.target(target, mount.span, &key.index(index), &mut taken);
         }
         for section in ["secrets", "configs"] {
-            let mut taken: BTreeMap<String, Span> = BTreeMap::new();
+            let mut taken = Targets::new();
             let key = path.key(section);
             for (index, usage) in items(service, section) {
                 let target = usage.str("target").filter(|t| !t.is_empty());
@@ -38,13 +41,7 @@ impl Check<'_> {
         }
     }
 
-    fn target(
-        &mut self,
-        target: &str,
-        span: Span,
-        path: &KeyPath<'_>,
-        taken: &mut BTreeMap<String, Span>,
-    ) {
+    fn target(&mut self, target: &str, span: Span, path: &KeyPath<'_>, taken: &mut Targets) {
         if target.is_empty() {
             self.warn(span, path, "the target is empty: the engine will refuse it".to_owned());
             return;
@@ -62,13 +59,7 @@ impl Check<'_> {
         self.once(&normal, span, path, taken);
     }
 
-    fn once(
-        &mut self,
-        target: &str,
-        span: Span,
-        path: &KeyPath<'_>,
-        taken: &mut BTreeMap<String, Span>,
-    ) {
+    fn once(&mut self, target: &str, span: Span, path: &KeyPath<'_>, taken: &mut Targets) {
         match taken.get(target) {
             Some(&first) => {
                 let message = format!("something is mounted at `{target}` already");

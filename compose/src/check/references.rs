@@ -44,12 +44,9 @@ impl Check<'_> {
             let required = entry.node.get("required").and_then(Node::as_bool) != Some(false);
             if other == name {
                 self.error(entry.key, &key, "the service depends on itself".to_owned());
-            } else if required && !self.section("services").is_some_and(|m| m.contains_key(other)) {
-                let help = self.near("services", other);
+            } else if required {
                 let message = format!("undefined service `{other}`: nothing waits for it");
-                let problem = self.warn(entry.key, &key, message);
-                problem.missing = Some(Missing::Definition("services"));
-                problem.help = help;
+                self.warn_if_undefined(other, entry.key, &key, message);
             }
         }
         let key = path.key("volumes_from");
@@ -72,14 +69,17 @@ impl Check<'_> {
         let key = path.key("links");
         for (index, link) in items(service, "links") {
             let other = link.as_str().unwrap_or("").split(':').next().unwrap_or("");
-            let known = self.section("services").is_some_and(|m| m.contains_key(other));
-            if !known {
-                let help = self.near("services", other);
-                let problem =
-                    self.warn(link.span, &key.index(index), format!("undefined service `{other}`"));
-                problem.missing = Some(Missing::Definition("services"));
-                problem.help = help;
-            }
+            let message = format!("undefined service `{other}`");
+            self.warn_if_undefined(other, link.span, &key.index(index), message);
+        }
+    }
+
+    fn warn_if_undefined(&mut self, name: &str, span: Span, path: &KeyPath<'_>, message: String) {
+        if !self.section("services").is_some_and(|m| m.contains_key(name)) {
+            let help = self.near("services", name);
+            let problem = self.warn(span, path, message);
+            problem.missing = Some(Missing::Definition("services"));
+            problem.help = help;
         }
     }
 

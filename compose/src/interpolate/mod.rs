@@ -7,7 +7,7 @@ pub mod template;
 use std::collections::BTreeSet;
 
 use crate::path::KeyPath;
-use crate::problem::{Problem, Severity};
+use crate::problem::Problem;
 use crate::source::{Sources, Span, to_u32};
 use crate::yaml::{Mark, Node, Value};
 use template::{Lookup, TemplateError, is_plain, substitute};
@@ -88,10 +88,9 @@ impl Walk<'_> {
             return;
         }
         self.problems.push(
-            Problem::new(
-                Severity::Warning,
+            Problem::warning(
                 span,
-                path.to_string(),
+                path,
                 format!("the variable `{name}` is not set; it is taken as empty"),
             )
             .about(&name)
@@ -102,20 +101,13 @@ impl Walk<'_> {
 
     fn kept(&mut self, span: Span, path: &KeyPath<'_>) {
         self.problems.push(
-            Problem::new(
-                Severity::Warning,
-                span,
-                path.to_string(),
-                "this `$` begins no variable and is kept",
-            )
-            .help("write `$$`, which means a dollar sign everywhere"),
+            Problem::warning(span, path, "this `$` begins no variable and is kept")
+                .help("write `$$`, which means a dollar sign everywhere"),
         );
     }
 
     fn refuse(&mut self, error: &TemplateError, span: Span, path: &KeyPath<'_>) {
-        self.problems.push(
-            Problem::error(span, path.to_string(), error.to_string()).maybe_help(error.help()),
-        );
+        self.problems.push(Problem::error(span, path, error.to_string()).maybe_help(error.help()));
     }
 
     /// The place of byte `at` of a value, where its source text holds the value as it is.

@@ -4,9 +4,9 @@ use crate::env_file::{self, AS_COMPOSE, Form, NAME_OF_FILE};
 use crate::path::KeyPath;
 use crate::problem::Problem;
 use crate::source::Span;
-use crate::yaml::{Map, MapEntry, Node, Text, Value};
+use crate::yaml::{Map, MapEntry, Node, Value};
 
-use super::{FileContext, Loader, MAX_VARIABLE_BYTES, empty_map, warning};
+use super::{FileContext, Loader, MAX_VARIABLE_BYTES, empty_map};
 
 /// Fills variables without a value from the caller's environment. As the docker CLI does, an empty
 /// value counts as none here.
@@ -96,7 +96,7 @@ impl Loader<'_> {
         let has_room = self.variable_bytes <= MAX_VARIABLE_BYTES;
         if !has_room {
             let message = format!("more than {MAX_VARIABLE_BYTES} bytes of variables");
-            self.problems.push(Problem::error(span, path.to_string(), message));
+            self.problems.push(Problem::error(span, path, message));
         }
         has_room
     }
@@ -140,7 +140,7 @@ impl Loader<'_> {
                     Some(bare) => {
                         let message =
                             format!("the quotes around the value of `{name}` are dropped");
-                        self.problems.push(warning(span, path, message).about(&name));
+                        self.problems.push(Problem::warning(span, path, message).about(&name));
                         bare.to_owned()
                     }
                     None => v,

@@ -48,7 +48,7 @@ impl Loader<'_> {
         trail.push((file.to_owned(), name.to_owned()));
         if trail.len() > MAX_DEPTH {
             let message = format!("`extends` is nested more than {MAX_DEPTH} levels deep");
-            self.problems.push(Problem::error(span, own.to_string(), message));
+            self.problems.push(Problem::error(span, own, message));
             return;
         }
         let from = extends.node.str("file").map(str::to_owned);
@@ -57,7 +57,7 @@ impl Loader<'_> {
             let cycle: Vec<&str> = trail.iter().map(|(_, name)| name.as_str()).collect();
             self.problems.push(Problem::error(
                 span,
-                own.to_string(),
+                own,
                 format!("`extends` cycle: {} -> {other}", cycle.join(" -> ")),
             ));
             return;
@@ -83,7 +83,7 @@ impl Loader<'_> {
                 *service = base;
             }
             Err(names) => self.problems.push(
-                Problem::error(span, own.to_string(), format!("undefined service `{other}`"))
+                Problem::error(span, own, format!("undefined service `{other}`"))
                     .maybe_help(did_you_mean(&other, names.iter().map(String::as_str)))
                     .allowed(names.into_iter().collect::<Vec<_>>().join(", ")),
             ),

@@ -57,7 +57,7 @@ impl Loader<'_> {
             if self.open.contains(path) || path == from {
                 self.problems.push(Problem::error(
                     item.span,
-                    key.to_string(),
+                    key,
                     format!("`{path}` includes itself"),
                 ));
                 return None;
@@ -132,7 +132,7 @@ impl Loader<'_> {
             self.problems.push(
                 Problem::error(
                     own.key,
-                    path.key(&name).to_string(),
+                    path.key(&name),
                     format!("two included files define `{name}` differently"),
                 )
                 .related(entry.key, "the other one")

@@ -29,7 +29,7 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
                 Problem::new(
                     Severity::Note,
                     entry.key,
-                    path.key(name).to_string(),
+                    path.key(name),
                     format!("`{name}` is left out: its profile is not active"),
                 )
                 .about(name.as_str())
@@ -48,10 +48,9 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
         dependencies.retain(|other, dependency| {
             let gone = left_out.contains(other);
             if gone {
-                problems.push(Problem::new(
-                    Severity::Warning,
+                problems.push(Problem::warning(
                     dependency.key,
-                    path.key(name).key("depends_on").to_string(),
+                    path.key(name).key("depends_on"),
                     format!("`{other}` is left out by its profile; it is not waited for"),
                 ));
             }

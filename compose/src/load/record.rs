@@ -14,7 +14,7 @@ use model::spec::{KeptContent, ServiceSpec, SourceBuild, SourceFile, StackSource
 use super::{FileContext, Loader};
 use crate::input::{Deployed, FileReader, Input, ReadError};
 use crate::path::absolute;
-use crate::problem::{Problem, Severity};
+use crate::problem::Problem;
 use crate::source::{SourceId, Span};
 use crate::spec::{SpecSource, Specs};
 use crate::yaml::{Map, MapEntry, Node};
@@ -178,7 +178,7 @@ impl Loader<'_> {
                 kept.copies.insert(source.path.clone());
             } else if !input.reader.is_file(&path) {
                 let message = format!("`{}` will hold only the uploaded files", source.path);
-                self.problems.push(Problem::new(Severity::Warning, start, "", message));
+                self.problems.push(Problem::warning(start, "", message));
             }
         }
         let services = serde_json::to_string(&specs.services).unwrap_or_default();

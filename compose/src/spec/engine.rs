@@ -122,7 +122,7 @@ fn security(
             Ok(profile) => out.push(format!("seccomp={profile}")),
             Err(why) => {
                 let message = format!("the profile `{file}` cannot be used: {why}");
-                problems.push(Problem::error(item.span, key.index(index).to_string(), message));
+                problems.push(Problem::error(item.span, key.index(index), message));
             }
         }
     }

@@ -94,60 +94,45 @@ fn content(
 ) -> String {
     let path = KeyPath::ROOT.key(section);
     let path = path.key(key);
-    let data = if let Some(file) = node.get("file").filter(|f| !f.is_empty()) {
-        let name = file.as_str().unwrap_or("");
-        match source.reader.read(name) {
-            Ok(data) => data,
-            Err(error) => {
-                let help = match error {
-                    ReadError::NotFound => "the path starts at the project's directory",
-                    ReadError::Other(_) => "it must be a file that can be read",
-                };
-                problems.push(
-                    Problem::error(
-                        file.span,
-                        path.key("file").to_string(),
-                        format!("`{name}` cannot be read: {error}"),
-                    )
-                    .help(help),
-                );
-                return String::new();
-            }
-        }
-    } else if let Some(variable) = node.get("environment").filter(|f| !f.is_empty()) {
-        let name = variable.as_str().unwrap_or("");
-        match (source.environment)(name) {
-            Some(value) => value.into_bytes(),
-            None => {
-                problems.push(
-                    Problem::error(
-                        variable.span,
-                        path.key("environment").to_string(),
-                        format!("the variable `{name}` is not set"),
-                    )
-                    .help(format!("set {name}; its value becomes the content")),
-                );
-                return String::new();
-            }
-        }
-    } else if let Some(text) = node.get("content") {
-        text.as_str().unwrap_or("").as_bytes().to_vec()
-    } else {
-        return String::new();
-    };
+    let data = read(source, node, &path).unwrap_or_else(|problem| {
+        problems.push(problem);
+        Vec::new()
+    });
     let Some(left) = source.room.get().checked_sub(data.len()) else {
         let message = format!("more than {MAX_CONTENT} bytes of content in all");
-        problems.push(Problem::error(node.span, path.to_string(), message));
+        problems.push(Problem::error(node.span, path, message));
         return String::new();
     };
     source.room.set(left);
     if data.len() > max {
         problems.push(
-            Problem::error(node.span, path.to_string(), format!("{} bytes of content", data.len()))
+            Problem::error(node.span, path, format!("{} bytes of content", data.len()))
                 .allowed(format!("{max} bytes")),
         );
     }
     data_encoding::BASE64.encode(&data)
+}
+
+fn read(source: &SpecSource<'_>, node: &Node, path: &KeyPath<'_>) -> Result<Vec<u8>, Problem> {
+    if let Some(file) = node.get("file").filter(|f| !f.is_empty()) {
+        let name = file.as_str().unwrap_or("");
+        source.reader.read(name).map_err(|error| {
+            let message = format!("`{name}` cannot be read: {error}");
+            Problem::error(file.span, path.key("file"), message).help(match error {
+                ReadError::NotFound => "the path starts at the project's directory",
+                ReadError::Other(_) => "it must be a file that can be read",
+            })
+        })
+    } else if let Some(variable) = node.get("environment").filter(|f| !f.is_empty()) {
+        let name = variable.as_str().unwrap_or("");
+        (source.environment)(name).map(String::into_bytes).ok_or_else(|| {
+            let message = format!("the variable `{name}` is not set");
+            Problem::error(variable.span, path.key("environment"), message)
+                .help(format!("set {name}; its value becomes the content"))
+        })
+    } else {
+        Ok(string(node, "content").into_bytes())
+    }
 }
 
 /// The secrets that a service uses, by name.

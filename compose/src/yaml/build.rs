@@ -344,8 +344,7 @@ impl<'t, 'p> Builder<'t, 'p> {
             Some(tag) => {
                 let path = self.path();
                 self.problems.push(
-                    Problem::new(
-                        Severity::Warning,
+                    Problem::warning(
                         span,
                         path,
                         format!("the tag `{}{}` has no effect here", tag.handle, tag.suffix),
