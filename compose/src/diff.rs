@@ -1,6 +1,6 @@
 //! Compares the deployed specs with new ones, key by key, to show what a deploy would change.
 //!
-//! Input: two [`Specs`]-like lists. Output: what is added, changed and removed, and for each
+//! Input: two requests of a stack. Output: what is added, changed and removed, and for each
 //! changed service whether its tasks would be replaced. Nothing is decided here.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,29 +9,9 @@ use std::fmt;
 use model::NetworkId;
 use model::diff::{KeyChange, Lists, differences};
 use model::object::Template;
-use model::spec::{ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec};
+use model::spec::{ServiceSpec, StackRequest};
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
-
-/// The requests of a stack: those that run, or those that would.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Side<'a> {
-    pub networks: &'a [NetworkSpec],
-    pub secrets: &'a [SecretSpec],
-    pub configs: &'a [ConfigSpec],
-    pub services: &'a [ServiceSpec],
-}
-
-impl<'a> From<&'a crate::Specs> for Side<'a> {
-    fn from(specs: &'a crate::Specs) -> Side<'a> {
-        Side {
-            networks: &specs.networks,
-            secrets: &specs.secrets,
-            configs: &specs.configs,
-            services: &specs.services,
-        }
-    }
-}
 
 /// The kind of an object in an [`ObjectChange`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -74,12 +54,12 @@ pub struct Diff {
 
 /// Compares the deployed specs with the requested ones.
 #[must_use]
-pub fn diff(running: Side<'_>, wanted: Side<'_>) -> Diff {
+pub fn diff(running: &StackRequest, wanted: &StackRequest) -> Diff {
     let mut out = Diff::default();
-    compare(ObjectKind::Network, named(running.networks), named(wanted.networks), &mut out);
-    compare(ObjectKind::Secret, named(running.secrets), named(wanted.secrets), &mut out);
-    compare(ObjectKind::Config, named(running.configs), named(wanted.configs), &mut out);
-    compare(ObjectKind::Service, named(running.services), named(wanted.services), &mut out);
+    compare(ObjectKind::Network, named(&running.networks), named(&wanted.networks), &mut out);
+    compare(ObjectKind::Secret, named(&running.secrets), named(&wanted.secrets), &mut out);
+    compare(ObjectKind::Config, named(&running.configs), named(&wanted.configs), &mut out);
+    compare(ObjectKind::Service, named(&running.services), named(&wanted.services), &mut out);
     out
 }
 
@@ -150,12 +130,7 @@ fn replaces_tasks(before: &Value, after: &Value) -> bool {
 
 impl fmt::Display for ObjectKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ObjectKind::Network => "network",
-            ObjectKind::Secret => "secret",
-            ObjectKind::Config => "config",
-            ObjectKind::Service => "service",
-        })
+        self.serialize(f)
     }
 }
 
@@ -181,9 +156,9 @@ impl fmt::Display for Diff {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Input, InputFile, MemoryReader, Specs, load};
+    use crate::{Input, InputFile, MemoryReader, load};
 
-    fn specs(text: &str) -> Specs {
+    fn specs(text: &str) -> StackRequest {
         let reader = MemoryReader::default();
         load(&Input {
             files: vec![InputFile { name: "f.yml".into(), bytes: text.into() }],
@@ -197,6 +172,7 @@ mod tests {
         .unwrap_or_else(|problems| panic!("{problems}"))
         .stack
         .specs
+        .into()
     }
 
     #[test]
@@ -207,7 +183,7 @@ mod tests {
         let after = specs(
             "services: {a: {image: 'x:2'}, c: {image: y}, d: {image: z, deploy: {replicas: 2}}}",
         );
-        let diff = diff(Side::from(&before), Side::from(&after));
+        let diff = diff(&before, &after);
         let text = diff.to_string();
         assert!(text.contains("~ service s_a (tasks are replaced)\n"), "{text}");
         assert!(text.contains("    image: \"x:1\" -> \"x:2\"\n"), "{text}");
@@ -219,6 +195,6 @@ mod tests {
     #[test]
     fn equal_requests_differ_in_nothing() {
         let specs = specs("services: {a: {image: x, ports: ['80:80']}}");
-        assert!(diff(Side::from(&specs), Side::from(&specs)).is_empty());
+        assert!(diff(&specs, &specs).is_empty());
     }
 }

@@ -22,8 +22,7 @@
 //! ```
 //!
 //! - [`load`]: everything; [`Loaded`] has the [`Stack`] and the warnings, [`Problems`] all errors.
-//! - `stack.specs`: the requests to send, in this order: networks, secrets, configs, services; and
-//!   `stack.specs.external`, what must exist before.
+//! - `stack.specs`: the requests to send, in this order: networks, secrets, configs, services.
 //! - [`normalise`]: only read and merge, for `config`: deployment errors are reported but not fatal.
 //! - `stack.document`: the normalised file, [`Document::to_yaml`], [`Document::to_json`].
 //! - [`wire::specs_json`]: `{networks, secrets, configs, services}` as the docker CLI writes them.
@@ -57,9 +56,10 @@ pub mod yaml;
 
 pub use document::Document;
 pub use input::{Deployed, FileReader, Input, InputFile, MemoryReader, ReadError};
+pub use load::{load, load_recorded, normalise};
 pub use problem::render::{self, Colour};
 pub use problem::{Problem, Problems, Severity};
-pub use spec::{External, Specs};
+pub use spec::Specs;
 
 /// The name of the generated override file that replaces builds with their images.
 pub const BUILD_OVERRIDE: &str = "--build";
@@ -90,34 +90,6 @@ pub struct Normalised {
     pub document: Document,
     /// All problems; the errors among them would make [`load`] fail.
     pub problems: Problems,
-}
-
-/// Reads and merges Compose files for display. A well-formed file that could not be deployed (for
-/// example, with an undefined network) is still shown.
-///
-/// # Errors
-/// When the files cannot be read: syntax, variables, unknown keys, values of the wrong type.
-pub fn normalise(input: &Input<'_>) -> Result<Normalised, Problems> {
-    load::normalise(input)
-}
-
-/// Reads, merges, checks and converts Compose files.
-///
-/// # Errors
-/// All problems, each with its location.
-pub fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
-    load::load(input)
-}
-
-/// As [`load`], with the source to store. What the input lacks is taken from `deployed`.
-///
-/// # Errors
-/// As [`load`], and when something is neither in the input nor stored.
-pub fn load_recorded(
-    input: &Input<'_>,
-    deployed: Option<Deployed<'_>>,
-) -> Result<Loaded, Problems> {
-    load::load_recorded(input, deployed)
 }
 
 impl From<Specs> for model::api::StackRequest {

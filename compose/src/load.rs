@@ -21,6 +21,7 @@ use model::spec::{KeptContent, StackSource};
 use self::record::{KeptMounts, Lookups, Record};
 use crate::canon::Canon;
 use crate::document;
+use crate::env_file::{self, Form};
 use crate::input::{Deployed, FileReader, Input, ReadError};
 use crate::interpolate::interpolate;
 use crate::merge::merge;
@@ -31,7 +32,7 @@ use crate::source::{SourceId, Sources, Span, to_u32};
 use crate::spec;
 use crate::yaml::encoding::{EncodingError, decode, decode_any};
 use crate::yaml::parse::{self, Reading};
-use crate::yaml::{Map, Mark, Node, Value, map_of};
+use crate::yaml::{Map, Mark, Node, Value};
 use crate::{Loaded, Normalised, Stack, check};
 
 /// Files that may take part, by `include` and `extends`: enough for anything real.
@@ -44,13 +45,19 @@ const MAX_VARIABLE_BYTES: usize = 64 * 1024 * 1024;
 /// Their maximum total size in bytes, which bounds amplification through `include`.
 const MAX_BYTES: usize = 8 * 1024 * 1024;
 
-/// Reads, checks and converts. See [`crate::load`].
-pub(crate) fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
+/// Reads, merges, checks and converts Compose files.
+///
+/// # Errors
+/// All problems, each with its location.
+pub fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
     loaded(run(input, input.reader, None, Purpose::Deploy))
 }
 
-/// See [`crate::load_recorded`].
-pub(crate) fn load_recorded(
+/// As [`load`], with the source to store. What the input lacks is taken from `deployed`.
+///
+/// # Errors
+/// As [`load`], and when something is neither in the input nor stored.
+pub fn load_recorded(
     input: &Input<'_>,
     deployed: Option<Deployed<'_>>,
 ) -> Result<Loaded, Problems> {
@@ -70,8 +77,12 @@ fn loaded((made, report): (Option<MergedFile>, Problems)) -> Result<Loaded, Prob
     }
 }
 
-/// Reads and merges. See [`crate::normalise`].
-pub(crate) fn normalise(input: &Input<'_>) -> Result<Normalised, Problems> {
+/// Reads and merges Compose files for display. A well-formed file that could not be deployed (for
+/// example, with an undefined network) is still shown.
+///
+/// # Errors
+/// When the files cannot be read: syntax, variables, unknown keys, values of the wrong type.
+pub fn normalise(input: &Input<'_>) -> Result<Normalised, Problems> {
     let (made, report) = run(input, input.reader, None, Purpose::Show);
     match made {
         Some(made) if made.readable => {
@@ -395,16 +406,8 @@ impl Loader<'_> {
         environment: &BTreeMap<String, String>,
     ) -> Vec<(String, String)> {
         let lookup = |name: &str| environment.get(name).cloned();
-        crate::env_file::parse(
-            &text,
-            id,
-            crate::env_file::Form::Dotenv,
-            &lookup,
-            &mut self.problems,
-        )
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)))
-        .collect()
+        let read = env_file::parse(&text, id, Form::Dotenv, &lookup, &mut self.problems);
+        read.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 
     /// A file of variables that may be missing.

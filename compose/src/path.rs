@@ -88,6 +88,12 @@ pub fn is_windows(path: &str) -> bool {
             && matches!(bytes[2], b'\\' | b'/'))
 }
 
+/// Whether `path` is `directory` or below it.
+pub(crate) fn contains(directory: &str, path: &str) -> bool {
+    let rest = path.strip_prefix(directory.trim_end_matches('/'));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -119,7 +119,9 @@ fn services_find_their_volumes_secrets_and_each_other_again() {
     };
     assert_eq!(place(db), ["node.hostname == m1"]);
     assert!(place(web).is_empty(), "every host has the time: {:?}", place(web));
-    assert_eq!(stack.external.networks, ["proxy"]);
+    let mut joined = stack.services.iter().flat_map(|it| &it.task_template.networks);
+    assert!(joined.any(|it| it.target == "proxy"));
+    assert!(stack.networks.iter().all(|it| it.name != "proxy"), "it is external");
     let aliases = |network: &str| {
         let joined = web.networks.iter().find(|n| n.target == network).expect(network);
         joined.aliases.clone()

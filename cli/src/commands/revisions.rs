@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use compose::diff::{Side, diff};
+use compose::diff::diff;
 use model::api::{StackReply, StackRequest, StackRevisionBody, StackRevisionSummary};
 use serde_json::Value;
 
@@ -196,19 +196,10 @@ pub async fn between(
 ) -> anyhow::Result<bool> {
     let before = revision(client, stack, from).await?;
     let after = revision(client, stack, to).await?;
-    let found = diff(side(&before), side(&after));
+    let found = diff(&before, &after);
     print(&match format {
         PlanFormat::Text => found.to_string(),
         PlanFormat::Json => serde_json::to_string_pretty(&found)? + "\n",
     })?;
     Ok(!found.is_empty())
-}
-
-fn side(request: &StackRequest) -> Side<'_> {
-    Side {
-        networks: &request.networks,
-        secrets: &request.secrets,
-        configs: &request.configs,
-        services: &request.services,
-    }
 }

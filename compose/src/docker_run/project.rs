@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value as Json, json};
 
 use super::inspect::{making, strings};
-use super::{ConvertError, Converted, entry, list, map, node, text, to_yaml};
-use crate::yaml::emit::emit;
+use super::{ConvertError, Converted, entry, list, map, text, to_yaml};
+use crate::path::contains;
 use crate::yaml::{Map, Value};
 
 const SERVICE: &str = "com.docker.compose.service";
@@ -328,12 +328,7 @@ fn depends_on(line: &str, services: &BTreeSet<&str>) -> Map {
 fn has_data(container: &Json) -> bool {
     let host = &container["HostConfig"];
     let everywhere = |source: &str| {
-        EVERYWHERE.contains(&source)
-            || EVERYWHERE_BELOW.iter().any(|below| {
-                source
-                    .strip_prefix(below)
-                    .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-            })
+        EVERYWHERE.contains(&source) || EVERYWHERE_BELOW.iter().any(|it| contains(it, source))
     };
     let binds = strings(&host["Binds"]);
     let mut sources = binds.iter().filter_map(|bind| bind.split(':').next());

@@ -37,7 +37,9 @@ fn a_line_becomes_a_file_that_loads() {
     assert_eq!(container.env, ["A=b", "C"]);
     assert_eq!(container.mounts.len(), 3);
     assert!(container.tty && container.open_stdin);
-    assert_eq!(loaded.stack.specs.external.networks, ["front"]);
+    let mut joined = loaded.stack.specs.services.iter().flat_map(|it| &it.task_template.networks);
+    assert!(joined.any(|it| it.target == "front"));
+    assert!(loaded.stack.specs.networks.iter().all(|it| it.name != "front"), "it is external");
 }
 
 #[test]

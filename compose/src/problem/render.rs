@@ -30,12 +30,8 @@ pub(crate) fn render(problems: &Problems, colour: Colour) -> String {
         Colour::Always => Renderer::styled(),
         Colour::Never => Renderer::plain(),
     };
-    let mut others = Vec::new();
-    let mut errors = Vec::new();
-    for problem in &problems.list {
-        let is_error = problem.severity == Severity::Error;
-        if is_error { &mut errors } else { &mut others }.push(problem);
-    }
+    let (errors, mut others): (Vec<_>, Vec<_>) =
+        problems.list.iter().partition(|problem| problem.severity == Severity::Error);
     others.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     let others = grouped(&others);
     let errors: Vec<Message<'_>> = errors.into_iter().map(Message::from).collect();
@@ -202,14 +198,8 @@ fn one<'a>(
 
 /// Cut to the first line, at character boundaries, never past the end.
 fn one_line(text: &str, start: usize, end: usize) -> std::ops::Range<usize> {
-    let mut start = start.min(text.len());
-    while !text.is_char_boundary(start) {
-        start -= 1;
-    }
-    let mut end = end.clamp(start, text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
+    let start = text.floor_char_boundary(start);
+    let end = text.floor_char_boundary(end).max(start);
     let line_end = text[start..end].find(['\n', '\r']).map_or(end, |at| start + at);
     start..line_end
 }

@@ -143,19 +143,9 @@ fn part_is_valid(bytes: &[u8]) -> Result<(), ImageError> {
     let word = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
     let ends_well =
         bytes.first().copied().is_some_and(word) && bytes.last().copied().is_some_and(word);
-    let mut fine = ends_well;
-    let mut at = 0;
-    while fine && at < bytes.len() {
-        if word(bytes[at]) {
-            at += 1;
-            continue;
-        }
-        let separator = &bytes[at..];
-        let len = separator.iter().take_while(|b| !word(**b)).count();
-        let separator = &separator[..len];
-        fine = matches!(separator, b"." | b"_" | b"__") || separator.iter().all(|b| *b == b'-');
-        at += len;
-    }
+    let is_separator =
+        |it: &[u8]| matches!(it, b"." | b"_" | b"__") || it.iter().all(|b| *b == b'-');
+    let fine = ends_well && bytes.split(|b| word(*b)).all(is_separator);
     let part = || String::from_utf8_lossy(bytes).into_owned();
     if fine {
         Ok(())

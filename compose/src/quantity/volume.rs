@@ -12,7 +12,6 @@ pub struct ShortVolume {
     pub selinux: Option<char>,
     /// One of [`PROPAGATIONS`].
     pub propagation: String,
-    pub consistency: String,
     pub subpath: String,
     /// Options that mean nothing.
     pub unknown: Vec<String>,
@@ -35,10 +34,8 @@ pub fn is_path(source: &str) -> bool {
 pub fn is_on_every_host(source: &str) -> bool {
     const SYSTEM: [&str; 9] =
         ["/dev", "/etc", "/lib", "/proc", "/run", "/sys", "/usr", "/var/lib/docker", "/var/run"];
-    let is_below = |directory: &&str| {
-        source.strip_prefix(*directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    matches!(source, "/" | "/tmp" | "/var/log") || SYSTEM.iter().any(is_below)
+    matches!(source, "/" | "/tmp" | "/var/log")
+        || SYSTEM.iter().any(|it| crate::path::contains(it, source))
 }
 
 /// The parts of `text`.
@@ -53,24 +50,14 @@ pub fn parse(text: &str) -> Result<ShortVolume, VolumeError> {
     if sections.iter().any(|s| s.is_empty()) {
         return Err(VolumeError::EmptySection);
     }
-    let mut volume = ShortVolume::default();
-    let options = match sections.as_slice() {
-        [target] => {
-            volume.target = (*target).to_owned();
-            ""
-        }
-        [source, target] => {
-            volume.source = (*source).to_owned();
-            volume.target = (*target).to_owned();
-            ""
-        }
-        [source, target, options] => {
-            volume.source = (*source).to_owned();
-            volume.target = (*target).to_owned();
-            options
-        }
+    let (source, target, options) = match sections[..] {
+        [target] => ("", target, ""),
+        [source, target] => (source, target, ""),
+        [source, target, options] => (source, target, options),
         _ => return Err(VolumeError::TooManyColons),
     };
+    let (source, target) = (source.to_owned(), target.to_owned());
+    let mut volume = ShortVolume { source, target, ..ShortVolume::default() };
     for option in options.split(',').filter(|o| !o.is_empty()) {
         match option {
             "ro" => volume.read_only = true,
@@ -78,7 +65,7 @@ pub fn parse(text: &str) -> Result<ShortVolume, VolumeError> {
             "nocopy" => volume.no_copy = true,
             "z" => volume.selinux = Some('z'),
             "Z" => volume.selinux = Some('Z'),
-            "cached" | "delegated" | "consistent" => option.clone_into(&mut volume.consistency),
+            "cached" | "delegated" | "consistent" => {}
             o if PROPAGATIONS.contains(&o) => option.clone_into(&mut volume.propagation),
             _ => match option.strip_prefix("volume-subpath=") {
                 Some(path) => path.clone_into(&mut volume.subpath),

@@ -17,26 +17,14 @@ pub fn split(line: &str) -> Result<Vec<String>, WordsError> {
             '#' if word.is_none() => {
                 chars.by_ref().find(|&c| c == '\n');
             }
-            '\'' => {
+            '\'' | '"' => {
                 let word = word.get_or_insert_with(String::new);
+                let mut next = || chars.next().ok_or(WordsError::OpenQuote(c));
                 loop {
-                    match chars.next() {
-                        Some('\'') => break,
-                        Some(c) => word.push(c),
-                        None => return Err(WordsError::OpenQuote('\'')),
-                    }
-                }
-            }
-            '"' => {
-                let word = word.get_or_insert_with(String::new);
-                loop {
-                    match chars.next() {
-                        Some('"') => break,
-                        Some('\\') => {
-                            word.push(chars.next().ok_or(WordsError::OpenQuote('"'))?);
-                        }
-                        Some(c) => word.push(c),
-                        None => return Err(WordsError::OpenQuote('"')),
+                    match next()? {
+                        end if end == c => break,
+                        '\\' if c == '"' => word.push(next()?),
+                        other => word.push(other),
                     }
                 }
             }

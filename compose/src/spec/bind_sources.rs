@@ -7,6 +7,7 @@ use model::spec::{BindSource, BindUse, CopyPolicy, Project};
 
 use super::{SpecSource, string};
 use crate::input::ReadError;
+use crate::path::contains;
 use crate::problem::{Problem, Severity};
 use crate::source::Span;
 use crate::yaml::Node;
@@ -192,12 +193,6 @@ fn report(
                     file readable by all";
         problems.push(Problem::new(Severity::Note, span, &bind.key, message).help(help));
     }
-}
-
-/// Whether `path` is `directory` or below it.
-fn contains(directory: &str, path: &str) -> bool {
-    let rest = path.strip_prefix(directory.trim_end_matches('/'));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// `./conf` or `../conf`; unchanged if it has only `/` in common with the project.

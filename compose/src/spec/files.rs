@@ -16,12 +16,8 @@ const MAX_CONFIG_BYTES: usize = 1000 * 1024;
 
 /// Requests for the stack's own secrets.
 pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut Vec<Problem>) {
-    for (key, entry) in sorted(source, "secrets") {
+    for (key, entry) in own(source, "secrets") {
         let name = source.full_name("secrets", key);
-        if is_external(entry) {
-            out.external.secrets.push(name);
-            continue;
-        }
         let driver = entry.str("driver").filter(|d| !d.is_empty()).map(|driver| Driver {
             name: driver.to_owned(),
             options: text_map(entry, "driver_opts"),
@@ -49,12 +45,8 @@ pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
 
 /// Requests for the stack's own configs.
 pub(super) fn configs(source: &SpecSource<'_>, out: &mut Specs, problems: &mut Vec<Problem>) {
-    for (key, entry) in sorted(source, "configs") {
+    for (key, entry) in own(source, "configs") {
         let name = source.full_name("configs", key);
-        if is_external(entry) {
-            out.external.configs.push(name);
-            continue;
-        }
         out.configs.push(ConfigSpec {
             name,
             labels: source.labels(Some(entry)),
@@ -66,12 +58,13 @@ pub(super) fn configs(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
     out.configs.sort_by(|a, b| a.name.cmp(&b.name));
 }
 
-fn sorted<'a>(source: &'a SpecSource<'_>, section: &str) -> Vec<(&'a Text, &'a Node)> {
+/// The definitions of a section that the stack creates itself, in the order of their keys.
+fn own<'a>(source: &'a SpecSource<'_>, section: &str) -> Vec<(&'a Text, &'a Node)> {
     let mut all: Vec<_> = source
         .file
         .entries(section)
         .map(|(key, entry)| (key, &entry.node))
-        .filter(|(_, node)| node.as_map().is_some())
+        .filter(|(_, node)| node.as_map().is_some() && !is_external(node))
         .collect();
     all.sort_by_key(|(key, _)| *key);
     all

@@ -30,7 +30,7 @@ pub use crate::document::is_external;
 use crate::input::FileReader;
 use crate::path::KeyPath;
 use crate::problem::Problem;
-use crate::yaml::{Map, Node, Text};
+use crate::yaml::{Node, Text};
 
 /// The requests of a stack, and the things that must exist before.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,18 +41,8 @@ pub struct Specs {
     pub services: Vec<ServiceSpec>,
     pub bind_sources: Vec<BindSource>,
     pub project: Option<Box<Project>>,
-    pub external: External,
     /// The services that run once only because their file does not show that they are servers.
     pub assumed_one_shots: Vec<String>,
-}
-
-/// Names of what the stack uses and does not create.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct External {
-    pub networks: Vec<String>,
-    pub volumes: Vec<String>,
-    pub secrets: Vec<String>,
-    pub configs: Vec<String>,
 }
 
 /// The input for building specs.
@@ -70,16 +60,10 @@ pub struct SpecSource<'a> {
 pub const MAX_CONTENT: usize = 64 * 1024 * 1024;
 
 impl SpecSource<'_> {
-    /// A section such as `networks`; nothing when the file has none.
-    #[must_use]
-    pub fn section(&self, name: &str) -> Option<&Map> {
-        self.file.get(name)?.as_map()
-    }
-
     /// The definition of `key` in a section.
     #[must_use]
     pub fn definition(&self, section: &str, key: &str) -> Option<&Node> {
-        self.section(section)?.get(key).map(|e| &e.node)
+        self.file.get(section)?.as_map()?.get(key).map(|e| &e.node)
     }
 
     /// The full name of `key`: its `name`, else the key scoped to the stack.
@@ -112,7 +96,6 @@ pub fn specs(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
     files::secrets(source, &mut out, problems);
     files::configs(source, &mut out, problems);
     services(source, &mut out, |_| true, problems);
-    out.external.volumes = mounts::external(source);
     out
 }
 
@@ -122,25 +105,24 @@ fn services(
     wanted: fn(&Node) -> bool,
     problems: &mut Vec<Problem>,
 ) {
-    if let Some(services) = source.section("services") {
-        let path = KeyPath::ROOT.key("services");
-        let mut sorted: Vec<(&Text, &Node)> = services.iter().map(|(k, e)| (k, &e.node)).collect();
-        sorted.sort_unstable_by_key(|(name, _)| *name);
-        out.services.reserve(sorted.len());
-        let common = service::Common {
-            one_shots: policy::OneShots::of(source.file),
-            names: names::ServiceAliases::of(source.file),
-        };
-        for (name, node) in sorted {
-            if node.as_map().is_some() && wanted(node) {
-                let path = path.key(name);
-                let mut spec = service::service(source, &common, name, node, &path, problems);
-                extensions::apply(&mut spec, node, &path, problems);
-                if common.one_shots.assumes(name, node) {
-                    out.assumed_one_shots.push(spec.name.clone());
-                }
-                out.services.push(spec);
+    let path = KeyPath::ROOT.key("services");
+    let mut sorted: Vec<(&Text, &Node)> =
+        source.file.entries("services").map(|(k, e)| (k, &e.node)).collect();
+    sorted.sort_unstable_by_key(|(name, _)| *name);
+    out.services.reserve(sorted.len());
+    let common = service::Common {
+        one_shots: policy::OneShots::of(source.file),
+        names: names::ServiceAliases::of(source.file),
+    };
+    for (name, node) in sorted {
+        if node.as_map().is_some() && wanted(node) {
+            let path = path.key(name);
+            let mut spec = service::service(source, &common, name, node, &path, problems);
+            extensions::apply(&mut spec, node, &path, problems);
+            if common.one_shots.assumes(name, node) {
+                out.assumed_one_shots.push(spec.name.clone());
             }
+            out.services.push(spec);
         }
     }
 }

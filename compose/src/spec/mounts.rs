@@ -61,18 +61,6 @@ pub(super) fn exclusive_labels(source: &SpecSource<'_>, service: &Node) -> Label
     labels
 }
 
-/// Names of the volumes in use that must exist before.
-pub(super) fn external(source: &SpecSource<'_>) -> Vec<String> {
-    let mut out: Vec<String> = source
-        .file
-        .entries("volumes")
-        .filter(|(_, e)| is_external(&e.node))
-        .map(|(key, _)| source.full_name("volumes", key))
-        .collect();
-    out.sort();
-    out
-}
-
 fn own(source: &SpecSource<'_>, service: &Node) -> Vec<Mount> {
     service
         .list("volumes")

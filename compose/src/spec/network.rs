@@ -20,15 +20,12 @@ pub(super) fn networks(source: &SpecSource<'_>, out: &mut Specs) {
     for key in used {
         let definition = source.definition("networks", key);
         let name = source.full_name("networks", key);
-        if definition.is_some_and(is_external) {
-            out.external.networks.push(name);
-        } else {
+        if !definition.is_some_and(is_external) {
             out.networks.push(network(source, name, definition));
         }
     }
     out.networks.sort_by(|a, b| a.name.cmp(&b.name));
     out.networks.dedup_by(|a, b| a.name == b.name);
-    out.external.networks.sort();
 }
 
 /// The keys of the networks that a service joins.

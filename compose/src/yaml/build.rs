@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use saphyr_parser::{Event, ScalarStyle, Tag};
 
 use super::{Map, MapEntry, Mark, Node, Text, Value, scalar};
-use crate::problem::{Problem, Severity};
+use crate::problem::Problem;
 use crate::source::{SourceId, Span};
 
 /// Nesting beyond this is refused: nothing real comes near, and later passes recurse.
@@ -111,7 +111,7 @@ impl<'t, 'p> Builder<'t, 'p> {
                 let map = FrameKind::Map { map: Map::new(), key: Key::Awaited, merge: None };
                 self.open(anchor, tag.as_deref(), span, map)?;
             }
-            Event::SequenceEnd | Event::MappingEnd => self.shut()?,
+            Event::SequenceEnd | Event::MappingEnd => self.close()?,
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentEnd => {}
         }
         Ok(())
@@ -137,31 +137,20 @@ impl<'t, 'p> Builder<'t, 'p> {
         Ok(())
     }
 
-    /// The innermost list or mapping is finished.
-    fn shut(&mut self) -> Result<(), Stop> {
-        match self.frames.pop() {
-            Some(frame) => {
-                let (node, anchor) = self.close(frame)?;
-                self.add(node, anchor)
-            }
-            None => Ok(()),
-        }
-    }
-
     /// The node of a finished list or mapping.
-    fn close(&mut self, frame: Frame) -> Result<(Node, usize), Stop> {
-        let Frame { span, mark, anchor, kind } = frame;
+    fn close(&mut self) -> Result<(), Stop> {
+        let Some(Frame { span, mark, anchor, kind }) = self.frames.pop() else { return Ok(()) };
         let value = match kind {
             FrameKind::List(items) => Value::List(items),
             FrameKind::Map { mut map, merge, .. } => {
                 if let Some(merge) = merge {
                     let (at, node) = *merge;
-                    self.merge_into(&mut map, at, node)?;
+                    self.merge_into(&mut map, at, node);
                 }
                 Value::Map(map)
             }
         };
-        Ok((Node { value, span, mark }, anchor))
+        self.add(Node { value, span, mark }, anchor)
     }
 
     /// Where the reading is, as [`crate::path::KeyPath`] writes it.
@@ -272,14 +261,8 @@ impl<'t, 'p> Builder<'t, 'p> {
     }
 
     /// Adds the entries of a merge key that the mapping does not override.
-    fn merge_into(&mut self, map: &mut Map, at: Span, node: Node) -> Result<(), Stop> {
-        let sources = match node.value {
-            Value::Map(_) => vec![node],
-            Value::List(items) => items,
-            Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Str(_) => {
-                vec![node]
-            }
-        };
+    fn merge_into(&mut self, map: &mut Map, at: Span, node: Node) {
+        let sources = if let Value::List(items) = node.value { items } else { vec![node] };
         for source in sources {
             let Value::Map(other) = source.value else {
                 self.problems.push(
@@ -292,7 +275,6 @@ impl<'t, 'p> Builder<'t, 'p> {
                 map.entry(key).or_insert(entry);
             }
         }
-        Ok(())
     }
 
     fn scalar(&mut self, text: Cow<'_, str>, plain: bool, tag: Option<&Tag>, span: Span) -> Node {

@@ -37,15 +37,7 @@ fn list(items: &[Node], indent: usize, out: &mut String) {
                 out.push(' ');
                 entries(map, indent + 2, out);
             }
-            Value::List(inner) if !inner.is_empty() => {
-                out.push('\n');
-                list(inner, indent + 2, out);
-            }
-            other => {
-                out.push(' ');
-                inline(other, indent, out);
-                out.push('\n');
-            }
+            _ => below(item, indent, out),
         }
     }
 }
@@ -169,9 +161,7 @@ fn quoted(value: &str, out: &mut String) {
 }
 
 fn pad(indent: usize, out: &mut String) {
-    for _ in 0..indent {
-        out.push(' ');
-    }
+    out.extend(std::iter::repeat_n(' ', indent));
 }
 
 #[cfg(test)]

@@ -25,12 +25,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     if bytes.len() > MAX_FILE_SIZE {
         return Err(EncodingError::TooLarge(bytes.len()));
     }
-    let text = match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        [0xEF, 0xBB, 0xBF, rest @ ..] => utf8(rest)?,
-        _ => utf8(bytes)?,
-    };
+    let text = unicode(bytes)?;
     // Nearly every text is of these bytes only.
     if all(text.as_bytes(), |b| matches!(b, b'\n' | b'\r' | b'\t' | b' '..=b'~')) {
         return Ok(text);
@@ -45,13 +40,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
 /// position of the first character that required it.
 #[must_use]
 pub fn decode_any(bytes: &[u8]) -> (String, Option<usize>) {
-    let unicode = match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] => utf8(rest),
-        _ => utf8(bytes),
-    };
-    match unicode {
+    match unicode(bytes) {
         Ok(text) => (text, None),
         Err(_) => {
             let text: String = bytes.iter().map(|byte| windows_1252(*byte)).collect();
@@ -77,6 +66,14 @@ fn windows_1252(byte: u8) -> char {
 /// Whether all bytes are valid. Scans in chunks without an early exit, which compilers vectorise.
 pub(super) fn all(bytes: &[u8], fine: impl Fn(u8) -> bool) -> bool {
     bytes.chunks(128).all(|piece| piece.iter().fold(true, |all, byte| all & fine(*byte)))
+}
+
+fn unicode(bytes: &[u8]) -> Result<String, EncodingError> {
+    match bytes {
+        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => utf8(rest),
+    }
 }
 
 fn utf8(bytes: &[u8]) -> Result<String, EncodingError> {

@@ -48,7 +48,9 @@ pub fn number(text: &str) -> Option<Value> {
         Whole::TooLarge => return None,
         Whole::Not => {}
     }
-    is_float(&plain).then(|| plain.parse().ok().map(Value::Float)).flatten()
+    // Rust would also read `+inf` and `-nan`.
+    let is_decimal = plain.bytes().all(|b| b.is_ascii_digit() || b".+-eE".contains(&b));
+    plain.parse().ok().filter(|_| is_decimal).map(Value::Float)
 }
 
 enum Whole {
@@ -83,28 +85,6 @@ fn whole(text: &str) -> Whole {
         Ok(number) => Whole::Number(number),
         Err(_) => Whole::TooLarge,
     }
-}
-
-/// `[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?`
-fn is_float(text: &str) -> bool {
-    let rest = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let digits = |s: &str| s.bytes().take_while(u8::is_ascii_digit).count();
-    let before = digits(rest);
-    let mut rest = &rest[before..];
-    if let Some(fraction) = rest.strip_prefix('.') {
-        let after = digits(fraction);
-        if before == 0 && after == 0 {
-            return false;
-        }
-        rest = &fraction[after..];
-    } else if before == 0 {
-        return false;
-    }
-    if let Some(exponent) = rest.strip_prefix(['e', 'E']) {
-        let exponent = exponent.strip_prefix(['-', '+']).unwrap_or(exponent);
-        return !exponent.is_empty() && digits(exponent) == exponent.len();
-    }
-    rest.is_empty()
 }
 
 /// A float as the docker CLI writes it: shortest form, an exponent below 1e-4 and from 1e21 on.
