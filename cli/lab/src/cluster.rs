@@ -23,49 +23,6 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How a host enters a cluster.
-pub(super) trait ClusterCommands {
-    /// Creates a cluster of this one host.
-    fn init(&mut self, socket: &Path, host: &LabHost) -> anyhow::Result<()>;
-    /// The token with which hosts of this role join.
-    fn token(&mut self, socket: &Path, role: HostRole) -> anyhow::Result<String>;
-    /// Joins a host to the cluster of a manager.
-    fn join(
-        &mut self,
-        socket: &Path,
-        host: &LabHost,
-        token: &str,
-        manager: &LabHost,
-    ) -> anyhow::Result<()>;
-}
-
-/// `swarmctl init`, `token` and `join`.
-pub(super) struct OwnCommands;
-
-impl ClusterCommands for OwnCommands {
-    fn init(&mut self, socket: &Path, host: &LabHost) -> anyhow::Result<()> {
-        own(socket, &["init", "--advertise-addr", &host.address.to_string()])?;
-        Ok(())
-    }
-
-    fn token(&mut self, socket: &Path, role: HostRole) -> anyhow::Result<String> {
-        Ok(own(socket, &["token", &role.to_string(), "--quiet"])?.trim().to_owned())
-    }
-
-    fn join(
-        &mut self,
-        socket: &Path,
-        host: &LabHost,
-        token: &str,
-        manager: &LabHost,
-    ) -> anyhow::Result<()> {
-        let own_address = host.address.to_string();
-        let manager = format!("{}:{JOIN_PORT}", manager.address);
-        own(socket, &["join", "--token", token, "--advertise-addr", &own_address, &manager])?;
-        Ok(())
-    }
-}
-
 /// Runs this program itself against an agent; returns its output.
 fn own(socket: &Path, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new("/proc/self/exe")
@@ -87,11 +44,7 @@ fn own(socket: &Path, arguments: &[&str]) -> anyhow::Result<String> {
 }
 
 /// Brings every host that is on into one cluster; those that are in it already stay as they are.
-pub(super) fn ensure_formed(
-    paths: &Paths,
-    lab: &Lab,
-    entry: &mut impl ClusterCommands,
-) -> anyhow::Result<()> {
+pub(super) fn ensure_formed(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     let on: Vec<LabHost> = lab.hosts.iter().filter(|host| host.init().is_some()).cloned().collect();
     wait_for_agents(paths, lab, &on)?;
     let socket = |host: &LabHost| paths.host(&lab.name, &host.name).cluster_socket();
@@ -105,16 +58,22 @@ pub(super) fn ensure_formed(
     let Some(plan) = plan(&seen)? else { return Ok(()) };
     if plan.contact == Contact::ToBeMade {
         eprintln!("{}: makes a cluster", plan.manager.name);
-        entry.init(&socket(plan.manager), plan.manager)?;
+        let address = plan.manager.address.to_string();
+        own(&socket(plan.manager), &["init", "--advertise-addr", &address])?;
     }
     let mut tokens = BTreeMap::new();
+    let manager = format!("{}:{JOIN_PORT}", plan.manager.address);
     for host in plan.joining {
+        let (role, address) = (host.role.to_string(), host.address.to_string());
         let token = match tokens.entry(host.role) {
             Occupied(known) => known.into_mut(),
-            Vacant(unknown) => unknown.insert(entry.token(&socket(plan.manager), host.role)?),
+            Vacant(unknown) => {
+                unknown.insert(own(&socket(plan.manager), &["token", &role, "--quiet"])?)
+            }
         };
-        eprintln!("{}: joins as {}", host.name, host.role);
-        retry(|| entry.join(&socket(host), host, token, plan.manager))
+        eprintln!("{}: joins as {role}", host.name);
+        let join = ["join", "--token", token.trim(), "--advertise-addr", &address, &manager];
+        retry(|| own(&socket(host), &join).map(drop))
             .with_context(|| format!("{} cannot join", host.name))?;
     }
     Ok(())

@@ -1,7 +1,6 @@
 //! Which hosts can reach which: partitions, cuts, healing.
 
 use std::collections::BTreeSet;
-use std::process::ExitCode;
 
 use super::names::{HostName, LabName};
 use super::paths::Paths;
@@ -25,11 +24,7 @@ impl From<bool> for CutDirection {
 }
 
 /// `lab partition`.
-pub(super) fn partition(
-    paths: &Paths,
-    name: &LabName,
-    hosts: &[HostName],
-) -> anyhow::Result<ExitCode> {
+pub(super) fn partition(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
     change(paths, name, |lab| {
         lab.find(hosts)?;
         let cuts = around(lab, hosts);
@@ -45,7 +40,7 @@ pub(super) fn cut(
     from: &HostName,
     to: &HostName,
     ways: CutDirection,
-) -> anyhow::Result<ExitCode> {
+) -> anyhow::Result<()> {
     change(paths, name, |lab| {
         for end in [from, to] {
             port(lab, end)?;
@@ -59,7 +54,7 @@ pub(super) fn cut(
 }
 
 /// `lab heal`.
-pub(super) fn heal(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<ExitCode> {
+pub(super) fn heal(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
     change(paths, name, |lab| {
         for host in hosts {
             port(lab, host)?;
@@ -84,12 +79,11 @@ fn change(
     paths: &Paths,
     name: &LabName,
     edit: impl FnOnce(&mut Lab) -> anyhow::Result<()>,
-) -> anyhow::Result<ExitCode> {
+) -> anyhow::Result<()> {
     let (_lock, mut lab) = lock::known(paths, name)?;
     edit(&mut lab)?;
     lab.save(paths)?;
-    apply(paths, &lab)?;
-    Ok(ExitCode::SUCCESS)
+    apply(paths, &lab)
 }
 
 fn between(from: &HostName, to: &HostName, ways: CutDirection) -> Vec<Cut> {

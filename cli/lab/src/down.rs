@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -18,14 +17,14 @@ use super::{cgroup, lock, net};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs `lab down`; a lab that is not there is down already.
-pub(super) fn run(paths: &Paths, name: Option<LabName>, all: bool) -> anyhow::Result<ExitCode> {
-    let names = if all { paths.labs() } else { vec![name.unwrap_or_default()] };
+pub(super) fn run(paths: &Paths, name: LabName, all: bool) -> anyhow::Result<()> {
+    let names = if all { paths.labs() } else { vec![name] };
     for name in names {
         if paths.lab_state(&name).exists() || paths.lab_run(&name).exists() {
             remove(paths, &name)?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {

@@ -81,11 +81,9 @@ impl EngineApi {
     }
 
     /// Loads an archive and returns the engine's output.
-    pub(super) fn load_images(&self, mut archive: File) -> anyhow::Result<Vec<String>> {
-        let size = archive.metadata()?.len();
+    pub(super) fn load_images(&self, archive: File) -> anyhow::Result<Vec<String>> {
         let stream = self.connect(None)?;
-        let body = UploadBody { from: &mut archive, size };
-        let mut answer = request(stream, "POST", "/images/load", Some(body))?;
+        let mut answer = request(stream, "POST", "/images/load", Some(archive))?;
         let mut text = Vec::new();
         match answer.body.read_to_end(&mut text) {
             // The engine has responded and closed the connection without reading the archive's
@@ -117,11 +115,6 @@ impl EngineApi {
     }
 }
 
-struct UploadBody<'a> {
-    from: &'a mut File,
-    size: u64,
-}
-
 /// A successful response.
 struct EngineAnswer {
     /// The name and version of the program that answers.
@@ -133,15 +126,15 @@ fn request(
     mut stream: UnixStream,
     method: &str,
     path: &str,
-    body: Option<UploadBody<'_>>,
+    body: Option<File>,
 ) -> anyhow::Result<EngineAnswer> {
-    let length = body.as_ref().map_or(0, |body| body.size);
+    let length = body.as_ref().map(File::metadata).transpose()?.map_or(0, |file| file.len());
     let head = format!(
         "{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/x-tar\r\n\
          Content-Length: {length}\r\n\r\n"
     );
     stream.write_all(head.as_bytes())?;
-    let sent = body.map_or(Ok(0), |body| io::copy(body.from, &mut stream));
+    let sent = body.map_or(Ok(0), |mut file| io::copy(&mut file, &mut stream));
     let mut body = BufReader::new(stream);
     // An engine that stopped reading has usually sent the reason.
     let (status, server) = match (read_head(&mut body), sent) {

@@ -86,10 +86,8 @@ fn enter(lab: &Lab, host: &HostName, init: &ProcessRef) -> anyhow::Result<()> {
 fn run_child(command: &[String]) -> anyhow::Result<u8> {
     // A terminal sends its signals to the child as well; other signals are forwarded.
     let passed_on = [Signal::SIGTERM, Signal::SIGHUP];
-    let mut ours = SigSet::empty();
-    for signal in passed_on.into_iter().chain([Signal::SIGINT, Signal::SIGQUIT, Signal::SIGCHLD]) {
-        ours.add(signal);
-    }
+    let others = [Signal::SIGINT, Signal::SIGQUIT, Signal::SIGCHLD];
+    let ours: SigSet = passed_on.into_iter().chain(others).collect();
     let mut child = Command::new(&command[0]);
     child.args(&command[1..]).env("PATH", path());
     for name in FOREIGN {

@@ -50,12 +50,6 @@ pub(super) struct HostSpec {
     pub own_directory: PathBuf,
 }
 
-/// The launcher's response.
-#[derive(Serialize, Deserialize)]
-struct Launched {
-    pid: i32,
-}
-
 /// Powers a host on; returns as soon as its init runs.
 pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Result<Boot> {
     let place = paths.host(&lab.name, &host.name);
@@ -79,8 +73,7 @@ pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Resu
         programs: programs.clone(),
         own_directory: env::current_exe()?.parent().unwrap_or(Path::new("/")).to_owned(),
     };
-    let Launched { pid } = launch(&spec)?;
-    let init = ProcessRef::of(pid)?;
+    let init = ProcessRef::of(launch(&spec)?)?;
     net::plug(&switch, host)?;
     Ok(Boot { init, programs, agent_build })
 }
@@ -103,7 +96,8 @@ pub(super) fn agent_build(programs: &Programs) -> String {
     files.iter().filter_map(|file| stamp(file)).collect::<Vec<_>>().join(" ")
 }
 
-fn launch(spec: &HostSpec) -> anyhow::Result<Launched> {
+/// Returns the pid of the host's init.
+fn launch(spec: &HostSpec) -> anyhow::Result<i32> {
     let mut launcher = Command::new(SELF)
         .arg0("swarmctl")
         .args(["lab", "host-launch"])
@@ -161,7 +155,7 @@ pub(super) fn host_launch() -> anyhow::Result<ExitCode> {
         .stderr(log)
         .spawn()
         .context("cannot start the host's init")?;
-    println!("{}", serde_json::to_string(&Launched { pid: init.id() as i32 })?);
+    println!("{}", init.id());
     init.stdin.take().expect("it was piped").write_all(&text)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -38,6 +38,8 @@ mod up;
 
 use std::process::ExitCode;
 
+use cgroup::Motion;
+
 pub use args::{LabArgs, LabCommand};
 pub use check::find_agent;
 pub use paths::manager_socket;
@@ -63,34 +65,31 @@ pub fn run(args: LabArgs) -> anyhow::Result<ExitCode> {
 
 fn dispatch(args: LabArgs) -> anyhow::Result<ExitCode> {
     let paths = paths::Paths::new(args.state_dir);
-    let name = args.name;
+    let name = args.name.clone().unwrap_or_default();
     match args.command {
         LabCommand::HostLaunch => return launch::host_launch(),
         LabCommand::HostInit => return init::run(),
         _ => check::is_root()?,
     }
     match args.command {
-        LabCommand::Up(up) => up::run(&paths, &name.unwrap_or_default(), up),
-        LabCommand::Ls { format } => ls::run(&paths, name.as_ref(), format),
-        LabCommand::Exec { host, command } => exec::run(&paths, &known(name), &host, &command),
-        LabCommand::Kill { hosts } => power::kill(&paths, &known(name), &hosts),
-        LabCommand::Start { hosts } => power::start(&paths, &known(name), &hosts),
-        LabCommand::Wipe { hosts } => power::wipe(&paths, &known(name), &hosts),
-        LabCommand::Pause { hosts } => power::pause(&paths, &known(name), &hosts),
-        LabCommand::Resume { hosts } => power::resume(&paths, &known(name), &hosts),
-        LabCommand::Restart(restart) => power::restart(&paths, &known(name), &restart),
-        LabCommand::Partition { hosts } => cuts::partition(&paths, &known(name), &hosts),
+        LabCommand::Up(up) => up::run(&paths, &name, up),
+        LabCommand::Ls { format } => ls::run(&paths, args.name.as_ref(), format),
+        LabCommand::Exec { host, command } => return exec::run(&paths, &name, &host, &command),
+        LabCommand::Kill { hosts } => power::kill(&paths, &name, &hosts),
+        LabCommand::Start { hosts } => power::start(&paths, &name, &hosts),
+        LabCommand::Wipe { hosts } => power::wipe(&paths, &name, &hosts),
+        LabCommand::Pause { hosts } => power::set_motion(&paths, &name, &hosts, Motion::Frozen),
+        LabCommand::Resume { hosts } => power::set_motion(&paths, &name, &hosts, Motion::Free),
+        LabCommand::Restart(restart) => power::restart(&paths, &name, &restart),
+        LabCommand::Partition { hosts } => cuts::partition(&paths, &name, &hosts),
         LabCommand::Cut { from, to, one_way } => {
-            cuts::cut(&paths, &known(name), &from, &to, one_way.into())
+            cuts::cut(&paths, &name, &from, &to, one_way.into())
         }
-        LabCommand::Heal { hosts } => cuts::heal(&paths, &known(name), &hosts),
-        LabCommand::Load(load) => load::run(&paths, &known(name), load),
-        LabCommand::Logs(logs) => logs::run(&paths, &known(name), &logs),
+        LabCommand::Heal { hosts } => cuts::heal(&paths, &name, &hosts),
+        LabCommand::Load(load) => load::run(&paths, &name, load),
+        LabCommand::Logs(logs) => logs::run(&paths, &name, &logs),
         LabCommand::Down { all } => down::run(&paths, name, all),
         LabCommand::HostLaunch | LabCommand::HostInit => unreachable!("handled above"),
-    }
-}
-
-fn known(name: Option<names::LabName>) -> names::LabName {
-    name.unwrap_or_default()
+    }?;
+    Ok(ExitCode::SUCCESS)
 }

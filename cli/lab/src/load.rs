@@ -3,7 +3,6 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Seek};
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 
@@ -15,7 +14,7 @@ use super::state::{Lab, LabHost};
 use super::{disk, power};
 
 /// Runs `lab load`.
-pub(super) fn run(paths: &Paths, name: &LabName, args: LoadArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run(paths: &Paths, name: &LabName, args: LoadArgs) -> anyhow::Result<()> {
     let lab = Lab::load_known(paths, name)?;
     let hosts = if args.into.is_empty() { lab.hosts.clone() } else { lab.find(&args.into)? };
     let on: Vec<LabHost> = hosts.into_iter().filter(|host| host.init().is_some()).collect();
@@ -27,7 +26,7 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: LoadArgs) -> anyhow::Resu
             io::copy(&mut io::stdin().lock(), to).context("cannot read standard input")?;
             Ok(())
         })?,
-        Some(file) => Archive { path: file.clone(), kept: Kept::Yes },
+        Some(file) => Archive { path: file.clone(), is_temporary: false },
         None => {
             let source = source_of(paths, &lab, &args.image)?;
             spool(paths, name, |to| source.save_images(&args.image, to))?
@@ -40,21 +39,13 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: LoadArgs) -> anyhow::Resu
             println!("{}: {line}", host.name);
         }
         disk::sync(&place)
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 /// An archive that can be read several times at once.
 struct Archive {
     path: PathBuf,
-    kept: Kept,
-}
-
-/// Whether an archive stays when it was loaded.
-#[derive(PartialEq, Eq)]
-enum Kept {
-    Yes,
-    No,
+    is_temporary: bool,
 }
 
 impl Archive {
@@ -70,7 +61,7 @@ impl Archive {
 
 impl Drop for Archive {
     fn drop(&mut self) {
-        if self.kept == Kept::No {
+        if self.is_temporary {
             let _ = fs::remove_file(&self.path);
         }
     }
@@ -84,7 +75,7 @@ fn spool(
     let path = paths.lab_state(name).join(format!("load-{}.tar", std::process::id()));
     let mut file = OpenOptions::new().create(true).write(true).truncate(true).open(&path)?;
     // From here on it is removed, whatever happens.
-    let archive = Archive { path, kept: Kept::No };
+    let archive = Archive { path, is_temporary: true };
     fill(&mut file)?;
     if file.stream_position()? == 0 {
         bail!("the archive is empty");

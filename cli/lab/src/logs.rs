@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use super::state::Lab;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `lab logs`.
-pub(super) fn run(paths: &Paths, name: &LabName, args: &LogsArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run(paths: &Paths, name: &LabName, args: &LogsArgs) -> anyhow::Result<()> {
     let lab = Lab::load_known(paths, name)?;
     let host = lab.host(&args.host)?;
     let of = match args.what {
@@ -30,32 +29,26 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: &LogsArgs) -> anyhow::Res
         .with_context(|| format!("{} has no log of its {of} ({})", host.name, file.display()))?;
     let mut text = Vec::new();
     log.read_to_end(&mut text)?;
-    let mut shown = print(last_lines(&text, args.tail.unwrap_or(usize::MAX)))?;
-    while args.follow && shown == Shown::Yes {
-        text.clear();
-        log.read_to_end(&mut text)?;
-        if text.is_empty() {
-            thread::sleep(POLL_INTERVAL);
-        } else {
-            shown = print(&text)?;
-        }
+    match print(log, &text, args) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        outcome => Ok(outcome?),
     }
-    Ok(ExitCode::SUCCESS)
 }
 
-/// Whether the reader is still connected.
-#[derive(PartialEq, Eq)]
-enum Shown {
-    Yes,
-    No,
-}
-
-fn print(text: &[u8]) -> anyhow::Result<Shown> {
+/// Prints the end of `text`, and with `--follow` what is added to the log.
+fn print(mut log: File, text: &[u8], args: &LogsArgs) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    match out.write_all(text).and_then(|()| out.flush()) {
-        Ok(()) => Ok(Shown::Yes),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Shown::No),
-        Err(error) => Err(error.into()),
+    out.write_all(last_lines(text, args.tail.unwrap_or(usize::MAX)))?;
+    loop {
+        out.flush()?;
+        if !args.follow {
+            return Ok(());
+        }
+        let mut added = Vec::new();
+        if log.read_to_end(&mut added)? == 0 {
+            thread::sleep(POLL_INTERVAL);
+        }
+        out.write_all(&added)?;
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use output::{Format, Table};
 use serde::Serialize;
@@ -44,29 +43,17 @@ pub(super) enum HostState {
 }
 
 /// Runs `lab ls`: one lab when it is named, else all.
-pub(super) fn run(
-    paths: &Paths,
-    name: Option<&LabName>,
-    format: LabFormat,
-) -> anyhow::Result<ExitCode> {
+pub(super) fn run(paths: &Paths, name: Option<&LabName>, format: LabFormat) -> anyhow::Result<()> {
+    let load = |name| {
+        // Half removed: nothing to list, `down` takes care of the rest.
+        Lab::load(paths, &name).inspect_err(|error| eprintln!("swarmctl: {error:#}")).ok()?
+    };
     let labs = match name {
         Some(name) => vec![Lab::load_known(paths, name)?],
-        None => {
-            let mut labs = Vec::new();
-            for name in paths.labs() {
-                match Lab::load(paths, &name) {
-                    Ok(Some(lab)) => labs.push(lab),
-                    // Half removed: nothing to list, `down` takes care of the rest.
-                    Ok(None) => {}
-                    Err(error) => eprintln!("swarmctl: {error:#}"),
-                }
-            }
-            labs
-        }
+        None => paths.labs().into_iter().filter_map(load).collect(),
     };
     let rows: Vec<HostRow> = labs.iter().flat_map(|lab| rows(paths, lab)).collect();
-    print(&rows, format)?;
-    Ok(ExitCode::SUCCESS)
+    print(&rows, format)
 }
 
 /// How every host of a lab is now.

@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::process::ExitCode;
 use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -29,11 +28,10 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// `lab kill`.
-pub(super) fn kill(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<ExitCode> {
+pub(super) fn kill(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
     let (_lock, mut lab) = lock::known(paths, name)?;
     let found = lab.find(hosts)?;
-    power_off(paths, &mut lab, &found)?;
-    Ok(ExitCode::SUCCESS)
+    power_off(paths, &mut lab, &found)
 }
 
 /// A power cut: nothing that the dying processes send or write arrives.
@@ -76,7 +74,7 @@ fn power_off(paths: &Paths, lab: &mut Lab, hosts: &[LabHost]) -> anyhow::Result<
 }
 
 /// `lab wipe`.
-pub(super) fn wipe(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<ExitCode> {
+pub(super) fn wipe(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
     let (_lock, lab) = lock::known(paths, name)?;
     let found = lab.find(hosts)?;
     let on: Vec<_> =
@@ -93,39 +91,25 @@ pub(super) fn wipe(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow:
         disk::erase(&paths.host(name, &host.name))
             .with_context(|| format!("cannot erase the disk of {}", host.name))?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// `lab start`.
-pub(super) fn start(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<ExitCode> {
+pub(super) fn start(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
     let (lock, mut lab) = lock::known(paths, name)?;
     lab.find(hosts)?;
     ensure_on(paths, &mut lab, hosts)?;
     drop(lock);
-    wait_booted(paths, &lab, hosts)?;
-    Ok(ExitCode::SUCCESS)
+    wait_booted(paths, &lab, hosts)
 }
 
-/// `lab pause`.
-pub(super) fn pause(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<ExitCode> {
-    set_motion(paths, name, hosts, Motion::Frozen)
-}
-
-/// `lab resume`.
-pub(super) fn resume(
-    paths: &Paths,
-    name: &LabName,
-    hosts: &[HostName],
-) -> anyhow::Result<ExitCode> {
-    set_motion(paths, name, hosts, Motion::Free)
-}
-
-fn set_motion(
+/// `lab pause` and `lab resume`.
+pub(super) fn set_motion(
     paths: &Paths,
     name: &LabName,
     hosts: &[HostName],
     motion: Motion,
-) -> anyhow::Result<ExitCode> {
+) -> anyhow::Result<()> {
     let (_lock, mut lab) = lock::known(paths, name)?;
     for host in lab.find(hosts)? {
         let boot = host.boot().filter(|boot| boot.init.is_alive()).cloned();
@@ -138,16 +122,11 @@ fn set_motion(
             Motion::Free => Power::On(boot),
         };
     }
-    lab.save(paths)?;
-    Ok(ExitCode::SUCCESS)
+    lab.save(paths)
 }
 
 /// `lab restart`.
-pub(super) fn restart(
-    paths: &Paths,
-    name: &LabName,
-    args: &RestartArgs,
-) -> anyhow::Result<ExitCode> {
+pub(super) fn restart(paths: &Paths, name: &LabName, args: &RestartArgs) -> anyhow::Result<()> {
     let lab = Lab::load_known(paths, name)?;
     let hosts = lab.find(&args.hosts)?;
     let program = match args.what {
@@ -159,7 +138,7 @@ pub(super) fn restart(
     if args.what == Program::Engine {
         wait_ready(paths, &lab, &args.hosts)?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Returns when the new process runs.

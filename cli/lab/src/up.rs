@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::ExitCode;
 
 use anyhow::Context;
 
@@ -19,7 +18,7 @@ const DEFAULT_MANAGERS: u8 = 1;
 const DEFAULT_WORKERS: u8 = 2;
 
 /// Runs `lab up`.
-pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<()> {
     check::has_programs()?;
     check::has_cgroups()?;
     paths.ensure_own(name)?;
@@ -32,8 +31,7 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result
     }
     let lab = outcome?;
     drop(lock);
-    print(paths, &lab)?;
-    Ok(ExitCode::SUCCESS)
+    print(paths, &lab)
 }
 
 fn bring_up(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
@@ -46,7 +44,7 @@ fn bring_up(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> 
     power::ensure_on(paths, &mut lab, &names)?;
     power::wait_booted(paths, &lab, &names)?;
     if lab.cluster == ClusterMode::Formed {
-        cluster::ensure_formed(paths, &lab, &mut cluster::OwnCommands)?;
+        cluster::ensure_formed(paths, &lab)?;
     }
     Ok(lab)
 }
@@ -128,13 +126,9 @@ fn choose_subnet(
     paths: &Paths,
     requested: Option<address::Subnet>,
 ) -> anyhow::Result<address::Subnet> {
-    let mut taken = Vec::new();
-    for other in paths.labs() {
-        // An unreadable lab must not block another one.
-        if let Ok(Some(lab)) = Lab::load(paths, &other) {
-            taken.push(lab.subnet);
-        }
-    }
+    // An unreadable lab must not block another one.
+    let labs = paths.labs().into_iter().filter_map(|other| Lab::load(paths, &other).ok()?);
+    let taken: Vec<_> = labs.map(|lab| lab.subnet).collect();
     let routes = net::routes()?;
     match requested {
         Some(subnet) => {

@@ -143,8 +143,7 @@ impl LabService {
 
 /// Runs the services; returns only with an error.
 pub(super) fn supervise(mut services: Vec<LabService>) -> anyhow::Result<ExitCode> {
-    let mut child_ended = SigSet::empty();
-    child_ended.add(Signal::SIGCHLD);
+    let child_ended = SigSet::from(Signal::SIGCHLD);
     child_ended.thread_block()?;
     let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
     let signals = SignalFd::with_flags(&child_ended, flags)?;
