@@ -110,14 +110,14 @@ fn table(rows: &[HostRow]) -> Table {
             HostState::Off => "off",
         };
         let folder = row.engine_socket.parent().unwrap_or(&row.engine_socket).display();
-        table.row(vec![
-            row.lab.to_string(),
-            row.name.to_string(),
-            row.role.to_string(),
-            row.address.to_string(),
-            state.to_owned(),
-            format!("{folder}/{{docker.sock,swarmctl/docker.sock}}"),
-            row.engine.clone().unwrap_or_else(|| "-".into()),
+        table.row([
+            &row.lab.to_string(),
+            &row.name.to_string(),
+            &row.role.to_string(),
+            &row.address.to_string(),
+            state,
+            &format!("{folder}/{{docker.sock,swarmctl/docker.sock}}"),
+            &row.engine.clone().unwrap_or_else(|| "-".into()),
         ]);
     }
     table

@@ -53,9 +53,9 @@ impl Table {
     }
 
     /// Adds a row; it has as many cells as there are headings.
-    pub fn row(&mut self, cells: Vec<String>) {
+    pub fn row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
         // Widths count only what is printed.
-        self.rows.push(cells.into_iter().map(|cell| strip_escapes(&cell)).collect());
+        self.rows.push(cells.into_iter().map(|cell| strip_escapes(cell.as_ref())).collect());
     }
 
     /// Renders the table, with a trailing newline.
@@ -69,8 +69,8 @@ impl Table {
             }
         }
         let mut text = String::new();
-        let mut line = |cells: &mut dyn Iterator<Item = &str>| {
-            for (i, (cell, width)) in cells.zip(&widths).enumerate() {
+        for cells in std::iter::once(&self.headings).chain(&self.rows) {
+            for (i, (cell, width)) in cells.iter().zip(&widths).enumerate() {
                 if i + 1 == columns {
                     let _ = write!(text, "{cell}");
                 } else {
@@ -79,10 +79,6 @@ impl Table {
             }
             text.truncate(text.trim_end_matches(' ').len());
             text.push('\n');
-        };
-        line(&mut self.headings.iter().map(String::as_str));
-        for row in &self.rows {
-            line(&mut row.iter().map(String::as_str));
         }
         text
     }
@@ -114,7 +110,7 @@ pub fn printed<T: Serialize>(
         let headings = template.headings();
         let mut table = Table::new(&headings.split('\t').collect::<Vec<_>>());
         for line in lines {
-            table.row(line.split('\t').map(str::to_owned).collect());
+            table.row(line.split('\t'));
         }
         return Ok(table.render());
     }

@@ -77,10 +77,10 @@ pub fn run(flags: &EndpointArgs, command: &ContextCommand) -> anyhow::Result<()>
             let mut table = Table::new(&["NAME", "DESCRIPTION", "HOST"]);
             for context in &found {
                 let mark = if context.current { " *" } else { "" };
-                table.row(vec![
-                    format!("{}{mark}", context.name),
-                    context.description.clone(),
-                    context.host.clone(),
+                table.row([
+                    &format!("{}{mark}", context.name),
+                    &context.description,
+                    &context.host,
                 ]);
             }
             print(&printed(format, &found, &table)?)?;

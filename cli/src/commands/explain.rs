@@ -78,12 +78,12 @@ fn text(found: &Explanation) -> String {
         let mut table = Table::new(&["TASK", "NODE", "STATE", "SINCE", "WHY"]);
         for task in &found.waiting {
             let name = task.name.strip_suffix(&task.task_id).unwrap_or(&task.name);
-            table.row(vec![
-                name.trim_end_matches('.').to_owned(),
-                task.node.clone(),
-                task.state.clone(),
-                ago(task.since),
-                task.text.clone(),
+            table.row([
+                name.trim_end_matches('.'),
+                &task.node,
+                &task.state,
+                &ago(task.since),
+                &task.text,
             ]);
         }
         text += "\n";

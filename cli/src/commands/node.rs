@@ -220,14 +220,14 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
         let manager = node.manager_status.as_ref().map_or(String::new(), |m| {
             if m.leader { "Leader".to_owned() } else { capital(&m.reachability) }
         });
-        table.row(vec![
-            format!("{}{star}", node.id),
-            node.description.hostname.clone(),
-            capital(&node.status.state),
-            capital(node.spec.availability.name()),
-            manager,
-            node.description.engine.engine_version.clone(),
-            version(&node.description.agent_version),
+        table.row([
+            &format!("{}{star}", node.id),
+            &node.description.hostname,
+            &capital(&node.status.state),
+            &capital(node.spec.availability.name()),
+            &manager,
+            &node.description.engine.engine_version,
+            &version(&node.description.agent_version),
         ]);
     }
     listing.print(&nodes, |node| &node.id, &table)?;

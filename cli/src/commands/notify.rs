@@ -106,7 +106,7 @@ fn table(channels: &[ChannelStatus]) -> Table {
             &pending,
             &channel.error,
         ];
-        table.row(cells.map(printable).to_vec());
+        table.row(cells.map(printable));
     }
     table
 }

@@ -89,8 +89,7 @@ pub(super) async fn list(client: &Client, args: &FormatArgs) -> anyhow::Result<(
                 phase_text(exact_phase(it)),
                 &it.error,
             ]
-            .map(printable)
-            .to_vec(),
+            .map(printable),
         );
     }
     print(&printed(&args.format, &all, &table)?)

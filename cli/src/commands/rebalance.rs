@@ -69,7 +69,7 @@ pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
     let reply: RebalanceReply = client.post(&path, &Value::Null).await?;
     let mut table = Table::new(&["NAME", "FROM", "TO"]);
     for it in &reply.moves {
-        table.row(vec![it.name.clone(), it.from.clone(), it.to.clone()]);
+        table.row([&it.name, &it.from, &it.to]);
     }
     let mut stayed = Vec::new();
     for left in &reply.left {

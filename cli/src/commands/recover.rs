@@ -97,7 +97,7 @@ fn sources(data: &[RecoveredData]) -> String {
             (_, "") => format!("the copy on {node}{}", age("last written")),
             _ => format!("snapshot {snapshot:.8}{}", age("made")),
         };
-        table.row([volume, replica, &source].map(|it| printable(it)).to_vec());
+        table.row([volume, replica, &source].map(|it| printable(it)));
     }
     table.render()
 }

@@ -177,9 +177,7 @@ fn table(all: &[RepositoryStatus]) -> Table {
         let [backup, check] =
             [it.last_cluster_backup, it.last_check].map(|it| it.map_or("never".to_owned(), ago));
         table.row(
-            [&it.name, &it.url, &it.schedule, &backup, &check, &it.error]
-                .map(|it| printable(it))
-                .to_vec(),
+            [&it.name, &it.url, &it.schedule, &backup, &check, &it.error].map(|it| printable(it)),
         );
     }
     table

@@ -114,7 +114,7 @@ pub async fn secret(client: &Client, command: &SecretCommand) -> anyhow::Result<
             let mut table = Table::new(&["ID", "NAME", "CREATED", "UPDATED"]);
             for secret in &found {
                 let (created, changed) = (ago(secret.created_at), ago(secret.updated_at));
-                table.row(vec![secret.id.clone(), secret.spec.name.clone(), created, changed]);
+                table.row([&secret.id, &secret.spec.name, &created, &changed]);
             }
             listing.print(&found, |secret| &secret.id, &table)?;
         }
@@ -155,7 +155,7 @@ pub async fn config(client: &Client, command: &ConfigCommand) -> anyhow::Result<
             let mut table = Table::new(&["ID", "NAME", "CREATED", "UPDATED"]);
             for config in &found {
                 let (created, changed) = (ago(config.created_at), ago(config.updated_at));
-                table.row(vec![config.id.clone(), config.spec.name.clone(), created, changed]);
+                table.row([&config.id, &config.spec.name, &created, &changed]);
             }
             listing.print(&found, |config| &config.id, &table)?;
         }

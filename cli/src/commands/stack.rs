@@ -136,7 +136,7 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
         stacks.into_iter().map(|(name, services)| Summary { name, services }).collect();
     let mut table = Table::new(&["NAME", "SERVICES"]);
     for stack in &stacks {
-        table.row(vec![stack.name.to_owned(), stack.services.to_string()]);
+        table.row([stack.name, &stack.services.to_string()]);
     }
     listing.print(&stacks, |stack| stack.name, &table)
 }

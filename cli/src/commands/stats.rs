@@ -126,7 +126,7 @@ fn table(
             pair(row.used.network_in, row.used.network_out),
             pair(row.used.disk_read, row.used.disk_write),
         );
-        table.row(vec![row.name.clone(), cpu(row), memory(row), net, io, last_cell(row)]);
+        table.row([&row.name, &cpu(row), &memory(row), &net, &io, &last_cell(row)]);
     }
     (!rows.is_empty()).then(|| table.render())
 }
@@ -184,11 +184,11 @@ fn charts(points: &[UsagePoint], range: &str) -> String {
             points.iter().map(|p| (now.saturating_sub(p.time), value(&p.used))).collect();
         let peak = values.iter().map(|(_, value)| *value).fold(0.0, f32::max);
         let average = values.iter().map(|(_, value)| value).sum::<f32>() / values.len() as f32;
-        table.row(vec![
-            (*name).to_owned(),
-            sparkline(&values, span, peak),
-            show(average.into()),
-            show(peak.into()),
+        table.row([
+            *name,
+            &sparkline(&values, span, peak),
+            &show(average.into()),
+            &show(peak.into()),
         ]);
     }
     table.render()

@@ -107,15 +107,15 @@ fn show(
         let image = task.spec.container_spec.as_ref().map_or("", |c| c.image.as_str());
         let image = image.split('@').next().unwrap_or_default();
         let id = if args.no_trunc { &task.id } else { short(&task.id) };
-        table.row(vec![
-            id.to_owned(),
-            shown,
-            image.to_owned(),
-            nodes.get(task.node_id.as_str()).copied().unwrap_or_default().to_owned(),
-            capital(&task.desired_state),
-            format!("{} {}", capital(&task.status.state), ago_within(task.status.timestamp)),
-            cut(&task.status.err, args.no_trunc),
-            ports(task),
+        table.row([
+            id,
+            &shown,
+            image,
+            nodes.get(task.node_id.as_str()).copied().unwrap_or_default(),
+            &capital(&task.desired_state),
+            &format!("{} {}", capital(&task.status.state), ago_within(task.status.timestamp)),
+            &cut(&task.status.err, args.no_trunc),
+            &ports(task),
         ]);
     }
     args.listing.print(&tasks, |task| &task.id, &table)

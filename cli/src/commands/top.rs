@@ -307,14 +307,14 @@ impl ClusterView {
                 Some(_) => "manager",
                 None => "worker",
             };
-            nodes.row(vec![
-                node.description.hostname.clone(),
-                capital(&node.status.state),
-                capital(node.spec.availability.name()),
-                role.to_owned(),
-                running_on.get(&*node.id).unwrap_or(&0).to_string(),
-                readings.cell(&node.id, stats::cpu),
-                readings.cell(&node.id, stats::memory),
+            nodes.row([
+                &node.description.hostname,
+                &capital(&node.status.state),
+                &capital(node.spec.availability.name()),
+                role,
+                &running_on.get(&*node.id).unwrap_or(&0).to_string(),
+                &readings.cell(&node.id, stats::cpu),
+                &readings.cell(&node.id, stats::memory),
             ]);
         }
         text += &format!("\n{}", nodes.render());
@@ -325,14 +325,14 @@ impl ClusterView {
         for service in all {
             let container = service.spec.task_template.container_spec.as_ref();
             let image = container.map_or("", |c| c.image.as_str());
-            table.row(vec![
-                service.spec.name.clone(),
-                mode(&service.spec).to_owned(),
-                replicas(service),
-                readings.cell(&service.id, stats::cpu),
-                readings.cell(&service.id, stats::memory),
-                service.update_status.as_ref().map_or(String::new(), |u| u.state.clone()),
-                image.split('@').next().unwrap_or_default().to_owned(),
+            table.row([
+                &service.spec.name,
+                mode(&service.spec),
+                &replicas(service),
+                &readings.cell(&service.id, stats::cpu),
+                &readings.cell(&service.id, stats::memory),
+                &service.update_status.as_ref().map_or(String::new(), |u| u.state.clone()),
+                image.split('@').next().unwrap_or_default(),
             ]);
         }
         if !self.services.is_empty() {

@@ -76,12 +76,12 @@ fn show(status: &UpgradeStatus, format: &Format) -> anyhow::Result<()> {
     let mut table = Table::new(&["HOSTNAME", "ROLE", "VERSION", "MAX LEVEL", "STATE"]);
     for node in &status.nodes {
         let role = if node.manager.is_some() { "manager" } else { "worker" };
-        table.row(vec![
-            printable(&node.hostname),
-            role.to_owned(),
-            printable(&node.version),
-            node.supported_level.to_string(),
-            state_of(node),
+        table.row([
+            &printable(&node.hostname),
+            role,
+            &printable(&node.version),
+            &node.supported_level.to_string(),
+            &state_of(node),
         ]);
     }
     if *format == Format::Table {

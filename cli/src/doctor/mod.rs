@@ -173,8 +173,7 @@ pub(crate) fn warn_of_host(client: &Client) {
 fn table(checks: &[Check]) -> Table {
     let mut table = Table::new(&["CHECK", "STATE", "TEXT", "CURE"]);
     for check in checks {
-        let cells = [check.check, check.state.word(), &check.text, &check.cure];
-        table.row(cells.map(str::to_owned).to_vec());
+        table.row([check.check, check.state.word(), &check.text, &check.cure]);
     }
     table
 }

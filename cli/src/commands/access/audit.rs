@@ -121,13 +121,8 @@ fn render(records: &[AuditRecord], format: &Format, has_heading: bool) -> anyhow
         let (time, outcome) = (time.strftime("%F %T").to_string(), it.outcome.to_string());
         let cells = [&time, &it.user, &it.source, &it.action, &it.object, &outcome]
             .map(|it| if it.is_empty() { "-" } else { it });
-        table.row(
-            cells
-                .into_iter()
-                .chain([it.detail.trim_start_matches("permission denied: ")])
-                .map(printable)
-                .collect(),
-        );
+        let detail = it.detail.trim_start_matches("permission denied: ");
+        table.row(cells.into_iter().chain([detail]).map(printable));
     }
     let skipped = usize::from(matches!(format, Format::Table) && !has_heading);
     Ok(printed(format, records, &table)?.split_inclusive('\n').skip(skipped).collect())

@@ -137,7 +137,7 @@ async fn list(client: &Client, stack: Option<&str>, format: &Format) -> anyhow::
     let mut table = Table::new(&["STACK", "KIND", "VALUE"]);
     for StackGrants { stack, grants } in &all {
         for Grant { kind, value } in grants {
-            table.row(vec![stack.clone(), kind.to_string(), printable(value)]);
+            table.row([stack, &kind.to_string(), &printable(value)]);
         }
     }
     print(&printed(format, &all, &table)?)

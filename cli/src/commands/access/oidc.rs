@@ -195,12 +195,12 @@ fn table(providers: &[IdentityProvider]) -> Table {
     for IdentityProvider { spec, mappings } in providers {
         let rows = mappings.iter().map(|it| (claims(it), it.binding.to_string()));
         for (claims, role) in rows.chain(mappings.is_empty().then(Default::default)) {
-            table.row(vec![
-                spec.name.clone(),
-                printable(&spec.issuer),
-                printable(&spec.audience),
-                claims,
-                role,
+            table.row([
+                &spec.name,
+                &printable(&spec.issuer),
+                &printable(&spec.audience),
+                &claims,
+                &role,
             ]);
         }
     }

@@ -76,12 +76,12 @@ pub async fn run(client: &Client, command: &TokenCommand) -> anyhow::Result<()> 
             let (tokens, mut table) =
                 (list().await?, Table::new(&["NAME", "USER", "ROLE", "CREATED", "EXPIRES"]));
             for it in &tokens {
-                table.row(vec![
-                    it.name.clone(),
-                    printable(&it.user),
-                    it.roles.to_string(),
-                    ago(it.created_at),
-                    expiry(it.expires_at),
+                table.row([
+                    &it.name,
+                    &printable(&it.user),
+                    &it.roles.to_string(),
+                    &ago(it.created_at),
+                    &expiry(it.expires_at),
                 ]);
             }
             print(&printed(format, &tokens, &table)?)

@@ -136,13 +136,13 @@ async fn retry(client: &Client) -> anyhow::Result<()> {
 fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
     let mut table = Table::new(&["ROUTE", "SERVICE", "PORT", "TLS", "WEIGHT", "STATUS"]);
     for route in &status.routes {
-        table.row(vec![
-            route.rule.clone(),
-            route.service.clone(),
-            if route.port == 0 { "-".to_owned() } else { route.port.to_string() },
-            route.tls.clone(),
-            route.weight.map_or("-".to_owned(), |weight| weight.to_string()),
-            if route.problems.is_empty() { "ok" } else { "see below" }.to_owned(),
+        table.row([
+            &route.rule,
+            &route.service,
+            &if route.port == 0 { "-".to_owned() } else { route.port.to_string() },
+            &route.tls,
+            &route.weight.map_or("-".to_owned(), |weight| weight.to_string()),
+            if route.problems.is_empty() { "ok" } else { "see below" },
         ]);
     }
     print(&printed(format, &status.routes, &table)?)?;
@@ -169,14 +169,8 @@ fn certificates(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
         let renewal = if it.acme { "acme" } else { "manual" };
         let expires =
             it.expires_at.map_or_else(|| format!("invalid: {}", it.error), |at| at.for_people());
-        let authority = it.authority.split('/').nth(2).unwrap_or("-").to_owned();
-        table.row(vec![
-            it.secret.clone(),
-            it.hosts.join(", "),
-            renewal.to_owned(),
-            expires,
-            authority,
-        ]);
+        let authority = it.authority.split('/').nth(2).unwrap_or("-");
+        table.row([&it.secret, &it.hosts.join(", "), renewal, &expires, authority]);
     }
     print(&printed(format, &status.certificates, &table)?)
 }

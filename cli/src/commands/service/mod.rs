@@ -355,13 +355,13 @@ pub async fn ls(client: &Client, matching: &[(&str, &str)], args: &ListArgs) -> 
     for service in &services {
         let container = service.spec.task_template.container_spec.as_ref();
         let image = container.map_or("", |c| c.image.as_str());
-        table.row(vec![
-            short(&service.id).to_owned(),
-            service.spec.name.clone(),
-            mode(&service.spec).to_owned(),
-            replicas(service) + &automation::note(service),
-            image.split('@').next().unwrap_or_default().to_owned(),
-            ports(&service.endpoint.ports),
+        table.row([
+            short(&service.id),
+            &service.spec.name,
+            mode(&service.spec),
+            &replicas(service) + &automation::note(service),
+            image.split('@').next().unwrap_or_default(),
+            &ports(&service.endpoint.ports),
         ]);
     }
     args.print(&services, |service| &service.id, &table)

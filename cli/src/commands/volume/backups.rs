@@ -102,7 +102,7 @@ pub(crate) async fn list(client: &Client, path: &str, args: &FormatArgs) -> anyh
             content,
             it.state.name().to_owned(),
         ];
-        table.row(cells.iter().map(|it| printable(it)).collect());
+        table.row(cells.iter().map(|it| printable(it)));
     }
     print(&printed(&args.format, &all, &table)?)
 }

@@ -40,8 +40,7 @@ pub(super) fn render(
         let (verdict, reasons) = judge(routes, table, translation);
         let result = ["same", "different", "refused"][verdict as usize];
         let [http, https] = [false, true].map(|is_tls| behaviour(routes, is_tls));
-        let cells = [name, *service, &routes[0].summary, &http, &https, result];
-        list.row(cells.map(str::to_owned).to_vec());
+        list.row([name, *service, &routes[0].summary, &http, &https, result]);
         for reason in reasons {
             let _ = writeln!(details, "{name} ({service}): {reason}");
         }

@@ -48,9 +48,7 @@ pub(super) async fn show_paths(client: &Client, name: &str, format: &Format) -> 
             PathState::Direct => ("direct", measured),
             PathState::Relayed => ("relayed", measured),
         };
-        table.row(
-            [printable(&path.hostname), state.to_owned()].into_iter().chain(measured).collect(),
-        );
+        table.row([printable(&path.hostname), state.to_owned()].into_iter().chain(measured));
     }
     print(&printed(format, &paths, &table)?)?;
     ensure!(
