@@ -214,8 +214,38 @@ impl Client {
     /// # Errors
     /// See [`CallError`].
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
-        let response = self.send(Method::GET, path, &[], Bytes::new()).await?;
+        let response = self.open(Method::GET, path).await?;
         self.read(path, response).await
+    }
+
+    /// `GET` of a list, with filters as keys and values.
+    pub(crate) async fn list<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        matching: &[(&str, &str)],
+    ) -> Result<Vec<T>, CallError> {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        self.get(&format!("{path}{separator}filters={}", filters(matching))).await
+    }
+
+    /// `GET` of something that may not exist.
+    pub(crate) async fn find<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<Option<T>, CallError> {
+        match self.get(path).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// A request without a body, whose answer the caller reads.
+    pub(crate) async fn open(
+        &self,
+        method: Method,
+        path: &str,
+    ) -> Result<Response<Incoming>, CallError> {
+        self.send(method, path, &[], Bytes::new()).await
     }
 
     /// Sends a `POST` and parses the JSON response; an empty body is parsed as null.
@@ -251,7 +281,7 @@ impl Client {
     /// # Errors
     /// See [`CallError`].
     pub async fn delete(&self, path: &str) -> Result<(), CallError> {
-        self.send(Method::DELETE, path, &[], Bytes::new()).await.map(drop)
+        self.open(Method::DELETE, path).await.map(drop)
     }
 
     /// Sends a `DELETE` and parses the JSON response.
@@ -259,7 +289,7 @@ impl Client {
     /// # Errors
     /// See [`CallError`].
     pub async fn delete_for<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
-        let response = self.send(Method::DELETE, path, &[], Bytes::new()).await?;
+        let response = self.open(Method::DELETE, path).await?;
         self.read(path, response).await
     }
 

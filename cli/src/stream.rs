@@ -16,7 +16,7 @@ pub struct JsonLines {
 
 impl JsonLines {
     pub async fn open(client: &Client, path: &str) -> Result<JsonLines, CallError> {
-        let response = client.send(Method::GET, path, &[], Bytes::new()).await?;
+        let response = client.open(Method::GET, path).await?;
         Ok(JsonLines { body: response.into_body(), buffer: BytesMut::new() })
     }
 

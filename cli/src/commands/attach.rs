@@ -104,7 +104,7 @@ pub(super) async fn follow_size(client: &Client, path: &str) -> anyhow::Result<(
         if let Some((rows, columns)) = terminal::size() {
             let path = format!("{path}/resize?h={rows}&w={columns}");
             // Fails if it is too early or too late; the command then keeps its own size.
-            let _ = client.send(Method::POST, &path, &[], Bytes::new()).await;
+            let _ = client.open(Method::POST, &path).await;
         }
         changes.next().await;
     }

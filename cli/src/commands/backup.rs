@@ -122,7 +122,7 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
         Some(node) => format!("/backup/replaced/{}", crate::client::encoded(node)),
         None => "/backup".to_owned(),
     };
-    let response = client.send(http::Method::GET, &path, &[], bytes::Bytes::new()).await?;
+    let response = client.open(http::Method::GET, &path).await?;
     let text = response.into_body().collect().await.context("the answer was cut off")?.to_bytes();
     let backup: Backup = serde_json::from_slice(&text).context("cannot parse the answer")?;
     let bytes = match &passphrase {
@@ -141,7 +141,7 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
 
 /// Streams the archive of a manager's disk to a file.
 async fn disk(client: &Client, file: &str) -> anyhow::Result<()> {
-    let mut response = client.send(http::Method::GET, DISK_PATH, &[], bytes::Bytes::new()).await?;
+    let mut response = client.open(http::Method::GET, DISK_PATH).await?;
     let index = response.headers().get(LOG_INDEX_HEADER).and_then(|index| index.to_str().ok());
     let index = index.context("cannot parse the answer")?.to_owned();
     let unwritten = || format!("{file} cannot be written");

@@ -15,16 +15,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use compose::{InputFile, Loaded};
-use model::api::{Node, Service};
+use model::api::Node;
 use model::built_image;
-use model::spec::{STACK_LABEL, ServiceSpec};
+use model::spec::ServiceSpec;
 use serde_json::{Map, Value, json};
 use transport::image_archive::ImageArchive;
 
 use self::docker::BuildSpec;
 use self::project::Builder;
 use super::files::{self, ComposeFiles};
-use crate::client::{Client, filters};
+use crate::client::Client;
 
 /// Where images come from and go to.
 #[derive(Debug, clap::Args)]
@@ -72,8 +72,7 @@ impl BuildArgs {
             anyhow::ensure!(!self.build, "no service of the files has a build section");
             return files::load(&input);
         }
-        let label = filters(&[("label", &format!("{STACK_LABEL}={stack}"))]);
-        let running: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
+        let running = super::stack::services_of(client, stack).await?;
         let running: Vec<ServiceSpec> =
             running.into_iter().map(|service| Arc::unwrap_or_clone(service.spec)).collect();
         if !self.build {

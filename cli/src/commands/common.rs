@@ -142,9 +142,8 @@ pub(super) async fn find_exact<'k>(
     name: &str,
 ) -> anyhow::Result<(&'k str, serde_json::Value)> {
     for kind in kinds {
-        match client.get(&format!("/{kind}s/{}", encoded(name))).await {
-            Err(error) if error.is_not_found() => {}
-            response => return Ok((kind, response?)),
+        if let Some(object) = client.find(&format!("/{kind}s/{}", encoded(name))).await? {
+            return Ok((kind, object));
         }
     }
     let kinds = match kinds {

@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use compose::docker_run::{Converted, Project, convert, inspected, project};
 use serde_json::Value;
 
-use crate::client::{Client, encoded, filters};
+use crate::client::{Client, encoded};
 
 /// `swarmctl convert`
 #[derive(Debug, clap::Args)]
@@ -82,11 +82,10 @@ async fn convert_project(client: &Client, name: &str) -> anyhow::Result<ExitCode
     let label = format!("{PROJECT}={name}");
     // Skip the one-off containers of `docker compose run`.
     let of_project = [("label", label.as_str()), ("label", "com.docker.compose.oneoff=False")];
-    let path = format!("/containers/json?all=1&filters={}", filters(&of_project));
-    let found: Vec<Value> = client.get(&path).await?;
+    let found: Vec<Value> = client.list("/containers/json?all=1", &of_project).await?;
     if found.is_empty() {
-        let path = format!("/containers/json?all=1&filters={}", filters(&[("label", PROJECT)]));
-        let others: Vec<Value> = client.get(&path).await?;
+        let others: Vec<Value> =
+            client.list("/containers/json?all=1", &[("label", PROJECT)]).await?;
         let others = others.iter().filter_map(|c| c["Labels"][PROJECT].as_str());
         let others: Vec<&str> = others.collect::<BTreeSet<_>>().into_iter().collect();
         let others = if others.is_empty() { "none".to_owned() } else { others.join(", ") };
@@ -108,8 +107,7 @@ async fn convert_project(client: &Client, name: &str) -> anyhow::Result<ExitCode
         }
         containers.push(container);
     }
-    let path = format!("/networks?filters={}", filters(&[("label", &label)]));
-    let networks: Vec<Value> = client.get(&path).await?;
+    let networks: Vec<Value> = client.list("/networks", &[("label", &label)]).await?;
     let info: Value = client.get("/info").await?;
     let images: Vec<Value> = images.into_values().collect();
     Ok(print(project(&Project {

@@ -59,7 +59,7 @@ struct RequestGuard {
 /// When the cluster does not answer or the port is taken.
 pub async fn run(client: &Client, args: &DashboardArgs) -> anyhow::Result<ExitCode> {
     // A wrong address is better told here than in a browser.
-    client.send(Method::GET, "/dashboard/settings.json", &[], Bytes::new()).await?;
+    client.open(Method::GET, "/dashboard/settings.json").await?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port))
         .await
         .with_context(|| format!("listen on 127.0.0.1:{}", args.port))?;

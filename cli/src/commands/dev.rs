@@ -21,7 +21,7 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use transport::backoff::Backoff;
 
-use crate::client::{Client, DockerError, filters};
+use crate::client::{Client, DockerError};
 use data_dir::DataDir;
 
 /// `swarmctl dev`
@@ -132,9 +132,10 @@ async fn refuse_other_nodes(args: &DevArgs) -> anyhow::Result<()> {
     );
     let socket = args.engine.trim_start_matches("unix://");
     let engine = Client::new(&format!("unix://{socket}"))?;
-    let path = format!("/containers/json?all=1&filters={}", filters(&[("label", "swarmctl.task")]));
-    let containers: Vec<Value> =
-        engine.get(&path).await.with_context(|| format!("is an engine at {}?", args.engine))?;
+    let containers: Vec<Value> = engine
+        .list("/containers/json?all=1", &[("label", "swarmctl.task")])
+        .await
+        .with_context(|| format!("is an engine at {}?", args.engine))?;
     let kept = data_dir::member(&args.data_dir).unwrap_or_default();
     let mut nodes = containers.iter().filter_map(|it| it["Labels"][NODE_LABEL].as_str());
     if let Some(node) = nodes.find(|node| kept["node"].as_str() != Some(*node)) {

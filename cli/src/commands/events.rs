@@ -108,7 +108,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
 
 /// False for workers, older managers and plain engines.
 async fn has_history(client: &Client) -> bool {
-    let probe = client.send(Method::GET, "/history?limit=0", &[], Bytes::new()).await;
+    let probe = client.open(Method::GET, "/history?limit=0").await;
     !probe.is_err_and(|error| error.is_not_found() || error.is(DockerError::NotManager))
 }
 
@@ -120,7 +120,7 @@ async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()>
             path += &format!("&{name}={}", encoded(&moment(time)));
         }
     }
-    let answer = client.send(Method::GET, &path, &[], Bytes::new()).await?;
+    let answer = client.open(Method::GET, &path).await?;
     let mut body = answer.into_body();
     let mut buffer = Vec::new();
     while let Some(frame) = body.frame().await {

@@ -114,7 +114,7 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
     let mut broken_since: Option<Instant> = None;
     let mut backoff = BACKOFF;
     loop {
-        let trouble = match client.send(Method::GET, &next, &[], Bytes::new()).await {
+        let trouble = match client.open(Method::GET, &next).await {
             Ok(response) => {
                 (broken_since, backoff) = (None, BACKOFF);
                 match printer.print_all(client, response).await {
@@ -154,9 +154,8 @@ async fn find(client: &Client, name: &str) -> anyhow::Result<Option<(&'static st
     let name = resolve_among(client, &["service", "task", "stack"], name).await?;
     let id = encoded(&name);
     for kind in ["services", "tasks", "stacks"] {
-        match client.get::<Value>(&object_path(kind, &id)).await {
-            Err(error) if error.is_not_found() => {}
-            found => return Ok(Some((kind, found?["ID"].as_str().map_or(id, str::to_owned)))),
+        if let Some(found) = client.find::<Value>(&object_path(kind, &id)).await? {
+            return Ok(Some((kind, found["ID"].as_str().map_or(id, str::to_owned))));
         }
     }
     Ok(None)

@@ -127,11 +127,9 @@ async fn planned(
     request: &StackRequest,
     reply: StackReply,
 ) -> anyhow::Result<DeployPlan> {
-    let label = filters(&[("label", &format!("{STACK_LABEL}={stack}"))]);
-    let services: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
-    let running =
-        filters(&[("label", &format!("{STACK_LABEL}={stack}")), ("desired-state", "running")]);
-    let tasks: Vec<Task> = client.get(&format!("/tasks?filters={running}")).await?;
+    let label = format!("{STACK_LABEL}={stack}");
+    let services = client.list("/services", &[("label", &label)]).await?;
+    let tasks = client.list("/tasks", &[("label", &label), ("desired-state", "running")]).await?;
     let networks: Vec<Network> = client.get("/networks").await?;
     let nodes: Vec<Node> = client.get("/nodes").await?;
     Ok(CurrentObjects { services, tasks, networks, nodes }.plan(stack, request, reply))

@@ -11,7 +11,7 @@ use model::spec::STACK_LABEL;
 use super::access::grants;
 use super::common::ListOptions;
 use super::{deploy, revisions, service, task};
-use crate::client::{CallError, Client, encoded, filters};
+use crate::client::{CallError, Client, encoded};
 use crate::output::Table;
 use crate::wait;
 
@@ -107,8 +107,8 @@ fn of_stack(stack: &str) -> String {
     format!("{STACK_LABEL}={stack}")
 }
 
-async fn services_of(client: &Client, stack: &str) -> Result<Vec<Service>, CallError> {
-    client.get(&format!("/services?filters={}", filters(&[("label", &of_stack(stack))]))).await
+pub(super) async fn services_of(client: &Client, stack: &str) -> Result<Vec<Service>, CallError> {
+    client.list("/services", &[("label", &of_stack(stack))]).await
 }
 
 async fn exists(client: &Client, stack: &str) -> anyhow::Result<()> {

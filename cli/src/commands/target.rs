@@ -3,7 +3,7 @@
 use http::StatusCode;
 use model::api::{Node, Service, Task};
 
-use crate::client::{CallError, Client, encoded, filters};
+use crate::client::{CallError, Client, encoded};
 use crate::service_name::resolve_among;
 
 /// A container, and whose it is.
@@ -56,8 +56,8 @@ async fn running_task(
     target: &str,
     service: &Service,
 ) -> anyhow::Result<(String, Task)> {
-    let running = filters(&[("service", &service.id), ("desired-state", "running")]);
-    let tasks: Vec<Task> = client.get(&format!("/tasks?filters={running}")).await?;
+    let running = [("service", service.id.as_str()), ("desired-state", "running")];
+    let tasks: Vec<Task> = client.list("/tasks", &running).await?;
     let mut tasks: Vec<&Task> = tasks.iter().filter(|t| t.status.state == "running").collect();
     let own = super::node::own_id(client).await.unwrap_or_default();
     // One on this host first, then by number.

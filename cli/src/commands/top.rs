@@ -131,9 +131,7 @@ async fn recount(client: &Client, view: &RefCell<ClusterView>) -> anyhow::Result
         }
         let ids: Vec<_> =
             stale.iter().filter(|_| stale.len() <= MAX_IDS).map(|id| ("id", id.as_str())).collect();
-        let Ok(counted) =
-            client.get(&format!("/services?status=true&filters={}", filters(&ids))).await
-        else {
+        let Ok(counted) = client.list("/services?status=true", &ids).await else {
             view.borrow_mut().stale.extend(stale);
             backoff.pause().await;
             continue;

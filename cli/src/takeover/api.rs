@@ -8,7 +8,7 @@ use model::spec::{NodeSpec, ServiceSpec};
 use serde_json::Value;
 use transport::backoff::Backoff;
 
-use crate::client::{CallError, Client, filters};
+use crate::client::{CallError, Client};
 
 /// Short, because services are down meanwhile.
 const POLL: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
@@ -49,17 +49,15 @@ fn is_passing(error: &CallError) -> bool {
 
 /// By id or name, and not by the beginning of an id.
 pub async fn service(client: &Client, name: &str) -> anyhow::Result<Option<Service>> {
-    match client.get::<Service>(&format!("/services/{name}")).await {
-        Err(error) if error.is_not_found() => Ok(None),
-        found => Ok(Some(found?).filter(|it| it.id == name || it.spec.name == name)),
-    }
+    let found: Option<Service> = client.find(&format!("/services/{name}")).await?;
+    Ok(found.filter(|it| it.id == name || it.spec.name == name))
 }
 
 pub async fn tasks(client: &Client, services: &[&str]) -> anyhow::Result<Vec<Task>> {
     let mut all = Vec::new();
     for some in services.chunks(100) {
         let query: Vec<(&str, &str)> = some.iter().map(|it| ("service", *it)).collect();
-        all.extend(client.get::<Vec<Task>>(&format!("/tasks?filters={}", filters(&query))).await?);
+        all.extend(client.list::<Task>("/tasks", &query).await?);
     }
     Ok(all)
 }
@@ -89,19 +87,14 @@ pub async fn update_node(
     edit: impl Fn(&mut NodeSpec),
 ) -> anyhow::Result<()> {
     until(WRITE_TIMEOUT, async || {
-        let old = match client.get::<Node>(&format!("/nodes/{id}")).await {
-            Err(error) if error.is_not_found() => return Ok(None),
-            found => found?,
+        let Some(old) = client.find::<Node>(&format!("/nodes/{id}")).await? else {
+            return Ok(None);
         };
         let mut spec = old.spec.clone();
         edit(&mut spec);
         if spec != old.spec {
-            client
-                .post::<_, Value>(
-                    &format!("/nodes/{id}/update?version={}", old.version.index),
-                    &spec,
-                )
-                .await?;
+            let path = format!("/nodes/{id}/update?version={}", old.version.index);
+            client.post::<_, Value>(&path, &spec).await?;
         }
         Ok(None)
     })

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
@@ -125,8 +125,7 @@ impl Helpers {
     async fn output(&self, service: &str) -> Option<String> {
         let path = format!("/services/{service}/logs?stderr=1&tail=1");
         let read = async {
-            let response =
-                self.swarm.send(http::Method::GET, &path, &[], Bytes::new()).await.ok()?;
+            let response = self.swarm.open(http::Method::GET, &path).await.ok()?;
             transport::client::read(response.into_body(), 1 << 16).await.ok()
         };
         let body = tokio::time::timeout(Duration::from_secs(10), read).await.ok()??;

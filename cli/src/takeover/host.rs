@@ -89,10 +89,7 @@ impl LocalHost {
     }
 
     async fn get(&self, socket: Socket, path: &str) -> anyhow::Result<Value> {
-        match self.client(socket).get(path).await {
-            Err(error) if error.is_not_found() => Ok(Value::Null),
-            answer => Ok(answer?),
-        }
+        Ok(self.client(socket).find(path).await?.unwrap_or_default())
     }
 
     pub async fn answer(&mut self, request: Request) -> Result<Value, String> {

@@ -10,6 +10,7 @@ use super::helpers::Place;
 use super::host::Request;
 use super::link::Link;
 use super::session::Session;
+use crate::client::Client;
 
 pub async fn copy(session: &Session) -> anyhow::Result<()> {
     say("Copying networks, secrets and configs");
@@ -18,17 +19,11 @@ pub async fn copy(session: &Session) -> anyhow::Result<()> {
     for spec in
         journal.networks.values().filter(|it| there.networks.iter().all(|old| old.name != it.name))
     {
-        cluster
-            .post::<_, Value>("/networks/create", spec)
-            .await
-            .with_context(|| format!("network {}", spec.name))?;
+        create(cluster, "network", &spec.name, spec).await?;
     }
     for config in snapshot.configs.iter().filter(|it| journal.files.contains(&it.id)) {
         if there.configs.iter().all(|old| old.name != config.spec.name) {
-            cluster
-                .post::<_, Value>("/configs/create", &config.spec)
-                .await
-                .with_context(|| format!("config {}", config.spec.name))?;
+            create(cluster, "config", &config.spec.name, &config.spec).await?;
         }
     }
     let mut secrets = Vec::from_iter(&snapshot.secrets);
@@ -43,10 +38,7 @@ pub async fn copy(session: &Session) -> anyhow::Result<()> {
                 data: reader.ask(Request::Secret(secret.id.clone())).await?,
                 ..secret.spec.clone()
             };
-            cluster
-                .post::<_, Value>("/secrets/create", &spec)
-                .await
-                .with_context(|| format!("secret {}", spec.name))?;
+            create(cluster, "secret", &spec.name, &spec).await?;
         }
     }
     let mut trial: Backup = cluster.get("/backup").await?;
@@ -96,4 +88,13 @@ async fn reader(session: &Session, secrets: Vec<(&str, &str)>) -> anyhow::Result
         }
     }
     Err(failure.context("cannot read the secrets"))
+}
+
+async fn create(
+    cluster: &Client,
+    kind: &str,
+    name: &str,
+    spec: &(impl serde::Serialize + Sync),
+) -> anyhow::Result<Value> {
+    cluster.post(&format!("/{kind}s/create"), spec).await.with_context(|| format!("{kind} {name}"))
 }

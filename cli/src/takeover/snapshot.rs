@@ -9,7 +9,7 @@ use model::api::{ClusterInfo, Config, Network, Node, Secret, Service, Task};
 use model::registry::registry_of;
 use model::spec::TaskSpec;
 
-use crate::client::{Client, filters};
+use crate::client::Client;
 use crate::commands::digest::AUTH_ERRORS;
 use crate::commands::login::{HEADER, Logins};
 
@@ -43,9 +43,7 @@ impl Snapshot {
             nodes: swarm.get("/nodes").await?,
             services: swarm.get("/services").await?,
             tasks: swarm.get("/tasks").await?,
-            attachments: swarm
-                .get(&format!("/tasks?filters={}", filters(&[("runtime", "attachment")])))
-                .await?,
+            attachments: swarm.list("/tasks", &[("runtime", "attachment")]).await?,
             networks: swarm.get("/networks").await?,
             secrets: swarm.get("/secrets").await?,
             configs: swarm.get("/configs").await?,
@@ -100,10 +98,7 @@ pub fn image_of(task: &TaskSpec) -> &str {
 }
 
 pub fn has_ended(task: &Task) -> bool {
-    matches!(
-        &*task.status.state,
-        "complete" | "shutdown" | "failed" | "rejected" | "remove" | "orphaned"
-    )
+    crate::tasks::is_over(&task.status.state)
 }
 
 pub fn is_running(task: &Task) -> bool {

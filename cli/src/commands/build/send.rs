@@ -42,11 +42,7 @@ pub(super) async fn to_nodes(client: &Client, image: &str, nodes: &[&Node]) -> a
 
 /// Whether a node has an image.
 async fn has(client: &Client, images: &str, image: &str) -> Result<bool, CallError> {
-    match client.get::<Value>(&format!("{images}/{}/json", encoded(image))).await {
-        Ok(_) => Ok(true),
-        Err(error) if error.is_not_found() => Ok(false),
-        Err(error) => Err(error),
-    }
+    Ok(client.find::<Value>(&format!("{images}/{}/json", encoded(image))).await?.is_some())
 }
 
 async fn to_node(client: &Client, image: &str, node: &Node) -> anyhow::Result<()> {

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::{fs, thread};
 
 use anyhow::Context as _;
-use bytes::Bytes;
 use http::Method;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -16,11 +15,7 @@ use hyper::body::Incoming;
 use super::{RemotePath, means_contents};
 
 pub(super) async fn run(source: &RemotePath<'_>, destination: &str) -> anyhow::Result<()> {
-    let body = match source
-        .client
-        .send(Method::GET, &source.archive(source.path), &[], Bytes::new())
-        .await
-    {
+    let body = match source.client.open(Method::GET, &source.archive(source.path)).await {
         Err(error) if error.is_not_found() => {
             anyhow::bail!("{} has no file or directory {}", source.name, source.path)
         }

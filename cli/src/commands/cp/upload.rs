@@ -76,11 +76,10 @@ async fn resolve(destination: &RemotePath<'_>) -> anyhow::Result<(String, bool)>
 }
 
 async fn stat(remote: &RemotePath<'_>, path: &str) -> anyhow::Result<Option<PathStat>> {
-    let response =
-        match remote.client.send(Method::HEAD, &remote.archive(path), &[], Bytes::new()).await {
-            Err(error) if error.is_not_found() => return Ok(None),
-            response => response.with_context(|| format!("cannot use {}:{path}", remote.name))?,
-        };
+    let response = match remote.client.open(Method::HEAD, &remote.archive(path)).await {
+        Err(error) if error.is_not_found() => return Ok(None),
+        response => response.with_context(|| format!("cannot use {}:{path}", remote.name))?,
+    };
     let header = response.headers().get("x-docker-container-path-stat");
     let header = header.context("the engine did not describe the destination")?;
     Ok(Some(serde_json::from_slice(&data_encoding::BASE64.decode(header.as_bytes())?)?))

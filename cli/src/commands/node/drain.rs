@@ -8,7 +8,7 @@ use model::api::{
 };
 use model::object::OperationPhase;
 
-use crate::client::{CallError, Client, DockerError, filters};
+use crate::client::{CallError, Client, DockerError};
 use crate::commands::impact::warn;
 use crate::commands::operations::{Follower, with_pauses};
 use crate::commands::volume::moves::evacuate;
@@ -30,10 +30,8 @@ pub(super) async fn with_data(
     timeout: Option<Duration>,
 ) -> anyhow::Result<bool> {
     let ids = Vec::from_iter(nodes.iter().map(|(_, id)| id.clone()));
-    let is_current = match client.get::<UpgradeStatus>("/swarm/upgrade").await {
-        Err(error) if error.is_not_found() => false,
-        upgrade => upgrade?.level >= FeatureLevel::V4,
-    };
+    let upgrade: Option<UpgradeStatus> = client.find("/swarm/upgrade").await?;
+    let is_current = upgrade.is_some_and(|it| it.level >= FeatureLevel::V4);
     let request = DrainRequest { nodes: ids.clone(), dry_run: is_plan || !is_current };
     let plan =
         match retry(async || client.post::<_, OperationPlan>("/operations/drain", &request).await)
@@ -106,13 +104,9 @@ pub(super) async fn wait(
 
 /// How many tasks are left, and what the drain costs now.
 async fn poll(client: &Client, node: &str) -> Result<(usize, Vec<Impact>), CallError> {
-    let path = format!("/tasks?filters={}", filters(&[("node", node)]));
-    let tasks: Vec<Task> = client.get(&path).await?;
-    let impacts = match client.get::<Vec<Impact>>(&format!("/nodes/{node}/impact")).await {
-        // Older managers lack the route.
-        Err(error) if error.is_not_found() => Vec::new(),
-        response => response?,
-    };
+    let tasks: Vec<Task> = client.list("/tasks", &[("node", node)]).await?;
+    // Older managers lack the route.
+    let impacts = client.find(&format!("/nodes/{node}/impact")).await?.unwrap_or_default();
     Ok((tasks.iter().filter(|task| !is_over(&task.status.state)).count(), impacts))
 }
 

@@ -3,13 +3,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail, ensure};
-use bytes::Bytes;
 use http::Method;
 use model::api::{Created, OneOffRequest, Task, TaskStatus};
 use model::object::OneOff;
 use tokio::time::{sleep, timeout};
 
-use crate::client::{CallError, Client, DockerError, encoded, filters};
+use crate::client::{CallError, Client, DockerError, encoded};
 use crate::poller::retry;
 use crate::tasks::is_over;
 
@@ -117,8 +116,7 @@ impl<'a> OneOffJob<'a> {
 
     /// `None` before the task is created, and after it is removed.
     async fn status(&self) -> Result<Option<TaskStatus>, CallError> {
-        let path = format!("/tasks?filters={}", filters(&[("service", self.id.as_str())]));
-        match self.client.get::<Vec<Task>>(&path).await {
+        match self.client.list::<Task>("/tasks", &[("service", &self.id)]).await {
             Err(error) if error.is_not_found() => Ok(None),
             tasks => Ok(tasks?.pop().map(|task| task.status)),
         }
@@ -126,7 +124,7 @@ impl<'a> OneOffJob<'a> {
 
     async fn post(&self, action: &str) -> Result<(), CallError> {
         let path = format!("/services/{}/run/{action}", self.id);
-        self.client.send(Method::POST, &path, &[], Bytes::new()).await.map(drop)
+        self.client.open(Method::POST, &path).await.map(drop)
     }
 }
 

@@ -5,7 +5,7 @@ use model::api::{Progress, Verdict};
 use model::automation::{Overlap, Schedule};
 
 use super::{find, update};
-use crate::client::{Client, filters};
+use crate::client::Client;
 use crate::commands::logs::LogsArgs;
 use crate::wait::{self, WaitArgs, WaitTarget};
 
@@ -36,8 +36,7 @@ pub async fn run_now(client: &Client, name: &str, wait: &WaitArgs) -> anyhow::Re
 async fn is_running(client: &Client, id: &str) -> anyhow::Result<bool> {
     let progress: Progress = client.get(&format!("/services/{id}/progress")).await?;
     // The progress leaves out a run from before the job's last update.
-    let filters = filters(&[("service", id)]);
-    let tasks: Vec<model::api::Task> = client.get(&format!("/tasks?filters={filters}")).await?;
+    let tasks: Vec<model::api::Task> = client.list("/tasks", &[("service", id)]).await?;
     // A global job does not wait for a node that is down.
     let is_idle = |state: &str| crate::tasks::is_over(state) || state == "unreachable";
     Ok(progress.verdict == Verdict::Waiting

@@ -113,7 +113,7 @@ impl<'a> Container<'a> {
 
     async fn entries(&self, path: &str) -> anyhow::Result<Vec<(String, Entry)>> {
         let url = format!("/containers/{}/archive?path={}", self.id, encoded(path));
-        let response = match self.client.send(Method::GET, &url, &[], Bytes::new()).await {
+        let response = match self.client.open(Method::GET, &url).await {
             Err(error) if error.is_not_found() => return Ok(Vec::new()),
             response => {
                 response.with_context(|| format!("cannot read {path} in Traefik's container"))?

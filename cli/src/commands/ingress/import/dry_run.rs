@@ -15,7 +15,7 @@ use transport::client::{full, read, send};
 
 use super::config::Config;
 use super::exposure::RuntimeConfig;
-use crate::client::{Client, filters};
+use crate::client::Client;
 use crate::commands::port_forward;
 use crate::poller::Poller;
 
@@ -120,11 +120,10 @@ impl DryRun<'_> {
         service: &str,
         judge: impl Fn(&RuntimeConfig) -> Vec<String>,
     ) -> anyhow::Result<Vec<String>> {
-        let path = format!("/tasks?filters={}", filters(&[("service", service)]));
         let (began, mut poller) = (Instant::now(), Poller::new(Duration::from_millis(300)));
         let (mut last, mut since, mut trouble) = (None, began, anyhow!("it has no task"));
         while began.elapsed() < TIMEOUT {
-            let tasks = async || self.client.get::<Vec<Task>>(&path).await;
+            let tasks = async || self.client.list::<Task>("/tasks", &[("service", service)]).await;
             let Some(task) = poller.poll(TIMEOUT, tasks).await?.pop() else { continue };
             if matches!(&*task.status.state, "failed" | "rejected" | "complete") {
                 bail!("it has ended: {}\n{}", task.status.err, self.errors(&task).await.join("\n"));
@@ -179,8 +178,8 @@ impl DryRun<'_> {
             object["Spec"]["Name"] == name || created.is_some_and(|at: jiff::Timestamp| at < limit)
         };
         for kind in ["services", "secrets"] {
-            let path = format!("/{kind}?filters={}", filters(&[("label", NAME)]));
-            let found: Vec<Value> = self.client.get(&path).await?;
+            let found: Vec<Value> =
+                self.client.list(&format!("/{kind}"), &[("label", NAME)]).await?;
             for id in found.iter().filter(is_due).filter_map(|it| it["ID"].as_str()) {
                 self.client.delete(&format!("/{kind}/{id}")).await?;
             }
