@@ -3,11 +3,14 @@
 use std::net::IpAddr;
 use std::process::ExitCode;
 
-use clap::{Args, ValueEnum};
-use model::spec::{ClusterSpec, EncryptionScope, NetworkEncryption};
+use clap::Args;
+use model::api::{Index, JoinBody, JoinTokens};
+use model::spec::{Availability, ClusterSpec, EncryptionScope, NetworkEncryption, Role};
 use serde::{Deserialize, Serialize};
 
+use super::common::{AVAILABILITIES, ROLES, one_of};
 use super::impact::{self, ImpactArgs};
+use super::node::Info;
 use crate::client::{CallError, Client};
 use crate::manager_address::with_port;
 
@@ -32,7 +35,7 @@ pub struct InitArgs {
     #[arg(long, value_name = "BITS", value_parser = clap::value_parser!(u8).range(16..=29))]
     default_addr_pool_mask_length: Option<u8>,
     /// Availability of the node
-    #[arg(long, value_enum, default_value_t)]
+    #[arg(long, default_value = "active", value_parser = one_of::<Availability>(AVAILABILITIES))]
     availability: Availability,
     /// Encrypt all traffic between nodes with WireGuard; workers may then be behind NAT
     #[arg(long, conflicts_with = "force_new_cluster")]
@@ -68,7 +71,7 @@ pub struct JoinArgs {
     #[arg(long, value_name = "ADDR", default_value = "0.0.0.0:2377")]
     listen_addr: String,
     /// Availability of the node
-    #[arg(long, value_enum, default_value_t)]
+    #[arg(long, default_value = "active", value_parser = one_of::<Availability>(AVAILABILITIES))]
     availability: Availability,
 }
 
@@ -87,28 +90,14 @@ pub struct LeaveArgs {
 #[derive(Debug, Args)]
 pub struct TokenArgs {
     /// Role to print the join token for
-    #[arg(value_enum)]
-    role: TokenRole,
+    #[arg(value_parser = one_of::<Role>(ROLES))]
+    role: Role,
     /// Replace the join token, invalidating the old one
     #[arg(long)]
     rotate: bool,
     /// Only print the token
     #[arg(short, long)]
     quiet: bool,
-}
-
-#[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum Availability {
-    #[default]
-    Active,
-    Pause,
-    Drain,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum TokenRole {
-    Worker,
-    Manager,
 }
 
 #[derive(Serialize)]
@@ -127,36 +116,28 @@ struct InitRequest<'a> {
     force_new_cluster: bool,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct JoinRequest<'a> {
-    listen_addr: &'a str,
-    advertise_addr: &'a str,
-    data_path_addr: &'a str,
-    availability: &'a str,
-    remote_addrs: Vec<String>,
-    join_token: &'a str,
-}
-
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Swarm {
-    pub(super) version: SwarmVersion,
+    version: Index,
     pub(super) spec: serde_json::Value,
+    #[serde(default)]
     join_tokens: JoinTokens,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct SwarmVersion {
-    pub(super) index: u64,
-}
+impl Swarm {
+    fn token(&self, role: Role) -> &str {
+        match role {
+            Role::Worker => &self.join_tokens.worker,
+            Role::Manager => &self.join_tokens.manager,
+        }
+    }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct JoinTokens {
-    worker: String,
-    manager: String,
+    /// Writes the spec over the version that was read. `query` has further `&name=value`.
+    pub(super) async fn update(&self, client: &Client, query: &str) -> Result<(), CallError> {
+        let path = format!("/swarm/update?version={}{query}", self.version.index);
+        client.post::<_, serde_json::Value>(&path, &self.spec).await.map(drop)
+    }
 }
 
 /// A plain engine accepts the same requests, and would become a node of a stock Swarm.
@@ -194,7 +175,7 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> 
         listen_addr: &args.listen_addr,
         advertise_addr: args.advertise_addr.as_deref().unwrap_or_default(),
         data_path_addr: args.data_path_addr.as_deref().unwrap_or_default(),
-        availability: args.availability.word(),
+        availability: args.availability.name(),
         default_addr_pool: &args.default_addr_pool,
         subnet_size: args.default_addr_pool_mask_length,
         auto_lock_managers: args.autolock,
@@ -219,7 +200,7 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> 
     crate::doctor::warn_of_host(client);
     advise_on_encryption(client, args).await?;
     println!("To add a worker, run on the other host:\n");
-    print_join(client, TokenRole::Worker).await?;
+    print_join(client, Role::Worker).await?;
     println!("\nTo add a manager: swarmctl token manager");
     if args.autolock {
         println!();
@@ -264,13 +245,13 @@ fn is_public(address: IpAddr) -> bool {
 
 /// Makes this host a node of an existing cluster.
 pub async fn join(client: &Client, args: &JoinArgs) -> anyhow::Result<ExitCode> {
-    let request = JoinRequest {
-        listen_addr: &args.listen_addr,
-        advertise_addr: args.advertise_addr.as_deref().unwrap_or_default(),
-        data_path_addr: args.data_path_addr.as_deref().unwrap_or_default(),
-        availability: args.availability.word(),
+    let request = JoinBody {
+        listen_addr: args.listen_addr.clone(),
+        advertise_addr: args.advertise_addr.clone().unwrap_or_default(),
+        data_path_addr: args.data_path_addr.clone().unwrap_or_default(),
+        availability: args.availability,
         remote_addrs: args.managers.iter().map(|address| with_port(address)).collect(),
-        join_token: &args.token,
+        join_token: args.token.clone(),
     };
     require_agent(client).await?;
     let _: serde_json::Value =
@@ -296,31 +277,25 @@ pub async fn token(client: &Client, args: &TokenArgs) -> anyhow::Result<ExitCode
     if args.rotate {
         let swarm: Swarm = client.get("/swarm").await?;
         let which = match args.role {
-            TokenRole::Worker => "rotateWorkerToken",
-            TokenRole::Manager => "rotateManagerToken",
+            Role::Worker => "rotateWorkerToken",
+            Role::Manager => "rotateManagerToken",
         };
-        let path = format!("/swarm/update?version={}&{which}=true", swarm.version.index);
-        let _: serde_json::Value = client.post(&path, &swarm.spec).await?;
+        swarm.update(client, &format!("&{which}=true")).await?;
     }
     let swarm: Swarm = client.get("/swarm").await?;
     if args.quiet {
-        println!("{}", args.role.token(&swarm.join_tokens));
+        println!("{}", swarm.token(args.role));
     } else {
-        println!("To add a {}, run on the other host:\n", args.role.word());
+        println!("To add a {}, run on the other host:\n", args.role.name());
         print_join(client, args.role).await?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn print_join(client: &Client, role: TokenRole) -> anyhow::Result<()> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Info {
-        swarm: model::api::SwarmInfo,
-    }
+async fn print_join(client: &Client, role: Role) -> anyhow::Result<()> {
     let swarm: Swarm = client.get("/swarm").await?;
     let info: Info = client.get("/info").await?;
-    let token = role.token(&swarm.join_tokens);
+    let token = swarm.token(role);
     // Only the list of managers has the port, but it lags behind a change of address.
     let own =
         info.swarm.remote_managers.iter().flatten().find(|it| it.node_id == info.swarm.node_id);
@@ -332,32 +307,6 @@ async fn print_join(client: &Client, role: TokenRole) -> anyhow::Result<()> {
     }
     println!("    swarmctl join --token {token} {address}");
     Ok(())
-}
-
-impl Availability {
-    fn word(self) -> &'static str {
-        match self {
-            Availability::Active => "active",
-            Availability::Pause => "pause",
-            Availability::Drain => "drain",
-        }
-    }
-}
-
-impl TokenRole {
-    fn word(self) -> &'static str {
-        match self {
-            TokenRole::Worker => "worker",
-            TokenRole::Manager => "manager",
-        }
-    }
-
-    fn token(self, tokens: &JoinTokens) -> &str {
-        match self {
-            TokenRole::Worker => &tokens.worker,
-            TokenRole::Manager => &tokens.manager,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Helpers shared by commands: listing, inspecting and removing objects.
 
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::Serialize;
 
 use super::watch::WatchArgs;
@@ -162,3 +163,14 @@ pub(super) fn needs_newer_managers(error: CallError) -> anyhow::Error {
     }
     error.into()
 }
+
+/// Parses a flag into a type of the API, whose names in JSON are `words`.
+pub(super) fn one_of<T>(words: &'static [&'static str]) -> impl TypedValueParser<Value = T>
+where
+    T: serde::de::DeserializeOwned + Clone + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(words).try_map(|it| serde_json::from_value::<T>(it.into()))
+}
+
+pub(super) const ROLES: &[&str] = &["worker", "manager"];
+pub(super) const AVAILABILITIES: &[&str] = &["active", "pause", "drain"];

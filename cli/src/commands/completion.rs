@@ -3,7 +3,7 @@
 //! The script that is printed calls `swarmctl` back with the words of the line (clap's dynamic
 //! engine, the environment variable `COMPLETE`), so it matches the version that is installed.
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use clap_complete::env::Shells;
 
 use crate::output::print_raw;
@@ -17,15 +17,8 @@ use crate::output::print_raw;
     Or, for this shell only:\n  source <(swarmctl completion bash)")]
 pub struct CompletionArgs {
     /// Shell to generate the script for
-    #[arg(value_enum)]
-    shell: Shell,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Shell {
-    Bash,
-    Zsh,
-    Fish,
+    #[arg(value_parser = ["bash", "zsh", "fish"])]
+    shell: String,
 }
 
 /// Prints the script.
@@ -33,13 +26,8 @@ enum Shell {
 /// # Errors
 /// When it cannot be written.
 pub fn run(args: &CompletionArgs) -> anyhow::Result<()> {
-    let name = match args.shell {
-        Shell::Bash => "bash",
-        Shell::Zsh => "zsh",
-        Shell::Fish => "fish",
-    };
     let shells = Shells::builtins();
-    let shell = shells.completer(name).expect("clap knows these three");
+    let shell = shells.completer(&args.shell).expect("clap knows these three");
     let mut script = Vec::new();
     shell.write_registration("COMPLETE", "swarmctl", "swarmctl", "swarmctl", &mut script)?;
     print_raw(&String::from_utf8_lossy(&script))

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
-use serde::{Deserialize, Serialize};
+use model::api::UnlockKey;
 use serde_json::Value;
 
 use super::cluster::Swarm;
@@ -39,12 +39,6 @@ enum Wanted {
     Off,
 }
 
-#[derive(Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Key {
-    unlock_key: String,
-}
-
 /// Enables or disables autolock.
 ///
 /// # Errors
@@ -53,8 +47,7 @@ pub async fn autolock(client: &Client, args: &AutolockArgs) -> anyhow::Result<()
     let mut swarm: Swarm = client.get("/swarm").await?;
     let on = args.wanted == Wanted::On;
     swarm.spec["EncryptionConfig"]["AutoLockManagers"] = Value::Bool(on);
-    let path = format!("/swarm/update?version={}", swarm.version.index);
-    let _: Value = client.post(&path, &swarm.spec).await?;
+    swarm.update(client, "").await?;
     if on {
         return show(client).await;
     }
@@ -72,9 +65,7 @@ pub async fn unlock_key(client: &Client, args: &UnlockKeyArgs) -> anyhow::Result
         if swarm.spec["EncryptionConfig"]["AutoLockManagers"] != true {
             bail!("managers are not locked by a key, so there is none to rotate");
         }
-        let path =
-            format!("/swarm/update?version={}&rotateManagerUnlockKey=true", swarm.version.index);
-        let _: Value = client.post(&path, &swarm.spec).await?;
+        swarm.update(client, "&rotateManagerUnlockKey=true").await?;
     }
     if args.quiet {
         return crate::output::print(&format!("{}\n", key(client).await?));
@@ -94,7 +85,7 @@ pub async fn unlock(client: &Client, _: &UnlockArgs) -> anyhow::Result<()> {
         Some(_) => bail!("the manager of this host is not locked"),
     }
     let unlock_key = tokio::task::spawn_blocking(read_key).await.context("reading the key")??;
-    let _: Value = client.post("/swarm/unlock", &Key { unlock_key }).await?;
+    let _: Value = client.post("/swarm/unlock", &UnlockKey { unlock_key }).await?;
     crate::output::print("Unlocked.\n")
 }
 
@@ -118,7 +109,7 @@ fn read_key() -> anyhow::Result<String> {
 }
 
 async fn key(client: &Client) -> anyhow::Result<String> {
-    let Key { unlock_key } = client.get("/swarm/unlockkey").await?;
+    let UnlockKey { unlock_key } = client.get("/swarm/unlockkey").await?;
     if unlock_key.is_empty() {
         bail!("managers are not locked, so there is no key (swarmctl autolock on)");
     }

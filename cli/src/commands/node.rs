@@ -4,11 +4,11 @@ mod drain;
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use model::api::{Node, ProposedChange, SwarmInfo};
 use model::spec::{Availability, NodeSpec, Role};
 
-use super::common::{InspectArgs, ListOptions};
+use super::common::{AVAILABILITIES, InspectArgs, ListOptions, ROLES, one_of};
 use super::impact::{ImpactArgs, is_mistake};
 use super::task;
 use crate::client::{CallError, Client};
@@ -102,33 +102,20 @@ pub struct UpdateArgs {
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
     /// Role of the node
-    #[arg(long, value_enum)]
-    role: Option<RoleWord>,
+    #[arg(long, value_parser = one_of::<Role>(ROLES))]
+    role: Option<Role>,
     /// Availability of the node
-    #[arg(long, value_enum)]
-    availability: Option<AvailabilityWord>,
+    #[arg(long, value_parser = one_of::<Availability>(AVAILABILITIES))]
+    availability: Option<Availability>,
     #[command(flatten)]
     impact: ImpactArgs,
 }
 
 /// The part of `/info` that is read here.
 #[derive(serde::Deserialize)]
-struct Info {
+pub(super) struct Info {
     #[serde(rename = "Swarm")]
-    swarm: SwarmInfo,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum RoleWord {
-    Worker,
-    Manager,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum AvailabilityWord {
-    Active,
-    Pause,
-    Drain,
+    pub swarm: SwarmInfo,
 }
 
 /// Runs a `node` subcommand.
@@ -336,17 +323,8 @@ async fn update(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
             args.node
         );
     }
-    match args.role {
-        Some(RoleWord::Worker) => node.spec.role = Role::Worker,
-        Some(RoleWord::Manager) => node.spec.role = Role::Manager,
-        None => {}
-    }
-    match args.availability {
-        Some(AvailabilityWord::Active) => node.spec.availability = Availability::Active,
-        Some(AvailabilityWord::Pause) => node.spec.availability = Availability::Pause,
-        Some(AvailabilityWord::Drain) => node.spec.availability = Availability::Drain,
-        None => {}
-    }
+    node.spec.role = args.role.unwrap_or(node.spec.role);
+    node.spec.availability = args.availability.unwrap_or(node.spec.availability);
     if !args.impact.approve(client, vec![proposal(node.clone())]).await? {
         return Ok(());
     }

@@ -7,7 +7,7 @@ use model::api::ChannelStatus;
 use model::object::{ChannelKind, ChannelSpec};
 use serde_json::{Value, json};
 
-use super::common::needs_newer_managers;
+use super::common::{needs_newer_managers, one_of};
 use crate::client::{Client, encoded};
 use crate::output::{Format, Table, print, printed};
 use crate::screen::printable;
@@ -29,7 +29,7 @@ pub enum NotifyCommand {
         /// Receiver URL; read from standard input if omitted or `-`
         url: Option<String>,
         /// The format that the receiver expects
-        #[arg(long = "type", value_name = "TYPE", value_parser = PossibleValuesParser::new(KINDS).try_map(|it| serde_json::from_value::<ChannelKind>(it.into())))]
+        #[arg(long = "type", value_name = "TYPE", value_parser = one_of::<ChannelKind>(&KINDS))]
         kind: ChannelKind,
         /// Only send critical problems
         #[arg(long)]

@@ -50,10 +50,9 @@ pub struct RebalanceArgs {
 /// When the API call fails, a service does not converge, or a task of a named one stays with its data.
 pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
     if let Some(word) = &args.auto {
-        let mut swarm: Value = client.get("/swarm").await?;
-        swarm["Spec"]["Labels"][REBALANCE_LABEL] = (word == "on").to_string().into();
-        let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
-        let _: Value = client.post(&path, &swarm["Spec"]).await?;
+        let mut swarm: super::cluster::Swarm = client.get("/swarm").await?;
+        swarm.spec["Labels"][REBALANCE_LABEL] = (word == "on").to_string().into();
+        swarm.update(client, "").await?;
         return print(&format!("Automatic rebalancing is {word}.\n"));
     }
     let mut services = Vec::new();

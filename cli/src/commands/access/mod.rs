@@ -11,11 +11,13 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use model::access::{AccessRole, RoleBinding};
 use model::api::Moment;
 
+use super::common::one_of;
+
 /// The flags for a role.
 #[derive(Debug, clap::Args)]
 pub struct BindingArgs {
     /// Role to assign
-    #[arg(long, value_parser = PossibleValuesParser::new(["admin", "deployer", "viewer"]).try_map(|it| serde_json::from_value::<AccessRole>(it.into())))]
+    #[arg(long, value_parser = one_of::<AccessRole>(&["admin", "deployer", "viewer"]))]
     role: AccessRole,
     /// Limit the role to a stack, or to a prefix such as 'review-*' (repeatable)
     #[arg(long, value_name = "NAME", value_delimiter = ',')]

@@ -12,6 +12,7 @@ pub(super) use values::nanoseconds;
 use clap::Subcommand;
 use model::api::{ProposedChange, Service};
 use model::spec::{ModeKind, PortConfig, ServiceSpec};
+use model::takeover::{count, set_count};
 
 pub use create::{CreateArgs, create};
 pub use run_now::run_now;
@@ -238,11 +239,7 @@ async fn find_exact(client: &Client, text: &str) -> anyhow::Result<Service> {
 async fn find_to_scale(client: &Client, name: &str, wanted: u64) -> anyhow::Result<Service> {
     let full = service_name::resolve(client, name).await?;
     let service = find_exact(client, &full).await?;
-    let removes = match service.spec.mode.kind() {
-        ModeKind::Replicated { replicas } => wanted < replicas,
-        ModeKind::ReplicatedJob { total, .. } => wanted < total,
-        ModeKind::Global | ModeKind::GlobalJob => false,
-    };
+    let removes = count(&service.spec).is_some_and(|now| wanted < now);
     anyhow::ensure!(
         full == name || !removes,
         "scaling down needs the full name: swarmctl scale {full}={wanted}"
@@ -324,22 +321,12 @@ async fn roll_back(
 }
 
 fn scaled(spec: &ServiceSpec, replicas: u64) -> anyhow::Result<ServiceSpec> {
+    anyhow::ensure!(
+        count(spec).is_some(),
+        UsageError(format!("{} runs on every node and has no number of replicas", spec.name))
+    );
     let mut spec = spec.clone();
-    match spec.mode.kind() {
-        ModeKind::Replicated { .. } => {
-            spec.mode = model::spec::ServiceMode::replicated(replicas);
-        }
-        ModeKind::ReplicatedJob { .. } => {
-            if let Some(job) = &mut spec.mode.replicated_job {
-                job.total_completions = Some(replicas);
-            }
-        }
-        ModeKind::Global | ModeKind::GlobalJob => {
-            let name = &spec.name;
-            let text = format!("{name} runs on every node and has no number of replicas");
-            return Err(UsageError(text).into());
-        }
-    }
+    set_count(&mut spec, replicas);
     Ok(spec)
 }
 
@@ -359,7 +346,7 @@ pub async fn ls(client: &Client, matching: &[(&str, &str)], args: &ListArgs) -> 
             short(&service.id),
             &service.spec.name,
             mode(&service.spec),
-            &replicas(service) + &automation::note(service),
+            &(replicas(service) + &automation::note(service)),
             image.split('@').next().unwrap_or_default(),
             &ports(&service.endpoint.ports),
         ]);
