@@ -18,7 +18,7 @@ pub fn ago_within(moment: Moment) -> String {
 
 /// Formats a number of seconds in words.
 fn span(seconds: u64) -> String {
-    let some = |n: u64, unit: &str| format!("{n} {unit}{}", if n == 1 { "" } else { "s" });
+    let some = |n: u64, unit: &str| output::counted(n as usize, unit);
     match seconds {
         0 => "Less than a second".to_owned(),
         1..60 => some(seconds, "second"),

@@ -1,7 +1,7 @@
 //! A manager's address as users type it, with or without a port.
 
 /// The port that managers listen on.
-const PORT: u16 = 2377;
+pub(crate) const MANAGER_PORT: u16 = 2377;
 
 /// `host` and, unless it has one, the managers' port.
 pub(crate) fn with_port(host: &str) -> String {
@@ -10,8 +10,8 @@ pub(crate) fn with_port(host: &str) -> String {
     });
     match (has_port, host.contains(':') && !host.starts_with('[')) {
         (true, _) => host.to_owned(),
-        (false, true) => format!("[{host}]:{PORT}"),
-        (false, false) => format!("{host}:{PORT}"),
+        (false, true) => format!("[{host}]:{MANAGER_PORT}"),
+        (false, false) => format!("{host}:{MANAGER_PORT}"),
     }
 }
 

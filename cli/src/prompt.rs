@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use crate::terminal::Hidden;
 
-fn line(prompt: &str) -> io::Result<String> {
+pub(crate) fn line(prompt: &str) -> io::Result<String> {
     if io::stdin().is_terminal() {
         eprint!("{prompt}");
     }

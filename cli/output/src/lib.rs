@@ -151,6 +151,12 @@ pub fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
 
+/// `1 task`, `2 tasks`.
+#[must_use]
+pub fn counted(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,8 +164,8 @@ mod tests {
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
         let mut table = Table::new(&["ID", "NAME", "X"]);
-        table.row(vec!["1".into(), "a long name".into(), String::new()]);
-        table.row(vec!["23".into(), "b".into(), "y".into()]);
+        table.row(["1", "a long name", ""]);
+        table.row(["23", "b", "y"]);
         assert_eq!(
             table.render(),
             "ID   NAME          X\n1    a long name\n23   b             y\n"

@@ -179,7 +179,6 @@ fn is_column(heading: &str, word: &str) -> bool {
                 | ("updatedat", "updated")
                 | ("id", "networkid")
                 | ("name", "volumename")
-                | ("node", "node")
         )
 }
 

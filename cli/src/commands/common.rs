@@ -1,5 +1,8 @@
 //! Helpers shared by commands: listing, inspecting and removing objects.
 
+use std::io;
+use std::path::Path;
+
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::Serialize;
@@ -174,3 +177,10 @@ where
 
 pub(super) const ROLES: &[&str] = &["worker", "manager"];
 pub(super) const AVAILABILITIES: &[&str] = &["active", "pause", "drain"];
+
+/// The trimmed text of a file, or of standard input for `-`.
+pub(super) fn read_trimmed(path: &Path) -> io::Result<String> {
+    let text =
+        if path == "-" { io::read_to_string(io::stdin()) } else { std::fs::read_to_string(path) };
+    Ok(text?.trim_start_matches('\u{feff}').trim().to_owned())
+}

@@ -9,6 +9,7 @@ use compose::{
 };
 
 use crate::UsageError;
+use crate::output::counted;
 
 /// Which files make a stack.
 #[derive(Debug, clap::Args)]
@@ -203,13 +204,8 @@ fn print_problems(problems: &Problems) {
     let count = |severity| problems.list.iter().filter(|p| p.severity == severity).count();
     let errors = count(Severity::Error);
     if errors > 0 {
-        let plural = |number: usize| if number == 1 { "" } else { "s" };
-        let warnings = count(Severity::Warning);
-        eprintln!(
-            "{errors} error{}, {warnings} warning{}: nothing was changed",
-            plural(errors),
-            plural(warnings)
-        );
+        let warnings = counted(count(Severity::Warning), "warning");
+        eprintln!("{}, {warnings}: nothing was changed", counted(errors, "error"));
     }
 }
 

@@ -1,8 +1,5 @@
 //! `notify`: the channels that are told of problems.
 
-use std::io::IsTerminal as _;
-
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use model::api::ChannelStatus;
 use model::object::{ChannelKind, ChannelSpec};
 use serde_json::{Value, json};
@@ -65,7 +62,10 @@ pub async fn run(client: &Client, command: &NotifyCommand) -> anyhow::Result<()>
     let channels: Vec<ChannelStatus> = client.get(PATH).await.map_err(needs_newer_managers)?;
     match command {
         NotifyCommand::Add { name, url, kind, critical_only } => {
-            let url = url.clone().filter(|url| url != "-").map_or_else(read_url, Ok)?;
+            let url = url
+                .clone()
+                .filter(|url| url != "-")
+                .map_or_else(|| crate::prompt::line("URL: "), Ok)?;
             let url = url.trim_start_matches('\u{feff}').trim().to_owned();
             let spec =
                 ChannelSpec { name: name.clone(), kind: *kind, url, critical_only: *critical_only };
@@ -84,13 +84,6 @@ pub async fn run(client: &Client, command: &NotifyCommand) -> anyhow::Result<()>
             print(&format!("{name}\n"))
         }
     }
-}
-
-fn read_url() -> std::io::Result<String> {
-    if std::io::stdin().is_terminal() {
-        eprint!("URL: ");
-    }
-    std::io::stdin().lines().next().unwrap_or(Ok(String::new()))
 }
 
 fn table(channels: &[ChannelStatus]) -> Table {

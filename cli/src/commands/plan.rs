@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::impact::DataLossArgs;
 use super::login::Logins;
 use super::versions::{with_versions, without_file_ids};
-use crate::client::{CallError, Client, encoded, filters};
+use crate::client::{CallError, Client, encoded};
 use crate::tasks::name_of;
 
 const OLDER_MANAGERS: &str =
@@ -374,10 +374,10 @@ impl DeployPlan {
         if !self.is_empty() {
             out.push('\n');
         }
-        let tasks = if replaced == 1 { "task" } else { "tasks" };
+        let tasks = output::counted(replaced, "task");
         let _ = writeln!(
             out,
-            "{} to create, {} to update ({replaced} {tasks} to replace), {} to remove, {} unchanged",
+            "{} to create, {} to update ({tasks} to replace), {} to remove, {} unchanged",
             count(StackAction::Create),
             count(StackAction::Update),
             count(StackAction::Remove),

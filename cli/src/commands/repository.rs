@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use model::api::RepositoryStatus;
 use model::object::{RepositoryAccess, RepositorySpec};
 
-use super::common::needs_newer_managers;
+use super::common::{needs_newer_managers, read_trimmed};
 use super::operations::{DetachArgs, FormatArgs, follow};
 use super::volume::backups;
 use crate::ago::ago;
@@ -89,16 +89,7 @@ pub struct AccessArgs {
 
 /// Trims as restic does, so that the same file opens the repository there.
 fn read(file: &Path) -> anyhow::Result<String> {
-    let text = if file == Path::new("-") {
-        std::io::read_to_string(std::io::stdin())
-    } else {
-        std::fs::read_to_string(file)
-    };
-    Ok(text
-        .with_context(|| file.display().to_string())?
-        .trim_start_matches('\u{feff}')
-        .trim()
-        .to_owned())
+    read_trimmed(file).with_context(|| file.display().to_string())
 }
 
 impl AccessArgs {

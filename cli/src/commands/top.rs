@@ -18,8 +18,8 @@ use super::service::{mode, replicas};
 use super::{stats, status};
 use crate::ago::ago;
 use crate::backoff::BACKOFF;
-use crate::client::{CallError, Client, filters};
-use crate::output::{Table, capital, print};
+use crate::client::{CallError, Client};
+use crate::output::{Table, capital, counted, print};
 use crate::screen::{self, AlternateScreen};
 use crate::stream::JsonLines;
 use crate::tasks::name_of;
@@ -278,14 +278,12 @@ impl ClusterView {
             task.status.state == "running" && !model::legacy_status::is_not_ready(&task.status)
         };
         let running = self.tasks.values().filter(serves).count();
-        let plural = |count| if count == 1 { "" } else { "s" };
         let ready = self.nodes.values().filter(|n| n.status.state == "ready").count();
         let mut text = format!(
-            "{ready} of {} nodes ready, {} service{}, {running} task{} running\n",
+            "{ready} of {} nodes ready, {}, {} running\n",
             self.nodes.len(),
-            self.services.len(),
-            plural(self.services.len()),
-            plural(running)
+            counted(self.services.len(), "service"),
+            counted(running, "task")
         );
         if let Some(trouble) = &self.trouble {
             text += &format!("! {trouble}\n");

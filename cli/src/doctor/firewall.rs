@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use model::wire::mesh::{Generation, MeshPorts};
 
 use super::Check;
-use super::host::MANAGER_PORT;
+use crate::manager_address::MANAGER_PORT;
 
 const NAME: &str = "firewall";
 /// The first lines of the data plane's tables that name our ports.

@@ -12,8 +12,6 @@ use crate::client::{CallError, Client};
 use crate::endpoint::environment;
 use crate::manager_address::with_port;
 
-/// The managers' default port.
-pub(super) const MANAGER_PORT: u16 = 2377;
 /// The data path port: VXLAN over UDP, relayed connections over TCP.
 pub(super) const DATA_PORT: u16 = model::wire::start::DATA_PATH_PORT;
 

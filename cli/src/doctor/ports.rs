@@ -9,7 +9,8 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 
 use super::Check;
-use super::host::{HostFacts, MANAGER_PORT};
+use super::host::HostFacts;
+use crate::manager_address::MANAGER_PORT;
 
 const NAME: &str = "ports";
 /// The connect timeout. TCP retransmits a lost SYN after one second.

@@ -343,12 +343,6 @@ fn confirm(args: &TakeoverArgs) -> anyhow::Result<()> {
     if !std::io::stdin().is_terminal() {
         return refuse("there is no terminal to ask for confirmation; add --yes");
     }
-    eprint!("Go on? [y/N] ");
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    anyhow::ensure!(
-        matches!(&*answer.trim().to_lowercase(), "y" | "yes"),
-        "cancelled; nothing was changed"
-    );
+    anyhow::ensure!(crate::prompt::confirm("Go on?")?, "cancelled; nothing was changed");
     Ok(())
 }

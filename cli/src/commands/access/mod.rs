@@ -7,11 +7,10 @@ pub mod oidc;
 pub mod session;
 pub mod token;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use model::access::{AccessRole, RoleBinding};
 use model::api::Moment;
 
-use super::common::one_of;
+use super::common::{one_of, read_trimmed};
 
 /// The flags for a role.
 #[derive(Debug, clap::Args)]
@@ -52,11 +51,5 @@ fn expiry(moment: Option<Moment>) -> String {
 
 /// The text of a file, or of standard input for `-`, without surrounding white space.
 fn read_text(path: &std::path::Path) -> Result<String, crate::UsageError> {
-    let text = if path == "-" {
-        std::io::read_to_string(std::io::stdin())
-    } else {
-        std::fs::read_to_string(path)
-    };
-    let text = text.map_err(|error| crate::UsageError(format!("{}: {error}", path.display())))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    read_trimmed(path).map_err(|error| crate::UsageError(format!("{}: {error}", path.display())))
 }

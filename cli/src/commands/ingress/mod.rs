@@ -10,6 +10,7 @@ use model::api::{IngressStatus, RetriedOrders};
 use model::routing::{INGRESS_PREFIX, TRAEFIK_PREFIX};
 
 use super::common::needs_newer_managers;
+use super::operations::FormatArgs;
 use crate::client::Client;
 use crate::output::{Format, Table, print, printed};
 pub(super) use cluster_labels::ClusterLabels;
@@ -35,14 +36,6 @@ pub enum IngressCommand {
     /// Retry failed certificate orders now
     #[command(after_help = "Examples:\n  swarmctl ingress retry")]
     Retry,
-}
-
-/// How a list is printed.
-#[derive(Debug, Args)]
-pub struct FormatArgs {
-    /// Output format: table, json, yaml, or a template
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    format: Format,
 }
 
 /// `swarmctl ingress update`
@@ -137,7 +130,7 @@ fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
     let mut table = Table::new(&["ROUTE", "SERVICE", "PORT", "TLS", "WEIGHT", "STATUS"]);
     for route in &status.routes {
         table.row([
-            &route.rule,
+            route.rule.as_str(),
             &route.service,
             &if route.port == 0 { "-".to_owned() } else { route.port.to_string() },
             &route.tls,

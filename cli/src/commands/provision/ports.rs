@@ -11,9 +11,9 @@ use tokio::process::Child;
 use super::facts::{Facts, Firewall, Problems};
 use super::plan::HostPlan;
 use super::remote::{CONCURRENCY, Remote};
+use crate::manager_address::MANAGER_PORT;
 
 const PROGRAM: &str = include_str!("ports.pl");
-const MANAGER_PORT: u16 = 2377;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Port {

@@ -13,6 +13,7 @@ use super::settings::{Common, Mode, Number};
 use super::values::{self, Ports};
 use crate::UsageError;
 use crate::client::Client;
+use crate::commands::common::label;
 use crate::commands::login::HEADER;
 use crate::wait::{self, WaitTarget};
 
@@ -45,10 +46,10 @@ pub struct CreateArgs {
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
     /// Set a service label
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = label)]
     label: Vec<(String, String)>,
     /// Set a container label
-    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     container_label: Vec<(String, String)>,
     /// Attach a mount: type=volume|bind|tmpfs|image,source=…,target=…,readonly,exclusive
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
@@ -102,7 +103,7 @@ pub struct CreateArgs {
     #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = values::ulimit)]
     ulimit: Vec<Ulimit>,
     /// Set a sysctl
-    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     sysctl: Vec<(String, String)>,
     #[command(flatten)]
     common: Common,

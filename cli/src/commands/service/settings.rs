@@ -12,6 +12,7 @@ use model::spec::{
 
 use super::values::{Words, bytes, command, lease, nano_cpus, nanoseconds, ratio};
 use crate::client::Client;
+use crate::commands::common::label;
 use crate::commands::digest;
 use crate::commands::login::Logins;
 use crate::{UsageError, wait};
@@ -116,7 +117,7 @@ struct Container {
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
     /// Set a logging driver option
-    #[arg(long, value_name = "KEY=VALUE", value_parser = super::values::pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     log_opt: Vec<(String, String)>,
 }
 
@@ -153,7 +154,7 @@ impl Container {
 }
 
 /// When it counts as healthy.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Health check")]
 struct Health {
     /// Command to run to check health
@@ -187,14 +188,7 @@ impl Health {
             container.healthcheck = Some(HealthConfig { test, ..HealthConfig::default() });
             return;
         }
-        let spans = [
-            self.health_interval,
-            self.health_timeout,
-            self.health_retries,
-            self.health_start_period,
-            self.health_start_interval,
-        ];
-        if self.health_cmd.is_none() && spans.iter().all(Option::is_none) {
+        if *self == Health::default() {
             return;
         }
         let check = container.healthcheck.get_or_insert_default();
@@ -261,7 +255,7 @@ impl Needs {
 }
 
 /// When an ended task is replaced.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Restart")]
 struct Restart {
     /// When to restart a task [default: any]
@@ -280,11 +274,7 @@ struct Restart {
 
 impl Restart {
     pub fn apply(&self, spec: &mut ServiceSpec) {
-        let given = self.restart_condition.is_some()
-            || self.restart_delay.is_some()
-            || self.restart_max_attempts.is_some()
-            || self.restart_window.is_some();
-        if !given {
+        if *self == Restart::default() {
             return;
         }
         let policy = spec.task_template.restart_policy.get_or_insert_with(RestartPolicy::default);
@@ -424,11 +414,10 @@ impl Number {
     /// When a count does not apply to the mode.
     pub fn apply(&self, spec: &mut ServiceSpec) -> anyhow::Result<()> {
         let kind = spec.mode.kind();
-        if self.max_concurrent.is_some() {
-            let is_job = matches!(kind, ModeKind::ReplicatedJob { .. });
-            let text = || UsageError("--max-concurrent is for --mode replicated-job".to_owned());
-            is_job.then_some(()).ok_or_else(text)?;
-        }
+        anyhow::ensure!(
+            self.max_concurrent.is_none() || matches!(kind, ModeKind::ReplicatedJob { .. }),
+            UsageError("--max-concurrent is for --mode replicated-job".to_owned())
+        );
         match kind {
             ModeKind::Replicated { .. } => {
                 if let Some(replicas) = self.replicas {

@@ -5,8 +5,8 @@
 
 use clap::Args;
 use model::spec::{
-    ConfigReference, GenericResource, NetworkAttachmentConfig, PlacementPreference, Protocol,
-    SecretReference, ServiceSpec, Ulimit,
+    ConfigReference, GenericResource, NetworkAttachmentConfig, PlacementPreference, PortConfig,
+    Protocol, SecretReference, ServiceSpec, Ulimit,
 };
 
 use super::create::put_variable;
@@ -14,6 +14,7 @@ use super::find_exact;
 use super::settings::{Common, Number};
 use super::values::{self, Ports, Words};
 use crate::client::Client;
+use crate::commands::common::label;
 use crate::wait::{self, WaitTarget};
 
 /// `swarmctl service update`
@@ -60,13 +61,13 @@ struct Lists {
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
     /// Set a service label
-    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     label_add: Vec<(String, String)>,
     /// Remove a service label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
     /// Set a container label
-    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     container_label_add: Vec<(String, String)>,
     /// Remove a container label
     #[arg(long, value_name = "KEY")]
@@ -165,7 +166,7 @@ struct Lists {
     #[arg(long, value_name = "NAME")]
     ulimit_rm: Vec<String>,
     /// Set a sysctl
-    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     sysctl_add: Vec<(String, String)>,
     /// Remove a sysctl
     #[arg(long, value_name = "KEY")]
@@ -248,30 +249,24 @@ impl Lists {
             container.labels.remove(&model::exclusive::label(target));
         }
         for flag in &self.mount_add {
-            replace(&mut container.mounts, std::slice::from_ref(&flag.mount), |a, b| {
-                a.target == b.target
+            replace(&mut container.mounts, std::slice::from_ref(&flag.mount), |it| {
+                it.target.clone()
             });
             flag.declare(container);
         }
         container.secrets.retain(|s| {
             !self.secret_rm.contains(&s.secret_name) && !self.secret_rm.contains(&s.secret_id)
         });
-        let same_file = |a: &SecretReference, b: &SecretReference| {
-            a.file.as_ref().map(|f| &f.name) == b.file.as_ref().map(|f| &f.name)
-        };
-        replace(&mut container.secrets, &self.secret_add, same_file);
+        replace(&mut container.secrets, &self.secret_add, |it| it.file.clone().map(|f| f.name));
         container.configs.retain(|c| {
             !self.config_rm.contains(&c.config_name) && !self.config_rm.contains(&c.config_id)
         });
-        let same_file = |a: &ConfigReference, b: &ConfigReference| {
-            a.file.as_ref().map(|f| &f.name) == b.file.as_ref().map(|f| &f.name)
-        };
-        replace(&mut container.configs, &self.config_add, same_file);
+        replace(&mut container.configs, &self.config_add, |it| it.file.clone().map(|f| f.name));
         merge(&mut container.groups, &self.group_rm, &self.group_add);
         container.hosts.retain(|line| !self.host_rm.iter().any(|gone| is_host(line, gone)));
         merge(&mut container.hosts, &[], &self.host_add);
         container.ulimits.retain(|u| !self.ulimit_rm.contains(&u.name));
-        replace(&mut container.ulimits, &self.ulimit_add, |a, b| a.name == b.name);
+        replace(&mut container.ulimits, &self.ulimit_add, |it| it.name.clone());
         remove_keys(&mut container.sysctls, &self.sysctl_rm);
         container.sysctls.extend(self.sysctl_add.iter().cloned());
         container.capability_add.retain(|name| !self.cap_drop.contains(name));
@@ -311,10 +306,9 @@ impl Lists {
                 self.generic_resource_rm.iter().any(|name| name == kind_of(resource))
             };
             reserved.generic_resources.retain(|resource| !gone(resource));
-            let same = |a: &GenericResource, b: &GenericResource| {
-                kind_of(a) == kind_of(b) && a.named_resource_spec == b.named_resource_spec
-            };
-            replace(&mut reserved.generic_resources, &self.generic_resource_add, same);
+            let key =
+                |it: &GenericResource| (kind_of(it).to_owned(), it.named_resource_spec.clone());
+            replace(&mut reserved.generic_resources, &self.generic_resource_add, key);
         }
     }
 
@@ -332,20 +326,15 @@ impl Lists {
             !self.publish_rm.contains(&own)
         });
         // Like docker, treat the same target port with another published port as a separate entry.
-        let same = |a: &model::spec::PortConfig, b: &model::spec::PortConfig| {
-            let key = |p: &model::spec::PortConfig| {
-                (p.target_port, p.protocol.effective(), p.published_port)
-            };
-            key(a) == key(b)
-        };
-        replace(&mut endpoint.ports, &added, same);
+        let key = |p: &PortConfig| (p.target_port, p.protocol.effective(), p.published_port);
+        replace(&mut endpoint.ports, &added, key);
     }
 
     /// Networks are stored by id: names are looked up before they are compared.
     async fn networks(&self, client: &Client, spec: &mut ServiceSpec) -> anyhow::Result<()> {
         let networks = &mut spec.task_template.networks;
         // Older clients store networks at the top level.
-        if networks.is_empty() && !(self.network_rm.is_empty() && self.network_add.is_empty()) {
+        if networks.is_empty() {
             *networks = std::mem::take(&mut spec.networks);
         }
         for name in &self.network_rm {
@@ -399,9 +388,9 @@ fn merge(list: &mut Vec<String>, gone: &[String], added: &[String]) {
 }
 
 /// Adds items, replacing equivalent ones.
-fn replace<T: Clone>(list: &mut Vec<T>, added: &[T], same: impl Fn(&T, &T) -> bool) {
+fn replace<T: Clone, K: PartialEq>(list: &mut Vec<T>, added: &[T], key: impl Fn(&T) -> K) {
     for item in added {
-        match list.iter_mut().find(|known| same(known, item)) {
+        match list.iter_mut().find(|known| key(known) == key(item)) {
             Some(known) => *known = item.clone(),
             None => list.push(item.clone()),
         }

@@ -277,14 +277,12 @@ pub fn network(text: &str) -> Result<NetworkAttachmentConfig, String> {
 /// `password` or `source=password,target=db,uid=0,gid=0,mode=0400`.
 pub fn secret(text: &str) -> Result<SecretReference, String> {
     let (source, file) = file(text)?;
-    let file = file.unwrap_or_else(|| target(&source));
     Ok(SecretReference { file: Some(file), secret_id: source.clone(), secret_name: source })
 }
 
 /// `site` or `source=site,target=/etc/site.conf,uid=0,gid=0,mode=0444`.
 pub fn config(text: &str) -> Result<ConfigReference, String> {
     let (source, file) = file(text)?;
-    let file = file.unwrap_or_else(|| target(&source));
     Ok(ConfigReference {
         file: Some(file),
         runtime: None,
@@ -298,9 +296,9 @@ fn target(name: &str) -> FileTarget {
     FileTarget { name: name.to_owned(), uid: root.clone(), gid: root, mode: 0o444 }
 }
 
-fn file(text: &str) -> Result<(String, Option<FileTarget>), String> {
+fn file(text: &str) -> Result<(String, FileTarget), String> {
     if !text.contains('=') && !text.contains(',') {
-        return Ok((text.to_owned(), None));
+        return Ok((text.to_owned(), target(text)));
     }
     let mut source = String::new();
     let mut configs = target("");
@@ -320,7 +318,7 @@ fn file(text: &str) -> Result<(String, Option<FileTarget>), String> {
     if configs.name.is_empty() {
         configs.name.clone_from(&source);
     }
-    Ok((source, Some(configs)))
+    Ok((source, configs))
 }
 
 /// `nofile=1024:2048`.
@@ -395,15 +393,6 @@ pub fn host(text: &str) -> Result<String, String> {
         return Err(format!("{address:?} is not an IP address; expected NAME:ADDRESS"));
     }
     Ok(format!("{address} {name}"))
-}
-
-/// `KEY=VALUE`; without a value it is empty.
-pub fn pair(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').unwrap_or((text, ""));
-    if key.trim().is_empty() {
-        return Err("expected KEY=VALUE".to_owned());
-    }
-    Ok((key.to_owned(), value.to_owned()))
 }
 
 /// `NAME=VALUE`, or `NAME` to take the value from the environment.

@@ -3,7 +3,6 @@
 use std::io::Read as _;
 
 use anyhow::{Context as _, anyhow, bail};
-use bytes::Bytes;
 use http::Method;
 use serde::Deserialize;
 
@@ -144,15 +143,5 @@ impl<'a> Container<'a> {
 
 /// The absolute path of `name`, seen from the directory of `path`.
 fn beside(path: &str, name: &str) -> String {
-    let parent =
-        if name.starts_with('/') { "" } else { path.rsplit_once('/').map_or("", |it| it.0) };
-    let mut parts = Vec::new();
-    for part in parent.split('/').chain(name.split('/')) {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
+    compose::path::absolute(path.rsplit_once('/').map_or("", |it| it.0), name)
 }
