@@ -46,7 +46,7 @@ pub(super) fn cut(
             port(lab, end)?;
         }
         if from == to {
-            return Err(Usage(format!("`{from}` cannot be cut off from itself")).into());
+            anyhow::bail!(Usage(format!("`{from}` cannot be cut off from itself")));
         }
         lab.cuts.extend(between(from, to, ways));
         Ok(())

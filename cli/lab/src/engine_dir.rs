@@ -68,12 +68,11 @@ pub(super) fn check_image_store(lab: &Lab) -> anyhow::Result<()> {
         let version = version(host.engine.as_deref())?;
         let major = version.split('.').next().and_then(|major| major.parse().ok());
         if major.is_some_and(|major: u32| major < FEATURE_SINCE) {
-            return Err(Usage(format!(
+            anyhow::bail!(Usage(format!(
                 "{} has Engine {version}; the containerd image store needs {FEATURE_SINCE} or \
                  later, see --engine",
                 host.name
-            ))
-            .into());
+            )));
         }
     }
     Ok(())
@@ -90,18 +89,17 @@ fn find(named: &Path) -> anyhow::Result<PathBuf> {
         PROGRAMS.into_iter().filter(|program| !found.join(program).is_file()).collect();
     if !missing.is_empty() {
         let missing = missing.join(", ");
-        return Err(Usage(format!("{} has no {missing}", found.display())).into());
+        anyhow::bail!(Usage(format!("{} has no {missing}", found.display())));
     }
     for program in PROGRAMS {
         let file = found.join(program).canonicalize()?;
         if !file.starts_with(&found) && HIDDEN.iter().any(|hidden| file.starts_with(hidden)) {
-            return Err(Usage(format!(
+            anyhow::bail!(Usage(format!(
                 "{program} of {} is a link to {}, which hosts do not see; put the engine into \
                  another directory, such as /opt",
                 found.display(),
                 file.display()
-            ))
-            .into());
+            )));
         }
     }
     Ok(found)

@@ -80,11 +80,10 @@ pub(super) fn wipe(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow:
     let on: Vec<_> =
         found.iter().filter(|host| host.init().is_some()).map(|host| host.name.as_str()).collect();
     if !on.is_empty() {
-        return Err(Usage(format!(
+        bail!(Usage(format!(
             "only hosts that are off can be wiped; run `swarmctl lab kill --name {name} {}` first",
             on.join(" ")
-        ))
-        .into());
+        )));
     }
     for host in &found {
         launch::remove_remains(&lab, host)?;

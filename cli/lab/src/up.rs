@@ -60,11 +60,10 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
     let mut lab = match Lab::load(paths, name)? {
         Some(lab) => match args.subnet {
             Some(other) if other != lab.subnet => {
-                return Err(Usage(format!(
+                anyhow::bail!(Usage(format!(
                     "lab `{name}` has the range {}; another one needs `swarmctl lab down` first",
                     lab.subnet
-                ))
-                .into());
+                )));
             }
             Some(_) | None => lab,
         },
@@ -74,10 +73,9 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
         lab.disk_size = args.disk_size;
     } else if args.disk_size.is_some_and(|size| Some(size) != lab.disk_size) {
         let size = lab.disk_size.map_or("no fixed size".into(), |size| size.to_string());
-        return Err(Usage(format!(
+        anyhow::bail!(Usage(format!(
             "lab `{name}` has disks of {size}; another size needs `swarmctl lab down` first"
-        ))
-        .into());
+        )));
     }
     if lab.disk_size.is_some() {
         check::can_make_disks()?;
@@ -88,10 +86,10 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
     let workers = args.workers.unwrap_or_else(|| present(HostRole::Worker, fallback));
     lab.cluster = if args.no_cluster { ClusterMode::Bare } else { ClusterMode::Formed };
     if lab.cluster == ClusterMode::Formed && managers == 0 {
-        return Err(Usage("a cluster needs a manager; or use --no-cluster".into()).into());
+        anyhow::bail!(Usage("a cluster needs a manager; or use --no-cluster".into()));
     }
     if managers == 0 && workers == 0 {
-        return Err(Usage("a lab needs a host".into()).into());
+        anyhow::bail!(Usage("a lab needs a host".into()));
     }
     lab.grow(HostRole::Manager, managers)?;
     lab.grow(HostRole::Worker, workers)?;
@@ -135,7 +133,7 @@ fn choose_subnet(
             let in_use = taken.contains(&subnet)
                 || routes.iter().any(|route| address::conflicts(subnet, *route));
             if in_use {
-                return Err(Usage(format!("the range {subnet} is in use on this machine")).into());
+                anyhow::bail!(Usage(format!("the range {subnet} is in use on this machine")));
             }
             Ok(subnet)
         }

@@ -108,9 +108,7 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
     let passphrase = args.passphrase.read()?;
     if args.disk && passphrase.is_some() {
         let example = "swarmctl backup --disk - | gpg -e -r ops > m1.tar.gz.gpg";
-        return Err(
-            UsageError(format!("--disk writes no sealed file; encrypt it: {example}")).into()
-        );
+        anyhow::bail!(UsageError(format!("--disk writes no sealed file; encrypt it: {example}")));
     }
     if args.file != "-" && !args.force && Path::new(&args.file).exists() {
         anyhow::bail!("{} already exists (--force overwrites it)", args.file);
@@ -179,14 +177,9 @@ const PROGRESS_STEP: usize = 1_000_000;
 pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> {
     let backup = read(args)?;
     eprintln!("{}", backup.summary());
-    let flag = |name: &str, set: bool| format!("{name}={}&", u8::from(set));
-    let path = format!(
-        "/backup?{}{}{}",
-        flag("replace", args.replace),
-        flag("jobs", args.jobs),
-        flag("dryRun", args.plan)
-    );
-    let reply: RestoreReply = client.post(path.trim_end_matches('&'), &backup).await?;
+    let [replace, jobs, plan] = [args.replace, args.jobs, args.plan].map(u8::from);
+    let path = format!("/backup?replace={replace}&jobs={jobs}&dryRun={plan}");
+    let reply: RestoreReply = client.post(&path, &backup).await?;
     report(&reply);
     if reply.dry_run {
         return Ok(());

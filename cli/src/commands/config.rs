@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use compose::{Input, Normalised};
 
 use super::build;
-use super::files::{self, ComposeFiles, InvalidFiles, Verdict};
+use super::files::{self, ComposeFiles, InvalidFiles};
 
 /// `swarmctl config`
 #[derive(Debug, clap::Args)]
@@ -50,8 +50,7 @@ enum ConfigFormat {
 pub fn run(args: &ConfigArgs) -> anyhow::Result<ExitCode> {
     let outcome = if args.specs { specs(args) } else { document(args) };
     match outcome {
-        Ok(Verdict::Right) => Ok(ExitCode::SUCCESS),
-        Ok(Verdict::Wrong) => Ok(ExitCode::from(2)),
+        Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) if error.is::<InvalidFiles>() => Ok(ExitCode::from(2)),
         Err(error) => Err(error),
     }
@@ -67,29 +66,30 @@ fn read(args: &ConfigArgs) -> anyhow::Result<(Input<'static>, Option<Normalised>
     Ok((input, written))
 }
 
-fn specs(args: &ConfigArgs) -> anyhow::Result<Verdict> {
+fn specs(args: &ConfigArgs) -> anyhow::Result<()> {
     let loaded = files::load(&read(args)?.0)?;
     if !args.quiet {
         println!("{:#}", compose::wire::specs_json(&loaded.stack.specs));
     }
-    Ok(Verdict::Right)
+    Ok(())
 }
 
-fn document(args: &ConfigArgs) -> anyhow::Result<Verdict> {
+fn document(args: &ConfigArgs) -> anyhow::Result<()> {
     let (input, written) = read(args)?;
-    let (checked, verdict) = files::normalise(&input)?;
+    let checked = files::normalise(&input)?;
+    let verdict = if checked.problems.has_errors() { Err(InvalidFiles.into()) } else { Ok(()) };
     let shown = written.unwrap_or(checked);
     if args.quiet {
-        return Ok(verdict);
+        return verdict;
     }
     if args.services {
         let services = shown.document.root().get("services").and_then(|s| s.as_map());
         services.into_iter().flatten().for_each(|(name, _)| println!("{name}"));
-        return Ok(verdict);
+        return verdict;
     }
     match args.format {
         ConfigFormat::Yaml => print!("{}", shown.document.to_yaml()),
         ConfigFormat::Json => println!("{:#}", shown.document.to_json()),
     }
-    Ok(verdict)
+    verdict
 }

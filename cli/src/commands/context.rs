@@ -61,7 +61,7 @@ pub fn run(flags: &EndpointArgs, command: &ContextCommand) -> anyhow::Result<()>
         ContextCommand::Create { name, description } => {
             if flags.host.is_none() && flags.context.is_none() {
                 let text = "which address? swarmctl context create NAME -H tcp://host:2376 --tlscacert FILE ...";
-                return Err(crate::UsageError(text.into()).into());
+                anyhow::bail!(crate::UsageError(text.into()));
             }
             let api = ApiEndpoint::choose(flags, &environment)?;
             // Reject invalid settings now instead of on first use.

@@ -44,9 +44,9 @@ pub async fn run(client: &Client, args: &EditArgs) -> anyhow::Result<()> {
         [name] => find_object(client, &["service", "node"], name).await?,
         [kind @ ("service" | "node"), name] => find_object(client, &[kind], name).await?,
         _ => {
-            return Err(
-                UsageError("expected NAME, service NAME, node NAME or cluster".to_owned()).into()
-            );
+            anyhow::bail!(UsageError(
+                "expected NAME, service NAME, node NAME or cluster".to_owned()
+            ));
         }
     };
     // Mode 0600: variables may hold passwords.

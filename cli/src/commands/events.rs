@@ -2,7 +2,6 @@
 
 use std::io::IsTerminal as _;
 
-use bytes::Bytes;
 use clap::Args;
 use http::Method;
 use http_body_util::BodyExt as _;
@@ -157,21 +156,13 @@ fn local_time(text: &str) -> Option<String> {
 fn take_complete(buffer: &mut Vec<u8>) -> anyhow::Result<Vec<Value>> {
     let mut stream = serde_json::Deserializer::from_slice(buffer).into_iter::<Value>();
     let mut events = Vec::new();
-    let mut read = 0;
-    loop {
-        match stream.next() {
-            Some(Ok(event)) => {
-                events.push(event);
-                read = stream.byte_offset();
-            }
-            Some(Err(e)) if e.is_eof() => break,
-            Some(Err(e)) => return Err(e.into()),
-            None => {
-                read = buffer.len();
-                break;
-            }
+    for event in stream.by_ref() {
+        match event {
+            Err(error) if error.is_eof() => break,
+            event => events.push(event?),
         }
     }
+    let read = stream.byte_offset();
     buffer.drain(..read);
     Ok(events)
 }

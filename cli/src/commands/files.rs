@@ -153,41 +153,24 @@ impl ComposeFiles {
 /// # Errors
 /// [`InvalidFiles`] when the files are invalid.
 pub fn load(input: &Input<'_>) -> anyhow::Result<Loaded> {
-    match compose::load_recorded(input, None) {
-        Ok(loaded) => {
-            print_problems(&loaded.warnings);
-            Ok(loaded)
-        }
-        Err(problems) => {
-            print_problems(&problems);
-            Err(InvalidFiles.into())
-        }
-    }
+    let loaded = compose::load_recorded(input, None).map_err(refuse)?;
+    print_problems(&loaded.warnings);
+    Ok(loaded)
 }
 
 /// The normalised files, even if they cannot be deployed, and whether they can.
 ///
 /// # Errors
 /// [`InvalidFiles`] when the files cannot be parsed.
-pub fn normalise(input: &Input<'_>) -> anyhow::Result<(Normalised, Verdict)> {
-    match compose::normalise(input) {
-        Ok(shown) => {
-            print_problems(&shown.problems);
-            let verdict = if shown.problems.has_errors() { Verdict::Wrong } else { Verdict::Right };
-            Ok((shown, verdict))
-        }
-        Err(problems) => {
-            print_problems(&problems);
-            Err(InvalidFiles.into())
-        }
-    }
+pub fn normalise(input: &Input<'_>) -> anyhow::Result<Normalised> {
+    let shown = compose::normalise(input).map_err(refuse)?;
+    print_problems(&shown.problems);
+    Ok(shown)
 }
 
-/// Whether a stack could be deployed from the files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    Right,
-    Wrong,
+fn refuse(problems: Problems) -> InvalidFiles {
+    print_problems(&problems);
+    InvalidFiles
 }
 
 fn shown(path: &Path, cwd: &Path) -> String {

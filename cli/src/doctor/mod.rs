@@ -102,7 +102,7 @@ pub fn run(flags: &EndpointArgs, args: &DoctorArgs) -> anyhow::Result<ExitCode> 
     let endpoint = ApiEndpoint::choose(flags, &environment)?;
     if !endpoint.host.starts_with("unix://") {
         let text = format!("doctor looks at the host that it runs on, not at {}", endpoint.host);
-        return Err(UsageError(text).into());
+        anyhow::bail!(UsageError(text));
     }
     let client = Client::at(&endpoint)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -162,7 +162,7 @@ impl Contexts {
         let docker = meta.endpoints.docker;
         if docker.skip_tls_verify {
             let text = "trusts any server (SkipTLSVerify), which swarmctl does not support; give it a ca.pem";
-            return Err(UsageError(format!("the context {name:?} {text}")).into());
+            anyhow::bail!(UsageError(format!("the context {name:?} {text}")));
         }
         let credentials = Credentials {
             tlscacert: file("docker/ca.pem"),
@@ -206,7 +206,7 @@ impl Contexts {
             let text = format!(
                 "the context {name:?} already exists (to remove it: swarmctl context rm {name})"
             );
-            return Err(UsageError(text).into());
+            anyhow::bail!(UsageError(text));
         }
         let folder = self.secrets(name);
         let files = [
@@ -245,7 +245,7 @@ impl Contexts {
     /// When there is none, it is in use and not `forced`, or its files cannot be removed.
     pub fn remove(&self, name: &str, forced: bool) -> anyhow::Result<()> {
         if name == DEFAULT_CONTEXT {
-            return Err(UsageError("the context \"default\" cannot be removed".into()).into());
+            anyhow::bail!(UsageError("the context \"default\" cannot be removed".into()));
         }
         if !self.meta(name).exists() {
             return Err(self.missing(name));
@@ -336,7 +336,7 @@ pub(crate) fn check_name(name: &str) -> anyhow::Result<()> {
     let rest = name.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
     if !first || !rest || name.len() < 2 {
         let text = "is not a valid name for a context: two or more letters, digits and _.+-, beginning with a letter or digit";
-        return Err(UsageError(format!("{name:?} {text}")).into());
+        anyhow::bail!(UsageError(format!("{name:?} {text}")));
     }
     Ok(())
 }

@@ -93,7 +93,7 @@ impl ApiEndpoint {
         let host = |host| ApiEndpoint { host, ..ApiEndpoint::default() };
         if let (Some(host), Some(context)) = (&flags.host, &flags.context) {
             let text = format!("-H {host} and --context {context} are both given; use one");
-            return Err(UsageError(text).into());
+            anyhow::bail!(UsageError(text));
         }
         let mut chosen = if let Some(flags) = &flags.host {
             host(flags.clone())
@@ -152,11 +152,10 @@ impl ApiEndpoint {
             return Ok(None);
         }
         let Some(ca) = &self.credentials.tlscacert else {
-            return Err(UsageError(format!(
+            anyhow::bail!(UsageError(format!(
                 "{}: a CA certificate is needed to verify the server: --tlscacert FILE",
                 self.host
-            ))
-            .into());
+            )));
         };
         let wrong = |path: &PathBuf, error: &dyn std::fmt::Display| {
             UsageError(format!("{}: {error}", path.display()))

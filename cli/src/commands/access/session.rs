@@ -59,7 +59,9 @@ pub struct WhoamiArgs {
 pub async fn login(client: &Client, args: &LoginArgs) -> anyhow::Result<()> {
     let (host, contexts) = (client.host(), Contexts::at_home(&environment));
     if !client.uses_tls() {
-        return Err(UsageError(format!("a login is for the API over TLS, not for {host}; use -H tcp://HOST:2376 --tlscacert FILE, or a context. For a registry, use `docker login`")).into());
+        anyhow::bail!(UsageError(format!(
+            "a login is for the API over TLS, not for {host}; use -H tcp://HOST:2376 --tlscacert FILE, or a context. For a registry, use `docker login`"
+        )));
     }
     let IssuedToken { token, identity } = match &args.identity_token_file {
         Some(file) => exchange(client, read_text(file)?).await?,

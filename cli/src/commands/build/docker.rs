@@ -13,7 +13,7 @@ use super::object;
 use super::project::Builder;
 
 /// One image to build.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct BuildSpec {
     service: String,
     tag: String,
@@ -47,13 +47,7 @@ impl BuildSpec {
             .iter()
             .map(|Builder { service: name, tag, .. }| {
                 let build = &document["services"][name]["build"];
-                let spec = BuildSpec {
-                    service: name.clone(),
-                    tag: tag.clone(),
-                    arguments: Vec::new(),
-                    variables: Vec::new(),
-                    inline: None,
-                };
+                let spec = BuildSpec { service: name.clone(), tag: tag.clone(), ..Self::default() };
                 spec.with(document, build, project)
                     .with_context(|| format!("services.{name}.build"))
             })
@@ -119,14 +113,13 @@ impl BuildSpec {
         let mut unknown = Vec::new();
         for (key, value) in build.as_object().into_iter().flatten() {
             let flag = match key.as_str() {
-                "target" | "network" | "isolation" => format!("--{key}"),
-                "shm_size" => "--shm-size".to_owned(),
                 "labels" => "--label".to_owned(),
-                "cache_from" | "cache_to" => format!("--{}", key.replace('_', "-")),
+                "target" | "network" | "isolation" | "shm_size" | "cache_from" | "cache_to"
+                | "no_cache_filter" | "provenance" | "sbom" => {
+                    format!("--{}", key.replace('_', "-"))
+                }
                 "extra_hosts" => "--add-host".to_owned(),
-                "no_cache_filter" => "--no-cache-filter".to_owned(),
                 "entitlements" => "--allow".to_owned(),
-                "provenance" | "sbom" => format!("--{key}"),
                 "platforms" => {
                     self.add("--platform", list(build, key).join(","));
                     continue;

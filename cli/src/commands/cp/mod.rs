@@ -28,10 +28,9 @@ pub struct CpArgs {
 pub async fn run(client: &Client, args: &CpArgs) -> anyhow::Result<()> {
     let (from, to) = (remote(&args.source), remote(&args.destination));
     let Some((name, path)) = from.xor(to).filter(|(_, path)| !path.is_empty()) else {
-        return Err(UsageError(
+        anyhow::bail!(UsageError(
             "expected one local path and one TASK:PATH, such as web.1:/etc/hosts".to_owned(),
-        )
-        .into());
+        ));
     };
     let target = target::find(client, name).await?;
     let container = format!("/containers/{}", encoded(&target.container));

@@ -119,14 +119,8 @@ async fn filter(client: &Client, args: &LogsArgs) -> anyhow::Result<String> {
     let service = match &args.service {
         Some(name) => {
             let name = crate::service_name::resolve(client, name).await?;
-            Some(
-                client
-                    .get::<Service>(&format!("/services/{}", encoded(&name)))
-                    .await?
-                    .spec
-                    .name
-                    .clone(),
-            )
+            let service: Service = client.get(&format!("/services/{}", encoded(&name))).await?;
+            Some(service.spec.name.clone())
         }
         None => None,
     };

@@ -174,7 +174,7 @@ impl CreateArgs {
         let bare = bare.try_get_matches_from(["run", "--", &self.image])?;
         if self.spec()? != <Self as clap::FromArgMatches>::from_arg_matches(&bare)?.spec()? {
             let text = "--now runs a job as it is; to change it first: swarmctl service update";
-            return Err(UsageError(text.to_owned()).into());
+            anyhow::bail!(UsageError(text.to_owned()));
         }
         Ok((&self.image, &self.common.wait))
     }
@@ -292,7 +292,7 @@ fn variables(path: &std::path::Path) -> anyhow::Result<Vec<String>> {
         }
     }
     if !wrong.is_empty() {
-        return Err(UsageError(wrong.join("\n")).into());
+        anyhow::bail!(UsageError(wrong.join("\n")));
     }
     Ok(found)
 }

@@ -433,7 +433,7 @@ impl Number {
             ModeKind::Global | ModeKind::GlobalJob if self.replicas.is_some() => {
                 let name = if spec.name.is_empty() { "a global service" } else { &spec.name };
                 let text = format!("{name} runs on every node and has no number of replicas");
-                return Err(UsageError(text).into());
+                anyhow::bail!(UsageError(text));
             }
             ModeKind::Global | ModeKind::GlobalJob => {}
         }
