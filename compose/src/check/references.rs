@@ -7,7 +7,7 @@ use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
 use crate::problem::Missing;
 use crate::source::Span;
-use crate::spec::names::{BrokenLink, LinkFault, ServiceAliases};
+use crate::spec::names::{LinkFault, ServiceAliases, ServiceLink};
 use crate::yaml::{Map, Node, Text};
 
 impl Check<'_> {
@@ -103,9 +103,9 @@ impl Check<'_> {
 
     /// Links whose names lead nowhere.
     pub(super) fn links(&mut self, file: &Node, services: &KeyPath<'_>) {
-        for link in ServiceAliases::of(file).broken {
-            let BrokenLink { service, target, alias, .. } = link;
-            let (message, help) = match link.why {
+        for (link, fault) in ServiceAliases::of(file).broken {
+            let ServiceLink { service, target, alias, .. } = link;
+            let (message, help) = match fault {
                 LinkFault::Apart => (
                     format!("`{service}` is on no network of `{target}` and does not reach it"),
                     "put both on one network".to_owned(),

@@ -16,22 +16,10 @@ pub(crate) struct ServiceAliases<'a> {
     /// By network and service, in the order of the alphabet.
     given: BTreeMap<(&'a str, &'a str), BTreeSet<&'a str>>,
     /// Links that do not lead where they should.
-    pub(crate) broken: Vec<BrokenLink<'a>>,
+    pub(crate) broken: Vec<(ServiceLink<'a>, LinkFault<'a>)>,
 }
 
-/// A link whose name leads nowhere.
-#[derive(Debug)]
-pub(crate) struct BrokenLink<'a> {
-    /// The service that has it, and its place in the list.
-    pub(crate) service: &'a str,
-    pub(crate) index: usize,
-    pub(crate) span: Span,
-    pub(crate) target: &'a str,
-    pub(crate) alias: &'a str,
-    pub(crate) why: LinkFault<'a>,
-}
-
-/// Why it does not.
+/// Why a link's name leads nowhere.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LinkFault<'a> {
     /// The two services have no network in common.
@@ -41,12 +29,14 @@ pub(crate) enum LinkFault<'a> {
 }
 
 /// `service` or `service:alias`.
-struct ServiceLink<'a> {
-    service: &'a str,
-    index: usize,
-    span: Span,
-    target: &'a str,
-    alias: &'a str,
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ServiceLink<'a> {
+    /// The service that has it, and its place in the list.
+    pub(crate) service: &'a str,
+    pub(crate) index: usize,
+    pub(crate) span: Span,
+    pub(crate) target: &'a str,
+    pub(crate) alias: &'a str,
 }
 
 impl<'a> ServiceAliases<'a> {
@@ -94,20 +84,12 @@ impl<'a> ServiceAliases<'a> {
 
         for link in links.iter().filter(|link| services.contains_key(link.target)) {
             let shared = common(link);
-            let broken = |why| BrokenLink {
-                service: link.service,
-                index: link.index,
-                span: link.span,
-                target: link.target,
-                alias: link.alias,
-                why,
-            };
             if shared.is_empty() {
-                names.broken.push(broken(LinkFault::Apart));
+                names.broken.push((*link, LinkFault::Apart));
             }
             for network in shared.into_iter().filter(|_| link.alias != link.target) {
                 match other(network, link.alias, link.target) {
-                    Some(by) => names.broken.push(broken(LinkFault::Taken { network, by })),
+                    Some(by) => names.broken.push((*link, LinkFault::Taken { network, by })),
                     None => names.give(network, link.target, link.alias),
                 }
             }
