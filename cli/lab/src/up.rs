@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::ExitCode;
 
 use anyhow::Context;
 
@@ -19,7 +18,7 @@ const DEFAULT_MANAGERS: u8 = 1;
 const DEFAULT_WORKERS: u8 = 2;
 
 /// Runs `lab up`.
-pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<()> {
     check::has_programs()?;
     check::has_cgroups()?;
     paths.ensure_own(name)?;
@@ -32,8 +31,7 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result
     }
     let lab = outcome?;
     drop(lock);
-    print(paths, &lab)?;
-    Ok(ExitCode::SUCCESS)
+    print(paths, &lab)
 }
 
 fn bring_up(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
@@ -46,7 +44,7 @@ fn bring_up(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> 
     power::ensure_on(paths, &mut lab, &names)?;
     power::wait_booted(paths, &lab, &names)?;
     if lab.cluster == ClusterMode::Formed {
-        cluster::ensure_formed(paths, &lab, &mut cluster::OwnCommands)?;
+        cluster::ensure_formed(paths, &lab)?;
     }
     Ok(lab)
 }
@@ -62,11 +60,10 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
     let mut lab = match Lab::load(paths, name)? {
         Some(lab) => match args.subnet {
             Some(other) if other != lab.subnet => {
-                return Err(Usage(format!(
+                anyhow::bail!(Usage(format!(
                     "lab `{name}` has the range {}; another one needs `swarmctl lab down` first",
                     lab.subnet
-                ))
-                .into());
+                )));
             }
             Some(_) | None => lab,
         },
@@ -76,10 +73,9 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
         lab.disk_size = args.disk_size;
     } else if args.disk_size.is_some_and(|size| Some(size) != lab.disk_size) {
         let size = lab.disk_size.map_or("no fixed size".into(), |size| size.to_string());
-        return Err(Usage(format!(
+        anyhow::bail!(Usage(format!(
             "lab `{name}` has disks of {size}; another size needs `swarmctl lab down` first"
-        ))
-        .into());
+        )));
     }
     if lab.disk_size.is_some() {
         check::can_make_disks()?;
@@ -90,10 +86,10 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
     let workers = args.workers.unwrap_or_else(|| present(HostRole::Worker, fallback));
     lab.cluster = if args.no_cluster { ClusterMode::Bare } else { ClusterMode::Formed };
     if lab.cluster == ClusterMode::Formed && managers == 0 {
-        return Err(Usage("a cluster needs a manager; or use --no-cluster".into()).into());
+        anyhow::bail!(Usage("a cluster needs a manager; or use --no-cluster".into()));
     }
     if managers == 0 && workers == 0 {
-        return Err(Usage("a lab needs a host".into()).into());
+        anyhow::bail!(Usage("a lab needs a host".into()));
     }
     lab.grow(HostRole::Manager, managers)?;
     lab.grow(HostRole::Worker, workers)?;
@@ -128,20 +124,16 @@ fn choose_subnet(
     paths: &Paths,
     requested: Option<address::Subnet>,
 ) -> anyhow::Result<address::Subnet> {
-    let mut taken = Vec::new();
-    for other in paths.labs() {
-        // An unreadable lab must not block another one.
-        if let Ok(Some(lab)) = Lab::load(paths, &other) {
-            taken.push(lab.subnet);
-        }
-    }
+    // An unreadable lab must not block another one.
+    let labs = paths.labs().into_iter().filter_map(|other| Lab::load(paths, &other).ok()?);
+    let taken: Vec<_> = labs.map(|lab| lab.subnet).collect();
     let routes = net::routes()?;
     match requested {
         Some(subnet) => {
             let in_use = taken.contains(&subnet)
                 || routes.iter().any(|route| address::conflicts(subnet, *route));
             if in_use {
-                return Err(Usage(format!("the range {subnet} is in use on this machine")).into());
+                anyhow::bail!(Usage(format!("the range {subnet} is in use on this machine")));
             }
             Ok(subnet)
         }

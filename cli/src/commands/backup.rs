@@ -108,9 +108,7 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
     let passphrase = args.passphrase.read()?;
     if args.disk && passphrase.is_some() {
         let example = "swarmctl backup --disk - | gpg -e -r ops > m1.tar.gz.gpg";
-        return Err(
-            UsageError(format!("--disk writes no sealed file; encrypt it: {example}")).into()
-        );
+        anyhow::bail!(UsageError(format!("--disk writes no sealed file; encrypt it: {example}")));
     }
     if args.file != "-" && !args.force && Path::new(&args.file).exists() {
         anyhow::bail!("{} already exists (--force overwrites it)", args.file);
@@ -122,7 +120,7 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
         Some(node) => format!("/backup/replaced/{}", crate::client::encoded(node)),
         None => "/backup".to_owned(),
     };
-    let response = client.send(http::Method::GET, &path, &[], bytes::Bytes::new()).await?;
+    let response = client.open(http::Method::GET, &path).await?;
     let text = response.into_body().collect().await.context("the answer was cut off")?.to_bytes();
     let backup: Backup = serde_json::from_slice(&text).context("cannot parse the answer")?;
     let bytes = match &passphrase {
@@ -141,7 +139,7 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
 
 /// Streams the archive of a manager's disk to a file.
 async fn disk(client: &Client, file: &str) -> anyhow::Result<()> {
-    let mut response = client.send(http::Method::GET, DISK_PATH, &[], bytes::Bytes::new()).await?;
+    let mut response = client.open(http::Method::GET, DISK_PATH).await?;
     let index = response.headers().get(LOG_INDEX_HEADER).and_then(|index| index.to_str().ok());
     let index = index.context("cannot parse the answer")?.to_owned();
     let unwritten = || format!("{file} cannot be written");
@@ -179,14 +177,9 @@ const PROGRESS_STEP: usize = 1_000_000;
 pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> {
     let backup = read(args)?;
     eprintln!("{}", backup.summary());
-    let flag = |name: &str, set: bool| format!("{name}={}&", u8::from(set));
-    let path = format!(
-        "/backup?{}{}{}",
-        flag("replace", args.replace),
-        flag("jobs", args.jobs),
-        flag("dryRun", args.plan)
-    );
-    let reply: RestoreReply = client.post(path.trim_end_matches('&'), &backup).await?;
+    let [replace, jobs, plan] = [args.replace, args.jobs, args.plan].map(u8::from);
+    let path = format!("/backup?replace={replace}&jobs={jobs}&dryRun={plan}");
+    let reply: RestoreReply = client.post(&path, &backup).await?;
     report(&reply);
     if reply.dry_run {
         return Ok(());

@@ -1,6 +1,10 @@
 //! Helpers shared by commands: listing, inspecting and removing objects.
 
+use std::io;
+use std::path::Path;
+
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::Serialize;
 
 use super::watch::WatchArgs;
@@ -142,9 +146,8 @@ pub(super) async fn find_exact<'k>(
     name: &str,
 ) -> anyhow::Result<(&'k str, serde_json::Value)> {
     for kind in kinds {
-        match client.get(&format!("/{kind}s/{}", encoded(name))).await {
-            Err(error) if error.is_not_found() => {}
-            response => return Ok((kind, response?)),
+        if let Some(object) = client.find(&format!("/{kind}s/{}", encoded(name))).await? {
+            return Ok((kind, object));
         }
     }
     let kinds = match kinds {
@@ -162,4 +165,22 @@ pub(super) fn needs_newer_managers(error: CallError) -> anyhow::Error {
         );
     }
     error.into()
+}
+
+/// Parses a flag into a type of the API, whose names in JSON are `words`.
+pub(super) fn one_of<T>(words: &'static [&'static str]) -> impl TypedValueParser<Value = T>
+where
+    T: serde::de::DeserializeOwned + Clone + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(words).try_map(|it| serde_json::from_value::<T>(it.into()))
+}
+
+pub(super) const ROLES: &[&str] = &["worker", "manager"];
+pub(super) const AVAILABILITIES: &[&str] = &["active", "pause", "drain"];
+
+/// The trimmed text of a file, or of standard input for `-`.
+pub(super) fn read_trimmed(path: &Path) -> io::Result<String> {
+    let text =
+        if path == "-" { io::read_to_string(io::stdin()) } else { std::fs::read_to_string(path) };
+    Ok(text?.trim_start_matches('\u{feff}').trim().to_owned())
 }

@@ -2,7 +2,6 @@
 
 use std::io::IsTerminal as _;
 
-use bytes::Bytes;
 use clap::Args;
 use http::Method;
 use http_body_util::BodyExt as _;
@@ -108,7 +107,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
 
 /// False for workers, older managers and plain engines.
 async fn has_history(client: &Client) -> bool {
-    let probe = client.send(Method::GET, "/history?limit=0", &[], Bytes::new()).await;
+    let probe = client.open(Method::GET, "/history?limit=0").await;
     !probe.is_err_and(|error| error.is_not_found() || error.is(DockerError::NotManager))
 }
 
@@ -120,7 +119,7 @@ async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()>
             path += &format!("&{name}={}", encoded(&moment(time)));
         }
     }
-    let answer = client.send(Method::GET, &path, &[], Bytes::new()).await?;
+    let answer = client.open(Method::GET, &path).await?;
     let mut body = answer.into_body();
     let mut buffer = Vec::new();
     while let Some(frame) = body.frame().await {
@@ -157,21 +156,13 @@ fn local_time(text: &str) -> Option<String> {
 fn take_complete(buffer: &mut Vec<u8>) -> anyhow::Result<Vec<Value>> {
     let mut stream = serde_json::Deserializer::from_slice(buffer).into_iter::<Value>();
     let mut events = Vec::new();
-    let mut read = 0;
-    loop {
-        match stream.next() {
-            Some(Ok(event)) => {
-                events.push(event);
-                read = stream.byte_offset();
-            }
-            Some(Err(e)) if e.is_eof() => break,
-            Some(Err(e)) => return Err(e.into()),
-            None => {
-                read = buffer.len();
-                break;
-            }
+    for event in stream.by_ref() {
+        match event {
+            Err(error) if error.is_eof() => break,
+            event => events.push(event?),
         }
     }
+    let read = stream.byte_offset();
     buffer.drain(..read);
     Ok(events)
 }

@@ -1,13 +1,10 @@
 //! `notify`: the channels that are told of problems.
 
-use std::io::IsTerminal as _;
-
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use model::api::ChannelStatus;
 use model::object::{ChannelKind, ChannelSpec};
 use serde_json::{Value, json};
 
-use super::common::needs_newer_managers;
+use super::common::{needs_newer_managers, one_of};
 use crate::client::{Client, encoded};
 use crate::output::{Format, Table, print, printed};
 use crate::screen::printable;
@@ -29,7 +26,7 @@ pub enum NotifyCommand {
         /// Receiver URL; read from standard input if omitted or `-`
         url: Option<String>,
         /// The format that the receiver expects
-        #[arg(long = "type", value_name = "TYPE", value_parser = PossibleValuesParser::new(KINDS).try_map(|it| serde_json::from_value::<ChannelKind>(it.into())))]
+        #[arg(long = "type", value_name = "TYPE", value_parser = one_of::<ChannelKind>(&KINDS))]
         kind: ChannelKind,
         /// Only send critical problems
         #[arg(long)]
@@ -65,7 +62,10 @@ pub async fn run(client: &Client, command: &NotifyCommand) -> anyhow::Result<()>
     let channels: Vec<ChannelStatus> = client.get(PATH).await.map_err(needs_newer_managers)?;
     match command {
         NotifyCommand::Add { name, url, kind, critical_only } => {
-            let url = url.clone().filter(|url| url != "-").map_or_else(read_url, Ok)?;
+            let url = url
+                .clone()
+                .filter(|url| url != "-")
+                .map_or_else(|| crate::prompt::line("URL: "), Ok)?;
             let url = url.trim_start_matches('\u{feff}').trim().to_owned();
             let spec =
                 ChannelSpec { name: name.clone(), kind: *kind, url, critical_only: *critical_only };
@@ -86,13 +86,6 @@ pub async fn run(client: &Client, command: &NotifyCommand) -> anyhow::Result<()>
     }
 }
 
-fn read_url() -> std::io::Result<String> {
-    if std::io::stdin().is_terminal() {
-        eprint!("URL: ");
-    }
-    std::io::stdin().lines().next().unwrap_or(Ok(String::new()))
-}
-
 fn table(channels: &[ChannelStatus]) -> Table {
     let mut table = Table::new(&["NAME", "TYPE", "HOST", "SEVERITY", "PENDING", "ERROR"]);
     for channel in channels {
@@ -106,7 +99,7 @@ fn table(channels: &[ChannelStatus]) -> Table {
             &pending,
             &channel.error,
         ];
-        table.row(cells.map(printable).to_vec());
+        table.row(cells.map(printable));
     }
     table
 }

@@ -166,8 +166,7 @@ async fn list_kinds(
                 phase_text(exact_phase(it)),
                 &it.error,
             ]
-            .map(printable)
-            .to_vec(),
+            .map(printable),
         );
     }
     print(&printed(&args.format, &all, &table)?)

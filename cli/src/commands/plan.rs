@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::impact::DataLossArgs;
 use super::login::Logins;
 use super::versions::{with_versions, without_file_ids};
-use crate::client::{CallError, Client, encoded, filters};
+use crate::client::{CallError, Client, encoded};
 use crate::tasks::name_of;
 
 const OLDER_MANAGERS: &str =
@@ -127,11 +127,9 @@ async fn planned(
     request: &StackRequest,
     reply: StackReply,
 ) -> anyhow::Result<DeployPlan> {
-    let label = filters(&[("label", &format!("{STACK_LABEL}={stack}"))]);
-    let services: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
-    let running =
-        filters(&[("label", &format!("{STACK_LABEL}={stack}")), ("desired-state", "running")]);
-    let tasks: Vec<Task> = client.get(&format!("/tasks?filters={running}")).await?;
+    let label = format!("{STACK_LABEL}={stack}");
+    let services = client.list("/services", &[("label", &label)]).await?;
+    let tasks = client.list("/tasks", &[("label", &label), ("desired-state", "running")]).await?;
     let networks: Vec<Network> = client.get("/networks").await?;
     let nodes: Vec<Node> = client.get("/nodes").await?;
     Ok(CurrentObjects { services, tasks, networks, nodes }.plan(stack, request, reply))
@@ -376,10 +374,10 @@ impl DeployPlan {
         if !self.is_empty() {
             out.push('\n');
         }
-        let tasks = if replaced == 1 { "task" } else { "tasks" };
+        let tasks = output::counted(replaced, "task");
         let _ = writeln!(
             out,
-            "{} to create, {} to update ({replaced} {tasks} to replace), {} to remove, {} unchanged",
+            "{} to create, {} to update ({tasks} to replace), {} to remove, {} unchanged",
             count(StackAction::Create),
             count(StackAction::Update),
             count(StackAction::Remove),

@@ -18,8 +18,8 @@ use super::service::{mode, replicas};
 use super::{stats, status};
 use crate::ago::ago;
 use crate::backoff::BACKOFF;
-use crate::client::{CallError, Client, filters};
-use crate::output::{Table, capital, print};
+use crate::client::{CallError, Client};
+use crate::output::{Table, capital, counted, print};
 use crate::screen::{self, AlternateScreen};
 use crate::stream::JsonLines;
 use crate::tasks::name_of;
@@ -131,9 +131,7 @@ async fn recount(client: &Client, view: &RefCell<ClusterView>) -> anyhow::Result
         }
         let ids: Vec<_> =
             stale.iter().filter(|_| stale.len() <= MAX_IDS).map(|id| ("id", id.as_str())).collect();
-        let Ok(counted) =
-            client.get(&format!("/services?status=true&filters={}", filters(&ids))).await
-        else {
+        let Ok(counted) = client.list("/services?status=true", &ids).await else {
             view.borrow_mut().stale.extend(stale);
             backoff.pause().await;
             continue;
@@ -280,14 +278,12 @@ impl ClusterView {
             task.status.state == "running" && !model::legacy_status::is_not_ready(&task.status)
         };
         let running = self.tasks.values().filter(serves).count();
-        let plural = |count| if count == 1 { "" } else { "s" };
         let ready = self.nodes.values().filter(|n| n.status.state == "ready").count();
         let mut text = format!(
-            "{ready} of {} nodes ready, {} service{}, {running} task{} running\n",
+            "{ready} of {} nodes ready, {}, {} running\n",
             self.nodes.len(),
-            self.services.len(),
-            plural(self.services.len()),
-            plural(running)
+            counted(self.services.len(), "service"),
+            counted(running, "task")
         );
         if let Some(trouble) = &self.trouble {
             text += &format!("! {trouble}\n");
@@ -307,14 +303,14 @@ impl ClusterView {
                 Some(_) => "manager",
                 None => "worker",
             };
-            nodes.row(vec![
-                node.description.hostname.clone(),
-                capital(&node.status.state),
-                capital(node.spec.availability.name()),
-                role.to_owned(),
-                running_on.get(&*node.id).unwrap_or(&0).to_string(),
-                readings.cell(&node.id, stats::cpu),
-                readings.cell(&node.id, stats::memory),
+            nodes.row([
+                &node.description.hostname,
+                &capital(&node.status.state),
+                &capital(node.spec.availability.name()),
+                role,
+                &running_on.get(&*node.id).unwrap_or(&0).to_string(),
+                &readings.cell(&node.id, stats::cpu),
+                &readings.cell(&node.id, stats::memory),
             ]);
         }
         text += &format!("\n{}", nodes.render());
@@ -325,14 +321,14 @@ impl ClusterView {
         for service in all {
             let container = service.spec.task_template.container_spec.as_ref();
             let image = container.map_or("", |c| c.image.as_str());
-            table.row(vec![
-                service.spec.name.clone(),
-                mode(&service.spec).to_owned(),
-                replicas(service),
-                readings.cell(&service.id, stats::cpu),
-                readings.cell(&service.id, stats::memory),
-                service.update_status.as_ref().map_or(String::new(), |u| u.state.clone()),
-                image.split('@').next().unwrap_or_default().to_owned(),
+            table.row([
+                &service.spec.name,
+                mode(&service.spec),
+                &replicas(service),
+                &readings.cell(&service.id, stats::cpu),
+                &readings.cell(&service.id, stats::memory),
+                &service.update_status.as_ref().map_or(String::new(), |u| u.state.clone()),
+                image.split('@').next().unwrap_or_default(),
             ]);
         }
         if !self.services.is_empty() {

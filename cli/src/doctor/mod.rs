@@ -102,7 +102,7 @@ pub fn run(flags: &EndpointArgs, args: &DoctorArgs) -> anyhow::Result<ExitCode> 
     let endpoint = ApiEndpoint::choose(flags, &environment)?;
     if !endpoint.host.starts_with("unix://") {
         let text = format!("doctor looks at the host that it runs on, not at {}", endpoint.host);
-        return Err(UsageError(text).into());
+        anyhow::bail!(UsageError(text));
     }
     let client = Client::at(&endpoint)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -173,8 +173,7 @@ pub(crate) fn warn_of_host(client: &Client) {
 fn table(checks: &[Check]) -> Table {
     let mut table = Table::new(&["CHECK", "STATE", "TEXT", "CURE"]);
     for check in checks {
-        let cells = [check.check, check.state.word(), &check.text, &check.cure];
-        table.row(cells.map(str::to_owned).to_vec());
+        table.row([check.check, check.state.word(), &check.text, &check.cure]);
     }
     table
 }

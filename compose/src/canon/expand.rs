@@ -27,25 +27,12 @@ impl Canon<'_> {
     }
 
     fn depends_on(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        match &mut node.value {
-            Value::List(_) => {
-                self.names_to_map(node, path);
-                let Some(map) = node.as_map_mut() else { return };
-                for (_, entry) in map.iter_mut() {
-                    let condition = Value::Str("service_started".into());
-                    entry.node.value = map_of([("condition", condition)], entry.node.span);
-                }
-            }
-            Value::Map(map) => {
-                // Compose fills in the condition of an empty entry as well.
-                for (_, entry) in map.iter_mut() {
-                    if entry.node.value == Value::Null {
-                        let condition = Value::Str("service_started".into());
-                        entry.node.value = map_of([("condition", condition)], entry.node.span);
-                    }
-                }
-            }
-            _ => {}
+        self.names_to_map(node, path);
+        let Some(map) = node.as_map_mut() else { return };
+        // Compose fills in the condition of an empty entry as well.
+        for entry in map.values_mut().filter(|entry| entry.node.value == Value::Null) {
+            let condition = Value::Str("service_started".into());
+            entry.node.value = map_of([("condition", condition)], entry.node.span);
         }
     }
 
@@ -59,13 +46,8 @@ impl Canon<'_> {
             let Value::Str(name) = item.value else { continue };
             if let Some(first) = map.get(&name).map(|e: &MapEntry| e.key) {
                 self.problems.push(
-                    Problem::new(
-                        Severity::Warning,
-                        item.span,
-                        path.to_string(),
-                        format!("`{name}` is given twice"),
-                    )
-                    .related(first, "first here"),
+                    Problem::warning(item.span, path, format!("`{name}` is given twice"))
+                        .related(first, "first here"),
                 );
             }
             let node = Node { value: Value::Null, span: item.span, mark: item.mark };
@@ -87,10 +69,9 @@ impl Canon<'_> {
         for option in &short.unknown {
             let known = ["ro", "rw", "nocopy", "z", "Z"].into_iter().chain(volume::PROPAGATIONS);
             self.problems.push(
-                Problem::new(
-                    Severity::Warning,
+                Problem::warning(
                     node.span,
-                    path.to_string(),
+                    path,
                     format!("the mount option `{option}` has no effect"),
                 )
                 .allowed(volume::ALLOWED)
@@ -106,7 +87,7 @@ impl Canon<'_> {
             let message =
                 "a node without this directory refuses the task: absolute paths are not created";
             self.problems.push(
-                Problem::new(Severity::Note, span, path.to_string(), message).help(
+                Problem::new(Severity::Note, span, path, message).help(
                     "to create it: `{type: bind, source: …, target: …, bind: {create_host_path: true}}`",
                 ),
             );
@@ -172,7 +153,7 @@ impl Canon<'_> {
                         && !map.contains_key("device_ids")
                     {
                         let count = Node::text("all", item.span);
-                        map.insert("count", MapEntry { key: item.span, node: count });
+                        map.insert("count".into(), MapEntry { key: item.span, node: count });
                     }
                 }
             }
@@ -279,10 +260,9 @@ impl Canon<'_> {
         let small = |part: &str| part.parse::<u8>().is_ok_and(|n| n < 60);
         if small(first) && small(second) && self.sources.text(item.span) == text {
             self.problems.push(
-                Problem::new(
-                    Severity::Warning,
+                Problem::warning(
                     item.span,
-                    path.to_string(),
+                    path,
                     format!("`{text}` is a number to base 60 for some YAML readers"),
                 )
                 .help(format!("quote it: \"{text}\"")),
@@ -297,7 +277,7 @@ impl Canon<'_> {
         } else {
             self.ports_left = 0;
             let message = "too many ports are published".to_owned();
-            self.problems.push(Problem::error(item.span, path.to_string(), message));
+            self.problems.push(Problem::error(item.span, path, message));
         }
         room
     }
@@ -327,13 +307,10 @@ impl Canon<'_> {
                 }
                 for one in read {
                     let mut copy = item.clone();
-                    if let Some(entry) = copy.as_map_mut().and_then(|m| m.get_mut("published")) {
-                        entry.node.value = Value::Int(one.published.unwrap_or(0).into());
-                    }
-                    if one.published.is_none()
-                        && let Some(map) = copy.as_map_mut()
-                    {
-                        map.shift_remove("published");
+                    let Some(map) = copy.as_map_mut() else { continue };
+                    match one.published {
+                        Some(port) => map["published"].node.value = Value::Int(port.into()),
+                        None => drop(map.shift_remove("published")),
                     }
                     ports.push(copy);
                 }
@@ -357,7 +334,7 @@ impl Canon<'_> {
                 self.problems.push(
                     Problem::error(
                         name.key,
-                        path.key(key).key("external").to_string(),
+                        path.key(key).key("external"),
                         "`external.name` and `name` are both given",
                     )
                     .related(own.key, "the other name")
@@ -365,7 +342,7 @@ impl Canon<'_> {
                 );
                 continue;
             }
-            thing.insert("name", name);
+            thing.insert("name".into(), name);
         }
     }
 }

@@ -16,12 +16,8 @@ const MAX_CONFIG_BYTES: usize = 1000 * 1024;
 
 /// Requests for the stack's own secrets.
 pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut Vec<Problem>) {
-    for (key, entry) in sorted(source, "secrets") {
+    for (key, entry) in own(source, "secrets") {
         let name = source.full_name("secrets", key);
-        if is_external(entry) {
-            out.external.secrets.push(name);
-            continue;
-        }
         let driver = entry.str("driver").filter(|d| !d.is_empty()).map(|driver| Driver {
             name: driver.to_owned(),
             options: text_map(entry, "driver_opts"),
@@ -32,7 +28,7 @@ pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
             content(source, "secrets", key, entry, MAX_SECRET_BYTES, problems)
         };
         let mut labels = source.labels(Some(entry));
-        if super::flag(entry, "x-certificate") {
+        if entry.flag("x-certificate") {
             labels.insert(model::routing::CERTIFICATE_LABEL.to_owned(), "true".to_owned());
         }
         out.secrets.push(SecretSpec {
@@ -49,12 +45,8 @@ pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
 
 /// Requests for the stack's own configs.
 pub(super) fn configs(source: &SpecSource<'_>, out: &mut Specs, problems: &mut Vec<Problem>) {
-    for (key, entry) in sorted(source, "configs") {
+    for (key, entry) in own(source, "configs") {
         let name = source.full_name("configs", key);
-        if is_external(entry) {
-            out.external.configs.push(name);
-            continue;
-        }
         out.configs.push(ConfigSpec {
             name,
             labels: source.labels(Some(entry)),
@@ -66,13 +58,13 @@ pub(super) fn configs(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
     out.configs.sort_by(|a, b| a.name.cmp(&b.name));
 }
 
-fn sorted<'a>(source: &'a SpecSource<'_>, section: &str) -> Vec<(&'a Text, &'a Node)> {
+/// The definitions of a section that the stack creates itself, in the order of their keys.
+fn own<'a>(source: &'a SpecSource<'_>, section: &str) -> Vec<(&'a Text, &'a Node)> {
     let mut all: Vec<_> = source
-        .section(section)
-        .into_iter()
-        .flatten()
+        .file
+        .entries(section)
         .map(|(key, entry)| (key, &entry.node))
-        .filter(|(_, node)| node.as_map().is_some())
+        .filter(|(_, node)| node.as_map().is_some() && !is_external(node))
         .collect();
     all.sort_by_key(|(key, _)| *key);
     all
@@ -93,71 +85,53 @@ fn content(
     max: usize,
     problems: &mut Vec<Problem>,
 ) -> String {
-    let path = KeyPath::ROOT;
-    let path = path.key(section);
+    let path = KeyPath::ROOT.key(section);
     let path = path.key(key);
-    let data = if let Some(file) = node.get("file").filter(|f| !f.is_empty()) {
-        let name = file.as_str().unwrap_or("");
-        match source.reader.read(name) {
-            Ok(data) => data,
-            Err(error) => {
-                let help = match error {
-                    ReadError::NotFound => "the path starts at the project's directory",
-                    ReadError::Other(_) => "it must be a file that can be read",
-                };
-                problems.push(
-                    Problem::error(
-                        file.span,
-                        path.key("file").to_string(),
-                        format!("`{name}` cannot be read: {error}"),
-                    )
-                    .help(help),
-                );
-                return String::new();
-            }
-        }
-    } else if let Some(variable) = node.get("environment").filter(|f| !f.is_empty()) {
-        let name = variable.as_str().unwrap_or("");
-        match (source.environment)(name) {
-            Some(value) => value.into_bytes(),
-            None => {
-                problems.push(
-                    Problem::error(
-                        variable.span,
-                        path.key("environment").to_string(),
-                        format!("the variable `{name}` is not set"),
-                    )
-                    .help(format!("set {name}; its value becomes the content")),
-                );
-                return String::new();
-            }
-        }
-    } else if let Some(text) = node.get("content") {
-        text.as_str().unwrap_or("").as_bytes().to_vec()
-    } else {
-        return String::new();
-    };
+    let data = read(source, node, &path).unwrap_or_else(|problem| {
+        problems.push(problem);
+        Vec::new()
+    });
     let Some(left) = source.room.get().checked_sub(data.len()) else {
         let message = format!("more than {MAX_CONTENT} bytes of content in all");
-        problems.push(Problem::error(node.span, path.to_string(), message));
+        problems.push(Problem::error(node.span, path, message));
         return String::new();
     };
     source.room.set(left);
     if data.len() > max {
         problems.push(
-            Problem::error(node.span, path.to_string(), format!("{} bytes of content", data.len()))
+            Problem::error(node.span, path, format!("{} bytes of content", data.len()))
                 .allowed(format!("{max} bytes")),
         );
     }
     data_encoding::BASE64.encode(&data)
 }
 
+fn read(source: &SpecSource<'_>, node: &Node, path: &KeyPath<'_>) -> Result<Vec<u8>, Problem> {
+    if let Some(file) = node.get("file").filter(|f| !f.is_empty()) {
+        let name = file.as_str().unwrap_or("");
+        source.reader.read(name).map_err(|error| {
+            let message = format!("`{name}` cannot be read: {error}");
+            Problem::error(file.span, path.key("file"), message).help(match error {
+                ReadError::NotFound => "the path starts at the project's directory",
+                ReadError::Other(_) => "it must be a file that can be read",
+            })
+        })
+    } else if let Some(variable) = node.get("environment").filter(|f| !f.is_empty()) {
+        let name = variable.as_str().unwrap_or("");
+        (source.environment)(name).map(String::into_bytes).ok_or_else(|| {
+            let message = format!("the variable `{name}` is not set");
+            Problem::error(variable.span, path.key("environment"), message)
+                .help(format!("set {name}; its value becomes the content"))
+        })
+    } else {
+        Ok(string(node, "content").into_bytes())
+    }
+}
+
 /// The secrets that a service uses, by name.
 pub(super) fn secret_references(source: &SpecSource<'_>, service: &Node) -> Vec<SecretReference> {
     let mut out: Vec<SecretReference> = service
-        .get("secrets")
-        .map(Node::items)
-        .unwrap_or_default()
+        .list("secrets")
         .iter()
         .filter(|n| n.as_map().is_some())
         .map(|node| SecretReference {
@@ -173,9 +147,7 @@ pub(super) fn secret_references(source: &SpecSource<'_>, service: &Node) -> Vec<
 /// The configs that a service uses, by name; one for its credential spec among them.
 pub(super) fn config_references(source: &SpecSource<'_>, service: &Node) -> Vec<ConfigReference> {
     let mut out: Vec<ConfigReference> = service
-        .get("configs")
-        .map(Node::items)
-        .unwrap_or_default()
+        .list("configs")
         .iter()
         .filter(|n| n.as_map().is_some())
         .map(|node| ConfigReference {

@@ -7,15 +7,16 @@ pub mod oidc;
 pub mod session;
 pub mod token;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use model::access::{AccessRole, RoleBinding};
 use model::api::Moment;
+
+use super::common::{one_of, read_trimmed};
 
 /// The flags for a role.
 #[derive(Debug, clap::Args)]
 pub struct BindingArgs {
     /// Role to assign
-    #[arg(long, value_parser = PossibleValuesParser::new(["admin", "deployer", "viewer"]).try_map(|it| serde_json::from_value::<AccessRole>(it.into())))]
+    #[arg(long, value_parser = one_of::<AccessRole>(&["admin", "deployer", "viewer"]))]
     role: AccessRole,
     /// Limit the role to a stack, or to a prefix such as 'review-*' (repeatable)
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -50,11 +51,5 @@ fn expiry(moment: Option<Moment>) -> String {
 
 /// The text of a file, or of standard input for `-`, without surrounding white space.
 fn read_text(path: &std::path::Path) -> Result<String, crate::UsageError> {
-    let text = if path == "-" {
-        std::io::read_to_string(std::io::stdin())
-    } else {
-        std::fs::read_to_string(path)
-    };
-    let text = text.map_err(|error| crate::UsageError(format!("{}: {error}", path.display())))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    read_trimmed(path).map_err(|error| crate::UsageError(format!("{}: {error}", path.display())))
 }

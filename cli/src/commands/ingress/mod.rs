@@ -10,6 +10,7 @@ use model::api::{IngressStatus, RetriedOrders};
 use model::routing::{INGRESS_PREFIX, TRAEFIK_PREFIX};
 
 use super::common::needs_newer_managers;
+use super::operations::FormatArgs;
 use crate::client::Client;
 use crate::output::{Format, Table, print, printed};
 pub(super) use cluster_labels::ClusterLabels;
@@ -35,14 +36,6 @@ pub enum IngressCommand {
     /// Retry failed certificate orders now
     #[command(after_help = "Examples:\n  swarmctl ingress retry")]
     Retry,
-}
-
-/// How a list is printed.
-#[derive(Debug, Args)]
-pub struct FormatArgs {
-    /// Output format: table, json, yaml, or a template
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    format: Format,
 }
 
 /// `swarmctl ingress update`
@@ -136,13 +129,13 @@ async fn retry(client: &Client) -> anyhow::Result<()> {
 fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
     let mut table = Table::new(&["ROUTE", "SERVICE", "PORT", "TLS", "WEIGHT", "STATUS"]);
     for route in &status.routes {
-        table.row(vec![
-            route.rule.clone(),
-            route.service.clone(),
-            if route.port == 0 { "-".to_owned() } else { route.port.to_string() },
-            route.tls.clone(),
-            route.weight.map_or("-".to_owned(), |weight| weight.to_string()),
-            if route.problems.is_empty() { "ok" } else { "see below" }.to_owned(),
+        table.row([
+            route.rule.as_str(),
+            &route.service,
+            &if route.port == 0 { "-".to_owned() } else { route.port.to_string() },
+            &route.tls,
+            &route.weight.map_or("-".to_owned(), |weight| weight.to_string()),
+            if route.problems.is_empty() { "ok" } else { "see below" },
         ]);
     }
     print(&printed(format, &status.routes, &table)?)?;
@@ -169,14 +162,8 @@ fn certificates(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
         let renewal = if it.acme { "acme" } else { "manual" };
         let expires =
             it.expires_at.map_or_else(|| format!("invalid: {}", it.error), |at| at.for_people());
-        let authority = it.authority.split('/').nth(2).unwrap_or("-").to_owned();
-        table.row(vec![
-            it.secret.clone(),
-            it.hosts.join(", "),
-            renewal.to_owned(),
-            expires,
-            authority,
-        ]);
+        let authority = it.authority.split('/').nth(2).unwrap_or("-");
+        table.row([&it.secret, &it.hosts.join(", "), renewal, &expires, authority]);
     }
     print(&printed(format, &status.certificates, &table)?)
 }

@@ -3,7 +3,6 @@
 use std::io::Read as _;
 
 use anyhow::{Context as _, anyhow, bail};
-use bytes::Bytes;
 use http::Method;
 use serde::Deserialize;
 
@@ -113,7 +112,7 @@ impl<'a> Container<'a> {
 
     async fn entries(&self, path: &str) -> anyhow::Result<Vec<(String, Entry)>> {
         let url = format!("/containers/{}/archive?path={}", self.id, encoded(path));
-        let response = match self.client.send(Method::GET, &url, &[], Bytes::new()).await {
+        let response = match self.client.open(Method::GET, &url).await {
             Err(error) if error.is_not_found() => return Ok(Vec::new()),
             response => {
                 response.with_context(|| format!("cannot read {path} in Traefik's container"))?
@@ -144,15 +143,5 @@ impl<'a> Container<'a> {
 
 /// The absolute path of `name`, seen from the directory of `path`.
 fn beside(path: &str, name: &str) -> String {
-    let parent =
-        if name.starts_with('/') { "" } else { path.rsplit_once('/').map_or("", |it| it.0) };
-    let mut parts = Vec::new();
-    for part in parent.split('/').chain(name.split('/')) {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
+    compose::path::absolute(path.rsplit_once('/').map_or("", |it| it.0), name)
 }
