@@ -39,7 +39,8 @@ pub(super) fn suspicion(
         let former =
             last.mount_points.iter().find(|it| Some(it.1) == point).map_or(name, |it| it.0);
         let generations = new.generations.get(name).zip(last.generations.get(former));
-        if generations.is_some_and(|(now, before)| now.data != before.data) {
+        let had_files = *last.sizes.get(former).unwrap_or(&last.bytes) > 0;
+        if had_files && generations.is_some_and(|(now, before)| now.data != before.data) {
             return Some(format!("{name} has other data than it had in snapshot {:.8}", last.id));
         }
         shrunk(name, *last.sizes.get(former)?, *new.sizes.get(name)?)
@@ -200,6 +201,13 @@ mod tests {
             let new = of("new", &[db, ("files", 2, 900_000)]);
             assert_eq!(suspicion(&new, &earlier, &within(50)).is_some(), is_suspect, "{db:?}");
         }
+    }
+
+    #[test]
+    fn volume_that_was_empty_may_start_afresh() {
+        let earlier = [of("lost", &[("db", 1, 9), ("files", 2, 0)])];
+        let new = of("new", &[("db", 1, 9), ("files", 3, 0)]);
+        assert_eq!(suspicion(&new, &earlier, &within(50)), None);
     }
 
     #[test]

@@ -125,6 +125,7 @@ fn lists(script: &Script, random: &mut Random) -> BTreeMap<&'static str, Vec<Str
         ("stack", script.stacks()),
         ("service", names(Service::has_data)),
         ("mounted", names(|it| matches!(it.storage, Storage::Volume | Storage::Directory))),
+        ("directory", names(|it| it.storage == Storage::Directory)),
         ("saved", names(|it| it.backup != Backup::None)),
         ("encrypt", vec![pick(random, &["", "--encrypt"]).to_owned()]),
     ])

@@ -240,7 +240,8 @@ fn companions(state: &State, copy: &Volume, target: NodeId) -> Vec<VolumeName> {
             it.name.contains(&volume.name)
                 && !state.services_mounting(&it.name).is_empty()
                 && it
-                    .writers()
+                    .claims
+                    .iter()
                     .filter_map(stack_of)
                     .any(|it| volume.claims.iter().filter_map(stack_of).any(|own| own == it))
         });

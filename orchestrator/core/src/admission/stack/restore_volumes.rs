@@ -8,7 +8,8 @@ use model::object::Volume;
 use super::dry_run::DryRun;
 use crate::command::Command;
 use crate::english::few;
-use crate::volumes::{has_records, mounts};
+use crate::volumes::has_records;
+use crate::volumes::recovery::is_alias;
 
 /// Records in one command.
 const CHUNK_SIZE: usize = 100;
@@ -18,16 +19,12 @@ pub(super) fn commands(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
     let state = run.state().clone();
     let is_known =
         |saved: &Volume| state.volumes_named(&saved.name).any(|it| it.last_written.is_some());
-    // Its data is that of its directory, and any engine can create it again.
-    let is_alias = |saved: &Volume| {
-        let all = backup.services.iter().flat_map(|it| it.spec.task_template.mounts());
-        let own = all.filter(|it| it.is_local_volume() && it.source == saved.name.0);
-        own.filter_map(|it| mounts::directory(mounts::host_path(it)?)).any(|device| {
-            backup.volumes.iter().any(|it| it.name == device && it.node == saved.node)
-        })
-    };
-    let volumes: Vec<Volume> =
-        backup.volumes.iter().filter(|it| !is_known(it) && !is_alias(it)).cloned().collect();
+    let volumes: Vec<Volume> = backup
+        .volumes
+        .iter()
+        .filter(|it| !is_known(it) && !is_alias(backup, &it.name))
+        .cloned()
+        .collect();
     if !volumes.is_empty() && !has_records(&state) {
         let steps = crate::upgrade::remaining_steps(&state);
         run.warnings.push(format!(

@@ -187,6 +187,33 @@ fn volume_that_two_services_back_up_comes_from_the_newer_snapshot() {
 }
 
 #[test]
+fn own_volume_is_restored_beside_a_shared_one_that_another_service_has_saved_later() {
+    let (mut lost, mut own) = (cluster(), directory());
+    own["Target"] = json!("/own");
+    deploy(&mut lost, &[volume(false), own], &[DATA, SHOP]);
+    let mut worker = json!(lost.state.service_named("db").expect("db").spec);
+    worker["Name"] = json!("worker");
+    worker["TaskTemplate"]["ContainerSpec"]["Mounts"] = json!([volume(false)]);
+    lost.create(&worker.to_string());
+    scan(&mut lost, &[DATA, SHOP]);
+    let mut saved = Backup { cluster_id: "lost".into(), ..backup::take(&lost.state) };
+    saved.volumes.iter_mut().for_each(|it| it.hostname = "gone".into());
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[]);
+    let time = model::api::Moment(model::Timestamp(9));
+    let all = [snapshot(), BackupSnapshot { subject: "worker.1".into(), time, ..snapshot() }];
+    let [first, second] = [("db", "/shop"), ("worker", "data")].map(|(name, volume)| {
+        let targets = requests::targets(&world.state, name).expect("a target");
+        let plan = recovery::plan(&world.state, &saved, &targets[0], &all);
+        let Ok(DataPlan::Restore(spec)) = plan else { panic!("{plan:?}") };
+        assert_eq!(json!(spec.volumes), json!([volume]));
+        world.client(VolumeChange::Begin(spec.clone()).into()).expect("begun");
+        spec.node
+    });
+    assert_eq!(first, second);
+}
+
+#[test]
 fn volume_that_stands_for_a_directory_comes_back_with_it() {
     let mut mount = volume(false);
     mount["VolumeOptions"] =

@@ -9,6 +9,7 @@ pub(crate) mod heirs;
 
 use std::sync::Arc;
 
+use model::NodeId;
 use model::api::{Backup, BackupSnapshot, VolumeNodeState, VolumeRestoreRequest};
 use model::automation::BACKUP;
 use model::object::generation::Generation;
@@ -23,7 +24,7 @@ use crate::State;
 use crate::refusal::Refusal;
 use crate::volumes::backups::{BackupTarget, targets};
 use crate::volumes::restores::{last_snapshot, newest_snapshot, to_restore_among};
-use crate::volumes::{catalog, generations};
+use crate::volumes::{catalog, generations, mounts};
 
 /// What a replica needs.
 #[derive(Debug, PartialEq)]
@@ -51,14 +52,19 @@ pub fn plan(
         return Ok(DataPlan::Follow(running.number));
     }
     let claimed = state.claims_of(&replica.service, replica.slot).into_iter().map(|(it, _)| it);
-    let lost = claimed.filter(|it| target.volumes.contains(&it.name)).find(|it| is_lost(state, it));
-    let Some(lost) = lost else {
+    let mut claimed = Vec::from_iter(claimed.filter(|it| target.volumes.contains(&it.name)));
+    if claimed.iter().all(|it| !is_lost(state, it)) {
         return check_restored(state, backup, target, snapshots).map(|()| DataPlan::Nothing);
+    }
+    claimed.retain(|it| !is_left_to_another(state, backup, target, it, snapshots));
+    let Some(&lost) = claimed.iter().find(|it| is_lost(state, it)) else {
+        return Ok(DataPlan::Nothing);
     };
     check_gone(state, lost)?;
-    if is_left_to_another(state, backup, target, lost, snapshots) {
-        return Ok(DataPlan::Nothing);
-    }
+    let mut volumes = target.volumes.clone();
+    volumes.retain(|name| claimed.iter().any(|it| it.name == *name));
+    let node = if volumes == target.volumes { target.node } else { Some(lost.node) };
+    let target = &BackupTarget { volumes, node, replica: replica.clone(), ..*target };
     let snapshot = restored_snapshot(backup, snapshots, replica)
         .unwrap_or_else(|| newest_snapshot(snapshots, replica, &backup.cluster_id))
         .map_err(|it| format!("{replica}: {it}. To start empty: {}", forget_command(lost)))?;
@@ -100,8 +106,11 @@ pub fn plan(
             ways.join(". ")
         ));
     }
-    let is_blank =
-        |node: &Node| copies().all(|it| it.node != node.id || it.content != VolumeContent::Data);
+    let beside = node_of_other_part(state, &claimed, lost);
+    let is_blank = |node: &Node| {
+        beside.is_none_or(|it| it == node.id)
+            && copies().all(|it| it.node != node.id || it.content != VolumeContent::Data)
+    };
     let from = Some(snapshot.subject.clone()).filter(|it| *it != replica.to_string());
     let request = VolumeRestoreRequest { from: from.unwrap_or_default(), ..Default::default() };
     to_restore_among(state, target, &target.policy.repository, snapshot, &request, is_blank)
@@ -112,23 +121,36 @@ pub fn plan(
         })
 }
 
+/// Where another restore puts other data of the copies' writers.
+fn node_of_other_part(state: &State, copies: &[&Volume], lost: &Volume) -> Option<NodeId> {
+    let writers = copies.iter().flat_map(|it| it.writers());
+    let all = writers.flat_map(|it| state.claims_of(&it.service, it.slot)).map(|it| &it.0.name);
+    let others = Vec::from_iter(all.filter(|name| copies.iter().all(|it| it.name != **name)));
+    let mut restores =
+        state.operations().filter(|it| it.step.phase <= OperationPhase::Done).map(|it| &it.spec);
+    let found = restores.find(|it| {
+        it.source == Some(lost.node) && others.iter().any(|name| it.volumes.contains(name))
+    });
+    found.map(|it| it.node)
+}
+
 /// Whether another service that backs the same copy up has saved or restored it later.
 fn is_left_to_another(
     state: &State,
     backup: &Backup,
     target: &BackupTarget<'_>,
-    lost: &Volume,
+    copy: &Volume,
     snapshots: &[BackupSnapshot],
 ) -> bool {
     let rank = |it: &BackupTarget<'_>| {
         let saved = last_snapshot(snapshots, &it.replica, &backup.cluster_id).map(|it| it.time.0);
         saved.max(backup.restored.get(&it.replica.to_string()).map(|it| it.at))
     };
-    let services = lost.writers().filter_map(|it| state.service_named(&it.service));
+    let services = copy.writers().filter_map(|it| state.service_named(&it.service));
     services.flat_map(|it| targets(state, it)).any(|other| {
         other.policy.repository == target.policy.repository
-            && other.node == target.node
-            && other.volumes.contains(&lost.name)
+            && copy.is_owned_by(&other.replica)
+            && other.volumes.contains(&copy.name)
             && rank(&other) > rank(target)
     })
 }
@@ -159,7 +181,9 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
     for (node, it) in catalog::list(state, "", "").unwrap_or_default() {
         let is_needed = it.claimed && !it.services.is_empty() && it.backed_up_by.is_empty();
         let copy = state.volume(&VolumeName(it.name), node);
-        let Some(copy) = copy.filter(|_| is_needed) else { continue };
+        let Some(copy) = copy.filter(|it| is_needed && !is_alias(backup, &it.name)) else {
+            continue;
+        };
         if let Some((text, remedy)) = generations::doubt(state, copy).filter(|_| !it.vanished) {
             problems.push(format!("{text}. {remedy}"));
             continue;
@@ -214,6 +238,14 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         }
     }
     problems
+}
+
+/// Whether the volume stands for a directory that the backup lists. Any engine can create it again.
+pub(crate) fn is_alias(backup: &Backup, name: &VolumeName) -> bool {
+    let all = backup.services.iter().flat_map(|it| it.spec.task_template.mounts());
+    let own = all.filter(|it| it.is_local_volume() && it.source == name.0);
+    own.filter_map(|it| mounts::directory(mounts::host_path(it)?))
+        .any(|device| backup.volumes.iter().any(|it| it.name == device))
 }
 
 /// A directory on a surviving host, whose service was since deployed from another checkout.
@@ -318,7 +350,7 @@ fn is_behind(backup: &Backup, copy: &Volume, snapshot: &BackupSnapshot) -> bool 
     known.is_some_and(|(found, newest)| {
         let is_as_saved = snapshot.time.0 < backup.created_at.0
             && saved_generations(backup, copy).any(|it| found.includes(it));
-        !found.includes(newest) && !is_as_saved
+        !found.includes(newest) && !is_as_saved && snapshot.sizes.get(&copy.name.0) != Some(&0)
     })
 }
 
