@@ -399,7 +399,7 @@ mod tests {
         let one = |name: &str, value: &str| (name.to_owned(), Some(value.to_owned()));
         assert_eq!(read, [one("A", "1"), one("B", "2"), one("C", ""), ("E".to_owned(), None)]);
         let said: Vec<_> = problems.iter().map(|p| p.severity).collect();
-        use Severity::{Error, Warning};
+        use crate::problem::Severity::{Error, Warning};
         assert_eq!(said, [Warning, Warning, Warning, Error, Warning]);
     }
 

@@ -17,7 +17,7 @@ const EXCLUDED: &[(&str, &str)] = &[
          port-forward, logs, events, explain, doctor, rollout status, repository ls, \
          repository snapshots, notify ls, cluster status, top, job ls, secret ls, network ls, \
          network encryption status, ingress ls, ingress logs, ingress certificates, volume ls, \
-         volume snapshots, volume operations, version, completion, dashboard",
+         volume snapshots, version, completion, dashboard",
     ),
     (
         "it changes only the client's files",

@@ -124,7 +124,12 @@ fn lists(script: &Script, random: &mut Random) -> BTreeMap<&'static str, Vec<Str
         ("manager", managers),
         ("stack", script.stacks()),
         ("service", names(Service::has_data)),
-        ("mounted", names(|it| matches!(it.storage, Storage::Volume | Storage::Directory))),
+        (
+            "database",
+            names(|it| {
+                matches!(it.app, App::Postgres | App::Redis) && it.storage != Storage::Image
+            }),
+        ),
         ("directory", names(|it| it.storage == Storage::Directory)),
         ("saved", names(|it| it.backup != Backup::None)),
         ("encrypt", vec![pick(random, &["", "--encrypt"]).to_owned()]),

@@ -30,6 +30,8 @@ pub(super) struct Loss {
     /// The new spec has it too.
     is_mounted: bool,
     is_database: bool,
+    /// Nothing takes its place, and no database is known to need it.
+    pub(super) is_dropped: bool,
     /// Each with its host.
     copies: BTreeMap<VolumeName, String>,
     /// The source and the path in the container of what the service would use instead.
@@ -66,7 +68,14 @@ pub(super) fn find(
         if !copies.is_empty() {
             let is_mounted = will_be.task.mounts().any(|it| it.source == mount.source);
             let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
-            losses.push(Loss { mount: mount.clone(), is_mounted, is_database, copies, instead });
+            losses.push(Loss {
+                mount: mount.clone(),
+                is_mounted,
+                is_database,
+                is_dropped: change.is_dropped(),
+                copies,
+                instead,
+            });
         }
     }
     losses
@@ -214,6 +223,12 @@ impl MountChange<'_> {
         Some((source.unwrap_or_default(), path))
     }
 
+    fn is_dropped(&self) -> bool {
+        self.replacement().is_none()
+            && self.will_be.mounts().all(|it| it.source != self.mount.source)
+            && database_directories(&self.was.task, self.mount, self.will_be).is_none()
+    }
+
     /// Whether the program will look for a mount that is dropped, or moves to another path. It does
     /// unless something that may tell it otherwise changes too, or a tmpfs takes the place.
     fn is_still_needed(&self) -> bool {
@@ -308,10 +323,7 @@ impl MountChange<'_> {
             && self.replacement().is_none_or(is_prepared)
             && self.old.settings.backup.is_none()
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
-        let was_unused = copy.content == VolumeContent::Empty
-            && self.replacement().is_none()
-            && self.will_be.mounts().all(|it| it.source != self.mount.source)
-            && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
+        let was_unused = copy.content != VolumeContent::Data && self.is_dropped();
         has_never_worked || was_unused || is_configuration || copy.content == VolumeContent::Shared
     }
 }

@@ -94,7 +94,10 @@ pub(super) fn keep_data(
     change: &mut ServiceChange,
 ) -> Result<(), Refusal> {
     let new = change.spec_mut().map(|it| &*it).or(old.rollback_spec().map(|it| &**it));
-    let losses = new.map(|new| data_loss::find(state, old, new, &|_, _| false)).unwrap_or_default();
+    let mut losses =
+        new.map(|new| data_loss::find(state, old, new, &|_, _| false)).unwrap_or_default();
+    // That is what `--mount-rm` is for.
+    losses.retain(|it| !it.is_dropped);
     let lines = data_loss::describe(&[(old.spec.name.clone(), losses)]);
     if lines.is_empty() { Ok(()) } else { Err(Refusal::Invalid(lines.join("\n"))) }
 }

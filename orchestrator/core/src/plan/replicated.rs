@@ -78,10 +78,8 @@ fn surplus(work: &ServicePlan<'_, '_>, held: &[&SlotView<'_>], number: usize) ->
     }
     ranked.sort_unstable();
     let without_data = ranked.into_iter().rev().map(|(_, _, slot)| slot);
-    without_data
-        .chain(volumes::slots::oldest_first(with_data).into_iter().rev())
-        .take(number)
-        .collect()
+    let newest_first = volumes::slots::oldest_first(with_data).into_iter().rev();
+    without_data.chain(newest_first).take(number).collect()
 }
 
 #[cfg(test)]

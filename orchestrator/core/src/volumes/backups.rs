@@ -144,6 +144,14 @@ impl BackupTarget<'_> {
             .record(&BackupSubject::Replica(self.replica.clone()))
     }
 
+    /// Data that is older than this cluster's repository may have been saved by a lost cluster.
+    pub(crate) fn may_have_snapshot(&self, state: &State) -> bool {
+        let since = super::data_since(state, self.service, Slot::Replica(self.replica.slot));
+        let added = state.repository(&self.policy.repository).map(|it| it.created_at);
+        self.record(state).is_some_and(|it| it.last_success.is_some() || it.restored.is_some())
+            || since < added
+    }
+
     /// When its last good backup ended.
     #[must_use]
     pub fn last_success(&self, state: &State) -> Option<Timestamp> {

@@ -37,7 +37,16 @@ async fn cluster() -> Client {
         volumes: Vec::new(),
     };
     let token = model::access::ApiToken { name: "ci".into(), ..Default::default() };
+    let data = model::object::StackData {
+        stack: "bank".into(),
+        volumes: ["bank_web".to_owned()].into(),
+        ..Default::default()
+    };
     client.cluster.apply(vec![
+        orchestrator_core::command::Command::RecordStackData {
+            data: data.into(),
+            taken: Vec::new(),
+        },
         VolumeChange::SetRepository(repository).into(),
         VolumeChange::Begin(check).into(),
         AccessChange::SetProvider(provider).into(),

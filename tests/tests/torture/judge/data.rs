@@ -31,6 +31,8 @@ pub struct Ledger {
     /// When it was last read on each host. An old copy there has all that was written before.
     read_ms: BTreeMap<String, i64>,
     is_wiped: bool,
+    /// It has begun anew, so earlier backups have other data, and a recovery has to ask.
+    has_two_histories: bool,
     /// The writes of these times may be gone at the next check.
     given_up: Vec<Range<i64>>,
     /// And these must be, because a restore has succeeded.
@@ -87,7 +89,7 @@ impl Ledger {
 
     /// Advice that gives data up is a fault of the product, unless that data is gone already.
     pub fn has_lost_data(&self) -> bool {
-        self.is_wiped || self.has_consent()
+        self.is_wiped || self.has_two_histories || self.has_consent()
     }
 
     /// What the service had to have at that time.
@@ -106,6 +108,7 @@ impl Ledger {
     ) -> Result<()> {
         let mut required = self.required_at(now_ms, acknowledged);
         for span in std::mem::take(&mut self.given_up) {
+            self.has_two_histories |= span.start == i64::MIN && !required.is_subset(stored);
             for it in
                 acknowledged.iter().filter(|it| it.ended_ms >= span.start && it.sent_ms < span.end)
             {

@@ -106,8 +106,6 @@ fn update_and_deploy_refuse_other_data_without_consent() {
         ("app a:/d", "app a:/d b:/d/uploads", "volume a"),
         ("app a:/d", "app a:/d /b+:/d/uploads", "volume a"),
         ("app a:/d", "app:2 a:/e", "volume a"),
-        ("app a:/d b:/e", "app b:/e", "volume a"),
-        ("app a:/d/uploads b:/d", "app b:/d", "volume a"),
         ("app a:/d", "app a{{.Task.Slot}}:/d", "volume a"),
         ("app /a+:/d", "app /given:/d", "directory /a"),
         ("app /given:/d", "app /b+:/d", "directory /given"),
@@ -143,8 +141,9 @@ fn update_and_deploy_refuse_other_data_without_consent() {
 fn ordinary_changes_pass() {
     for (old, new) in [
         ("app a:/d", "app:2 a:/d b:/e"),
-        ("app a:/uploads b:/d", "app b:/d STORAGE=s3"),
-        ("app /given:/src", "app"),
+        ("app a:/cache b:/d", "app b:/d"),
+        ("app a:/d/cache b:/d", "app b:/d"),
+        ("postgres:17 a:PG/data b:/backups", "postgres:17 a:PG/data"),
         ("app a:/d", "app a:/d /given:/d/theme"),
         ("app a:/cache", "app tmpfs:/cache"),
         ("app a:/d", "app a:/e DATA=/e"),
@@ -279,11 +278,19 @@ fn directory_whose_files_have_changed_or_moved_is_no_configuration() {
 }
 
 #[test]
-fn empty_volume_may_be_dropped() {
-    let mut world = running(FeatureLevel::LATEST, "app a:/d");
-    report(&mut world, "a", VolumeContent::Empty);
-    update(&world, spec("db", "app a:/typo"), false).expect_err("it may have data by now");
-    update(&world, spec("db", "app"), false).expect("dropped");
+fn deploy_drops_no_mount_with_content_that_the_program_still_expects() {
+    use VolumeContent::{Data, Empty};
+    for (content, new, passes) in [
+        (Data, "app", false),
+        (Data, "app STORAGE=s3", true),
+        (Empty, "app", true),
+        (Empty, "app a:/typo", false),
+    ] {
+        let mut world = running(FeatureLevel::LATEST, "app a:/d");
+        report(&mut world, "a", content);
+        let deployed = deploy(&mut world, &[spec("db", new)], &DeployOptions::default());
+        assert_eq!(deployed.is_ok(), passes, "{content:?}, {new}");
+    }
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn restores_of(state: &State, node: NodeId, service: &str) -> Option<String> {
     }
     let commands: Vec<String> = backups::targets(state, state.service_named(service)?)
         .iter()
-        .filter(|it| it.node == Some(node) && it.last_success(state).is_some())
+        .filter(|it| it.node == Some(node) && it.may_have_snapshot(state))
         .map(|it| format!("`swarmctl volume restore {}`", it.replica))
         .collect();
     (!commands.is_empty()).then(|| commands.join(", "))

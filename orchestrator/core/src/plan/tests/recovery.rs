@@ -214,6 +214,16 @@ fn own_volume_is_restored_beside_a_shared_one_that_another_service_has_saved_lat
 }
 
 #[test]
+fn removal_of_a_lost_node_advises_the_snapshots_of_the_former_cluster() {
+    let mut world = restored(&lost_cluster(&[volume(false)], &[DATA]), &[DATA]);
+    scan(&mut world, &[DATA]);
+    world.silence("w1");
+    world.advance(model::Millis::from_secs(60));
+    let advice = crate::diagnosis::impact::restore_commands(&world.state, world.node("w1"));
+    assert_eq!(advice.as_deref(), Some("`swarmctl volume restore db.1`"));
+}
+
+#[test]
 fn volume_that_stands_for_a_directory_comes_back_with_it() {
     let mut mount = volume(false);
     mount["VolumeOptions"] =
