@@ -7,7 +7,6 @@ use model::{Desired, Millis, ServiceId, Timestamp};
 
 use super::{data_since, mounts};
 use crate::State;
-use crate::upgrade::Feature;
 
 /// Data made within this time counts as equally old, so that replicas that were deployed together
 /// go from the highest number down, whichever of them started first.
@@ -39,7 +38,7 @@ pub(crate) fn resumed(state: &State, service: &Service) -> Vec<Slot> {
 /// The copy with a note of the slots that these services have now. One without any keeps its notes.
 pub(crate) fn noted(state: &State, copy: &Volume, is_meant: impl Fn(ServiceId) -> bool) -> Volume {
     let mut copy = copy.clone();
-    for claim in copy.claims.iter_mut().filter(|_| state.has(Feature::KeptData)) {
+    for claim in &mut copy.claims {
         if let Some(id) =
             claim.owner.filter(|id| is_meant(*id) && held(state, *id).next().is_some())
         {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
 use model::built_image::is_built;
 use model::object::{
-    Operation, OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica,
+    Operation, OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica, Volume,
 };
 use model::reason::Objection;
 use model::spec::ServiceSpec;
@@ -297,6 +297,14 @@ fn survey(
         }
     }
     found.problems.extend(recovery::uncovered(state, backup));
+    for Volume { name, hostname, .. } in recovery::preempted(state, backup) {
+        if found.problems.iter().all(|it| !it.contains(&name.0)) {
+            found.problems.push(format!(
+                "{name} of {hostname} is not back, because its service was deployed before this recovery. If that host still exists, let it join. `swarmctl volume snapshots {}` lists any backups",
+                name.0
+            ));
+        }
+    }
     Ok(found)
 }
 

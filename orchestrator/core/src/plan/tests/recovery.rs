@@ -224,6 +224,16 @@ fn removal_of_a_lost_node_advises_the_snapshots_of_the_former_cluster() {
 }
 
 #[test]
+fn data_without_a_snapshot_is_named_if_a_deploy_came_first_and_did_not_find_it() {
+    let saved = lost_cluster(&[volume(false)], &[DATA]);
+    for (found, missing) in [(&[][..], 1), (&[DATA], 0)] {
+        let mut world = new_cluster(found);
+        deploy(&mut world, &[volume(false)], found);
+        assert_eq!(recovery::preempted(&world.state, &saved).len(), missing);
+    }
+}
+
+#[test]
 fn volume_that_stands_for_a_directory_comes_back_with_it() {
     let mut mount = volume(false);
     mount["VolumeOptions"] =

@@ -240,6 +240,28 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
     problems
 }
 
+/// The saved data that services go without because they were deployed, and not recovered.
+pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume> {
+    // Services that a recovery creates wait for their data, until a user gives it up.
+    let is_settled_by = |operation: &Operation, name: &VolumeName| match &operation.spec.kind {
+        OperationKind::Recovery(it) => it.creates_objects,
+        OperationKind::Restore { rehearsal: None, saved_as, .. } => {
+            operation.step.phase == OperationPhase::Done
+                && operation.spec.volumes.iter().chain(saved_as.values()).any(|it| it == name)
+        }
+        _ => false,
+    };
+    let all = backup.volumes.iter().filter(|saved| {
+        saved.content != VolumeContent::Empty
+            && saved.writers().any(|it| it.in_use && state.service_named(&it.service).is_some())
+            && !generations::leaves_data(state, saved)
+            && !is_alias(backup, &saved.name)
+            && !state.volumes_named(&saved.name).any(|it| is_from(backup, it))
+            && !state.operations().any(|it| is_settled_by(it, &saved.name))
+    });
+    all.collect()
+}
+
 /// Whether the volume stands for a directory that the backup lists. Any engine can create it again.
 pub(crate) fn is_alias(backup: &Backup, name: &VolumeName) -> bool {
     let all = backup.services.iter().flat_map(|it| it.spec.task_template.mounts());
