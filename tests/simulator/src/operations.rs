@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use model::api::{BackupSnapshot, DrainRequest, MoveRequest, VolumeRestoreRequest};
-use model::object::{BackupOptions, OperationSpec, RepositoryAccess, RepositorySpec};
+use model::object::{
+    BackupOptions, OperationKind, OperationPhase, OperationSpec, RepositoryAccess, RepositorySpec,
+};
 use model::wire::volumes::JobError;
 use model::{Millis, Timestamp};
 use orchestrator_core::command::{Command, StepResult, VolumeChange};
@@ -40,6 +42,16 @@ pub struct SimRunner {
     proposal: Option<u64>,
 }
 
+/// A restore that was cancelled after it had replaced data. Its service waits until a user decides.
+fn interrupted_restore(state: &State) -> Option<OperationSpec> {
+    let is_restore = |it: &OperationSpec| matches!(it.kind, OperationKind::Restore { .. });
+    let last =
+        state.operations().filter(|it| it.may_have_installed && is_restore(&it.spec)).last()?;
+    let mut copies = last.spec.volumes.iter().filter_map(|it| state.volume(it, last.spec.node));
+    (last.step.phase == OperationPhase::Cancelled && copies.any(|it| it.lacks.is_some()))
+        .then(|| last.spec.clone())
+}
+
 impl SimCluster {
     pub(super) fn operations_phase(&mut self) -> Result<(), Broken> {
         if !self.managers.newest().has(Feature::Operations) {
@@ -59,6 +71,10 @@ impl SimCluster {
         for _ in 0..900 {
             self.run_operations(Millis::from_secs(1))?;
             if self.managers.newest().operations().all(|it| it.is_cleaned_up) {
+                if let Some(spec) = interrupted_restore(self.managers.newest()) {
+                    self.ask(Command::from(VolumeChange::Begin(spec)));
+                    continue;
+                }
                 self.client.keeps_answers = false;
                 self.settle(invariant::all_active_and_settled)?;
                 return self.run_operations(ROUND);
