@@ -375,6 +375,7 @@ fn empty_directory_beside_surviving_data_holds_nothing_up() {
 fn replica_that_is_scaled_away_is_named_with_the_way_back() {
     let mut saved = lost_cluster(&[directory()], &[SHOP]);
     saved.volumes[0].claims[0].slot = 2;
+    saved.volumes[0].claims[0].resumes = false;
     let mut world = restored(&saved, &[]);
     scan(&mut world, &[]);
     let problems = recovery::uncovered(&world.state, &saved).concat();
