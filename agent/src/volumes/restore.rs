@@ -22,7 +22,7 @@ use super::{Context, commands, images, relay};
 /// The API's limit for a backup.
 const MAX_FILE: u64 = 64 << 20;
 
-pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
+async fn check_absent(context: &Context, job: &FetchJob) -> Result<()> {
     for name in &job.absent {
         if context.engine.locate(name).await?.map_or(Ok(false), |it| has_content(&it.path))? {
             return Err(permanent(format!(
@@ -30,6 +30,11 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
             )));
         }
     }
+    Ok(())
+}
+
+pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
+    check_absent(context, job).await?;
     let restic = context.restic(&job.access)?;
     let snapshot = whole_snapshots(&restic).await?.into_iter().find(|it| it.id == job.snapshot);
     let snapshot =
@@ -92,7 +97,8 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
         flush(&staging.0).await?;
         staging.mark_ready(&Labels::new()).await?;
     }
-    Ok(())
+    // Someone may have put the data back during the download.
+    check_absent(context, job).await
 }
 
 /// Neither a tag nor a link must lead out of what was restored.

@@ -82,7 +82,8 @@ pub(super) fn find(
 }
 
 /// For a service that a deploy drops while it creates others. One of the same image, or with data
-/// at the same path, is its new name. While the old one stays, only a formerly anonymous volume counts, which no file names.
+/// at the same path, is its new name. While the old one stays, only a formerly anonymous volume
+/// counts, which no file names.
 pub(super) fn of_renamed(
     state: &State,
     old: &Service,

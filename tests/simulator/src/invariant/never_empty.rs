@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{Slot, VolumeContent};
+use model::object::{OperationPhase, Slot, VolumeContent};
 use model::{FeatureLevel, TaskId, TaskState};
 use orchestrator_core::command::Force;
 use orchestrator_core::{Batch, Command};
@@ -99,7 +99,18 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
             let older = data.first_write.iter().filter(|((name, _), services)| {
                 name == volume && !services.contains(&slot.0) && is_new_copy && !is_spread
             });
-            let mut holders = own.into_iter().chain(older.map(|((_, holder), _)| *holder));
+            // What a move has left behind is not the data that a user has given up since.
+            let is_old_copy = |holder: &usize| {
+                own.is_some_and(|it| data.given_up.contains(&it))
+                    && state.operations().any(|it| {
+                        it.step.phase == OperationPhase::Done
+                            && it.spec.volumes.iter().any(|name| name.0 == *volume)
+                            && it.spec.source.and_then(|node| world.by_node.get(&node))
+                                == Some(holder)
+                    })
+            };
+            let older = older.map(|((_, holder), _)| *holder).filter(|it| !is_old_copy(it));
+            let mut holders = own.into_iter().chain(older);
             let holder = holders.find(|holder| !data.given_up.contains(holder));
             let Some(holder) = holder.filter(|_| !data.movable.contains(&slot)) else { continue };
             reached!();

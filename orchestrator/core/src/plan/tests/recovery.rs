@@ -225,7 +225,9 @@ fn removal_of_a_lost_node_advises_the_snapshots_of_the_former_cluster() {
 
 #[test]
 fn data_without_a_snapshot_is_named_if_a_deploy_came_first_and_did_not_find_it() {
-    let saved = lost_cluster(&[volume(false)], &[DATA]);
+    let mut saved = lost_cluster(&[volume(false)], &[DATA]);
+    // Also if the service was stopped, and its node had not seen the first file yet.
+    (saved.volumes[0].claims[0].in_use, saved.volumes[0].content) = (false, Empty);
     for (found, missing) in [(&[][..], 1), (&[DATA], 0)] {
         let mut world = new_cluster(found);
         deploy(&mut world, &[volume(false)], found);

@@ -244,7 +244,10 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
 pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume> {
     // Services that a recovery creates wait for their data, until a user gives it up.
     let is_settled_by = |operation: &Operation, name: &VolumeName| match &operation.spec.kind {
-        OperationKind::Recovery(it) => it.creates_objects,
+        OperationKind::Recovery(it) => {
+            let has_services = state.services().any(|it| it.meta.created_at <= operation.since);
+            it.creates_objects && has_services
+        }
         OperationKind::Restore { rehearsal: None, saved_as, .. } => {
             operation.step.phase == OperationPhase::Done
                 && operation.spec.volumes.iter().chain(saved_as.values()).any(|it| it == name)
@@ -252,8 +255,9 @@ pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume
         _ => false,
     };
     let all = backup.volumes.iter().filter(|saved| {
-        saved.content != VolumeContent::Empty
-            && saved.writers().any(|it| it.in_use && state.service_named(&it.service).is_some())
+        saved
+            .writers()
+            .any(|it| (it.in_use || it.resumes) && state.service_named(&it.service).is_some())
             && !generations::leaves_data(state, saved)
             && !is_alias(backup, &saved.name)
             && !state.volumes_named(&saved.name).any(|it| is_from(backup, it))
