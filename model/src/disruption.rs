@@ -1,6 +1,6 @@
 //! The disruption budget of a service, read from its labels: `swarmctl.disruption-budget.group=etcd`.
 
-use crate::automation::labels::{Errors, value};
+use crate::automation::labels::{Errors, valid};
 use crate::automation::{LabelError, LabelGroup};
 use crate::spec::{Labels, ModeKind, ServiceSpec};
 
@@ -30,7 +30,7 @@ impl DisruptionBudget {
     /// The budget in a service's labels, if there is a valid one.
     #[must_use]
     pub fn of(labels: &Labels) -> Option<DisruptionBudget> {
-        Errors::none_in(|errors| DisruptionBudget::parse(labels, errors))
+        valid(|errors| DisruptionBudget::parse(labels, errors))
     }
 
     /// How many of so many members must stay available.
@@ -54,14 +54,13 @@ impl DisruptionBudget {
 
     fn parse(labels: &Labels, errors: &mut Errors) -> Option<DisruptionBudget> {
         DISRUPTION_BUDGET.keys(labels).next()?;
-        DISRUPTION_BUDGET.only(labels, &[GROUP, MAX_UNAVAILABLE, MIN_AVAILABLE], errors);
-        let name = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let group = errors.take(value(labels, &DISRUPTION_BUDGET.label(GROUP), "a name", name));
-        let most = errors.take(DISRUPTION_BUDGET.number(labels, MAX_UNAVAILABLE));
-        let least = errors.take(DISRUPTION_BUDGET.number(labels, MIN_AVAILABLE));
+        let keys = [GROUP, MAX_UNAVAILABLE, MIN_AVAILABLE];
+        let mut labels = DISRUPTION_BUDGET.reader(labels, errors).only(&keys);
+        let group = labels.value(GROUP, "a name", |it| (!it.is_empty()).then(|| it.to_owned()));
+        let (most, least) = (labels.number(MAX_UNAVAILABLE), labels.number(MIN_AVAILABLE));
         if most.is_some() && least.is_some() {
             let message = "cannot be combined with max_unavailable; remove one of them";
-            errors.0.push(DISRUPTION_BUDGET.error(MIN_AVAILABLE, message));
+            labels.refuse(MIN_AVAILABLE, message);
         }
         let limit = match least {
             Some(least) => DisruptionLimit::MinAvailable(least),
@@ -79,9 +78,9 @@ pub fn check(spec: &ServiceSpec) -> Vec<LabelError> {
     let is_job = matches!(spec.mode.kind(), ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob);
     if let Some(key) = DISRUPTION_BUDGET.keys(&spec.labels).next().filter(|_| is_job) {
         let message = "a job cannot have a disruption budget; remove it";
-        errors.0.push(DISRUPTION_BUDGET.error(key, message));
+        DISRUPTION_BUDGET.reader(&spec.labels, &mut errors).refuse(key, message);
     }
-    errors.0
+    errors
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The bounds, targets and pace of a service that scales with its load.
 
-use super::labels::{Errors, LabelError, LabelGroup, value};
+use super::labels::{Errors, LabelGroup, Reader, valid};
 use super::schedule::Schedule;
 use crate::Millis;
 use crate::spec::{ModeKind, ServiceSpec};
@@ -10,18 +10,9 @@ pub const AUTOSCALE: LabelGroup = LabelGroup("swarmctl.autoscale.");
 /// The label that scaling by hand sets.
 pub const AUTOSCALE_MIN: &str = "swarmctl.autoscale.min";
 
-const KEYS: &[&str] = &[
-    "min",
-    "max",
-    "cpu",
-    "memory",
-    "requests",
-    "latency",
-    "up_after",
-    "down_after",
-    "up_step",
-    "down_step",
-];
+const BOUNDS: [&str; 2] = ["min", "max"];
+const TARGETS: [&str; 4] = ["cpu", "memory", "requests", "latency"];
+const PACE: [&str; 4] = ["up_after", "down_after", "up_step", "down_step"];
 
 /// How a service scales.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,7 +55,7 @@ impl Autoscale {
     /// The service's settings, if it has valid ones.
     #[must_use]
     pub fn of(spec: &ServiceSpec) -> Option<Autoscale> {
-        Errors::none_in(|errors| Autoscale::parse(spec, true, errors))
+        valid(|errors| Autoscale::parse(spec, true, errors))
     }
 
     /// Whether it depends on what the HTTP ingress counts.
@@ -73,18 +64,14 @@ impl Autoscale {
         self.min == 0 || self.targets.iter().any(|target| !target.is_resource())
     }
 
-    pub(super) fn parse(
-        spec: &ServiceSpec,
-        is_routed: bool,
-        errors: &mut Errors,
-    ) -> Option<Autoscale> {
-        let labels = &spec.labels;
-        let first = AUTOSCALE.keys(labels).next()?;
-        AUTOSCALE.only(labels, KEYS, errors);
-        let min = errors.take(AUTOSCALE.number(labels, "min")).unwrap_or(1);
-        let max = errors.take(AUTOSCALE.count(labels, "max"));
-        let has = |key| AUTOSCALE.has(labels, key);
-        let mut refuse = |key, message: &str| errors.0.push(AUTOSCALE.error(key, message));
+    pub(super) fn parse(spec: &ServiceSpec, is_routed: bool, errors: &mut Errors) -> Option<Self> {
+        let first = AUTOSCALE.keys(&spec.labels).next()?;
+        let keys = [&BOUNDS[..], &TARGETS, &PACE].concat();
+        let mut labels = AUTOSCALE.reader(&spec.labels, errors).only(&keys);
+        let min = labels.number("min").unwrap_or(1);
+        let max = labels.count("max");
+        let has = |key: &str| AUTOSCALE.keys(&spec.labels).any(|given| given == key);
+        let mut refuse = |key, message: &str| labels.refuse(key, message);
         if !matches!(spec.mode.kind(), ModeKind::Replicated { .. }) || Schedule::is_set(spec) {
             refuse(first, "autoscaling needs the mode replicated, and no schedule");
         }
@@ -103,23 +90,17 @@ impl Autoscale {
         if let Some(max) = max.filter(|max| min > *max) {
             refuse("max", &format!("the maximum {max} is below the minimum {min}"));
         }
-        if !["cpu", "memory", "requests", "latency"].into_iter().any(has) {
+        if !TARGETS.into_iter().any(has) {
             refuse("cpu", "autoscaling needs a target: cpu, memory, requests or latency");
         }
         let metrics = [Metric::Cpu, Metric::Memory, Metric::Requests, Metric::Latency];
+        let targets = metrics.map(|metric| Target::parse(spec, metric, &mut labels));
         Some(Autoscale {
-            targets: metrics
-                .into_iter()
-                .filter_map(|m| errors.take(Target::parse(spec, m)))
-                .collect(),
-            up_after: errors
-                .take(AUTOSCALE.duration(labels, "up_after"))
-                .unwrap_or(Millis::from_secs(30)),
-            down_after: errors
-                .take(AUTOSCALE.duration(labels, "down_after"))
-                .unwrap_or(Millis::from_secs(300)),
-            up_step: errors.take(AUTOSCALE.count(labels, "up_step")),
-            down_step: errors.take(AUTOSCALE.count(labels, "down_step")),
+            targets: targets.into_iter().flatten().collect(),
+            up_after: labels.duration("up_after").unwrap_or(Millis::from_secs(30)),
+            down_after: labels.duration("down_after").unwrap_or(Millis::from_secs(300)),
+            up_step: labels.count("up_step"),
+            down_step: labels.count("down_step"),
             min,
             max: max?,
         })
@@ -127,35 +108,26 @@ impl Autoscale {
 }
 
 impl Target {
-    fn parse(spec: &ServiceSpec, metric: Metric) -> Result<Option<Target>, LabelError> {
-        let absolute = |key, expected, parse: fn(&str) -> Option<f64>| {
-            value(&spec.labels, &AUTOSCALE.label(key), expected, |text| {
-                let base = parse(text).filter(|base| base.is_finite() && *base > 0.0)?;
-                Some(Target { metric, percent: 100, base })
-            })
+    fn parse(spec: &ServiceSpec, metric: Metric, labels: &mut Reader<'_>) -> Option<Target> {
+        let absolute = |base: f64| {
+            (base.is_finite() && base > 0.0).then_some(Target { metric, percent: 100, base })
         };
-        match metric {
-            Metric::Cpu => Target::share(spec, metric, ["cpu", "cpus", "--reserve-cpu"]),
-            Metric::Memory => Target::share(spec, metric, ["memory", "memory", "--reserve-memory"]),
+        let (key, resource, flag) = match metric {
+            Metric::Cpu => ("cpu", "cpus", "--reserve-cpu"),
+            Metric::Memory => ("memory", "memory", "--reserve-memory"),
             Metric::Requests => {
-                absolute("requests", "requests a second, such as 100", |text| text.parse().ok())
+                let expected = "requests a second, such as 100";
+                return labels.value("requests", expected, |text| absolute(text.parse().ok()?));
             }
-            Metric::Latency => absolute("latency", "a duration such as 200ms", |text| {
-                crate::duration::parse(text).ok().map(|nanos| (nanos / 1_000_000) as f64)
-            }),
-        }
-    }
-
-    fn share(
-        spec: &ServiceSpec,
-        metric: Metric,
-        [key, resource, flag]: [&str; 3],
-    ) -> Result<Option<Target>, LabelError> {
-        let percent =
-            value(&spec.labels, &AUTOSCALE.label(key), "a percentage such as 60%", |text| {
-                text.trim_end_matches('%').trim().parse::<u32>().ok().filter(|percent| *percent > 0)
-            })?;
-        let Some(percent) = percent else { return Ok(None) };
+            Metric::Latency => {
+                return labels.value("latency", "a duration such as 200ms", |text| {
+                    absolute((crate::duration::parse(text).ok()? / 1_000_000) as f64)
+                });
+            }
+        };
+        let percent = labels.value(key, "a percentage such as 60%", |text| {
+            text.trim_end_matches('%').trim().parse::<u32>().ok().filter(|percent| *percent > 0)
+        })?;
         let amount = |nano_cpus: i64, bytes: i64| match metric {
             Metric::Cpu => (nano_cpus > 0).then_some(nano_cpus as f64 / 1e9),
             _ => (bytes > 0).then_some(bytes as f64),
@@ -169,16 +141,17 @@ impl Target {
             let message = format!(
                 "the target is a share of what a task reserves: set resources.reservations.{resource} ({flag}), or a limit"
             );
-            return Err(AUTOSCALE.error(key, message));
+            labels.refuse(key, message);
+            return None;
         };
         let target = Target { metric, percent, base };
         // Slightly above 0.9, so that rounding does not refuse exactly 90%.
         if limit.is_some_and(|limit| target.amount() > limit * 0.901) {
             let message =
                 "the target must be at most 90% of the limit, or tasks could never exceed it";
-            return Err(AUTOSCALE.error(key, message));
+            labels.refuse(key, message);
         }
-        Ok(Some(target))
+        Some(target)
     }
 
     /// Whether it is measured on the task's node, not by the HTTP ingress.

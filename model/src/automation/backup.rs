@@ -5,8 +5,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::cron::Timetable;
-use super::labels::{Errors, LabelGroup, value};
-use super::schedule::timetable;
+use super::labels::{Errors, LabelGroup, valid};
 use crate::Millis;
 use crate::spec::{LOCAL_VOLUMES_LABEL, ModeKind, Mount, ServiceSpec};
 
@@ -65,7 +64,7 @@ impl Default for Retention {
 
 impl BackupPolicy {
     pub(super) fn of(spec: &ServiceSpec) -> Option<BackupPolicy> {
-        Errors::none_in(|errors| BackupPolicy::parse(spec, errors))
+        valid(|errors| BackupPolicy::parse(spec, errors))
     }
 
     /// Includes a database's [formerly anonymous](crate::anonymous) volume.
@@ -84,43 +83,38 @@ impl BackupPolicy {
     }
 
     pub(super) fn parse(spec: &ServiceSpec, errors: &mut Errors) -> Option<BackupPolicy> {
-        let labels = &spec.labels;
-        BACKUP.keys(labels).next()?;
+        BACKUP.keys(&spec.labels).next()?;
         let keys =
             ["repository", "schedule", "timezone", "mode", "dump", "restore", "paths", "timeout"];
-        BACKUP.only(labels, &[&keys[..], &KEEP, &CHECKS].concat(), errors);
-        let zone = BACKUP.time_zone(labels);
-        let timetable = timetable(labels, BACKUP.label("schedule"), errors.take(zone));
-        let timetable = errors.take(timetable.map(Some));
+        let keys = [&keys[..], &KEEP, &CHECKS].concat();
+        let mut labels = BACKUP.reader(&spec.labels, errors).only(&keys);
+        let zone = labels.time_zone();
+        let timetable = labels.timetable("schedule", zone);
         let repository = text(spec, "repository").filter(|it| !it.contains([':', '/']));
         if repository.is_none() {
-            errors.0.push(BACKUP.error(
-                "repository",
-                "expected the name of a repository; `swarmctl repository add NAME URL` creates one",
-            ));
+            let message =
+                "expected the name of a repository; `swarmctl repository add NAME URL` creates one";
+            labels.refuse("repository", message);
         }
         let roams =
-            labels.get(LOCAL_VOLUMES_LABEL).is_some_and(|it| it == "move" || it == "per-node");
+            spec.labels.get(LOCAL_VOLUMES_LABEL).is_some_and(|it| it == "move" || it == "per-node");
         if roams || !matches!(spec.mode.kind(), ModeKind::Replicated { .. }) {
-            errors.0.push(BACKUP.error(
-                "repository",
-                "backups need a replicated service whose tasks stay with their volumes",
-            ));
+            let message = "backups need a replicated service whose tasks stay with their volumes";
+            labels.refuse("repository", message);
         }
-        let mode = errors.take(mode(spec).map(Some).map_err(|why| BACKUP.error("mode", why)));
-        let mounts = errors.take(mounts(spec).map(Some).map_err(|why| BACKUP.error("paths", why)));
-        let keep = KEEP.map(|key| errors.take(BACKUP.number(labels, key)));
+        let mode = mode(spec).map_err(|why| labels.refuse("mode", why)).ok();
+        let mounts = mounts(spec).map_err(|why| labels.refuse("paths", why)).ok();
+        let keep = KEEP.map(|key| labels.number(key));
         let [last, daily, weekly, monthly] = keep.map(Option::unwrap_or_default);
         let retention = Retention { last: last.max(1), daily, weekly, monthly };
-        let timeout = errors.take(BACKUP.duration(labels, "timeout")).filter(|it| it.0 > 0);
-        let verify_every = errors.take(BACKUP.duration(labels, "verify_every"));
-        let max_shrink = value(labels, &BACKUP.label("max_shrink"), "1% to 100%", |text| {
+        let timeout = labels.duration("timeout").filter(|it| it.0 > 0);
+        let verify_every = labels.duration("verify_every");
+        let max_shrink = labels.value("max_shrink", "1% to 100%", |text| {
             text.trim_end_matches('%').trim().parse().ok().filter(|it| (1..=100).contains(it))
         });
-        let max_shrink = errors.take(max_shrink).unwrap_or(MAX_SHRINK);
         let verify = text(spec, "verify");
         if verify.is_some() && mounts.iter().flatten().any(is_partial) {
-            errors.0.push(BACKUP.error("verify", "it needs whole volumes, without `subpath`"));
+            labels.refuse("verify", "it needs whole volumes, without `subpath`");
         }
         let hours = if mode == Some(BackupMode::Stop) { 1 } else { 12 };
         Some(BackupPolicy {
@@ -132,7 +126,7 @@ impl BackupPolicy {
             timeout: timeout.unwrap_or(Millis::from_secs(hours * 3_600)),
             verify,
             verify_every: Some(verify_every.unwrap_or(VERIFY_EVERY)).filter(|it| it.0 > 0),
-            max_shrink,
+            max_shrink: max_shrink.unwrap_or(MAX_SHRINK),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! How a new version of a service is tried before it replaces the old one.
 
-use super::labels::{Errors, LabelGroup, flag, value};
+use super::labels::{Errors, LabelGroup, valid};
 use super::schedule::Schedule;
 use crate::Millis;
 use crate::spec::{ModeKind, ServiceSpec};
@@ -45,7 +45,7 @@ impl Canary {
     /// The service's settings, if it has valid ones.
     #[must_use]
     pub fn of(spec: &ServiceSpec) -> Option<Canary> {
-        Errors::none_in(|errors| Canary::parse(spec, true, errors))
+        valid(|errors| Canary::parse(spec, true, errors))
     }
 
     /// How many new tasks a trial has: enough for its last step, so that no step overloads them.
@@ -55,15 +55,10 @@ impl Canary {
         replicas.saturating_mul(u64::from(percent)).div_ceil(100).max(1).min(replicas)
     }
 
-    pub(super) fn parse(
-        spec: &ServiceSpec,
-        is_routed: bool,
-        errors: &mut Errors,
-    ) -> Option<Canary> {
-        let labels = &spec.labels;
-        let first = CANARY.keys(labels).next()?;
-        CANARY.only(labels, KEYS, errors);
-        let mut refuse = |message| errors.0.push(CANARY.error(first, message));
+    pub(super) fn parse(spec: &ServiceSpec, is_routed: bool, errors: &mut Errors) -> Option<Self> {
+        let first = CANARY.keys(&spec.labels).next()?;
+        let mut labels = CANARY.reader(&spec.labels, errors).only(KEYS);
+        let mut refuse = |message| labels.refuse(first, message);
         if !matches!(spec.mode.kind(), ModeKind::Replicated { .. }) || Schedule::is_set(spec) {
             refuse("a canary needs the mode replicated, and no schedule");
         }
@@ -76,29 +71,18 @@ impl Canary {
         {
             refuse("a canary cannot have ports in host mode, which would bypass its share");
         }
-        let label = |key| CANARY.label(key);
-        let margin = |key| value(labels, &label(key), "a percentage such as 2%", fraction);
-        let blue_green = errors.take(flag(labels, &label("blue_green"))).unwrap_or(false);
-        let steps =
-            value(labels, &label("steps"), "rising percentages below 100, such as 5%,25%", steps);
+        const MARGIN: &str = "a percentage such as 2%";
+        let blue_green = labels.is_on("blue_green");
+        let steps = labels.value("steps", "rising percentages below 100, such as 5%,25%", steps);
         Some(Canary {
-            steps: errors
-                .take(steps)
-                .unwrap_or_else(|| if blue_green { vec![0] } else { vec![5, 25] }),
+            steps: steps.unwrap_or_else(|| if blue_green { vec![0] } else { vec![5, 25] }),
             blue_green,
-            interval: errors
-                .take(CANARY.duration(labels, "interval"))
-                .unwrap_or(Millis::from_secs(60)),
-            header: errors.take(value(
-                labels,
-                &label("header"),
-                "NAME=VALUE, such as X-Canary=1",
-                header,
-            )),
-            error_margin: errors.take(margin("error_margin")).unwrap_or(0.01),
-            latency_margin: errors.take(margin("latency_margin")).unwrap_or(0.5),
-            min_requests: errors.take(CANARY.number(labels, "min_requests")).unwrap_or(50),
-            manual: errors.take(flag(labels, &label("manual"))).unwrap_or(false),
+            interval: labels.duration("interval").unwrap_or(Millis::from_secs(60)),
+            header: labels.value("header", "NAME=VALUE, such as X-Canary=1", header),
+            error_margin: labels.value("error_margin", MARGIN, fraction).unwrap_or(0.01),
+            latency_margin: labels.value("latency_margin", MARGIN, fraction).unwrap_or(0.5),
+            min_requests: labels.number("min_requests").unwrap_or(50),
+            manual: labels.is_on("manual"),
         })
     }
 }

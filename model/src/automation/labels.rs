@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use jiff::tz::TimeZone;
 
-use super::cron::time_zone;
+use super::cron::{Timetable, time_zone};
 use crate::spec::Labels;
 use crate::{Millis, duration};
 
@@ -16,22 +16,14 @@ pub struct LabelError {
     pub message: String,
 }
 
-/// Collects mistakes, so that all are reported at once.
-#[derive(Default)]
-pub(crate) struct Errors(pub(crate) Vec<LabelError>);
-
-impl Errors {
-    /// A wrong value is recorded and reads as absent.
-    pub(crate) fn take<T>(&mut self, value: Result<Option<T>, LabelError>) -> Option<T> {
-        value.map_err(|error| self.0.push(error)).ok().flatten()
-    }
-
-    /// The result of a parser, unless it finds a mistake.
-    pub(crate) fn none_in<T>(parse: impl FnOnce(&mut Errors) -> Option<T>) -> Option<T> {
-        let mut errors = Errors::default();
-        parse(&mut errors).filter(|_| errors.0.is_empty())
-    }
+/// The result of a parser, unless it finds a mistake.
+pub(crate) fn valid<T>(parse: impl FnOnce(&mut Errors) -> Option<T>) -> Option<T> {
+    let mut errors = Errors::new();
+    parse(&mut errors).filter(|_| errors.is_empty())
 }
+
+/// The mistakes so far, so that all are reported at once.
+pub(crate) type Errors = Vec<LabelError>;
 
 /// The labels below one name. Their last parts are the keys of a mapping in Compose files.
 #[derive(Clone, Copy, Debug)]
@@ -61,64 +53,83 @@ impl LabelGroup {
         rest.map_while(move |(label, _)| self.key(label))
     }
 
-    pub(crate) fn error(self, key: &str, message: impl Into<String>) -> LabelError {
-        LabelError { label: self.label(key), message: message.into() }
+    pub(crate) fn reader<'a>(self, labels: &'a Labels, errors: &'a mut Errors) -> Reader<'a> {
+        Reader { group: self, labels, errors }
+    }
+}
+
+/// Reads the keys of a group. A wrong value is recorded and reads as absent.
+pub(crate) struct Reader<'a> {
+    group: LabelGroup,
+    labels: &'a Labels,
+    errors: &'a mut Errors,
+}
+
+impl Reader<'_> {
+    pub(crate) fn refuse(&mut self, key: &str, message: impl Into<String>) {
+        self.errors.push(LabelError { label: self.group.label(key), message: message.into() });
     }
 
     /// A misspelt label would silently have no effect.
-    pub(crate) fn only(self, labels: &Labels, known: &[&str], errors: &mut Errors) {
-        for key in self.keys(labels).filter(|key| !known.contains(key)) {
-            errors
-                .0
-                .push(self.error(key, format!("unknown setting; allowed: {}", known.join(", "))));
+    pub(crate) fn only(mut self, known: &[&str]) -> Self {
+        for key in self.group.keys(self.labels).filter(|key| !known.contains(key)) {
+            self.refuse(key, format!("unknown setting; allowed: {}", known.join(", ")));
         }
+        self
     }
 
-    pub(super) fn has(self, labels: &Labels, key: &str) -> bool {
-        self.keys(labels).any(|known| known == key)
+    pub(crate) fn value<T>(
+        &mut self,
+        key: &str,
+        expected: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Option<T> {
+        let text = self.labels.get(&self.group.label(key))?;
+        let value = parse(text.trim());
+        if value.is_none() {
+            self.refuse(key, format!("expected {expected}, not {text:?}"));
+        }
+        value
     }
 
-    pub(crate) fn number(self, labels: &Labels, key: &str) -> Result<Option<u64>, LabelError> {
-        value(labels, &self.label(key), "a whole number", |text| {
-            text.parse::<u32>().ok().map(u64::from)
-        })
+    pub(crate) fn number(&mut self, key: &str) -> Option<u64> {
+        self.value(key, "a whole number", |text| text.parse::<u32>().ok().map(u64::from))
     }
 
-    pub(super) fn count(self, labels: &Labels, key: &str) -> Result<Option<u64>, LabelError> {
-        value(labels, &self.label(key), "a whole number from 1", |text| {
+    pub(super) fn count(&mut self, key: &str) -> Option<u64> {
+        self.value(key, "a whole number from 1", |text| {
             text.parse::<u32>().ok().filter(|count| *count > 0).map(u64::from)
         })
     }
 
-    pub(super) fn duration(self, labels: &Labels, key: &str) -> Result<Option<Millis>, LabelError> {
-        value(labels, &self.label(key), "a duration such as 10m", |text| {
+    pub(super) fn duration(&mut self, key: &str) -> Option<Millis> {
+        self.value(key, "a duration such as 10m", |text| {
             duration::parse(text).ok().filter(|nanos| *nanos >= 0).map(Millis::from_nanos)
         })
     }
 
-    pub(super) fn time_zone(self, labels: &Labels) -> Result<Option<TimeZone>, LabelError> {
-        value(labels, &self.label("timezone"), "a time zone such as Europe/Berlin", time_zone)
+    pub(super) fn is_on(&mut self, key: &str) -> bool {
+        self.value(key, "true or false", flag) == Some(true)
+    }
+
+    pub(super) fn time_zone(&mut self) -> Option<TimeZone> {
+        self.value("timezone", "a time zone such as Europe/Berlin", time_zone)
+    }
+
+    pub(super) fn timetable(&mut self, key: &str, zone: Option<TimeZone>) -> Option<Timetable> {
+        let parsed = match self.labels.get(&self.group.label(key)) {
+            Some(text) => Timetable::parse(text, zone),
+            None => Err("a schedule needs a cron expression such as \"30 2 * * *\"".to_owned()),
+        };
+        parsed.map_err(|message| self.refuse(key, message)).ok()
     }
 }
 
-pub(crate) fn value<T>(
-    labels: &Labels,
-    label: &str,
-    expected: &str,
-    parse: impl Fn(&str) -> Option<T>,
-) -> Result<Option<T>, LabelError> {
-    let Some(text) = labels.get(label) else { return Ok(None) };
-    parse(text.trim()).map(Some).ok_or_else(|| LabelError {
-        label: label.to_owned(),
-        message: format!("expected {expected}, not {text:?}"),
-    })
-}
-
 /// With the spellings of Go, which swarm-cronjob accepts.
-pub(super) fn flag(labels: &Labels, label: &str) -> Result<Option<bool>, LabelError> {
-    value(labels, label, "true or false", |text| match text.to_lowercase().as_str() {
+pub(super) fn flag(text: &str) -> Option<bool> {
+    match text.trim().to_lowercase().as_str() {
         "true" | "t" | "1" => Some(true),
         "false" | "f" | "0" => Some(false),
         _ => None,
-    })
+    }
 }

@@ -54,17 +54,17 @@ pub const REBALANCE_LABEL: &str = "swarmctl.rebalance";
 /// Whether the labels of a service or of the cluster allow automatic rebalancing.
 #[must_use]
 pub fn may_rebalance(labels: &Labels) -> bool {
-    labels::flag(labels, REBALANCE_LABEL).is_ok_and(|flag| flag != Some(false))
+    labels.get(REBALANCE_LABEL).is_none_or(|text| labels::flag(text) == Some(true))
 }
 
 /// Every mistake in our own labels of a service. `is_routed`: it has HTTP routes.
 #[must_use]
 pub fn check(spec: &ServiceSpec, is_routed: bool) -> Vec<LabelError> {
-    let mut errors = labels::Errors::default();
+    let mut errors = Vec::new();
     Schedule::parse(spec, &mut errors);
     Autoscale::parse(spec, is_routed, &mut errors);
     BackupPolicy::parse(spec, &mut errors);
     Canary::parse(spec, is_routed, &mut errors);
-    errors.take(labels::flag(&spec.labels, REBALANCE_LABEL));
-    errors.0
+    LabelGroup("").reader(&spec.labels, &mut errors).is_on(REBALANCE_LABEL);
+    errors
 }

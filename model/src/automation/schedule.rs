@@ -1,9 +1,9 @@
 //! When a job runs, from our labels or those of swarm-cronjob.
 
 use super::cron::Timetable;
-use super::labels::{Errors, LabelError, LabelGroup, flag, value};
+use super::labels::{Errors, LabelGroup, flag, valid};
 use crate::Millis;
-use crate::spec::{Labels, ServiceSpec};
+use crate::spec::ServiceSpec;
 
 /// The labels of a schedule.
 pub const SCHEDULE: LabelGroup = LabelGroup("swarmctl.schedule.");
@@ -45,10 +45,7 @@ impl Schedule {
     /// The service's schedule, if it has a valid one.
     #[must_use]
     pub fn of(spec: &ServiceSpec) -> Option<Schedule> {
-        match Schedule::foreign(spec) {
-            Some(schedule) => schedule.ok(),
-            None => Errors::none_in(|errors| Schedule::parse(spec, errors)),
-        }
+        valid(|errors| Schedule::parse(spec, errors).or_else(|| Schedule::of_cronjob(spec, errors)))
     }
 
     /// Whether the service's tasks are meant to end. swarm-cronjob's labels also restart servers.
@@ -64,74 +61,51 @@ impl Schedule {
     /// program, and the first release accepted any.
     #[must_use]
     pub fn warning(spec: &ServiceSpec) -> Option<String> {
-        Some(format!("the managers ignore the schedule: {}", Schedule::foreign(spec)?.err()?))
-    }
-
-    fn foreign(ServiceSpec { labels, .. }: &ServiceSpec) -> Option<Result<Schedule, LabelError>> {
-        (SCHEDULE.keys(labels).next().is_none() && is_cronjob(labels))
-            .then(|| Schedule::of_cronjob(labels))
+        let mut errors = Errors::new();
+        Schedule::of_cronjob(spec, &mut errors);
+        Some(format!("the managers ignore the schedule: {}", errors.first()?))
     }
 
     pub(super) fn parse(spec: &ServiceSpec, errors: &mut Errors) -> Option<Schedule> {
-        let labels = &spec.labels;
-        SCHEDULE.keys(labels).next()?;
-        SCHEDULE.only(
-            labels,
-            &["cron", "timezone", "overlap", "catch_up", "timeout", "history", "paused"],
-            errors,
-        );
+        SCHEDULE.keys(&spec.labels).next()?;
+        let keys = ["cron", "timezone", "overlap", "catch_up", "timeout", "history", "paused"];
+        let mut labels = SCHEDULE.reader(&spec.labels, errors).only(&keys);
         if spec.mode.replicated_job.is_none() && spec.mode.global_job.is_none() {
-            errors.0.push(
-                SCHEDULE.error("cron", "a schedule needs the mode replicated-job or global-job"),
-            );
+            labels.refuse("cron", "a schedule needs the mode replicated-job or global-job");
         }
-        let zone = SCHEDULE.time_zone(labels);
-        let overlap = |text: &str| match text {
+        let zone = labels.time_zone();
+        let overlap = labels.value("overlap", "skip, queue or replace", |text| match text {
             "skip" => Some(Overlap::Skip),
             "queue" => Some(Overlap::Queue),
             "replace" => Some(Overlap::Replace),
             _ => None,
-        };
-        let overlap = value(labels, &SCHEDULE.label("overlap"), "skip, queue or replace", overlap);
-        let timetable = timetable(labels, SCHEDULE.label("cron"), errors.take(zone));
+        });
         Some(Schedule {
-            overlap: errors.take(overlap).unwrap_or(Overlap::Skip),
-            catch_up: errors.take(SCHEDULE.duration(labels, "catch_up")),
-            timeout: errors.take(SCHEDULE.duration(labels, "timeout")).filter(|limit| limit.0 > 0),
-            history: errors.take(SCHEDULE.count(labels, "history")),
-            paused: errors.take(flag(labels, &SCHEDULE.label("paused"))).unwrap_or(false),
+            overlap: overlap.unwrap_or(Overlap::Skip),
+            catch_up: labels.duration("catch_up"),
+            timeout: labels.duration("timeout").filter(|limit| limit.0 > 0),
+            history: labels.count("history"),
+            paused: labels.is_on("paused"),
             cronjob_replicas: None,
-            timetable: errors.take(timetable.map(Some))?,
+            timetable: labels.timetable("cron", zone)?,
         })
     }
 
-    fn of_cronjob(labels: &Labels) -> Result<Schedule, LabelError> {
-        let skips = flag(labels, &CRONJOB.label("skip-running"))?.unwrap_or(false);
-        Ok(Schedule {
-            timetable: timetable(labels, CRONJOB.label("schedule"), None)?,
-            overlap: if skips { Overlap::Skip } else { Overlap::Replace },
+    /// The labels of swarm-cronjob count only without ours.
+    fn of_cronjob(ServiceSpec { labels, .. }: &ServiceSpec, errors: &mut Errors) -> Option<Self> {
+        if !flag(labels.get("swarm.cronjob.enable")?)? || SCHEDULE.keys(labels).next().is_some() {
+            return None;
+        }
+        let mut labels = CRONJOB.reader(labels, errors);
+        Some(Schedule {
+            overlap: if labels.is_on("skip-running") { Overlap::Skip } else { Overlap::Replace },
+            timetable: labels.timetable("schedule", None)?,
             // swarm-cronjob makes up no missed run.
             catch_up: Some(Millis(0)),
             timeout: None,
             history: None,
             paused: false,
-            cronjob_replicas: Some(CRONJOB.count(labels, "replicas")?.unwrap_or(1)),
+            cronjob_replicas: Some(labels.count("replicas").unwrap_or(1)),
         })
     }
-}
-
-fn is_cronjob(labels: &Labels) -> bool {
-    flag(labels, "swarm.cronjob.enable") == Ok(Some(true))
-}
-
-pub(super) fn timetable(
-    labels: &Labels,
-    label: String,
-    zone: Option<jiff::tz::TimeZone>,
-) -> Result<Timetable, LabelError> {
-    let parsed = match labels.get(&label) {
-        Some(text) => Timetable::parse(text, zone),
-        None => Err("a schedule needs a cron expression such as \"30 2 * * *\"".to_owned()),
-    };
-    parsed.map_err(|message| LabelError { label, message })
 }
