@@ -1,13 +1,14 @@
 //! Compares two requests key by key.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
+use derive_more::Display;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 /// One difference inside an object.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Display)]
+#[display("{path}: {} -> {}", shown(before), shown(after))]
 pub struct KeyChange {
     /// Path in the request, such as `TaskTemplate.ContainerSpec.Image`.
     pub path: String,
@@ -71,12 +72,6 @@ pub fn is_unset(value: &Value) -> bool {
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
         Value::Object(map) => map.values().all(is_unset),
-    }
-}
-
-impl fmt::Display for KeyChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} -> {}", self.path, shown(&self.before), shown(&self.after))
     }
 }
 

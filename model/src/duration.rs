@@ -6,11 +6,7 @@
 /// # Errors
 /// A parse error, with an optional suggestion.
 pub fn parse(text: &str) -> Result<i64, DurationError> {
-    let (negative, mut rest) = match text.as_bytes().first() {
-        Some(b'-') => (true, &text[1..]),
-        Some(b'+') => (false, &text[1..]),
-        _ => (false, text),
-    };
+    let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
     if rest == "0" {
         return Ok(0);
     }
@@ -20,11 +16,10 @@ pub fn parse(text: &str) -> Result<i64, DurationError> {
     let mut total: i128 = 0;
     while !rest.is_empty() {
         let number_len = rest.bytes().take_while(|b| b.is_ascii_digit() || *b == b'.').count();
-        let number = &rest[..number_len];
-        rest = &rest[number_len..];
-        let unit_len = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
-        let unit = &rest[..unit_len];
-        rest = &rest[unit_len..];
+        let (number, after) = rest.split_at(number_len);
+        let unit_len = after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len());
+        let unit = &after[..unit_len];
+        rest = &after[unit_len..];
         if number.is_empty() || number == "." || number.matches('.').count() > 1 {
             return Err(DurationError::NotANumber);
         }
@@ -37,13 +32,9 @@ pub fn parse(text: &str) -> Result<i64, DurationError> {
             "h" => 3_600_000_000_000,
             "" => return Err(DurationError::NoUnit(number.to_owned())),
             "d" | "w" => {
-                return Err(DurationError::LongUnit {
-                    unit: unit.to_owned(),
-                    hours: number
-                        .parse::<u64>()
-                        .ok()
-                        .and_then(|n| n.checked_mul(if unit == "d" { 24 } else { 168 })),
-                });
+                let factor = if unit == "d" { 24 } else { 168 };
+                let hours = number.parse::<u64>().ok().and_then(|n| n.checked_mul(factor));
+                return Err(DurationError::LongUnit { unit: unit.to_owned(), hours });
             }
             other => return Err(DurationError::Unit(other.to_owned())),
         };
@@ -61,7 +52,7 @@ pub fn parse(text: &str) -> Result<i64, DurationError> {
         }
     }
     let total = i64::try_from(total).map_err(|_| DurationError::TooLong)?;
-    Ok(if negative { -total } else { total })
+    Ok(if text.starts_with('-') { -total } else { total })
 }
 
 /// Why a string is not a duration.
@@ -89,10 +80,7 @@ impl DurationError {
             DurationError::NoUnit(number) => Some(format!("write `{number}s` for seconds")),
             DurationError::LongUnit { hours: Some(hours), .. } => Some(format!("write `{hours}h`")),
             DurationError::LongUnit { .. } => Some("count in hours: `24h`".to_owned()),
-            DurationError::Empty
-            | DurationError::NotANumber
-            | DurationError::Unit(_)
-            | DurationError::TooLong => None,
+            _ => None,
         }
     }
 }
@@ -100,28 +88,17 @@ impl DurationError {
 /// The form that the docker CLI writes: `1m30s`, `1.5s`, `999µs`.
 #[must_use]
 pub fn text(nanos: i64) -> String {
-    if nanos == 0 {
-        return "0s".to_owned();
-    }
     let sign = if nanos < 0 { "-" } else { "" };
     let n = nanos.unsigned_abs();
-    if n < 1_000 {
-        return format!("{sign}{n}ns");
-    }
-    if n < 1_000_000 {
-        return format!("{sign}{}µs", fraction(n, 1_000));
-    }
-    if n < 1_000_000_000 {
-        return format!("{sign}{}ms", fraction(n, 1_000_000));
-    }
     let minutes = n / 60_000_000_000;
-    let seconds = fraction(n % 60_000_000_000, 1_000_000_000);
-    if minutes == 0 {
-        format!("{sign}{seconds}s")
-    } else if minutes < 60 {
-        format!("{sign}{minutes}m{seconds}s")
-    } else {
-        format!("{sign}{}h{}m{seconds}s", minutes / 60, minutes % 60)
+    let seconds = || fraction(n % 60_000_000_000, 1_000_000_000);
+    match n {
+        1..1_000 => format!("{sign}{n}ns"),
+        1_000..1_000_000 => format!("{sign}{}µs", fraction(n, 1_000)),
+        1_000_000..1_000_000_000 => format!("{sign}{}ms", fraction(n, 1_000_000)),
+        _ if minutes == 0 => format!("{sign}{}s", seconds()),
+        _ if minutes < 60 => format!("{sign}{minutes}m{}s", seconds()),
+        _ => format!("{sign}{}h{}m{}s", minutes / 60, minutes % 60, seconds()),
     }
 }
 

@@ -25,19 +25,12 @@ pub fn read<T: Readable>(text: &[u8]) -> Result<T, serde_json::Error> {
     let mut from = serde_json::Deserializer::from_slice(text);
     let as_written = objects::read(&mut from).and_then(|read| from.end().map(|()| read));
     let Ok(mut value) = serde_json::from_slice::<Value>(text) else { return as_written };
-    let renamed = keys::rename::<T>(&mut value);
-    match as_written {
-        Ok(read) if renamed == 0 => Ok(read),
-        Ok(_) => {
-            drop_nulls(&mut value);
-            objects::read(value)
-        }
-        // The first error has the position.
-        Err(refused) => {
-            drop_nulls(&mut value);
-            objects::read(value).map_err(|_| refused)
-        }
+    if !keys::rename::<T>(&mut value) && as_written.is_ok() {
+        return as_written;
     }
+    drop_nulls(&mut value);
+    // The first error has the position.
+    objects::read(value).map_err(|second| as_written.err().unwrap_or(second))
 }
 
 fn drop_nulls(value: &mut Value) {

@@ -3,14 +3,13 @@
 //! A cluster is at one level, which says what its log entries mean and which features it has. It
 //! rises only when an operator finalizes an upgrade, so that until then every host can go back.
 
-use std::fmt;
-
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// A feature level. It is a number, so that a program can name levels that it does not support.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize,
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize, Display,
 )]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -32,12 +31,6 @@ impl Default for FeatureLevel {
     /// The level of a new cluster.
     fn default() -> Self {
         FeatureLevel::LATEST
-    }
-}
-
-impl fmt::Display for FeatureLevel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

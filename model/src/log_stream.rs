@@ -70,11 +70,9 @@ impl Splitter {
             let rest = std::mem::take(&mut self.bytes);
             self.message(1, &rest, &mut lines);
         }
-        for line in self.open.iter_mut() {
-            if let Some(mut line) = line.take() {
-                line.text.push(b'\n');
-                lines.push(line);
-            }
+        for mut line in self.open.into_iter().flatten() {
+            line.text.push(b'\n');
+            lines.push(line);
         }
         lines
     }

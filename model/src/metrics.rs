@@ -10,7 +10,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The `Content-Type` of a page.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -67,46 +67,55 @@ macro_rules! families {
 /// Separates label values in a key. No name in a cluster contains it.
 const BETWEEN: char = '\u{1f}';
 
-fn key<'a>(labels: &[&'a str]) -> Cow<'a, str> {
-    match labels {
-        [one] => Cow::Borrowed(one),
-        several => Cow::Owned(several.join("\u{1f}")),
-    }
-}
-
-/// Numbers by the values of labels. Can be a `static`.
+/// The values of one family, by the values of its labels. Can be a `static`.
 #[derive(Debug, Default)]
-pub struct Counters(Mutex<BTreeMap<String, u64>>);
+pub struct Series<T>(Mutex<BTreeMap<String, T>>);
 
-impl Counters {
+/// Series of numbers.
+pub type Counters = Series<u64>;
+
+/// Series of durations.
+pub type Histograms = Series<HistogramBuckets>;
+
+impl<T: Default> Series<T> {
     #[must_use]
-    pub const fn new() -> Counters {
-        Counters(Mutex::new(BTreeMap::new()))
+    pub const fn new() -> Series<T> {
+        Series(Mutex::new(BTreeMap::new()))
     }
 
-    fn with<R>(&self, work: impl FnOnce(&mut BTreeMap<String, u64>) -> R) -> R {
-        work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, T>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds to the series of these labels.
-    pub fn add(&self, labels: &[&str], count: u64) {
-        let key = key(labels);
-        self.with(|map| match map.get_mut(&*key) {
-            Some(value) => *value = value.saturating_add(count),
-            None => drop(map.insert(key.into_owned(), count)),
-        });
+    fn update(&self, labels: &[&str], change: impl FnOnce(&mut T)) {
+        let key = match labels {
+            [one] => Cow::Borrowed(*one),
+            several => Cow::Owned(several.join("\u{1f}")),
+        };
+        let mut map = self.lock();
+        match map.get_mut(&*key) {
+            Some(value) => change(value),
+            None => change(map.entry(key.into_owned()).or_default()),
+        }
     }
 
     /// Forgets the series whose first label is none of these, so that names that come and go do not
     /// fill the page.
     pub fn keep(&self, first: impl Fn(&str) -> bool) {
-        self.with(|map| map.retain(|key, _| first(key.split(BETWEEN).next().unwrap_or(key))));
+        self.lock().retain(|key, _| first(key.split(BETWEEN).next().unwrap_or(key)));
+    }
+}
+
+impl Counters {
+    /// Adds to the series of these labels.
+    pub fn add(&self, labels: &[&str], count: u64) {
+        self.update(labels, |value| *value = value.saturating_add(count));
     }
 
     /// Writes the family.
     pub fn write(&self, page: &mut Page, family: &Family) {
         page.begin(family);
-        let all = self.with(|map| map.clone());
+        let all = self.lock().clone();
         for (key, value) in all {
             page.sample(family, &values_of(family, &key), value as f64);
         }
@@ -122,50 +131,30 @@ pub const SECONDS: &[f64] =
     &[0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 
 /// How values were spread.
-#[derive(Clone, Debug, PartialEq)]
-struct HistogramBuckets {
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HistogramBuckets {
     /// The non-cumulative count of each bucket in [`SECONDS`].
     counts: [u64; SECONDS.len()],
     above: u64,
     sum: f64,
 }
 
-/// Durations by the values of labels. Can be a `static`.
-#[derive(Debug, Default)]
-pub struct Histograms(Mutex<BTreeMap<String, HistogramBuckets>>);
-
 impl Histograms {
-    #[must_use]
-    pub const fn new() -> Histograms {
-        Histograms(Mutex::new(BTreeMap::new()))
-    }
-
     /// Takes one duration in.
     pub fn observe(&self, labels: &[&str], seconds: f64) {
-        let key = key(labels);
-        let mut map = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if !map.contains_key(&*key) {
-            let empty = HistogramBuckets { counts: [0; SECONDS.len()], above: 0, sum: 0.0 };
-            map.insert(key.clone().into_owned(), empty);
-        }
-        let Some(spread) = map.get_mut(&*key) else { return };
-        spread.sum += seconds;
-        match SECONDS.iter().position(|bound| seconds <= *bound) {
-            Some(at) => spread.counts[at] += 1,
-            None => spread.above += 1,
-        }
-    }
-
-    /// Like [`Counters::keep`].
-    pub fn keep(&self, first: impl Fn(&str) -> bool) {
-        let mut map = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        map.retain(|key, _| first(key.split(BETWEEN).next().unwrap_or(key)));
+        self.update(labels, |spread| {
+            spread.sum += seconds;
+            match SECONDS.iter().position(|bound| seconds <= *bound) {
+                Some(at) => spread.counts[at] += 1,
+                None => spread.above += 1,
+            }
+        });
     }
 
     /// Writes the family.
     pub fn write(&self, page: &mut Page, family: &Family) {
         page.begin(family);
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let all = self.lock().clone();
         for (key, spread) in all {
             let values = values_of(family, &key);
             let mut total = 0;

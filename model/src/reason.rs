@@ -75,9 +75,7 @@ impl Reason {
             other => other.clone(),
         }
     }
-}
 
-impl Reason {
     /// No node was considered, because some have yet to list their volumes. Released clients could not
     /// read a variant of its own.
     pub const AWAITS_INVENTORY: Reason =

@@ -1,8 +1,8 @@
 //! Classifies mounts: which of them hold data, and whether that data is on the node's own disks.
 
-use std::fmt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,10 @@ const NOT_LOCAL: [&str; 9] =
 pub const STAGING_PREFIX: &str = "swarmctl-staging-";
 
 /// Identifies data on a node. Written as the volume's name or the directory's absolute path.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize, Display,
+)]
+#[display("{} {_0}", if self.is_directory() { "directory" } else { "volume" })]
 #[serde(transparent)]
 pub struct VolumeName(pub String);
 
@@ -34,25 +37,12 @@ impl VolumeName {
     }
 }
 
-impl fmt::Display for VolumeName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", if self.is_directory() { "directory" } else { "volume" }, self.0)
-    }
-}
-
 /// The normalised source of a bind mount; `None` for sockets and kernel interfaces, which hold no
 /// data. Only the name decides, because asking the file system would hang on an unreachable file
 /// server.
 #[must_use]
 pub fn data_path(source: &str) -> Option<PathBuf> {
-    let mut path = PathBuf::new();
-    for component in Path::new(source).components() {
-        if component == Component::ParentDir {
-            path.pop();
-        } else {
-            path.push(component);
-        }
-    }
+    let path = crate::spec::resolve_dots(Path::new(source));
     let is_socket = path.extension().is_some_and(|end| end == "sock" || end == "socket");
     let is_interface = ["/proc", "/sys", "/dev/log"].iter().any(|top| path.starts_with(top));
     (!is_socket && !is_interface).then_some(path)

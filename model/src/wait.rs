@@ -148,14 +148,10 @@ pub fn headline(progress: &Progress, after: &str) -> String {
     let update = progress.update.as_ref();
     let update_message = update.map_or("", |u| u.message.as_str());
     match progress.verdict {
-        Verdict::Paused => format!(
-            "{name}: the {} is paused, {count}: {update_message}",
-            if update.is_some_and(|u| u.state.starts_with("rollback")) {
-                "rollback"
-            } else {
-                "update"
-            }
-        ),
+        Verdict::Paused if update.is_some_and(|u| u.state.starts_with("rollback")) => {
+            format!("{name}: the rollback is paused, {count}: {update_message}")
+        }
+        Verdict::Paused => format!("{name}: the update is paused, {count}: {update_message}"),
         Verdict::GaveUp => format!("{name}: given up, {count}"),
         Verdict::Converged if update_message.is_empty() && progress.canary.is_none() => {
             format!("{name}: {count}, but not for long{after}")

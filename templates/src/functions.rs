@@ -43,12 +43,6 @@ pub(crate) struct Evaluation {
     is_secret: AtomicBool,
 }
 
-impl Default for Evaluation {
-    fn default() -> Evaluation {
-        Evaluation::of(&TaskContext::default())
-    }
-}
-
 impl Evaluation {
     pub(crate) fn of(task: &TaskContext) -> Evaluation {
         Evaluation {

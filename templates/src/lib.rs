@@ -58,7 +58,7 @@ pub enum Error {
 /// # Errors
 /// The first thing that is wrong, with its line.
 pub fn check(template: &[u8]) -> Result<(), Error> {
-    parsed(template, &Arc::new(Evaluation::default())).map(|_| ())
+    parsed(template, &Arc::new(Evaluation::of(&TaskContext::default()))).map(|_| ())
 }
 
 /// Expands a template for a task, to at most `limit` bytes.
@@ -117,38 +117,24 @@ fn words(task: &TaskContext) -> Value {
         Value::Map(Arc::new(entries.collect()))
     };
     let labels = task.service_labels.iter().map(|(k, v)| (Arc::from(k.as_str()), text(v)));
-    map(&[
-        (
-            "Service",
-            map(&[
-                ("ID", text(&task.service_id)),
-                ("Name", text(&task.service_name)),
-                ("Labels", Value::Map(Arc::new(labels.collect()))),
-            ]),
-        ),
-        (
-            "Node",
-            map(&[
-                ("ID", text(&task.node_id)),
-                ("Hostname", text(&task.node_hostname)),
-                (
-                    "Platform",
-                    map(&[
-                        ("Architecture", text(&task.node_architecture)),
-                        ("OS", text(&task.node_os)),
-                    ]),
-                ),
-            ]),
-        ),
-        (
-            "Task",
-            map(&[
-                ("ID", text(&task.task_id)),
-                ("Name", text(&task.task_name)),
-                ("Slot", text(&task.task_slot)),
-            ]),
-        ),
-    ])
+    let service = map(&[
+        ("ID", text(&task.service_id)),
+        ("Name", text(&task.service_name)),
+        ("Labels", Value::Map(Arc::new(labels.collect()))),
+    ]);
+    let platform =
+        map(&[("Architecture", text(&task.node_architecture)), ("OS", text(&task.node_os))]);
+    let node = map(&[
+        ("ID", text(&task.node_id)),
+        ("Hostname", text(&task.node_hostname)),
+        ("Platform", platform),
+    ]);
+    let task = map(&[
+        ("ID", text(&task.task_id)),
+        ("Name", text(&task.task_name)),
+        ("Slot", text(&task.task_slot)),
+    ]);
+    map(&[("Service", service), ("Node", node), ("Task", task)])
 }
 
 /// A writer with a size limit.

@@ -13,6 +13,7 @@ const RULES: &[Rule] = &[
         &[],
         Some(&[
             "croner",
+            "derive_more",
             "http",
             "imbl",
             "ipnet",
@@ -23,6 +24,7 @@ const RULES: &[Rule] = &[
             "schemars",
             "serde",
             "serde_json",
+            "serde_with",
             "thiserror",
         ]),
     ),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +36,10 @@ impl fmt::Display for GrantKind {
 }
 
 /// One exception from the rules for deployers.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize, Display,
+)]
+#[display("{kind} {}", value.escape_debug())]
 #[serde(rename_all = "PascalCase")]
 pub struct Grant {
     pub kind: GrantKind,
@@ -70,12 +74,6 @@ impl Grant {
             | GrantKind::Setting => true,
             kind => kind == GrantKind::Network && self.value == "host",
         }
-    }
-}
-
-impl fmt::Display for Grant {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind, self.value.escape_debug())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Moment, StackChange};
 use crate::object::{StackData, StackHistory, Volume};
@@ -24,6 +25,7 @@ pub const LOG_INDEX_HEADER: &str = "swarmctl-log-index";
 ///
 /// Values of secrets and credentials of registries are in it, in the clear. Tasks, the certificate
 /// authority and join tokens are not: hosts join the new cluster again.
+#[apply(Vec => #[serde(deserialize_with = "nullable")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Backup {
@@ -36,33 +38,27 @@ pub struct Backup {
     /// The version of the program that wrote it.
     pub program: String,
     pub spec: ClusterSpec,
-    #[serde(deserialize_with = "nullable")]
     pub nodes: Vec<BackupNode>,
-    #[serde(deserialize_with = "nullable")]
     pub networks: Vec<NetworkSpec>,
-    #[serde(deserialize_with = "nullable")]
     pub secrets: Vec<SecretSpec>,
-    #[serde(deserialize_with = "nullable")]
     pub configs: Vec<ConfigSpec>,
-    #[serde(deserialize_with = "nullable")]
     pub services: Vec<BackupService>,
-    #[serde(deserialize_with = "nullable")]
     pub stacks: Vec<StackHistory>,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stack_data: Vec<StackData>,
     /// The hosts on which services have written data; not the data itself.
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Volume>,
     /// By `SERVICE.SLOT`, for those without a good backup since their last restore.
     #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub restored: std::collections::BTreeMap<String, crate::object::RestoredSnapshot>,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notification_channels: Vec<crate::object::ChannelSpec>,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub repositories: Vec<crate::object::RepositorySpec>,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub identity_providers: Vec<crate::access::IdentityProvider>,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<crate::access::StackGrants>,
 }
 

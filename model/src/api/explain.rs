@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Moment;
 use crate::reason::Reason;
-use crate::spec::{is_false, nullable};
+use crate::spec::{is_zero, nullable};
 
 /// The response to `GET /explain/{kind}/{id}`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub struct WaitingTask {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
     /// Its probes keep it out of routing.
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub not_ready: bool,
     /// The reason, or the task's last error, in words.
     pub text: String,

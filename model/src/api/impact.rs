@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{NodeSpec, ServiceSpec, is_false};
+use crate::spec::{NodeSpec, ServiceSpec, is_zero};
 
 /// Changes to assess together. None of them is made.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -28,13 +28,13 @@ pub enum ProposedChange {
     UpdateService {
         service: String,
         spec: Box<ServiceSpec>,
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "is_zero")]
         accept_data_loss: bool,
     },
     #[serde(rename_all = "PascalCase")]
     RollBackService {
         service: String,
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "is_zero")]
         accept_data_loss: bool,
     },
 }

@@ -2,11 +2,12 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Index, Moment};
 use crate::object::ClosedPort;
 use crate::object::mesh::Implementation;
-use crate::spec::{Labels, NodeSpec, Platform, Resources, is_false, is_zero, nullable};
+use crate::spec::{Labels, NodeSpec, Platform, Resources, is_zero, nullable};
 
 /// Docker's `Node`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -49,6 +50,7 @@ pub struct NodeEncryption {
 }
 
 /// What a node reports about itself.
+#[apply(Vec => #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeDescription {
@@ -62,13 +64,10 @@ pub struct NodeDescription {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub agent_version: String,
     /// Ours: the capabilities of the kernel and the engine.
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub capabilities: Vec<String>,
     /// Ours: published ports that the node could not open.
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub closed_ports: Vec<ClosedPort>,
     /// Ours: warnings about the host.
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
@@ -96,17 +95,15 @@ pub struct Plugin {
 }
 
 /// The certificate authority that a node trusts.
+#[apply(_ => #[serde(skip_serializing_if = "String::is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TlsInfo {
     /// PEM.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub trust_root: String,
     /// Base64 of the DER name.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub cert_issuer_subject: String,
     /// Base64 of the DER `SubjectPublicKeyInfo`.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub cert_issuer_public_key: String,
 }
 
@@ -126,7 +123,7 @@ pub struct NodeStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ManagerStatus {
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub leader: bool,
     /// `unknown`, `unreachable` or `reachable`.
     pub reachability: String,

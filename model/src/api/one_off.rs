@@ -2,10 +2,12 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use crate::spec::nullable;
 
 /// How a one-off command differs from the tasks of its service.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OneOffRequest {
@@ -13,14 +15,11 @@ pub struct OneOffRequest {
     #[serde(deserialize_with = "nullable")]
     pub cmd: Vec<String>,
     /// Replaces the entrypoint and the service's arguments; empty for no entrypoint.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub entrypoint: Option<Vec<String>>,
     /// `NAME=value`, in addition to the service's variables or in their place.
     #[serde(deserialize_with = "nullable")]
     pub env: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub working_dir: Option<String>,
     pub tty: bool,
     pub open_stdin: bool,

@@ -146,7 +146,7 @@ pub struct OperationStatus {
     /// What it risks; usually empty.
     pub warning: String,
     /// Of a restore: the service will not start afterwards, for the reason in the warning.
-    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub leaves_service_waiting: bool,
     /// Only when a single operation is requested.
     pub progress: Option<TransferProgress>,

@@ -2,12 +2,15 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Index, Moment, UpdateStatus, WaitingTask};
 use crate::spec::{is_zero, nullable};
 
 /// The response to `GET /services/{id}/progress`. The managers decide on convergence; clients only
 /// wait.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
+#[apply(bool => #[serde(skip_serializing_if = "crate::spec::is_zero")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Progress {
@@ -17,14 +20,12 @@ pub struct Progress {
     /// The version of the service that was evaluated.
     pub version: Index,
     /// Identifies the task template that was evaluated. Older managers omit it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub template: Option<u64>,
     /// The ports on which its tasks have to accept connections.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub routed_ports: Vec<u16>,
     /// Set when a service with routes or published ports has converged: the log position that the
     /// nodes have to reach. Pass it back as `revision`, or a busy cluster keeps moving it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     /// Some of the hosts that have not reached it, and may send requests to the old version.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -39,26 +40,20 @@ pub struct Progress {
     /// Tasks that are still to be replaced or removed.
     pub outdated: u64,
     /// Whether the service is a job, whose tasks run to completion.
-    #[serde(skip_serializing_if = "crate::spec::is_false")]
     pub is_job: bool,
     /// Whether the service has a schedule. The verdict is then that of its last run.
-    #[serde(skip_serializing_if = "crate::spec::is_false")]
     pub is_scheduled: bool,
     /// How long all tasks have been running, in milliseconds; 0 while any is not.
     pub stable_for_ms: u64,
     /// How long tasks are watched after their start, milliseconds (the update's monitor time).
     pub monitor_ms: u64,
     /// It has been stable for that long, but is not yet recorded as a target for rollbacks.
-    #[serde(skip_serializing_if = "crate::spec::is_false")]
     pub is_unrecorded: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateStatus>,
     /// Present while a new version is on trial, and after its trial was aborted.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryProgress>,
     /// What the rollout waits for while it keeps the old tasks. If that has failed, the verdict is
     /// that of a paused update, and the failures are those of the awaited service.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
     /// The waiting tasks and their reasons.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Index, Moment};
 use crate::spec::{EndpointSpec, PortConfig, ServiceSpec, is_zero, nullable};
 
 /// Docker's `Service`.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Service {
@@ -18,36 +20,28 @@ pub struct Service {
     pub created_at: Moment,
     pub updated_at: Moment,
     pub spec: Arc<ServiceSpec>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_spec: Option<Arc<ServiceSpec>>,
     pub endpoint: Endpoint,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub update_status: Option<UpdateStatus>,
     /// Only in lists, when requested with `status=true`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub service_status: Option<ServiceStatus>,
     /// Only for jobs.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub job_status: Option<JobStatus>,
     /// Not in Docker. Only for services with a schedule, autoscaling or a canary.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub automation: Option<ServiceAutomation>,
 }
 
 /// What the managers do with a service by themselves.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceAutomation {
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<ScheduleSummary>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<ReplicaRange>,
     /// Whether an update begins with a trial.
     pub has_canary: bool,
     /// The trial in progress.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub trial: Option<TrialStatus>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_action: Option<AutomaticAction>,
 }
 

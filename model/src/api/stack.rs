@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Impact, Moment};
 pub use crate::spec::StackRequest;
 use crate::spec::nullable;
 
 /// The response: what was, or with `dryRun` would be, done.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackReply {
@@ -17,11 +19,9 @@ pub struct StackReply {
     /// Nothing was changed.
     pub dry_run: bool,
     /// The stack's newest revision, after what was done; absent when none is kept.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     /// The operation that has the verdict. Absent below feature level 4, and if nothing was changed
     /// and everything has converged.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<u64>,
     /// In execution order.
     pub changes: Vec<StackChange>,
@@ -32,7 +32,6 @@ pub struct StackReply {
     pub impacts: Vec<Impact>,
     /// By relative path: the hosts' paths that are mounted instead of this checkout's. Absent from
     /// managers before 0.3.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_paths: Option<BTreeMap<String, String>>,
 }
 
@@ -88,33 +87,29 @@ pub struct StackSummary {
 }
 
 /// One revision of a stack in the list of them.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
+#[apply(Vec => #[serde(deserialize_with = "nullable")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackRevisionSummary {
     pub revision: u64,
     pub created_at: Moment,
     /// The target revision, if this was a rollback.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
     /// Whether this is the latest revision.
-    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub newest: bool,
     /// Who deployed it, if that is known.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
     /// Absent if it was deployed below feature level 3.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<crate::object::DeployOutcome>,
     /// Whether a rollback goes here by default.
-    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub rollback_target: bool,
     pub services: u64,
     /// Service names, compared with the previous revision; empty in the oldest.
-    #[serde(deserialize_with = "nullable")]
     pub added: Vec<String>,
-    #[serde(deserialize_with = "nullable")]
     pub changed: Vec<String>,
-    #[serde(deserialize_with = "nullable")]
     pub removed: Vec<String>,
 }
 

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Index, Moment, TlsInfo};
 use crate::spec::{Availability, ClusterSpec, is_zero, nullable};
@@ -113,14 +114,12 @@ pub struct Peer {
 }
 
 /// The body of `POST /swarm/init`. The agent serves it.
+#[apply(String => #[serde(deserialize_with = "nullable")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InitRequest {
-    #[serde(deserialize_with = "nullable")]
     pub listen_addr: String,
-    #[serde(deserialize_with = "nullable")]
     pub advertise_addr: String,
-    #[serde(deserialize_with = "nullable")]
     pub data_path_addr: String,
     #[serde(deserialize_with = "nullable")]
     pub data_path_port: u32,
@@ -140,18 +139,15 @@ pub struct InitRequest {
 }
 
 /// The body of `POST /swarm/join`. The agent serves it.
+#[apply(String => #[serde(deserialize_with = "nullable")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JoinBody {
-    #[serde(deserialize_with = "nullable")]
     pub listen_addr: String,
-    #[serde(deserialize_with = "nullable")]
     pub advertise_addr: String,
-    #[serde(deserialize_with = "nullable")]
     pub data_path_addr: String,
     #[serde(deserialize_with = "nullable")]
     pub remote_addrs: Vec<String>,
-    #[serde(deserialize_with = "nullable")]
     pub join_token: String,
     #[serde(deserialize_with = "availability")]
     pub availability: Availability,

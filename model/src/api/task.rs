@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Index, Moment};
 use crate::reason::Reason;
-use crate::spec::{Driver, IpamConfig, Labels, PortConfig, TaskSpec, is_false, is_zero, nullable};
+use crate::spec::{Driver, IpamConfig, Labels, PortConfig, TaskSpec, is_zero, nullable};
 
 /// Docker's `Task`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -114,6 +115,7 @@ pub struct AttachedNetwork {
 }
 
 /// The spec of an attached network.
+#[apply(bool => #[serde(skip_serializing_if = "is_zero")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AttachedNetworkSpec {
@@ -121,11 +123,8 @@ pub struct AttachedNetworkSpec {
     #[serde(deserialize_with = "nullable")]
     pub labels: Labels,
     pub driver_configuration: Driver,
-    #[serde(skip_serializing_if = "is_false")]
     pub internal: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub attachable: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub ingress: bool,
     #[serde(rename = "IPAMOptions", skip_serializing_if = "Option::is_none")]
     pub ipam_options: Option<AttachedIpam>,

@@ -11,7 +11,7 @@ pub struct WatchLine {
     /// a line that is followed by more of the same revision.
     pub revision: u64,
     /// Discard all cached objects: a full snapshot starts with this line.
-    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub reset: bool,
     /// Empty in a line that only carries the revision (the first one, and keep-alives).
     pub changes: Vec<WatchChange>,

@@ -1,19 +1,20 @@
 //! The times that a cron expression names in a time zone.
 
 use std::cmp::Ordering;
-use std::fmt;
 
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use croner::{
     CivilDate, CivilDateTime, CivilTime, Cron, CronDateTime, CronError, Resolution, Weekday,
 };
+use derive_more::Display;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Zoned};
 
 use crate::{Millis, Timestamp, duration};
 
 /// A cron expression with its time zone.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Display)]
+#[display("{text:?} ({})", self.zone())]
 pub struct Timetable {
     text: String,
     rule: Rule,
@@ -106,12 +107,6 @@ impl Timetable {
 impl PartialEq for Timetable {
     fn eq(&self, other: &Timetable) -> bool {
         (self.cron(), self.zone()) == (other.cron(), other.zone())
-    }
-}
-
-impl fmt::Display for Timetable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} ({})", self.text, self.zone())
     }
 }
 

@@ -14,10 +14,21 @@ use serde_json::{Map, Value};
 /// Schemas never change, so each is generated once.
 static SCHEMAS: Mutex<BTreeMap<TypeId, Arc<Value>>> = Mutex::new(BTreeMap::new());
 
-/// Renames keys that differ from `T`'s fields only in case, at any depth. Returns their number.
-pub(super) fn rename<T: JsonSchema + 'static>(value: &mut Value) -> usize {
-    let root = schema::<T>();
-    within(&root, &root, value, &mut rename_fields)
+/// Renames keys that differ from `T`'s fields only in case, at any depth. True if there were any.
+pub(super) fn rename<T: JsonSchema + 'static>(value: &mut Value) -> bool {
+    let (root, mut has_renamed) = (schema::<T>(), false);
+    within(&root, &root, value, &mut |known, fields| {
+        for key in Vec::from_iter(fields.keys().filter(|key| !known.contains_key(*key)).cloned()) {
+            if let Some(field) = known.keys().find(|field| field.eq_ignore_ascii_case(&key))
+                && !fields.contains_key(field)
+                && let Some(value) = fields.remove(&key)
+            {
+                fields.insert(field.clone(), value);
+                has_renamed = true;
+            }
+        }
+    });
+    has_renamed
 }
 
 /// The keys, at any depth, that are not fields of their type.
@@ -26,13 +37,12 @@ pub fn unknown_keys<T: JsonSchema + 'static>(mut value: Value) -> Vec<String> {
     let (root, mut unknown) = (schema::<T>(), Vec::new());
     within(&root, &root, &mut value, &mut |known, fields| {
         unknown.extend(fields.keys().filter(|key| !known.contains_key(*key)).cloned());
-        0
     });
     unknown
 }
 
-/// Gets the properties of a schema and an object of that schema; returns how many keys it renamed.
-type Visitor<'a> = dyn FnMut(&Map<String, Value>, &mut Map<String, Value>) -> usize + 'a;
+/// Gets the properties of a schema and an object of that schema.
+type Visitor<'a> = dyn FnMut(&Map<String, Value>, &mut Map<String, Value>) + 'a;
 
 fn schema<T: JsonSchema + 'static>() -> Arc<Value> {
     let mut made = SCHEMAS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -43,56 +53,23 @@ fn schema<T: JsonSchema + 'static>() -> Arc<Value> {
     made.entry(TypeId::of::<T>()).or_insert_with(make).clone()
 }
 
-fn within(root: &Value, schema: &Value, value: &mut Value, visit: &mut Visitor<'_>) -> usize {
+fn within(root: &Value, schema: &Value, value: &mut Value, visit: &mut Visitor<'_>) {
     if schema.is_null() || !(value.is_object() || value.is_array()) {
-        return 0;
+        return;
     }
-    let mut renamed = 0;
-    if let Some(place) = schema["$ref"].as_str() {
-        let target = root.pointer(place.trim_start_matches('#')).unwrap_or(&Value::Null);
-        renamed += within(root, target, value, visit);
+    let target = schema["$ref"].as_str().and_then(|it| root.pointer(it.trim_start_matches('#')));
+    let choices = ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|it| schema[it].as_array());
+    for schema in target.into_iter().chain(choices.flatten()) {
+        within(root, schema, value, visit);
     }
-    for choice in ["anyOf", "oneOf", "allOf"] {
-        for schema in schema[choice].as_array().into_iter().flatten() {
-            renamed += within(root, schema, value, visit);
-        }
+    let known = &schema["properties"];
+    if let (Value::Object(known), Value::Object(fields)) = (known, &mut *value) {
+        visit(known, fields);
     }
-    match value {
-        Value::Object(fields) => {
-            let known = schema["properties"].as_object();
-            renamed += known.map_or(0, |known| visit(known, fields));
-            for (key, value) in fields {
-                let known = known.and_then(|known| known.get(key));
-                renamed +=
-                    within(root, known.unwrap_or(&schema["additionalProperties"]), value, visit);
-            }
-        }
-        Value::Array(items) => {
-            renamed += items
-                .iter_mut()
-                .map(|item| within(root, &schema["items"], item, visit))
-                .sum::<usize>();
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    for (key, value) in value.as_object_mut().into_iter().flatten() {
+        within(root, known.get(key).unwrap_or(&schema["additionalProperties"]), value, visit);
     }
-    renamed
-}
-
-fn rename_fields(known: &Map<String, Value>, fields: &mut Map<String, Value>) -> usize {
-    let meant = |key: &String| {
-        let field = known.keys().find(|field| field.eq_ignore_ascii_case(key))?;
-        Some((key.clone(), field.clone()))
-    };
-    let unknown = fields.keys().filter(|key| !known.contains_key(*key));
-    let others: Vec<(String, String)> = unknown.filter_map(meant).collect();
-    let mut renamed = 0;
-    for (key, field) in others {
-        if !fields.contains_key(&field)
-            && let Some(value) = fields.remove(&key)
-        {
-            fields.insert(field, value);
-            renamed += 1;
-        }
+    for item in value.as_array_mut().into_iter().flatten() {
+        within(root, &schema["items"], item, visit);
     }
-    renamed
 }

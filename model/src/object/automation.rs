@@ -1,25 +1,24 @@
 //! What the managers record about a service with a schedule, autoscaling or a canary.
 
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{RunRecord, Service, Trial, TrialEnd, Version};
+use crate::spec::is_zero;
 use crate::{Millis, Timestamp};
 
 /// The part of a stored service that the managers own.
+#[apply(_ => #[serde(skip_serializing_if = "is_zero")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AutomationState {
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<AutomationStatus>,
     /// The status that belongs to the previous spec.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub previous: Option<AutomationStatus>,
     /// Oldest first. Only automatic steps have followed these versions, so an update that is based on
     /// one is not stale.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub superseded: Vec<SupersededSpec>,
     /// Of a scheduled service, from level 3 on.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub runs: Option<Box<RunRecord>>,
 }
 
@@ -32,21 +31,17 @@ pub struct SupersededSpec {
 }
 
 /// The last run, change of the replica count, or step of a trial.
+#[apply(_ => #[serde(skip_serializing_if = "is_zero")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AutomationStatus {
     /// The job iteration that is a run. The others, which updates start, get no tasks.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<u64>,
     /// When the managers last acted. No run up to this time is due any more.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<Timestamp>,
     /// What they did and why; follows the service's name.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub trial: Option<Trial>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub trial_end: Option<TrialEnd>,
 }
 

@@ -5,12 +5,14 @@ pub mod mesh;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{AcmeState, Meta, Notifications};
 use crate::spec::ClusterSpec;
 use crate::{ClusterId, NodeId, Timestamp};
 
 /// One per cluster, created by the first entry of the log.
+#[apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
     pub id: ClusterId,
@@ -22,15 +24,12 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub incarnation: u64,
     /// Present while nodes run WireGuard; never below level 3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh: Option<mesh::Mesh>,
     pub ca: CaMaterial,
     /// The trust that nodes report when their certificate is from `ca` and they trust only it;
     /// absent until the authority has been rotated for the first time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<NodeTrust>,
     /// The authority that is to follow `ca`, while not every node is of it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation: Option<RootRotation>,
     pub tokens: JoinSecrets,
     /// The default address pools for networks, in CIDR notation.
@@ -42,7 +41,6 @@ pub struct Cluster {
     /// Authenticates ingress relays between agents; hexadecimal, 32 bytes.
     pub relay_key: String,
     /// The key that unlocks restarted managers; none without autolock.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlock_key: Option<String>,
     /// Where services have their local volumes, by the service's name, once no task record shows it.
     /// Only at level 2.

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
-use crate::spec::{is_false, is_zero};
+use crate::spec::is_zero;
 use crate::{ClusterId, Id, NodeId, Timestamp};
 
 /// Keeps a generation within one extended attribute. Copies that are further apart cannot be ordered.
@@ -25,11 +25,11 @@ pub struct Generation {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<Timeline>,
     /// The data was moved or restored elsewhere, so this copy is an old one.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub is_retired: bool,
     /// Something else than a move has copied it from the timeline's directory, perhaps while a
     /// writer ran there. So that run does not count.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub is_copied: bool,
     pub writer: DataWriter,
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use derive_more::Display;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +73,8 @@ impl AttachedContainer {
 }
 
 /// An IPv4 network: `address` with the host bits zero.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[display("{address}/{prefix}")]
 pub struct Subnet {
     pub address: Ipv4Addr,
     /// 8 to 30.
@@ -102,12 +104,6 @@ impl Subnet {
     #[must_use]
     pub fn overlaps(self, other: Subnet) -> bool {
         self.contains(other.address) || other.contains(self.address)
-    }
-}
-
-impl std::fmt::Display for Subnet {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", self.address, self.prefix)
     }
 }
 

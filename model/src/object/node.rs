@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{InventoryStatus, Meta, NodeTrust, Subnet};
 use crate::spec::{Labels, NodeSpec, Platform, Protocol, Resources};
@@ -35,6 +36,7 @@ pub struct Node {
 pub const INVENTORY_CAPABILITY: &str = "volume-inventory";
 
 /// An agent's description of its host.
+#[apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeDescription {
     pub hostname: String,
@@ -46,13 +48,11 @@ pub struct NodeDescription {
     /// The version of our agent.
     pub agent_version: String,
     /// See [`NodeDescription::supported_level`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<FeatureLevel>,
     /// What its kernel and engine can do, probed at start: `vxlan`, `nft`, `tproxy` …
     #[serde(default)]
     pub capabilities: Vec<String>,
     /// The issuer of its certificate. Agents that predate CA rotation do not report it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<NodeTrust>,
     /// Published ports that this host could not open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -62,7 +62,6 @@ pub struct NodeDescription {
     pub data_path: String,
     /// Where its manager listens, or would, `host:port`. Older agents report it only when they
     /// join.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manager_address: Option<String>,
     /// Warnings about the host, one sentence each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -74,7 +73,6 @@ pub struct NodeDescription {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent_peers: BTreeSet<NodeId>,
     /// The devices that its engine offers to containers. Older agents do not report them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub devices: Option<HostDevices>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alerts: Vec<HostAlert>,
@@ -82,7 +80,6 @@ pub struct NodeDescription {
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub conditions: HostConditions,
     /// Present once it has been ordered to run WireGuard.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh: Option<Box<super::mesh::MeshReport>>,
 }
 

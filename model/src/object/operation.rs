@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{BackupSubject, Replica, RepositoryAccess, SnapshotState};
-use crate::spec::{EncryptionScope, is_false};
+use crate::spec::{EncryptionScope, is_zero};
 use crate::storage::VolumeName;
 use crate::{NodeId, Timestamp};
 
@@ -108,18 +109,15 @@ pub enum Goal {
 }
 
 /// How a backup is made and judged.
+#[apply(_ => #[serde(skip_serializing_if = "is_zero")])]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupOptions {
-    #[serde(skip_serializing_if = "is_false")]
     pub dumps: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub verifies: bool,
     /// No schedule has begun it.
-    #[serde(skip_serializing_if = "is_false")]
     pub is_manual: bool,
     /// It counts even if it lacks what the last good one has.
-    #[serde(skip_serializing_if = "is_false")]
     pub accepts_loss: bool,
 }
 

@@ -48,6 +48,6 @@ pub struct SpecOutcomes {
     /// That write rolled this service back, but not its stack.
     pub is_undone: bool,
     /// A client's last update changed nothing.
-    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub is_repeated: bool,
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::Millis;
-use crate::spec::is_false;
+use crate::spec::is_zero;
 
 /// The result of a port check. It holds no counters, because each change is an entry in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub struct PortStatus {
     /// Where the container listens instead.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub listening: Vec<SocketAddr>,
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub timed_out: bool,
     /// Why the agent cannot check, which says nothing about the task.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -124,16 +125,11 @@ impl Repository {
 }
 
 /// A slot of a service, by name, so that it means the same in another cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, schemars::JsonSchema, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize, Display)]
+#[display("{service}.{slot}")]
 pub struct Replica {
     pub service: String,
     pub slot: u64,
-}
-
-impl fmt::Display for Replica {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.service, self.slot)
-    }
 }
 
 /// What runs on a schedule.

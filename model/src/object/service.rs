@@ -238,7 +238,7 @@ pub struct Rollout {
     /// New tasks that failed within the monitor time, counted once each.
     pub failures: u32,
     /// An update that rolled back automatically. Its spec is not a rollback target.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub undid_itself: bool,
     /// Set for a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]

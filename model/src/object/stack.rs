@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::DeployOutcome;
 use crate::spec::StackRequest;
@@ -22,19 +23,17 @@ pub struct StackHistory {
 }
 
 /// What one deployment asked for.
+#[apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, JsonSchema, Serialize, Deserialize)]
 pub struct StackRevision {
     /// From 1.
     pub number: u64,
     pub at: Timestamp,
     /// This deployment was a rollback to that revision.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
     /// The API client that deployed it. From level 3 on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
     /// Unknown if it was stored below level 3. Only the newest revision can be pending.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<DeployOutcome>,
     /// Without the values of secrets.
     pub request: StackRequest,

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Meta, PortStatus, Revision, TemplateVersion};
 use crate::lifecycle::{Desired, TaskState};
@@ -12,6 +13,7 @@ use crate::time::Timestamp;
 use crate::{NetworkId, NodeId, ServiceId, TaskId};
 
 /// A task. Its place, once given, never changes; its observed state only rises.
+#[apply(bool => #[serde(default, skip_serializing_if = "crate::spec::is_zero")])]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Task {
     pub id: TaskId,
@@ -37,13 +39,10 @@ pub struct Task {
     /// and when that was.
     pub drain: Option<Drain>,
     /// It is to be replaced by one on another node, so that the service is spread evenly.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub leaves: bool,
     /// It was created to replace an unreachable task, and has not been allowed to start.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub is_standby: bool,
     /// It was created beside the task that it replaces stop-first, and has not been allowed to start.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub is_staged: bool,
 }
 
@@ -123,6 +122,7 @@ impl TaskStatus {
 }
 
 /// The container of a task.
+#[apply(bool => #[serde(default, skip_serializing_if = "crate::spec::is_zero")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")] // completed in `legacy_status`
 pub struct ContainerStatus {
@@ -133,10 +133,8 @@ pub struct ContainerStatus {
     /// Present once it has ended.
     pub exit_code: Option<i64>,
     /// Its last health check failed, or none has passed since its container was started.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub failing: bool,
     /// It can write to a volume, which may come from its image's `VOLUME` and not from its spec.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub has_writable_volume: bool,
     /// The paths of its [anonymous volumes](crate::anonymous), also of those that have a name by now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -148,7 +146,6 @@ pub struct ContainerStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub created_directories: Vec<String>,
     /// Its agent checks routed ports, so a missing `port_status` is still to come.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub checks_ports: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port_status: Option<Box<PortStatus>>,
@@ -173,7 +170,7 @@ pub struct Restarts {
     /// When that window began.
     pub window_began: Option<Timestamp>,
     /// A task of the slot has run before: dependencies no longer delay its start.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub has_run: bool,
 }
 

@@ -30,7 +30,7 @@ pub struct Volume {
     /// A user gave it up, so no task waits for it.
     pub forgotten: bool,
     /// Its data was moved or restored elsewhere. It is forgotten too, and no task starts with it.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub superseded: bool,
     pub claims: Vec<VolumeClaim>,
     /// As its node has last reported it.
@@ -40,7 +40,7 @@ pub struct Volume {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks: Option<Generation>,
     /// Its service was stopped until the latest scan, which may therefore find other data there.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub was_stopped: bool,
 }
 
@@ -81,7 +81,7 @@ pub struct VolumeClaim {
     /// A user moved the slot's task off the node.
     pub released: bool,
     /// The service had this slot when it was last stopped, removed or saved in a backup.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub resumes: bool,
 }
 

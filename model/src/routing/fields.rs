@@ -58,6 +58,13 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Refuses `key` without `other`.
+    pub(super) fn only_with(&mut self, key: &str, other: &str) {
+        if self.has(key) && !self.has(other) {
+            self.error(key, format!("has no effect without {other}"));
+        }
+    }
+
     /// Drops a key and those below it. Returns whether there were any.
     pub(super) fn skip(&mut self, key: &str) -> bool {
         !self.take(key).is_empty()

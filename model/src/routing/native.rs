@@ -127,26 +127,18 @@ fn with_rule(
 /// Cheap refusals come before the costly ones, and no password is requested without TLS.
 fn middlewares(fields: &mut Fields<'_>, tls: Tls, path: &str) -> Vec<Middleware> {
     let some = |headers: Vec<_>| (!headers.is_empty()).then_some(headers);
-    for (key, parent) in [("burst", "rate_limit"), ("forward_auth_headers", "forward_auth")] {
-        if fields.has(key) && !fields.has(parent) {
-            fields.error(key, format!("has no effect without {parent}"));
-        }
-    }
+    fields.only_with("burst", "rate_limit");
+    fields.only_with("forward_auth_headers", "forward_auth");
     let (burst, headers) = (fields.positive("burst"), fields.header_names("forward_auth_headers"));
     let all = [
         (tls != Tls::Off).then_some(Middleware::RedirectToHttps { port: None, permanent: true }),
         some(fields.headers("response_headers")).map(Middleware::ResponseHeaders),
         fields.networks("allow").map(Middleware::Allow),
-        fields.value("rate_limit", "a rate such as 100/s, 600/m or 5/10s", rate).map(
-            |(requests, period)| {
-                Middleware::RateLimit(RateLimit {
-                    requests,
-                    period,
-                    burst: burst.unwrap_or(requests),
-                    header: None,
-                })
-            },
-        ),
+        fields.value("rate_limit", "a rate such as 100/s, 600/m or 5/10s", |text| {
+            let (requests, period) = rate(text)?;
+            let burst = burst.unwrap_or(requests);
+            Some(Middleware::RateLimit(RateLimit { requests, period, burst, header: None }))
+        }),
         fields.value("max_body", "a size such as 10m", size).map(Middleware::MaxBody),
         fields.is_on("trace").then_some(Middleware::Trace),
         BasicAuth::users(fields, "basic_auth").map(|users| {

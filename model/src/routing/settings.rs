@@ -78,15 +78,9 @@ impl IngressSettings {
             (text.starts_with(char::is_alphanumeric) && text.chars().all(is_plain))
                 .then(|| text.to_owned())
         };
-        for (key, other) in [
-            ("acme_eab_kid", "acme_eab_secret"),
-            ("acme_eab_secret", "acme_eab_kid"),
-            ("acme_dns_secret", "acme_dns_provider"),
-        ] {
-            if fields.has(key) && !fields.has(other) {
-                fields.error(key, format!("has no effect without {other}"));
-            }
-        }
+        fields.only_with("acme_eab_kid", "acme_eab_secret");
+        fields.only_with("acme_eab_secret", "acme_eab_kid");
+        fields.only_with("acme_dns_secret", "acme_dns_provider");
         let eab_kid = fields.text("acme_eab_kid").map(str::to_owned);
         let settings = IngressSettings {
             access_log: fields.is_on("access_log"),

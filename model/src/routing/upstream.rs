@@ -55,9 +55,8 @@ impl Upstream {
         let scales_to_zero = labels.get(AUTOSCALE_MIN).is_some_and(|min| min.trim() == "0");
         // Like any of these labels, it makes the service known to every node.
         fields.flag("auth_server");
-        if fields.has("protocol") && !fields.has("port") {
-            fields.error("protocol", "has no effect without port");
-        }
+        fields.only_with("protocol", "port");
+        let hold = Millis::from_secs(if scales_to_zero { 60 } else { 15 });
         let upstream = Upstream {
             port: fields.port("port"),
             h2c: super::native::is_h2c(&mut fields),
@@ -67,11 +66,7 @@ impl Upstream {
             eject_for: fields.duration("eject_for").unwrap_or(Millis::from_secs(2)),
             listen_timeout: fields.duration("listen_timeout").unwrap_or(Millis::from_secs(120)),
             circuit_breaker: fields.is_on("circuit_breaker"),
-            hold: fields.duration("hold").unwrap_or(Millis::from_secs(if scales_to_zero {
-                60
-            } else {
-                15
-            })),
+            hold: fields.duration("hold").unwrap_or(hold),
         };
         (upstream, fields.finish())
     }

@@ -110,18 +110,7 @@ impl fmt::Display for PortConfig {
 
 /// A transport protocol. `Unset` is what a client sends by leaving it out; it means TCP.
 #[derive(
-    Clone,
-    Copy,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    JsonSchema,
-    Serialize,
-    Deserialize,
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
@@ -137,11 +126,7 @@ impl Protocol {
     /// With the default filled in.
     #[must_use]
     pub fn effective(self) -> Protocol {
-        match self {
-            Protocol::Unset | Protocol::Tcp => Protocol::Tcp,
-            Protocol::Udp => Protocol::Udp,
-            Protocol::Sctp => Protocol::Sctp,
-        }
+        if self == Protocol::Unset { Protocol::Tcp } else { self }
     }
 
     /// `tcp`, `udp` or `sctp`.
@@ -157,18 +142,7 @@ impl Protocol {
 
 /// Where a published port is open. `Unset` means ingress.
 #[derive(
-    Clone,
-    Copy,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    JsonSchema,
-    Serialize,
-    Deserialize,
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum PublishMode {

@@ -23,6 +23,7 @@ mod service;
 mod stack;
 
 use std::collections::BTreeMap;
+use std::path::{Component, Path, PathBuf};
 
 use serde::{Deserialize, Deserializer};
 
@@ -52,10 +53,17 @@ where
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// For `skip_serializing_if`.
-#[allow(clippy::trivially_copy_pass_by_ref)] // serde hands a reference
-pub(crate) fn is_false(value: &bool) -> bool {
-    !*value
+/// The path without `..`, by its name alone.
+pub(crate) fn resolve_dots(path: &Path) -> PathBuf {
+    let mut resolved = PathBuf::new();
+    for component in path.components() {
+        if component == Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(component);
+        }
+    }
+    resolved
 }
 
 /// For `skip_serializing_if`.

@@ -2,10 +2,12 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
-use super::{Driver, Extra, Labels, is_false, nullable};
+use super::{Driver, Extra, Labels, is_zero, nullable};
 
 /// The body of Docker's `POST /networks/create`, and what the cluster keeps of it.
+#[apply(bool => #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkSpec {
@@ -21,13 +23,9 @@ pub struct NetworkSpec {
     pub enable_ipv6: Option<bool>,
     #[serde(rename = "IPAM", skip_serializing_if = "Option::is_none")]
     pub ipam: Option<Ipam>,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_false")]
     pub internal: bool,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_false")]
     pub attachable: bool,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_false")]
     pub ingress: bool,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_false")]
     pub config_only: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config_from: Option<serde_json::Value>,

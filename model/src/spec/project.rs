@@ -1,7 +1,7 @@
 //! Which names of data a stack's files have left to the checkout or to the stack's name. Ours.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path, PathBuf};
+use std::path::Path;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,14 +39,7 @@ impl Project {
     /// The path in this checkout.
     #[must_use]
     pub fn absolute(&self, path: &str) -> String {
-        let mut joined = PathBuf::new();
-        for component in Path::new(&self.directory).join(path).components() {
-            if component == Component::ParentDir {
-                joined.pop();
-            } else {
-                joined.push(component);
-            }
-        }
+        let joined = super::resolve_dots(&Path::new(&self.directory).join(path));
         joined.to_string_lossy().replace(std::path::MAIN_SEPARATOR, "/")
     }
 

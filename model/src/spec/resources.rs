@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{Extra, is_zero, nullable};
 
@@ -74,19 +75,17 @@ pub struct NamedResource {
 }
 
 /// Where tasks may run and how they spread.
+#[apply(Vec => #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Placement {
     /// `key==value` or `key!=value`, all must hold.
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub constraints: Vec<String>,
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub preferences: Vec<PlacementPreference>,
     /// Per node; 0 means no limit.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub max_replicas: u64,
     /// What the image exists for; empty means anything.
-    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub platforms: Vec<Platform>,
     #[serde(flatten)]
     pub extra: Extra,

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{
     ContainerSpec, EndpointSpec, Extra, Labels, LogDriver, NetworkAttachmentConfig, Placement,
@@ -10,6 +11,7 @@ use super::{
 use crate::time::Millis;
 
 /// Docker's `ServiceSpec`.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceSpec {
@@ -23,14 +25,11 @@ pub struct ServiceSpec {
     /// Absent means replicated with one replica.
     #[serde(deserialize_with = "nullable")]
     pub mode: ServiceMode,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub update_config: Option<UpdateConfig>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_config: Option<UpdateConfig>,
     /// Older clients' place for networks; counts when the task template names none.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<NetworkAttachmentConfig>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint_spec: Option<EndpointSpec>,
     /// Ours: what must be true of other services before this one's tasks start.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
@@ -48,10 +47,10 @@ pub struct Dependency {
     #[serde(default)]
     pub condition: DependencyCondition,
     /// Replace this service's tasks when the other's are replaced.
-    #[serde(default, skip_serializing_if = "super::is_false")]
+    #[serde(default, skip_serializing_if = "super::is_zero")]
     pub restart: bool,
     /// The other service may be missing.
-    #[serde(default, skip_serializing_if = "super::is_false")]
+    #[serde(default, skip_serializing_if = "super::is_zero")]
     pub optional: bool,
 }
 
@@ -71,16 +70,13 @@ pub enum DependencyCondition {
 }
 
 /// How many tasks and of which kind. Exactly one field is set; none means replicated.
+#[apply(_ => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceMode {
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub replicated: Option<Replicated>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub global: Option<Empty>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub replicated_job: Option<ReplicatedJob>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub global_job: Option<Empty>,
 }
 
@@ -110,20 +106,16 @@ pub struct ReplicatedJob {
 }
 
 /// What every task of a service is made of. A change here replaces tasks.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TaskSpec {
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub container_spec: Option<ContainerSpec>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub restart_policy: Option<RestartPolicy>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<NetworkAttachmentConfig>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub log_driver: Option<LogDriver>,
     /// Counted up by clients to have every task replaced.
     #[serde(deserialize_with = "nullable")]
@@ -135,6 +127,7 @@ pub struct TaskSpec {
 }
 
 /// When a task that ended is replaced.
+#[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestartPolicy {
@@ -142,13 +135,10 @@ pub struct RestartPolicy {
     #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub condition: String,
     /// Nanoseconds between the end and the next start.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub delay: Option<i64>,
     /// 0 or absent: no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_attempts: Option<u64>,
     /// Nanoseconds in which attempts are counted; 0 or absent: forever.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub window: Option<i64>,
     #[serde(flatten)]
     pub extra: Extra,

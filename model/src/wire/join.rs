@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
@@ -15,7 +16,8 @@ use crate::spec::{Availability, Role};
 /// The digest is the SHA-256 of the CA certificate's DER, 50 base-36 digits; the joining host
 /// trusts only certificates from that CA. The secret, 25 base-36 digits, determines which role the
 /// host gets.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Display)]
+#[display("SWMTKN-1-{digest}-{secret}")]
 pub struct JoinToken {
     pub digest: String,
     pub secret: String,
@@ -53,12 +55,6 @@ impl FromStr for JoinToken {
             return Err(ParseTokenError::Secret(secret.chars().count()));
         }
         Ok(JoinToken { digest: digest.to_owned(), secret: secret.to_owned() })
-    }
-}
-
-impl fmt::Display for JoinToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SWMTKN-1-{}-{}", self.digest, self.secret)
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::inventory::CopyOrder;
 use super::mesh::{MeshMember, MeshOrder};
@@ -73,6 +74,7 @@ pub struct NodeOrder {
 }
 
 /// Cluster settings that every node needs.
+#[apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterOrder {
     pub id: ClusterId,
@@ -83,19 +85,16 @@ pub struct ClusterOrder {
     /// Authenticates ingress relays between agents.
     pub relay_key: String,
     /// The required certificate issuer and trust; a host that differs renews immediately.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<NodeTrust>,
     /// The labels of [`crate::routing::IngressSettings`].
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     pub ingress: Labels,
     /// Present from feature level 3 on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inventory: Option<super::inventory::InventoryOrder>,
     /// The managers record the anonymous volumes in reports of tasks.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub records_anonymous_volumes: bool,
     /// Present while the cluster uses WireGuard.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh: Option<MeshOrder>,
 }
 
@@ -145,7 +144,7 @@ pub struct TaskOrder {
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     pub service_labels: Labels,
     /// Its [anonymous volumes](crate::anonymous) belong to its slot. Those of a job's task do not.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub keeps_volumes: bool,
 }
 
@@ -223,7 +222,7 @@ pub struct ServiceOrder {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub not_ready: Backends,
     /// Its tasks also find the `not_ready` tasks of its stack's other services that have this set.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub not_ready_peers: bool,
     /// Its labels for HTTP routes and draining: [`crate::routing::labels_for_nodes`].
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
@@ -232,7 +231,7 @@ pub struct ServiceOrder {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryOrder>,
     /// An update or a rollback is replacing its tasks. Set only for services behind the ingress.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub updating: bool,
     /// Present from feature level 3 on, if routes or published TCP ports lead to its tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -296,7 +295,7 @@ pub struct Backend {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
     /// Its last health check failed.
-    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub failing: bool,
 }
 
@@ -310,19 +309,17 @@ impl ServiceOrder {
 }
 
 /// The bytes of a secret or config.
+#[apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileOrder {
     pub name: String,
     /// Base64.
     pub data: String,
     /// `golang` when the text is a template; expanded by the agent for each task.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub templating: Option<String>,
     /// Set if the HTTP ingress of this node uses it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingress: Option<IngressSecret>,
     /// Of a certificate that was ordered by ACME: the directory of its authority.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
 }
 

@@ -29,7 +29,7 @@ const CLOSED: Listener<'_> = Listener {
 /// What a router says about TLS.
 struct RouterTls<'a> {
     mode: Tls,
-    options: Option<&'a str>,
+    options: &'a str,
     domains: Vec<String>,
 }
 
@@ -41,7 +41,9 @@ pub(super) fn read<'a>(
 ) -> Vec<Listener<'a>> {
     let names = fields.texts("entrypoints");
     let tls = router_tls(fields);
-    apply_options(route, fields, all, tls.options.filter(|_| tls.mode != Tls::Off));
+    if tls.mode != Tls::Off {
+        apply_options(route, fields, all, tls.options);
+    }
     if !all.imported.is_imported() {
         return vec![by_usual_names(fields, &names, tls)];
     }
@@ -63,12 +65,7 @@ pub(super) fn read<'a>(
     let secure = on(EntryPort::Https).and_then(|(_, entry_point)| {
         let inherits = tls.mode == Tls::Off;
         if inherits && entry_point.tls != Tls::Off {
-            apply_options(
-                route,
-                fields,
-                all,
-                Some(entry_point.tls_options.as_deref().unwrap_or("")),
-            );
+            apply_options(route, fields, all, entry_point.tls_options.as_deref().unwrap_or(""));
         }
         let (tls, domains) = if inherits {
             (entry_point.tls, entry_point.domains.clone())
@@ -136,30 +133,19 @@ fn router_tls<'a>(fields: &mut Fields<'a>) -> RouterTls<'a> {
     };
     let domains = fields.take("tls.domains").into_iter().flat_map(|(_, names)| items(names));
     let domains = domains.filter_map(fields::host).collect();
-    RouterTls { mode, options: fields.text("tls.options").or(Some("")), domains }
+    RouterTls { mode, options: fields.text("tls.options").unwrap_or(""), domains }
 }
 
 /// Options may demand client certificates, so unknown ones are refused too. An empty name is `default`.
-fn apply_options(
-    route: &mut Route,
-    fields: &mut Fields<'_>,
-    all: &Definitions<'_>,
-    name: Option<&str>,
-) {
-    let Some(name) = name else { return };
+fn apply_options(route: &mut Route, fields: &mut Fields<'_>, all: &Definitions<'_>, name: &str) {
     let short = name.split('@').next().filter(|it| !it.is_empty()).unwrap_or("default");
     let prefix = format!("traefik.tls.options.{}", short.to_lowercase());
     let keys = all.sources.iter().flat_map(|source| below(&source.labels, &prefix));
     let is_strict =
         |(key, value): &(&str, &str)| *key == ".snistrict" && fields::flag(value) != Some(false);
-    let keys: Vec<(&str, &str)> = keys.collect();
+    let keys = Vec::from_iter(keys.filter(|(key, _)| key.is_empty() || key.starts_with('.')));
     route.is_sni_strict |= keys.iter().any(is_strict);
-    let keys: Vec<&str> = keys
-        .into_iter()
-        .map(|(key, _)| key)
-        .filter(|key| key.is_empty() || key.starts_with('.'))
-        .collect();
-    if keys.iter().any(|key| key.starts_with(".clientauth")) {
+    if keys.iter().any(|(key, _)| key.starts_with(".clientauth")) {
         fields.error("tls.options", format!("{short} has clientAuth, which is not supported"));
     } else if keys.is_empty() && short != "default" {
         fields.error("tls.options", format!("{name} is not known; run `swarmctl ingress import`, or remove it unless it requires client certificates"));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use serde_with::apply;
 
 use super::{
     Backend, ClusterOrder, Fence, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
@@ -16,6 +17,8 @@ use crate::wire::mesh::MeshMember;
 use crate::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
 /// The difference between two orders. Applied to the orders at `from` it gives those at `to`.
+#[apply(BTreeMap => #[serde(default, skip_serializing_if = "BTreeMap::is_empty")])]
+#[apply(MapDelta => #[serde(default, skip_serializing_if = "MapDelta::is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OrdersDelta {
     pub from: Fence,
@@ -24,29 +27,19 @@ pub struct OrdersDelta {
     pub node: Option<NodeOrder>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterOrder>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub tasks: MapDelta<TaskId, TaskOrder>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub networks: MapDelta<NetworkId, NetworkOrder>,
     /// Changes to networks in which only the members changed.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<NetworkId, Arc<MembersDelta>>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub services: MapDelta<ServiceId, Arc<ServiceOrder>>,
     /// Changes to services in which only the backends changed. Only for agents that ask for them:
     /// others would ignore the field.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub backends: BTreeMap<ServiceId, Arc<BackendsDelta>>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub secrets: MapDelta<SecretId, FileOrder>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub configs: MapDelta<ConfigId, FileOrder>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub peers: MapDelta<NodeId, PeerOrder>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub mesh: MapDelta<NodeId, Arc<MeshMember>>,
     /// The W3C `traceparent` of each task order, if tracing is enabled. Not stored with the orders.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub traces: BTreeMap<TaskId, String>,
 }
 
@@ -360,13 +353,11 @@ impl NetworkMembers {
 }
 
 /// The changes to a network's members.
+#[apply(_ => #[serde(default, skip_serializing_if = "MapDelta::is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MembersDelta {
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub tasks: MapDelta<Ipv4Addr, NodeId>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub gateways: MapDelta<Ipv4Addr, NodeId>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub containers: MapDelta<Ipv4Addr, Reservation>,
 }
 
