@@ -56,10 +56,10 @@ pub struct Diff {
 #[must_use]
 pub fn diff(running: &StackRequest, wanted: &StackRequest) -> Diff {
     let mut out = Diff::default();
-    compare(ObjectKind::Network, named(&running.networks), named(&wanted.networks), &mut out);
-    compare(ObjectKind::Secret, named(&running.secrets), named(&wanted.secrets), &mut out);
-    compare(ObjectKind::Config, named(&running.configs), named(&wanted.configs), &mut out);
-    compare(ObjectKind::Service, named(&running.services), named(&wanted.services), &mut out);
+    compare(ObjectKind::Network, &running.networks, &wanted.networks, &mut out);
+    compare(ObjectKind::Secret, &running.secrets, &wanted.secrets, &mut out);
+    compare(ObjectKind::Config, &running.configs, &wanted.configs, &mut out);
+    compare(ObjectKind::Service, &running.services, &wanted.services, &mut out);
     out
 }
 
@@ -73,21 +73,12 @@ impl Diff {
 
 /// Requests as JSON, by name.
 fn named<T: Serialize>(specs: &[T]) -> BTreeMap<String, Value> {
-    specs
-        .iter()
-        .filter_map(|spec| {
-            let value = serde_json::to_value(spec).ok()?;
-            Some((value.get("Name")?.as_str()?.to_owned(), value))
-        })
-        .collect()
+    let values = specs.iter().filter_map(|spec| serde_json::to_value(spec).ok());
+    values.filter_map(|value| Some((value["Name"].as_str()?.to_owned(), value))).collect()
 }
 
-fn compare(
-    what: ObjectKind,
-    running: BTreeMap<String, Value>,
-    wanted: BTreeMap<String, Value>,
-    out: &mut Diff,
-) {
+fn compare<T: Serialize>(what: ObjectKind, running: &[T], wanted: &[T], out: &mut Diff) {
+    let (running, wanted) = (named(running), named(wanted));
     let names: BTreeSet<&String> = running.keys().chain(wanted.keys()).collect();
     for name in names {
         let action = match (running.get(name), wanted.get(name)) {

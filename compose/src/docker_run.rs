@@ -11,10 +11,11 @@ mod project;
 pub use inspect::inspected;
 pub use project::{Project, project};
 
+use crate::quantity::split_optional;
 use crate::source::Span;
 use crate::yaml::emit::emit;
 use crate::yaml::{Map, MapEntry, Node, Value, map_of};
-use flags::{ComposeTarget, Flag, FlagValue};
+use flags::{ComposeTarget, Flag};
 
 /// A Compose file converted from a command line.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,35 +56,28 @@ pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
         words.next_if(is_verb);
     }
     let mut made = Draft::default();
-    let mut image = None;
-    while let Some(word) = words.next() {
+    while let Some(word) = words.next_if(|word| word.starts_with('-') && *word != "-") {
         if word == "--" {
-            image = words.next();
             break;
         }
         if let Some(long) = word.strip_prefix("--") {
-            let (name, value) = match long.split_once('=') {
-                Some((name, value)) => (name, Some(value)),
-                None => (long, None),
-            };
+            let (name, value) = split_optional(long, '=');
             let flag = flags::long(name).ok_or_else(|| ConvertError::Unknown {
                 option: format!("--{name}"),
                 near: flags::near(name),
             })?;
-            let value = match flag.takes {
-                FlagValue::Nothing => value.or(Some("true")),
-                FlagValue::Value => value.or_else(|| words.next()),
-            };
+            let value =
+                value.or_else(|| if flag.takes_value { words.next() } else { Some("true") });
             made.option(flag, value.ok_or_else(|| ConvertError::NoValue(format!("--{name}")))?);
-        } else if let Some(shorts) = word.strip_prefix('-').filter(|s| !s.is_empty()) {
-            let mut rest = shorts;
+        } else {
+            let mut rest = &word[1..];
             while let Some(letter) = rest.chars().next() {
                 rest = &rest[letter.len_utf8()..];
                 let flag = flags::short(letter).ok_or_else(|| ConvertError::Unknown {
                     option: format!("-{letter}"),
                     near: None,
                 })?;
-                if flag.takes == FlagValue::Nothing {
+                if !flag.takes_value {
                     made.option(flag, "true");
                     continue;
                 }
@@ -95,12 +89,9 @@ pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
                 made.option(flag, value);
                 break;
             }
-        } else {
-            image = Some(word);
-            break;
         }
     }
-    let image = image.ok_or(ConvertError::NoImage)?;
+    let image = words.next().ok_or(ConvertError::NoImage)?;
     made.set("image", text(image));
     let command: Vec<Value> = words.map(text).collect();
     if !command.is_empty() {
@@ -109,22 +100,13 @@ pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
     Ok(made.finish(image))
 }
 
-/// The external name of a named volume.
-#[derive(Clone, Copy, Default)]
-enum VolumeNames {
-    /// Prefixed with the stack name, like every stack volume.
-    #[default]
-    Stack,
-    /// Unchanged, so that the container's data is reused.
-    Kept,
-}
-
 #[derive(Default)]
 struct Draft {
     service: Map,
     name: Option<String>,
     volumes: Vec<String>,
-    volume_names: VolumeNames,
+    /// The volumes are not named after the stack, so that the container's data is reused.
+    keeps_volume_names: bool,
     networks: Vec<String>,
     aliases: Vec<String>,
     notes: Vec<String>,
@@ -146,10 +128,7 @@ impl Draft {
             ComposeTarget::Network => self.network(value),
             ComposeTarget::Alias => self.aliases.push(value.to_owned()),
             ComposeTarget::Seconds(key) => self.set(key, text(&format!("{value}s"))),
-            ComposeTarget::Health("retries") => {
-                self.set_under("healthcheck", "retries", number(value))
-            }
-            ComposeTarget::Health(key) => self.set_under("healthcheck", key, text(value)),
+            ComposeTarget::Retries => self.set_under("healthcheck", "retries", number(value)),
             ComposeTarget::NoHealth => self.set_under("healthcheck", "disable", Value::Bool(true)),
             ComposeTarget::Ulimit => self.ulimit(value),
             ComposeTarget::Int(key) => self.set(key, number(value)),
@@ -219,15 +198,10 @@ impl Draft {
     }
 
     fn network(&mut self, value: &str) {
-        let name = value
-            .split(',')
-            .find_map(|part| part.strip_prefix("name="))
-            .unwrap_or(value)
-            .to_owned();
-        match name.as_str() {
-            "host" | "none" => self.set("network_mode", text(&name)),
+        match value.split(',').find_map(|part| part.strip_prefix("name=")).unwrap_or(value) {
+            name @ ("host" | "none") => self.set("network_mode", text(name)),
             "bridge" | "default" => {}
-            _ => self.networks.push(name),
+            name => self.networks.push(name.to_owned()),
         }
     }
 
@@ -248,9 +222,8 @@ impl Draft {
         let name = name_of(self.name.as_deref().unwrap_or(image));
         under(&mut file, "services").insert(name.into(), entry(Value::Map(self.service)));
         section(&mut file, "networks", &self.networks, |_| map([("external", Value::Bool(true))]));
-        section(&mut file, "volumes", &self.volumes, |name| match self.volume_names {
-            VolumeNames::Stack => map([]),
-            VolumeNames::Kept => map([("name", text(name))]),
+        section(&mut file, "volumes", &self.volumes, |name| {
+            if self.keeps_volume_names { map([("name", text(name))]) } else { map([]) }
         });
         Converted { yaml: to_yaml(file), notes: self.notes }
     }
@@ -287,19 +260,15 @@ fn gpu_request(value: &str) -> Map {
     let mut request = Map::new();
     let mut key = "count";
     for part in value.trim_matches(['"', '\'']).split(',') {
-        let value = match part.split_once('=') {
-            Some((name, value)) => {
-                key = match name {
-                    "device" => "device_ids",
-                    "capabilities" => "capabilities",
-                    "driver" => "driver",
-                    _ => "count",
-                };
-                value
-            }
+        let (name, value) = part.split_once('=').unzip();
+        key = match name {
+            Some("device") => "device_ids",
+            Some(name @ ("capabilities" | "driver")) => name,
+            Some(_) => "count",
             // A further value of the same key.
-            None => part,
+            None => key,
         };
+        let value = value.unwrap_or(part);
         if key == "count" || key == "driver" {
             request.insert(key.into(), entry(text(value)));
         } else {

@@ -71,8 +71,7 @@ fn normal(mut file: Node, name: &str) -> Node {
         map.sort_keys();
         let span = map.first().map(|(_, e)| e.key).unwrap_or_default();
         if map.contains_key("name") {
-            let node = Node::text(name, span);
-            map.insert("name".into(), MapEntry { key: span, node });
+            map.insert("name".into(), MapEntry::text(name, span));
         }
     }
     file
@@ -80,68 +79,44 @@ fn normal(mut file: Node, name: &str) -> Node {
 
 /// Empty network and volume definitions become `{}`; external ones get an explicit name.
 fn name_external(file: &mut Node, section: &str) {
-    let Some(map) = file.map_mut(section) else { return };
-    for (key, entry) in map.iter_mut() {
-        let span = entry.key;
+    for (key, entry) in file.map_mut(section).into_iter().flatten() {
         if entry.node.value == Value::Null {
             entry.node.value = Value::Map(Map::new());
         }
-        let external = is_external(&entry.node);
-        if let Some(thing) = entry.node.as_map_mut()
-            && external
-        {
-            let name = MapEntry { key: span, node: Node::text(key.clone(), span) };
-            let own = thing.entry("name".into()).or_insert_with(|| name.clone());
-            if own.node.is_empty() {
-                *own = name;
-            }
+        let lacks_name = is_external(&entry.node) && entry.node.filled("name").is_none();
+        if lacks_name && let Some(thing) = entry.node.as_map_mut() {
+            thing.insert("name".into(), MapEntry::text(key.clone(), entry.key));
         }
     }
 }
 
 fn tidy(node: &mut Node, kind: &'static ValueKind) {
-    match kind {
-        ValueKind::Object(shape) => object(node, shape),
-        ValueKind::Nullable(inner) | ValueKind::Short { long: inner, .. } => tidy(node, inner),
-        ValueKind::List(item) | ValueKind::Set(item) | ValueKind::OneOrMore(item) => {
-            if let Value::List(items) = &mut node.value {
-                items.iter_mut().for_each(|n| tidy(n, item));
-            } else {
-                escape(node);
-            }
+    use ValueKind::{List, Named, Nullable, Object, OneOrMore, Pairs, Set, Short};
+    match (kind, &mut node.value) {
+        (Object(shape), Value::Map(map)) => object(map, shape),
+        (Nullable(inner) | Short(_, inner), _) => tidy(node, inner),
+        (List(item) | Set(item) | OneOrMore(item), Value::List(items)) => {
+            items.iter_mut().for_each(|n| tidy(n, item));
         }
-        ValueKind::Map(item) | ValueKind::Named(item) => {
-            if let Value::Map(map) = &mut node.value {
-                map.values_mut().for_each(|e| tidy(&mut e.node, item));
-                map.sort_keys();
-            } else {
-                escape(node);
-            }
+        (ValueKind::Map(item) | Named(item), Value::Map(map)) => {
+            map.values_mut().for_each(|e| tidy(&mut e.node, item));
+            map.sort_keys();
         }
-        ValueKind::Pairs(_) => {
+        (Pairs(_), Value::Map(map)) => {
+            map.sort_keys();
             escape(node);
-            if let Value::Map(map) = &mut node.value {
-                map.sort_keys();
-            }
         }
         _ => escape(node),
     }
 }
 
-fn object(node: &mut Node, shape: &'static Shape) {
-    let Value::Map(map) = &mut node.value else {
-        escape(node);
-        return;
-    };
+fn object(map: &mut Map, shape: &'static Shape) {
     if let Some(entry) = map.get_mut("depends_on") {
         // Before it is sorted: the order is the user's.
         shorten(&mut entry.node);
     }
     for (key, entry) in map.iter_mut() {
-        match shape.field(key) {
-            Some(field) => tidy(&mut entry.node, field.kind),
-            None => escape(&mut entry.node),
-        }
+        tidy(&mut entry.node, shape.field(key).map_or(&ValueKind::Any, |field| field.kind));
     }
     map.retain(|key, entry| {
         let needed = shape.required.contains(&key.as_str()) && entry.node.value != Value::Null;
@@ -164,16 +139,13 @@ fn shorten(node: &mut Node) {
 
 fn is_significant(key: &str, entry: &MapEntry, shape: &'static Shape) -> bool {
     let Some(field) = shape.field(key) else { return true };
-    if entry.node.value == Value::Null {
-        return false;
+    match &entry.node.value {
+        Value::Null => false,
+        _ if field.keep_empty => true,
+        Value::Bool(false) | Value::Int(0) => false,
+        Value::Str(text) if text == "0s" => !matches!(field.kind, ValueKind::Duration),
+        _ => !entry.node.is_empty(),
     }
-    if field.keep_empty {
-        return true;
-    }
-    let no_time = matches!(field.kind, ValueKind::Duration) && entry.node.as_str() == Some("0s");
-    !(no_time
-        || entry.node.is_empty()
-        || matches!(entry.node.value, Value::Bool(false) | Value::Int(0)))
 }
 
 /// Whether this key of a service is present and survives normalisation.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::interpolate::template::{Lookup, substitute};
-use crate::problem::Problem;
+use crate::problem::{Problem, Report};
+use crate::quantity::split_optional;
 use crate::source::{SourceId, Span, to_u32};
 
 /// The two forms of such a file.
@@ -32,8 +33,7 @@ pub fn parse(
     if let Some(at) = text.trim_end().find('\r').filter(|_| !text.trim_end().contains('\n')) {
         let span = Span { source, start: 0, end: to_u32(at) };
         let message = "lines end with CR alone, so the file is read as one line";
-        problems
-            .push(Problem::warning(span, "", message).help("save it with LF or CRLF line ends"));
+        problems.warn(span, "", message).help("save it with LF or CRLF line ends");
     }
     match form {
         Form::Raw => raw(text, source, lookup, problems),
@@ -65,39 +65,29 @@ fn raw(
         let is_known = |name: &str| {
             lookup(name).is_some() || out.iter().any(|(known, _): &Variable| known == name)
         };
-        let kept = line.split_once('=').and_then(|(_, value)| kept_as_is(value, &is_known));
-        if let Some(what) = kept {
+        let (name, value) = split_optional(line, '=');
+        if let Some(what) = value.and_then(|value| kept_as_is(value, &is_known)) {
             let message = format!("{what} stays in the value as it is written");
-            problems.push(Problem::warning(span, "", message).help(AS_COMPOSE));
+            problems.warn(span, "", message).help(AS_COMPOSE);
         }
-        let (name, value) = match line.split_once('=') {
-            Some((name, value)) => (name, Some(value)),
-            None => (line, None),
-        };
         let (bare, exported) = match name.strip_prefix("export ") {
             Some(rest) => (rest.trim(), true),
             None => (name.trim_end_matches([' ', '\t']), false),
         };
         if name.is_empty() {
-            problems.push(Problem::error(span, "", "a name is missing before `=`"));
+            problems.error(span, "", "a name is missing before `=`");
         } else if bare.is_empty() || bare.contains([' ', '\t']) {
-            problems.push(
-                Problem::error(span, "", format!("the name `{name}` has a blank in it"))
-                    .allowed("NAME=value"),
-            );
+            problems
+                .error(span, "", format!("the name `{name}` has a blank in it"))
+                .allowed("NAME=value");
         } else if bare == name {
             out.push((name.to_owned(), value.map(str::to_owned)));
         } else {
             // `NAME = value` and `export NAME=value`, as Compose reads them.
             let what = if exported { "the word `export`" } else { "the blank before `=`" };
-            problems.push(
-                Problem::warning(
-                    span,
-                    "",
-                    format!("{what} of `{bare}` has no effect and is dropped"),
-                )
-                .allowed("NAME=value"),
-            );
+            problems
+                .warn(span, "", format!("{what} of `{bare}` has no effect and is dropped"))
+                .allowed("NAME=value");
             let value = value.map(|v| if exported { v } else { v.trim_start_matches([' ', '\t']) });
             out.push((bare.to_owned(), value.map(str::to_owned)));
         }
@@ -173,10 +163,10 @@ struct Dotenv<'t, 'p> {
 impl Dotenv<'_, '_> {
     fn run(mut self) -> Vec<Variable> {
         loop {
-            self.skip(|c| c.is_whitespace());
+            self.take(char::is_whitespace);
             match self.peek() {
                 None => return self.done,
-                Some('#') => self.skip(|c| c != '\n'),
+                Some('#') => _ = self.rest_of_line(),
                 Some(_) => self.variable(),
             }
         }
@@ -184,41 +174,29 @@ impl Dotenv<'_, '_> {
 
     fn variable(&mut self) {
         let start = self.at;
-        let mut name = self.take(|c| !matches!(c, '=' | ':' | '\n' | '#')).trim_end().to_owned();
-        if let Some(rest) = name.strip_prefix("export ") {
-            name = rest.trim_start().to_owned();
+        let name = self.take(|c| !matches!(c, '=' | ':' | '\n' | '#')).trim_end();
+        let name = name.strip_prefix("export ").map_or(name, str::trim_start).to_owned();
+        if name.is_empty() {
+            self.error(start, "a name is missing");
+        } else if name.contains(char::is_whitespace) {
+            self.error(start, format!("the name `{name}` has a blank in it"));
+        } else {
+            let value = matches!(self.peek(), Some('=' | ':')).then(|| self.value(start));
+            self.places.insert(name.clone(), self.done.len());
+            self.done.push((name, value));
         }
-        if name.is_empty() || name.contains(char::is_whitespace) {
-            let message = if name.is_empty() {
-                "a name is missing".to_owned()
-            } else {
-                format!("the name `{name}` has a blank in it")
-            };
-            self.error(start, message);
-            self.skip(|c| c != '\n');
-            return;
-        }
-        if !matches!(self.peek(), Some('=' | ':')) {
-            self.skip(|c| c != '\n');
-            self.push(name, None);
-            return;
-        }
-        self.at += 1;
-        self.skip(|c| c == ' ' || c == '\t');
-        let value = match self.peek() {
-            Some(quote @ ('\'' | '"')) => self.quoted(quote),
-            _ => {
-                let line = self.take(|c| c != '\n');
-                let value = cut_comment(line).trim_end().to_owned();
-                self.fill(&value, start)
-            }
-        };
-        self.push(name, Some(value));
+        self.rest_of_line();
     }
 
-    fn push(&mut self, name: String, value: Option<String>) {
-        self.places.insert(name.clone(), self.done.len());
-        self.done.push((name, value));
+    /// What follows the `=` of the variable at `start`.
+    fn value(&mut self, start: usize) -> String {
+        self.at += 1;
+        self.take(|c| c == ' ' || c == '\t');
+        if let Some(quote @ ('\'' | '"')) = self.peek() {
+            return self.quoted(quote);
+        }
+        let value = cut_comment(self.rest_of_line()).trim_end().to_owned();
+        self.fill(&value, start)
     }
 
     fn quoted(&mut self, quote: char) -> String {
@@ -242,10 +220,7 @@ impl Dotenv<'_, '_> {
                         't' => value.push('\t'),
                         '"' | '\\' => value.push(next),
                         '$' => value.push_str("$$"),
-                        other => {
-                            value.push('\\');
-                            value.push(other);
-                        }
+                        other => value.extend(['\\', other]),
                     }
                 }
                 '\\' if self.peek() == Some('\'') => {
@@ -255,57 +230,43 @@ impl Dotenv<'_, '_> {
                 c => value.push(c),
             }
         }
-        self.skip(|c| c != '\n');
+        self.rest_of_line();
         if quote == '"' { self.fill(&value, start) } else { value }
     }
 
     /// Fills in variables: those of this file so far, then the environment's.
     fn fill(&mut self, value: &str, start: usize) -> String {
-        let (known, places) = (&self.done, &self.places);
-        let outer = self.lookup;
-        let lookup = |name: &str| {
-            let here = places.get(name).and_then(|at| known[*at].1.clone());
-            outer(name).or(here)
-        };
-        match substitute(value, &lookup) {
-            Ok(done) => match self.room.checked_sub(done.text.len()) {
-                Some(left) => {
-                    self.room = left;
-                    done.text
-                }
-                None => {
-                    if self.room > 0 {
-                        self.error(start, "variables make the values too long".to_owned());
-                    }
-                    self.room = 0;
-                    String::new()
-                }
-            },
+        let here = |name: &str| self.done[*self.places.get(name)?].1.clone();
+        match substitute(value, &|name| (self.lookup)(name).or_else(|| here(name))) {
+            Ok(done) if done.text.len() <= self.room => {
+                self.room -= done.text.len();
+                return done.text;
+            }
+            Ok(_) if self.room == 0 => {}
+            Ok(_) => {
+                self.room = 0;
+                self.error(start, "variables make the values too long");
+            }
             Err(errors) => {
-                let span = self.span(start);
-                self.problems.extend(errors.iter().map(|error| {
-                    Problem::error(span, "", error.to_string()).maybe_help(error.help())
-                }));
-                String::new()
+                for (_, error) in errors {
+                    self.error(start, &error).maybe_help(error.help());
+                }
             }
         }
+        String::new()
     }
 
-    fn error(&mut self, start: usize, message: String) {
-        let span = self.span(start);
-        self.problems.push(Problem::error(span, "", message));
-    }
-
-    fn span(&self, start: usize) -> Span {
-        Span { source: self.source, start: to_u32(start), end: to_u32(self.at.max(start)) }
+    fn error(&mut self, start: usize, message: impl ToString) -> &mut Problem {
+        let span = Span { source: self.source, start: to_u32(start), end: to_u32(self.at) };
+        self.problems.error(span, "", message)
     }
 
     fn peek(&self) -> Option<char> {
         self.text.get(self.at..)?.chars().next()
     }
 
-    fn skip(&mut self, wanted: impl Fn(char) -> bool) {
-        let _ = self.take(wanted);
+    fn rest_of_line(&mut self) -> &str {
+        self.take(|c| c != '\n')
     }
 
     fn take(&mut self, wanted: impl Fn(char) -> bool) -> &str {
@@ -347,7 +308,7 @@ mod tests {
         let read = parse(text, SourceId(0), Form::Raw, &|_| None, &mut problems);
         assert_eq!(read[1].1.as_deref(), Some("4 # one for sqlite"));
         let said: Vec<_> = problems.iter().map(|p| (p.message.as_str(), p.span)).collect();
-        let span = |start, end| Some(Span { source: SourceId(0), start, end });
+        let span = |start, end| Span { source: SourceId(0), start, end };
         assert_eq!(
             said,
             [

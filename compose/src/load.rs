@@ -26,7 +26,7 @@ use crate::input::{Deployed, FileReader, Input, ReadError};
 use crate::interpolate::interpolate;
 use crate::merge::merge;
 use crate::path::{KeyPath, absolute, parent};
-use crate::problem::{Problem, Problems, Severity};
+use crate::problem::{Problem, Problems, Report, Severity};
 use crate::schema::top::FILE;
 use crate::source::{SourceId, Sources, Span, to_u32};
 use crate::spec;
@@ -134,14 +134,16 @@ struct MergedFile {
     readable: bool,
 }
 
+type Variables = BTreeMap<String, String>;
+
 /// The environment in which a file is read.
 #[derive(Clone, Default)]
 struct FileContext {
     /// Where relative paths start.
     dir: String,
-    variables: BTreeMap<String, String>,
+    variables: Variables,
     /// The values of the last deploy, for variables that are not set.
-    deployed: BTreeMap<String, String>,
+    deployed: Variables,
     lookups: Lookups,
 }
 
@@ -185,17 +187,15 @@ impl Loader<'_> {
         let mut whole = true;
         for given in &input.files {
             let path = absolute(&place.dir, &given.name);
-            match self.file(&given.name, &path, &given.bytes, &place) {
-                Some(tree) => match &mut file {
-                    Some(base) => {
-                        if given.name == crate::BUILD_OVERRIDE {
-                            self.record.note_builds(base, &tree);
-                        }
-                        merge(base, tree, &FILE);
+            match (self.file(&given.name, &path, &given.bytes, &place), &mut file) {
+                (Some(tree), Some(base)) => {
+                    if given.name == crate::BUILD_OVERRIDE {
+                        self.record.note_builds(base, &tree);
                     }
-                    None => file = Some(tree),
-                },
-                None => whole = false,
+                    merge(base, tree, &FILE);
+                }
+                (Some(tree), None) => file = Some(tree),
+                (None, _) => whole = false,
             }
         }
         let mut file = file?;
@@ -205,8 +205,9 @@ impl Loader<'_> {
         profiles::filter(&mut file, &active, &mut self.problems);
         self.record.source.profiles = active.into_iter().collect();
         self.keep_builds(&mut file);
-        self.read_env_files(&mut file, &place);
-        self.read_label_files(&mut file);
+        self.read_into(&mut file, "env_file", "environment", &place);
+        let nowhere = FileContext { dir: "/".to_owned(), ..FileContext::default() };
+        self.read_into(&mut file, "label_file", "labels", &nowhere);
         let readable = self.problems.iter().all(|p| p.severity != Severity::Error);
         if whole {
             check::check(&file, &self.sources, &mut self.problems);
@@ -249,28 +250,22 @@ impl Loader<'_> {
 
     /// The name of the stack: the caller's, else the file's.
     fn name(&mut self, input: &Input<'_>, file: &Node, purpose: Purpose) -> String {
-        let own = file.get("name");
-        let (name, span) = match own.and_then(Node::as_str) {
-            Some(name) if input.stack.is_empty() => {
-                (name.to_owned(), own.map_or(file.span, |n| n.span))
-            }
-            _ => (input.stack.clone(), file.span),
-        };
+        let own = file.located("name").filter(|_| input.stack.is_empty());
+        let (name, span) = own.unwrap_or((&input.stack, file.span));
+        let name = name.to_owned();
         let fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
         let starts = name.chars().next().is_some_and(|c| c.is_ascii_alphanumeric());
         if name.is_empty() && purpose == Purpose::Show {
             return name;
         }
         if name.is_empty() {
-            self.problems.push(
-                Problem::error(Span::start_of(SourceId(0)), "", "the stack has no name")
-                    .help("name it in the command, or by `name:` in the file"),
-            );
+            self.problems
+                .error(Span::start_of(SourceId(0)), "", "the stack has no name")
+                .help("name it in the command, or by `name:` in the file");
         } else if !starts || !name.chars().all(fine) {
-            self.problems.push(
-                Problem::error(span, "name", format!("`{name}` cannot be the name of a stack"))
-                    .allowed("letters, digits, `_`, `-` and `.`, a letter or digit first"),
-            );
+            self.problems
+                .error(span, "name", format!("`{name}` cannot be the name of a stack"))
+                .allowed("letters, digits, `_`, `-` and `.`, a letter or digit first");
         }
         name
     }
@@ -281,30 +276,23 @@ impl Loader<'_> {
         self.bytes_read = self.bytes_read.saturating_add(bytes.len());
         if self.files_read > MAX_FILES || self.bytes_read > MAX_BYTES {
             let span = Span::start_of(SourceId(0));
-            self.problems.push(
-                Problem::error(span, "", "the stack is too large")
-                    .allowed(format!("{MAX_FILES} files, {MAX_BYTES} bytes in all")),
-            );
+            self.problems
+                .error(span, "", "the stack is too large")
+                .allowed(format!("{MAX_FILES} files, {MAX_BYTES} bytes in all"));
             return None;
         }
         let mut tree = self.tree(name, bytes, place)?;
         self.open.push(path.to_owned());
         self.form(&mut tree, place);
         self.extend_services(&mut tree, path, place);
-        let tree = self.with_included(tree, path, place);
+        let tree = self.with_included(tree, place);
         self.open.pop();
         Some(tree)
     }
 
     /// Text, tree and variables.
     fn tree(&mut self, name: &str, bytes: &[u8], place: &FileContext) -> Option<Node> {
-        let text = match decode(bytes) {
-            Ok(text) => text,
-            Err(error) => {
-                self.undecodable(name, bytes, &error);
-                return None;
-            }
-        };
+        let text = decode(bytes).map_err(|error| self.undecodable(name, bytes, &error)).ok()?;
         let id = self.sources.add(name, text);
         let text = self.sources.get(id).map_or("", |source| source.text.as_str());
         let before = self.problems.len();
@@ -312,17 +300,13 @@ impl Loader<'_> {
         let Some(mut tree) = tree else {
             if self.problems.len() == before {
                 let span = Span::start_of(id);
-                self.problems.push(
-                    Problem::error(span, "", "the file is empty").allowed("`services:` and more"),
-                );
+                self.problems.error(span, "", "the file is empty").allowed("`services:` and more");
             }
             return None;
         };
         if tree.as_map().is_none() {
             let message = format!("the file is {}", tree.kind());
-            self.problems.push(
-                Problem::error(tree.span, "", message).allowed("a mapping: `services:` and more"),
-            );
+            self.problems.error(tree.span, "", message).allowed("a mapping: `services:` and more");
             return None;
         }
         self.record.note_file(name, id, &tree);
@@ -356,18 +340,16 @@ impl Loader<'_> {
         let shown = String::from_utf8_lossy(&bytes[..bytes.len().min(64 * 1024)]).into_owned();
         let shown = shown.replace('\0', "␀");
         let id = self.sources.add(name, shown);
-        let line_start =
-            bytes[..at.min(bytes.len())].iter().rposition(|&b| b == b'\n').map_or(0, |n| n + 1);
-        let line = bytes[..line_start].iter().filter(|&&b| b == b'\n').count();
+        let line = bytes.iter().take(at).filter(|&&b| b == b'\n').count();
         let start = self.sources.get(id).map_or(0, |s| s.line_start(line));
         let span = Span { source: id, start, end: start };
-        self.problems.push(Problem::error(span, "", error.to_string()));
+        self.problems.error(span, "", error.to_string());
     }
 
     /// One form, own variables and absolute paths.
     fn form(&mut self, tree: &mut Node, place: &FileContext) {
         let mut canon = Canon::new(&self.sources, &mut self.problems);
-        let path = KeyPath::ROOT;
+        let path = KeyPath::Root;
         for section in ["networks", "volumes", "secrets", "configs"] {
             if let Some(node) = tree.get_mut(section) {
                 canon.external_names(node, &path.key(section));
@@ -382,38 +364,26 @@ impl Loader<'_> {
     }
 
     /// The variables of a project: those of its files, overridden by the caller's.
-    fn variables(&mut self, dir: &str, input: &Input<'_>) -> BTreeMap<String, String> {
-        let mut all = BTreeMap::new();
+    fn variables(&mut self, dir: &str, input: &Input<'_>) -> Variables {
+        let mut all = Variables::new();
         for file in &input.env_files {
-            let text = self.variables_text(&file.name, &file.bytes);
-            let environment = all.iter().chain(&input.environment);
-            let known = environment.map(|(k, v): (&String, &String)| (k.clone(), v.clone()));
-            let known = known.collect();
-            all.extend(self.dotenv(text, &known));
+            let known = all.clone().into_iter().chain(input.environment.clone()).collect();
+            all.extend(self.dotenv(&file.name, &file.bytes, &known));
         }
         if input.env_files.is_empty()
-            && let Some(text) = self.optional_text(".env", &absolute(dir, ".env"))
+            && let Ok(bytes) = self.reader.read(&absolute(dir, ".env"))
         {
-            all.extend(self.dotenv(text, &input.environment));
+            all.extend(self.dotenv(".env", &bytes, &input.environment));
         }
-        all.extend(input.environment.iter().map(|(k, v)| (k.clone(), v.clone())));
+        all.extend(input.environment.clone());
         all
     }
 
-    fn dotenv(
-        &mut self,
-        (id, text): (SourceId, String),
-        environment: &BTreeMap<String, String>,
-    ) -> Vec<(String, String)> {
+    fn dotenv(&mut self, name: &str, bytes: &[u8], environment: &Variables) -> Variables {
+        let (id, text) = self.variables_text(name, bytes);
         let lookup = |name: &str| environment.get(name).cloned();
         let read = env_file::parse(&text, id, Form::Dotenv, &lookup, &mut self.problems);
         read.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
-    }
-
-    /// A file of variables that may be missing.
-    fn optional_text(&mut self, name: &str, path: &str) -> Option<(SourceId, String)> {
-        let bytes = self.reader.read(path).ok()?;
-        Some(self.variables_text(name, &bytes))
     }
 
     /// The text of a file of variables, in whatever encoding editors save such files.
@@ -423,34 +393,23 @@ impl Loader<'_> {
         if let Some(at) = guessed_at {
             let (start, end) = (to_u32(at), to_u32(at + 1));
             let span = Span { source: id, start, end };
-            self.problems.push(
-                Problem::warning(
-                    span,
-                    "",
-                    format!("`{name}` is not UTF-8 and is read as Windows-1252"),
-                )
-                .help("save it as UTF-8 if a letter is wrong"),
-            );
+            self.problems
+                .warn(span, "", format!("`{name}` is not UTF-8 and is read as Windows-1252"))
+                .help("save it as UTF-8 if a letter is wrong");
         }
         (id, text)
     }
 
     /// A file that another one names at `span`.
     fn named_file(&mut self, name: &str, span: Span, path: &KeyPath<'_>) -> Option<Vec<u8>> {
-        match self.reader.read(name) {
-            Ok(bytes) => Some(bytes),
-            Err(error) => {
-                let help = match &error {
-                    ReadError::NotFound => format!("paths start at `{}`", parent(name)),
-                    ReadError::Other(_) => "it must be a file that can be read".to_owned(),
-                };
-                self.problems.push(
-                    Problem::error(span, path, format!("`{name}` cannot be read: {error}"))
-                        .help(help),
-                );
-                None
-            }
-        }
+        let read = self.reader.read(name).inspect_err(|error| {
+            let help = match error {
+                ReadError::NotFound => format!("paths start at `{}`", parent(name)),
+                ReadError::Other(_) => "it must be a file that can be read".to_owned(),
+            };
+            self.problems.error(span, path, format!("`{name}` cannot be read: {error}")).help(help);
+        });
+        read.ok()
     }
 }
 

@@ -11,18 +11,9 @@ use crate::yaml::{Map, MapEntry, Mark, Node, Value};
 
 /// Merges `over` into `base`, both of type `kind`.
 pub fn merge(base: &mut Node, over: Node, kind: &'static ValueKind) {
-    match over.mark {
-        Mark::Reset => {
-            base.value = Value::Null;
-            return;
-        }
-        Mark::Override => {
-            *base = Node { mark: Mark::None, ..over };
-            return;
-        }
-        Mark::None => {}
-    }
     match (&mut base.value, over.value) {
+        _ if over.mark == Mark::Reset => base.value = Value::Null,
+        (_, value) if over.mark == Mark::Override => *base = Node::new(value, over.span),
         (Value::Map(under), Value::Map(above)) => maps(under, above, kind),
         (Value::List(under), Value::List(above)) => match kind {
             ValueKind::Set(_) | ValueKind::OneOrMore(_) => {
@@ -66,25 +57,14 @@ fn maps(under: &mut Map, above: Map, kind: &'static ValueKind) {
 }
 
 fn one(base: &mut Node, over: Node, kind: &'static ValueKind, rule: Merge) {
-    if over.mark == Mark::Override {
-        *base = Node { mark: Mark::None, ..over };
-        return;
-    }
     match rule {
-        Merge::Deep => merge(base, over, kind),
-        Merge::Replace => {
-            if !over.is_empty() {
-                *base = over;
-            }
-        }
-        Merge::Later => *base = over,
-        Merge::Logging => {
-            let (old, new) = (base.str("driver"), over.str("driver"));
-            if old.is_none() || new.is_none() || old == new {
-                merge(base, over, kind);
-            } else {
-                *base = over;
-            }
+        _ if over.mark == Mark::Override => merge(base, over, kind),
+        Merge::Replace if over.is_empty() => {}
+        Merge::Replace | Merge::Later => *base = over,
+        Merge::Logging
+            if base.str("driver").zip(over.str("driver")).is_some_and(|(old, new)| old != new) =>
+        {
+            *base = over
         }
         Merge::Ports => keyed(base, over, port_key, |n| n.get("published").and_then(Node::as_int)),
         Merge::Mounts => {
@@ -92,24 +72,15 @@ fn one(base: &mut Node, over: Node, kind: &'static ValueKind, rule: Merge) {
             keyed(base, over, target, target);
         }
         Merge::FileUses => file_uses(base, over),
-        Merge::Health => {
-            let tests = over.get("test").is_some();
-            if over.flag("disable") && !tests {
-                *base = over;
-            } else {
-                if tests && let Some(map) = base.as_map_mut() {
-                    map.shift_remove("disable");
-                }
-                merge(base, over, kind);
-            }
+        Merge::Health if over.get("test").is_some() => {
+            base.remove("disable");
+            merge(base, over, kind);
         }
-        Merge::Definition => {
-            if base.flag("external") == over.flag("external") || over.is_empty() {
-                merge(base, over, kind);
-            } else {
-                *base = over;
-            }
+        Merge::Health if over.flag("disable") => *base = over,
+        Merge::Definition if base.flag("external") != over.flag("external") && !over.is_empty() => {
+            *base = over
         }
+        Merge::Deep | Merge::Logging | Merge::Health | Merge::Definition => merge(base, over, kind),
     }
 }
 
@@ -141,15 +112,10 @@ fn keyed<O: Ord>(
         }
     }
     for item in more {
-        let key = key(&item);
-        match key.as_ref().and_then(|key| places.get(key)) {
-            Some(at) => items[*at] = item,
-            None => {
-                if let Some(key) = key {
-                    places.insert(key, items.len());
-                }
-                items.push(item);
-            }
+        let at = key(&item).map(|key| *places.entry(key).or_insert(items.len()));
+        match at.and_then(|at| items.get_mut(at)) {
+            Some(old) => *old = item,
+            None => items.push(item),
         }
     }
     items.sort_by_key(|n| order(n));
@@ -195,8 +161,7 @@ fn inside(kind: &'static ValueKind, key: &str) -> (&'static ValueKind, Merge) {
         ValueKind::Object(shape) => {
             shape.field(key).map_or((&ANY, Merge::Deep), |field| (field.kind, field.merge))
         }
-        ValueKind::Nullable(inner) => inside(inner, key),
-        ValueKind::Short { long, .. } => inside(long, key),
+        ValueKind::Nullable(inner) | ValueKind::Short(_, inner) => inside(inner, key),
         ValueKind::Map(item) | ValueKind::Named(item) => (item, rule_of_item(item)),
         // An empty variable of a later file leaves the earlier one, as in the docker CLI; an empty
         // label does not.
@@ -209,7 +174,7 @@ fn inside(kind: &'static ValueKind, key: &str) -> (&'static ValueKind, Merge) {
 /// A limit of one name is replaced as a whole.
 fn rule_of_item(kind: &'static ValueKind) -> Merge {
     match kind {
-        ValueKind::Short { expand: Short::Ulimit, .. } => Merge::Replace,
+        ValueKind::Short(Short::Ulimit, _) => Merge::Replace,
         ValueKind::WordOrEmpty => Merge::Later,
         ValueKind::Object(shape) | ValueKind::Nullable(ValueKind::Object(shape))
             if shape.field("external").is_some() =>

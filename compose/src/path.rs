@@ -4,49 +4,34 @@ use std::fmt;
 
 /// The path of a key, as a chain of borrowed steps; formatted only when a problem needs it.
 #[derive(Clone, Copy)]
-pub struct KeyPath<'a> {
-    parent: Option<&'a KeyPath<'a>>,
-    step: Step<'a>,
-}
-
-#[derive(Clone, Copy)]
-enum Step<'a> {
-    Root,
-    Key(&'a str),
-    Index(usize),
-}
-
-impl<'a> KeyPath<'a> {
+pub enum KeyPath<'a> {
     /// The document itself.
-    pub const ROOT: KeyPath<'static> = KeyPath { parent: None, step: Step::Root };
+    Root,
+    Key(&'a KeyPath<'a>, &'a str),
+    Index(&'a KeyPath<'a>, usize),
+}
 
+impl KeyPath<'_> {
     /// The value of `key` below this.
     #[must_use]
     pub fn key<'b>(&'b self, key: &'b str) -> KeyPath<'b> {
-        KeyPath { parent: Some(self), step: Step::Key(key) }
+        KeyPath::Key(self, key)
     }
 
     /// The list item `index`, from 0, below this.
     #[must_use]
-    pub fn index<'b>(&'b self, index: usize) -> KeyPath<'b> {
-        KeyPath { parent: Some(self), step: Step::Index(index) }
+    pub fn index(&self, index: usize) -> KeyPath<'_> {
+        KeyPath::Index(self, index)
     }
 }
 
 impl fmt::Display for KeyPath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(parent) = self.parent {
-            parent.fmt(f)?;
-        }
-        match self.step {
-            Step::Root => Ok(()),
-            Step::Key(key) => {
-                if self.parent.is_some_and(|p| !matches!(p.step, Step::Root)) {
-                    f.write_str(".")?;
-                }
-                f.write_str(key)
-            }
-            Step::Index(index) => write!(f, "[{index}]"),
+        match self {
+            KeyPath::Root => Ok(()),
+            KeyPath::Key(KeyPath::Root, key) => f.write_str(key),
+            KeyPath::Key(parent, key) => write!(f, "{parent}.{key}"),
+            KeyPath::Index(parent, index) => write!(f, "{parent}[{index}]"),
         }
     }
 }
@@ -80,12 +65,8 @@ pub fn parent(path: &str) -> &str {
 /// True for `C:\x`, `C:/x` and `\\server`: such a path is meant for a Windows node.
 #[must_use]
 pub fn is_windows(path: &str) -> bool {
-    let bytes = path.as_bytes();
-    path.starts_with("\\\\")
-        || (bytes.len() > 2
-            && bytes[0].is_ascii_alphabetic()
-            && bytes[1] == b':'
-            && matches!(bytes[2], b'\\' | b'/'))
+    let has_drive = matches!(path.as_bytes(), [b'a'..=b'z' | b'A'..=b'Z', b':', b'\\' | b'/', ..]);
+    has_drive || path.starts_with("\\\\")
 }
 
 /// Whether `path` is `directory` or below it.
@@ -100,7 +81,7 @@ mod tests {
 
     #[test]
     fn key_paths_read_as_people_write_them() {
-        let services = KeyPath::ROOT.key("services");
+        let services = KeyPath::Root.key("services");
         let web = services.key("web");
         let ports = web.key("ports");
         assert_eq!(ports.index(2).to_string(), "services.web.ports[2]");

@@ -43,8 +43,7 @@ pub(crate) enum Missing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub severity: Severity,
-    /// The source location, if any.
-    pub span: Option<Span>,
+    pub span: Span,
     /// The same, as people count. Filled in by [`Problems::new`].
     pub location: Option<Location>,
     /// The key's path, such as `services.web.ports[0]`; empty for a whole file.
@@ -64,33 +63,37 @@ pub struct Problem {
     pub(crate) subject: Option<String>,
 }
 
+/// Collects problems. Each method returns the new one, so that details can be added.
+pub(crate) trait Report {
+    fn add(&mut self, problem: Problem) -> &mut Problem;
+
+    fn error(&mut self, span: Span, path: impl ToString, text: impl ToString) -> &mut Problem {
+        self.add(Problem::new(Severity::Error, span, path.to_string(), text.to_string()))
+    }
+
+    fn warn(&mut self, span: Span, path: impl ToString, text: impl ToString) -> &mut Problem {
+        self.add(Problem::new(Severity::Warning, span, path.to_string(), text.to_string()))
+    }
+
+    fn note(&mut self, span: Span, path: impl ToString, text: impl ToString) -> &mut Problem {
+        self.add(Problem::new(Severity::Note, span, path.to_string(), text.to_string()))
+    }
+}
+
+impl Report for Vec<Problem> {
+    fn add(&mut self, problem: Problem) -> &mut Problem {
+        self.push_mut(problem)
+    }
+}
+
 impl Problem {
-    /// An error at `span`.
-    #[must_use]
-    pub fn error(span: Span, path: impl ToString, message: impl Into<String>) -> Problem {
-        Problem::new(Severity::Error, span, path, message)
-    }
-
-    /// A warning at this place.
-    #[must_use]
-    pub fn warning(span: Span, path: impl ToString, message: impl Into<String>) -> Problem {
-        Problem::new(Severity::Warning, span, path, message)
-    }
-
-    /// Any problem at `span`.
-    #[must_use]
-    pub fn new(
-        severity: Severity,
-        span: Span,
-        path: impl ToString,
-        message: impl Into<String>,
-    ) -> Problem {
+    pub(crate) fn new(severity: Severity, span: Span, path: String, message: String) -> Problem {
         Problem {
             severity,
-            span: Some(span),
+            span,
             location: None,
-            path: path.to_string(),
-            message: message.into(),
+            path,
+            message,
             allowed: None,
             help: None,
             related: None,
@@ -101,68 +104,56 @@ impl Problem {
     }
 
     /// Adds the accepted values.
-    #[must_use]
-    pub fn allowed(mut self, allowed: impl Into<String>) -> Problem {
+    pub(crate) fn allowed(&mut self, allowed: impl Into<String>) -> &mut Problem {
         self.allowed = Some(allowed.into());
         self
     }
 
     /// Marks it as the report of an absence.
-    pub(crate) fn missing(mut self, missing: Missing) -> Problem {
+    pub(crate) fn missing(&mut self, missing: Missing) -> &mut Problem {
         self.missing = Some(missing);
         self
     }
 
     /// Marks the name that the message has in backticks.
-    pub(crate) fn about(mut self, subject: &str) -> Problem {
+    pub(crate) fn about(&mut self, subject: &str) -> &mut Problem {
         self.subject = Some(subject.to_owned());
         self
     }
 
     /// Adds a hint.
-    #[must_use]
-    pub fn help(mut self, help: impl Into<String>) -> Problem {
-        self.help = Some(help.into());
-        self
+    pub(crate) fn help(&mut self, help: impl Into<String>) -> &mut Problem {
+        self.maybe_help(Some(help.into()))
     }
 
     /// Adds an optional hint.
-    #[must_use]
-    pub fn maybe_help(mut self, help: Option<String>) -> Problem {
-        self.help = help.or(self.help);
+    pub(crate) fn maybe_help(&mut self, help: Option<String>) -> &mut Problem {
+        self.help = help;
         self
     }
 
-    /// With a second place.
-    #[must_use]
-    pub fn related(mut self, span: Span, words: impl Into<String>) -> Problem {
-        self.related = Some((span, words.into()));
+    /// Adds a second place, if there is one.
+    pub(crate) fn related(&mut self, span: impl Into<Option<Span>>, words: &str) -> &mut Problem {
+        self.related = span.into().map(|span| (span, words.to_owned()));
         self
     }
 
     /// `file:line:column: error: path: message; allowed: …; help`, on one line.
     #[must_use]
     pub fn line(&self) -> String {
-        let mut out = String::new();
-        if let Some(location) = &self.location {
-            out.push_str(&format!("{location}: "));
-        }
-        out.push_str(self.severity.name());
-        out.push_str(": ");
-        if !self.path.is_empty() {
-            out.push_str(&format!("{}: ", self.path));
-        }
-        out.push_str(&self.message);
-        if let Some(allowed) = &self.allowed {
-            out.push_str(&format!("; allowed: {allowed}"));
-        }
-        if let Some(help) = &self.help {
-            out.push_str(&format!("; {help}"));
-        }
+        let mut out = String::from_iter(self.location.iter().map(|place| format!("{place}: ")));
+        out += &format!("{}: {}", self.severity.name(), self.title());
+        out.extend(self.allowed.iter().map(|allowed| format!("; allowed: {allowed}")));
+        out.extend(self.help.iter().map(|help| format!("; {help}")));
         if let (Some(place), Some((_, words))) = (&self.related_location, &self.related) {
-            out.push_str(&format!("; {place}: {words}"));
+            out += &format!("; {place}: {words}");
         }
         out
+    }
+
+    fn title(&self) -> String {
+        let Problem { path, message, .. } = self;
+        if path.is_empty() { message.clone() } else { format!("{path}: {message}") }
     }
 }
 
@@ -177,16 +168,14 @@ impl Problems {
     /// Sorts by position, removes duplicates, fills in the locations.
     #[must_use]
     pub fn new(mut list: Vec<Problem>, sources: Sources) -> Problems {
-        list.sort_by(|a, b| {
-            let key = |p: &Problem| p.span.map(|s| (s.source, s.start));
-            key(a).cmp(&key(b)).then_with(|| a.severity.cmp(&b.severity))
-        });
+        list.sort_by_key(|it| (it.span.source, it.span.start, it.severity));
         list.dedup_by(|a, b| a.span == b.span && a.message == b.message && a.help == b.help);
         for problem in &mut list {
-            if let Some(span) = problem.span.filter(|_| problem.severity == Severity::Error) {
+            let span = problem.span;
+            if problem.severity == Severity::Error {
                 problem.help = invisible::explanation(&sources, span).or(problem.help.take());
             }
-            problem.location = problem.span.map(|span| sources.locate(span));
+            problem.location = Some(sources.locate(span));
             problem.related_location =
                 problem.related.as_ref().map(|(span, _)| sources.locate(*span));
         }

@@ -48,10 +48,6 @@ pub struct Source {
 }
 
 impl Source {
-    fn new(name: String, text: String) -> Source {
-        Source { name, text, line_starts: OnceLock::new() }
-    }
-
     fn line_starts(&self) -> &[u32] {
         self.line_starts.get_or_init(|| {
             let ends = self.text.match_indices('\n').map(|(at, _)| to_u32(at + 1));
@@ -83,7 +79,7 @@ impl Sources {
     /// Adds a source and returns its id.
     pub fn add(&mut self, name: impl Into<String>, text: impl Into<String>) -> SourceId {
         let id = SourceId(to_u32(self.0.len()));
-        self.0.push(Source::new(name.into(), text.into()));
+        self.0.push(Source { name: name.into(), text: text.into(), line_starts: OnceLock::new() });
         id
     }
 

@@ -2,72 +2,41 @@
 //!
 //! Our own types omit empty fields. Comparisons with the CLI or with an engine's log need them.
 
-use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::spec::Specs;
 
 /// `{networks, secrets, configs, services}`.
 #[must_use]
 pub fn specs_json(specs: &Specs) -> Value {
-    json!({
-        "networks": all(&specs.networks, network),
-        "secrets": all(&specs.secrets, |_| {}),
-        "configs": all(&specs.configs, |_| {}),
-        "services": all(&specs.services, service),
-    })
+    let networks = Vec::from_iter(specs.networks.iter().map(|spec| network(json!(spec))));
+    let services = Vec::from_iter(specs.services.iter().map(|spec| service(json!(spec))));
+    let Specs { secrets, configs, .. } = specs;
+    json!({"networks": networks, "secrets": secrets, "configs": configs, "services": services})
 }
 
-fn all<T: Serialize>(specs: &[T], finish: fn(&mut Map<String, Value>)) -> Vec<Value> {
-    specs
-        .iter()
-        .map(|spec| {
-            let mut value = serde_json::to_value(spec).unwrap_or(Value::Null);
-            if let Value::Object(map) = &mut value {
-                finish(map);
-            }
-            value
-        })
-        .collect()
+fn network(mut spec: Value) -> Value {
+    fill(&mut spec, "", &["Driver", "Scope"], json!(""));
+    fill(&mut spec, "", &["IPAM"], Value::Null);
+    fill(&mut spec, "", &["Internal", "Attachable", "Ingress", "ConfigOnly"], json!(false));
+    fill(&mut spec, "", &["ConfigFrom", "Options", "Labels"], Value::Null);
+    fill(&mut spec, "/IPAM", &["Options"], Value::Null);
+    spec
 }
 
-fn network(map: &mut Map<String, Value>) {
-    for (key, empty) in [
-        ("Driver", json!("")),
-        ("Scope", json!("")),
-        ("IPAM", Value::Null),
-        ("Internal", json!(false)),
-        ("Attachable", json!(false)),
-        ("Ingress", json!(false)),
-        ("ConfigOnly", json!(false)),
-        ("ConfigFrom", Value::Null),
-        ("Options", Value::Null),
-        ("Labels", Value::Null),
-    ] {
-        map.entry(key).or_insert(empty);
-    }
-    if let Some(Value::Object(ipam)) = map.get_mut("IPAM") {
-        ipam.entry("Options").or_insert(Value::Null);
-    }
+fn service(mut spec: Value) -> Value {
+    const PRIVILEGES: &str = "/TaskTemplate/ContainerSpec/Privileges";
+    fill(&mut spec, "/UpdateConfig", &["Order"], json!(""));
+    fill(&mut spec, "/RollbackConfig", &["Order"], json!(""));
+    fill(&mut spec, PRIVILEGES, &["CredentialSpec", "SELinuxContext"], Value::Null);
+    fill(&mut spec, PRIVILEGES, &["NoNewPrivileges"], json!(false));
+    spec
 }
 
-fn service(map: &mut Map<String, Value>) {
-    for key in ["UpdateConfig", "RollbackConfig"] {
-        if let Some(Value::Object(update)) = map.get_mut(key) {
-            update.entry("Order").or_insert(json!(""));
-        }
-    }
-    let privileges = map
-        .get_mut("TaskTemplate")
-        .and_then(|t| t.get_mut("ContainerSpec"))
-        .and_then(|c| c.get_mut("Privileges"));
-    if let Some(Value::Object(privileges)) = privileges {
-        for (key, empty) in [
-            ("CredentialSpec", Value::Null),
-            ("SELinuxContext", Value::Null),
-            ("NoNewPrivileges", json!(false)),
-        ] {
-            privileges.entry(key).or_insert(empty);
-        }
+/// Adds the keys that the object at `pointer` lacks, if there is one.
+fn fill(spec: &mut Value, pointer: &str, keys: &[&str], empty: Value) {
+    let Some(Value::Object(object)) = spec.pointer_mut(pointer) else { return };
+    for key in keys {
+        object.entry(*key).or_insert(empty.clone());
     }
 }

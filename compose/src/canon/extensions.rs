@@ -3,7 +3,7 @@
 use super::Canon;
 use crate::nearest::nearest;
 use crate::path::KeyPath;
-use crate::problem::{Problem, Severity};
+use crate::problem::{Report, Severity};
 use crate::schema::extensions::{EXTENSIONS, Extension};
 use crate::schema::{Field, Shape, deploy, service, top};
 use crate::yaml::MapEntry;
@@ -32,23 +32,18 @@ impl Canon<'_> {
         });
         let Some(Extension { field, place, .. }) = meant else { return };
         // `check` refuses these.
-        let is_error = match key {
-            "x-at-most-one" => shape.name == service::SERVICE_SHAPE.name,
-            "x-probes" => {
-                shape.name == deploy::DEPLOY.name && field.kind.shares_key_with(&entry.node)
-            }
-            _ => false,
-        };
-        if is_error {
+        if key == "x-at-most-one" && shape.name == service::SERVICE_SHAPE.name
+            || key == "x-probes"
+                && shape.name == deploy::DEPLOY.name
+                && field.kind.shares_key_with(&entry.node)
+        {
             return;
         }
         let help = match shape.field(field.name) {
             Some(_) => format!("did you mean `{}`?", field.name),
             None => format!("did you mean `{}` {place}?", field.name),
         };
-        let message = format!("`{key}` has no effect here");
-        let path = path.key(key).to_string();
-        self.problems.push(Problem::warning(entry.key, path, message).help(help));
+        self.warn(entry.key, path.key(key), format!("`{key}` has no effect here")).help(help);
     }
 
     /// Checks one of our `x-` keys. Returns false, with a warning in place of the errors, if the
@@ -68,11 +63,10 @@ impl Canon<'_> {
             "`{}` is not in swarmctl's format and is ignored: {}",
             field.name, error.message
         );
-        let mut warning = Problem::warning(entry.key, path, message);
-        warning.allowed.clone_from(&error.allowed);
+        let allowed = error.allowed.clone();
         self.problems.truncate(before);
-        self.problems
-            .push(warning.help("if it is your own extension, rename it to avoid this warning"));
+        let help = "if it is your own extension, rename it to avoid this warning";
+        self.warn(entry.key, path, message).help(help).allowed = allowed;
         false
     }
 }

@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 
 use crate::nearest::{did_you_mean, nearest};
 use crate::path::KeyPath;
-use crate::problem::{Missing, Problem};
-use crate::schema::{Field, Others, Shape, ValueKind, service, top};
+use crate::problem::{Missing, Problem, Report};
+use crate::schema::{Field, Others, Shape, TEXT, ValueKind, service, top};
 use crate::source::{Sources, Span};
-use crate::yaml::{Map, Mark, Node, Text, Value};
+use crate::yaml::{Map, MapEntry, Mark, Node, Value};
 
 /// The context of the passes below.
 pub struct Canon<'a> {
@@ -38,6 +38,38 @@ enum Expected {
     Other,
 }
 
+/// Why a value is refused.
+struct Invalid {
+    /// `None` if it has the wrong type.
+    message: Option<String>,
+    expected: Expected,
+    allowed: String,
+    help: Option<String>,
+}
+
+type Outcome<T = ()> = Result<T, Invalid>;
+
+impl Invalid {
+    fn new(message: impl Into<String>, allowed: &str) -> Invalid {
+        let message = Some(message.into());
+        Invalid { message, expected: Expected::Other, allowed: allowed.to_owned(), help: None }
+    }
+
+    fn help(self, help: impl Into<Option<String>>) -> Invalid {
+        Invalid { help: help.into(), ..self }
+    }
+}
+
+fn wrong_type<T>(expected: Expected, allowed: &str) -> Outcome<T> {
+    Err(Invalid { message: None, expected, allowed: allowed.to_owned(), help: None })
+}
+
+impl Report for Canon<'_> {
+    fn add(&mut self, problem: Problem) -> &mut Problem {
+        self.problems.add(problem)
+    }
+}
+
 /// Published ports in one file: more than there are ports means a mistake or an attack.
 const MAX_PORTS: usize = 70_000;
 
@@ -49,71 +81,92 @@ impl<'a> Canon<'a> {
     pub fn new(sources: &'a Sources, problems: &'a mut Vec<Problem>) -> Canon<'a> {
         Canon { sources, problems, ports_left: MAX_PORTS }
     }
-}
 
-impl Canon<'_> {
     /// Brings `node` to the form of `kind`.
     pub fn node(&mut self, node: &mut Node, kind: &'static ValueKind, path: &KeyPath<'_>) {
-        if node.mark == Mark::Reset {
-            return;
+        if node.mark != Mark::Reset {
+            self.form(node, kind, path);
         }
+    }
+
+    /// The same, whatever its tag.
+    fn form(&mut self, node: &mut Node, kind: &ValueKind, path: &KeyPath<'_>) {
+        if let Err(invalid) = self.convert(node, kind, path) {
+            self.reject(node, invalid, path);
+        }
+    }
+
+    /// An error concerns the node itself. Those of its parts have been reported.
+    fn convert(&mut self, node: &mut Node, kind: &ValueKind, path: &KeyPath<'_>) -> Outcome {
+        let (is_null, is_list) = (node.value == Value::Null, matches!(node.value, Value::List(_)));
         match kind {
             ValueKind::Any => {}
-            ValueKind::Text => self.text(node, path),
-            ValueKind::Word => self.word(node, path),
-            ValueKind::WordOrEmpty => {
-                if node.value == Value::Null {
-                    node.value = Value::Str(Text::default());
-                } else {
-                    self.word(node, path);
+            ValueKind::Nullable(_) | ValueKind::Command if is_null => {}
+            ValueKind::Nullable(inner) => self.node(node, inner, path),
+            ValueKind::Text => _ = scalars::text(node, "a string")?,
+            ValueKind::WordOrEmpty if is_null => node.value = Value::text(""),
+            ValueKind::Word | ValueKind::WordOrEmpty => {
+                node.value =
+                    Value::Str(scalars::word(node, Expected::Text, "a string or a number")?);
+            }
+            ValueKind::Bool => node.value = Value::Bool(scalars::boolean(node)?),
+            ValueKind::Int { min, max } => node.value = scalars::int(node, *min, *max)?,
+            ValueKind::Mode => node.value = scalars::mode(node)?,
+            ValueKind::Number => node.value = scalars::number(node)?,
+            ValueKind::Duration => node.value = scalars::duration(node)?,
+            ValueKind::Micros => node.value = scalars::micros(node)?,
+            ValueKind::Size(form) => node.value = scalars::size(node, *form)?,
+            ValueKind::Cpus => node.value = scalars::cpus(node)?,
+            ValueKind::OneOf(words) => self.one_of(node, words, path)?,
+            ValueKind::List(item) => self.list(node, item, path)?,
+            ValueKind::Set(item) => {
+                self.list(node, item, path)?;
+                self.unique(node, path);
+            }
+            ValueKind::OneOrMore(item) if is_list => self.list(node, item, path)?,
+            ValueKind::OneOrMore(item) => {
+                scalars::text(node, "a string or a list")?;
+                self.node(node, item, path);
+                let one = std::mem::replace(node, Node::new(Value::Null, node.span));
+                node.value = Value::List(vec![one]);
+            }
+            ValueKind::Command | ValueKind::HealthTest if is_list => {
+                self.list(node, &TEXT, path)?
+            }
+            ValueKind::Command => node.value = scalars::command(node)?,
+            ValueKind::HealthTest => node.value = scalars::health_test(node)?,
+            ValueKind::Map(item) | ValueKind::Named(item) => {
+                for (key, entry) in expect_map(node)? {
+                    if matches!(kind, ValueKind::Named(_)) {
+                        self.name(key, entry.key, path);
+                    }
+                    self.node(&mut entry.node, item, &path.key(key));
                 }
             }
-            ValueKind::Bool => self.boolean(node, path),
-            ValueKind::Int { min, max } => self.int(node, *min, *max, path),
-            ValueKind::Mode => self.mode(node, path),
-            ValueKind::Number => self.number(node, path),
-            ValueKind::Duration => self.duration(node, path),
-            ValueKind::Micros => self.micros(node, path),
-            ValueKind::Size(form) => self.size(node, *form, path),
-            ValueKind::Cpus => self.cpus(node, path),
-            ValueKind::OneOf(words) => self.one_of(node, words, path),
-            ValueKind::List(item) => self.list(node, item, path),
-            ValueKind::Set(item) => self.set(node, item, path),
-            ValueKind::OneOrMore(item) => self.one_or_more(node, item, path),
-            ValueKind::Command => self.command(node, path),
-            ValueKind::HealthTest => self.health_test(node, path),
-            ValueKind::Map(item) => self.map(node, item, path),
-            ValueKind::Named(item) => self.named(node, item, path),
-            ValueKind::Pairs(bare) => self.pairs(node, *bare, path),
-            ValueKind::Hosts => self.hosts(node, path),
-            ValueKind::Object(shape) => self.object(node, shape, path),
-            ValueKind::Nullable(inner) => {
-                if node.value != Value::Null {
-                    self.node(node, inner, path);
-                }
-            }
-            ValueKind::Short { expand, long } => {
+            ValueKind::Pairs(bare) => self.pairs(node, *bare, path)?,
+            ValueKind::Hosts => self.hosts(node, path)?,
+            ValueKind::Object(shape) => self.object(node, shape, path)?,
+            ValueKind::Short(short, long) => {
                 let before = self.problems.len();
-                self.expand(node, *expand, path);
+                self.expand(node, *short, path)?;
                 let refused = self.problems.len() > before && node.value == Value::Null;
                 if !refused {
                     self.node(node, long, path);
                 }
             }
-            ValueKind::Ports => self.ports(node, path),
+            ValueKind::Ports => self.ports(node, path)?,
         }
+        Ok(())
     }
 
-    fn object(&mut self, node: &mut Node, shape: &'static Shape, path: &KeyPath<'_>) {
+    fn object(&mut self, node: &mut Node, shape: &Shape, path: &KeyPath<'_>) -> Outcome {
         let span = node.span;
-        let Some(map) = self.expect_map(node, path) else { return };
+        let map = expect_map(node)?;
         for key in shape.required {
             if !map.contains_key(*key) {
-                self.problems.push(
-                    Problem::error(span, path, format!("`{key}` is missing"))
-                        .missing(Missing::Value)
-                        .help(format!("add `{key}:`")),
-                );
+                self.error(span, path, format!("`{key}` is missing"))
+                    .missing(Missing::Value)
+                    .help(format!("add `{key}:`"));
             }
         }
         let mut unknown = false;
@@ -129,10 +182,13 @@ impl Canon<'_> {
                 None if key.starts_with("x-") && shape.extensions => {
                     self.stray_extension(key, entry, shape, path)
                 }
-                None if is_left_out(key, shape) => self.let_through(key, entry.key, path, shape),
+                None if is_left_out(key, shape) => {
+                    let message = format!("the key `{key}` has no effect here and is ignored");
+                    let help = did_you_mean(key, shape.names());
+                    self.warn(entry.key, path.key(key), message).maybe_help(help);
+                }
                 None => {
-                    self.unknown_key(key, entry.key, path, shape);
-                    self.as_it_was_meant(key, &mut entry.node, path, shape);
+                    self.unknown_key(key, entry, &path.key(key), shape);
                     unknown = true;
                 }
             }
@@ -143,96 +199,45 @@ impl Canon<'_> {
         if unknown {
             map.retain(|key, _| shape.field(key).is_some() || key.starts_with("x-"));
         }
+        Ok(())
     }
 
-    fn unknown_key(&mut self, key: &str, span: Span, path: &KeyPath<'_>, shape: &'static Shape) {
-        if self.problems.len() > MAX_PROBLEMS_WITH_HINTS {
-            let message = format!("unknown key `{key}`");
-            self.problems.push(Problem::error(span, path.key(key), message));
-            return;
+    fn unknown_key(&mut self, key: &str, entry: &mut MapEntry, path: &KeyPath<'_>, shape: &Shape) {
+        let has_hints = self.problems.len() <= MAX_PROBLEMS_WITH_HINTS;
+        let problem = self.error(entry.key, path, format!("unknown key `{key}`"));
+        if has_hints {
+            let mut allowed = Vec::from_iter(shape.names());
+            allowed.sort_unstable();
+            allowed.extend(shape.extensions.then_some("x-…"));
+            let help = did_you_mean(key, shape.names()).or_else(|| elsewhere(key, shape));
+            problem.allowed(allowed.join(", ")).maybe_help(help);
         }
-        let names = || shape.fields.iter().map(|f| f.name);
-        let help = did_you_mean(key, names()).or_else(|| elsewhere(key, shape));
-        let mut allowed: Vec<&str> = names().collect();
-        allowed.sort_unstable();
-        self.problems.push(
-            Problem::error(span, path.key(key), format!("unknown key `{key}`"))
-                .allowed(if shape.extensions {
-                    format!("{}, x-…", allowed.join(", "))
-                } else {
-                    allowed.join(", ")
-                })
-                .maybe_help(help),
-        );
-    }
-
-    /// Checks the value of a misspelt key as if the key were correct.
-    fn as_it_was_meant(
-        &mut self,
-        key: &str,
-        node: &mut Node,
-        path: &KeyPath<'_>,
-        shape: &'static Shape,
-    ) {
-        if self.problems.len() > MAX_PROBLEMS_WITH_HINTS {
-            return;
-        }
-        let meant = nearest(key, shape.fields.iter().map(|f| f.name));
-        if let Some(field) = meant.and_then(|name| shape.field(name)) {
-            self.node(node, field.kind, &path.key(key));
+        // The value of a misspelt key is checked as if the key were correct.
+        if self.problems.len() <= MAX_PROBLEMS_WITH_HINTS
+            && let Some(meant) = nearest(key, shape.names()).and_then(|name| shape.field(name))
+        {
+            self.node(&mut entry.node, meant.kind, path);
         }
     }
 
-    fn let_through(&mut self, key: &str, span: Span, path: &KeyPath<'_>, shape: &'static Shape) {
-        self.problems.push(
-            Problem::warning(
-                span,
-                path.key(key),
-                format!("the key `{key}` has no effect here and is ignored"),
-            )
-            .maybe_help(did_you_mean(key, shape.fields.iter().map(|f| f.name))),
-        );
-    }
-
-    fn map(&mut self, node: &mut Node, item: &'static ValueKind, path: &KeyPath<'_>) {
-        let Some(map) = self.expect_map(node, path) else { return };
-        for (key, entry) in map.iter_mut() {
-            self.node(&mut entry.node, item, &path.key(key));
+    fn name(&mut self, key: &str, span: Span, path: &KeyPath<'_>) {
+        let fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+        if key.is_empty() || !key.chars().all(fine) {
+            let help = "variables are filled in in values, not in keys";
+            self.error(span, path.key(key), format!("`{key}` is not a valid name"))
+                .allowed("letters, digits, `.`, `_` and `-`")
+                .maybe_help(key.contains('$').then(|| help.to_owned()));
         }
     }
 
-    /// Like [`Canon::map`], and the keys are names.
-    fn named(&mut self, node: &mut Node, item: &'static ValueKind, path: &KeyPath<'_>) {
-        let Some(map) = self.expect_map(node, path) else { return };
-        for (key, entry) in map.iter_mut() {
-            let fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-            if key.is_empty() || !key.chars().all(fine) {
-                let mut problem = Problem::error(
-                    entry.key,
-                    path.key(key),
-                    format!("`{key}` is not a valid name"),
-                )
-                .allowed("letters, digits, `.`, `_` and `-`");
-                if key.contains('$') {
-                    problem = problem.help("variables are filled in in values, not in keys");
-                }
-                self.problems.push(problem);
-            }
-            self.node(&mut entry.node, item, &path.key(key));
+    fn list(&mut self, node: &mut Node, item: &'static ValueKind, path: &KeyPath<'_>) -> Outcome {
+        let Value::List(items) = &mut node.value else {
+            return wrong_type(Expected::List, "a list");
+        };
+        for (index, one) in items.iter_mut().enumerate() {
+            self.node(one, item, &path.index(index));
         }
-    }
-
-    fn list(&mut self, node: &mut Node, item: &'static ValueKind, path: &KeyPath<'_>) {
-        if let Some(items) = self.expect_list(node, "a list", path) {
-            for (index, one) in items.iter_mut().enumerate() {
-                self.node(one, item, &path.index(index));
-            }
-        }
-    }
-
-    fn set(&mut self, node: &mut Node, item: &'static ValueKind, path: &KeyPath<'_>) {
-        self.list(node, item, path);
-        self.unique(node, path);
+        Ok(())
     }
 
     /// Warns of items given twice and drops the later ones.
@@ -254,63 +259,15 @@ impl Canon<'_> {
                 return true;
             };
             let what = item.scalar_text().map_or("this".to_owned(), |t| format!("`{t}`"));
-            self.problems.push(
-                Problem::warning(
-                    item.span,
-                    path.index(index - 1),
-                    format!("{what} is given twice"),
-                )
-                .related(first, "first here"),
-            );
+            self.warn(item.span, path.index(index - 1), format!("{what} is given twice"))
+                .related(first, "first here");
             false
         });
     }
 
-    fn one_or_more(&mut self, node: &mut Node, item: &'static ValueKind, path: &KeyPath<'_>) {
-        match &node.value {
-            Value::List(_) => self.list(node, item, path),
-            Value::Str(_) => {
-                self.node(node, item, path);
-                let one = std::mem::replace(node, Node::new(Value::Null, node.span));
-                node.value = Value::List(vec![one]);
-            }
-            Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Text, "a string or a list", path);
-            }
-        }
-    }
-
-    /// The entries, or a problem and null.
-    fn expect_map<'n>(&mut self, node: &'n mut Node, path: &KeyPath<'_>) -> Option<&'n mut Map> {
-        if !matches!(node.value, Value::Map(_)) {
-            self.wrong_type(node, Expected::Mapping, "a mapping (`key: value`)", path);
-            return None;
-        }
-        node.as_map_mut()
-    }
-
-    fn expect_list<'n>(
-        &mut self,
-        node: &'n mut Node,
-        allowed: &str,
-        path: &KeyPath<'_>,
-    ) -> Option<&'n mut Vec<Node>> {
-        if !matches!(node.value, Value::List(_)) {
-            self.wrong_type(node, Expected::List, allowed, path);
-            return None;
-        }
-        if let Value::List(items) = &mut node.value { Some(items) } else { None }
-    }
-
-    /// Reports that `node` is of the wrong type and makes it null.
-    fn wrong_type(
-        &mut self,
-        node: &mut Node,
-        expected: Expected,
-        allowed: &str,
-        path: &KeyPath<'_>,
-    ) {
-        let help = match (&node.value, expected) {
+    /// Reports a problem with `node` and makes it null.
+    fn reject(&mut self, node: &mut Node, invalid: Invalid, path: &KeyPath<'_>) {
+        let help = match (&node.value, invalid.expected) {
             (Value::Null, _) => {
                 Some("give it a value or remove the key; is the next line indented?".to_owned())
             }
@@ -335,45 +292,34 @@ impl Canon<'_> {
             (Value::Str(text), Expected::Mapping | Expected::Pairs) => text
                 .split_once(' ')
                 .map(|(key, rest)| format!("is a colon missing? Write `{key}: {}`", rest.trim())),
-            _ => None,
+            _ => invalid.help,
         };
-        self.bad(node, format!("this is {}", node.kind()), allowed, help, path);
-    }
-
-    /// Reports a problem with `node` and makes it null.
-    fn bad(
-        &mut self,
-        node: &mut Node,
-        message: String,
-        allowed: &str,
-        help: Option<String>,
-        path: &KeyPath<'_>,
-    ) {
-        let mut problem =
-            Problem::error(node.span, path, message).allowed(allowed).maybe_help(help);
-        problem.missing = (node.value == Value::Null).then_some(Missing::Value);
-        self.problems.push(problem);
+        let message = invalid.message.unwrap_or_else(|| format!("this is {}", node.kind()));
+        let problem = self.error(node.span, path, message).allowed(invalid.allowed);
+        problem.maybe_help(help).missing = (node.value == Value::Null).then_some(Missing::Value);
         node.value = Value::Null;
     }
+}
+
+fn expect_map(node: &mut Node) -> Outcome<&mut Map> {
+    node.as_map_mut().map_or_else(|| wrong_type(Expected::Mapping, "a mapping (`key: value`)"), Ok)
 }
 
 fn is_left_out(key: &str, shape: &Shape) -> bool {
     match shape.others {
         Others::Refused => false,
         Others::LeftOut => true,
-        Others::LeftOutUnlessMisspelt => {
-            did_you_mean(key, shape.fields.iter().map(|f| f.name)).is_none()
-        }
+        Others::LeftOutUnlessMisspelt => nearest(key, shape.names()).is_none(),
     }
 }
 
 /// Suggests the right location for a misplaced key.
 fn elsewhere(key: &str, shape: &Shape) -> Option<String> {
-    let inside = |outer: &str, shape: &'static Shape| {
-        shape.field(key).map(|_| format!("`{key}` belongs under `{outer}`"))
-    };
     if shape.name == service::SERVICE_SHAPE.name {
-        return inside("deploy", &crate::schema::deploy::DEPLOY).or_else(|| match key {
+        return match key {
+            _ if crate::schema::deploy::DEPLOY.field(key).is_some() => {
+                Some(format!("`{key}` belongs under `deploy`"))
+            }
             "constraints" | "preferences" | "max_replicas_per_node" => {
                 Some(format!("`{key}` belongs under `deploy.placement`"))
             }
@@ -382,7 +328,7 @@ fn elsewhere(key: &str, shape: &Shape) -> Option<String> {
             _ => top::FILE_SHAPE
                 .field(key)
                 .map(|_| format!("`{key}` belongs to the top of the file: less indent")),
-        });
+        };
     }
     service::SERVICE_SHAPE.field(key).map(|field: &Field| {
         if shape.name == top::FILE_SHAPE.name {

@@ -1,114 +1,93 @@
 //! Mappings that may be written as lists: labels, variables, hosts.
 
-use super::{Canon, Expected};
+use super::{Canon, Expected, Invalid, Outcome, scalars, wrong_type};
 use crate::path::KeyPath;
-use crate::problem::Problem;
-use crate::schema::Bare;
-use crate::yaml::{Map, MapEntry, Mark, Node, Text, Value};
+use crate::problem::Report;
+use crate::schema::{Bare, TEXT, WORD};
+use crate::yaml::{Map, MapEntry, Mark, Node, Value};
 
 impl Canon<'_> {
-    pub(super) fn pairs(&mut self, node: &mut Node, bare: Bare, path: &KeyPath<'_>) {
+    pub(super) fn pairs(&mut self, node: &mut Node, bare: Bare, path: &KeyPath<'_>) -> Outcome {
+        const ALLOWED: &str = "a mapping (`key: value`) or a list of `key=value`";
         match &mut node.value {
             Value::Map(map) => {
                 for (key, entry) in map.iter_mut() {
                     if key.is_empty() {
-                        let path = path.to_string();
-                        self.problems.push(Problem::error(entry.key, path, "a key is empty"));
+                        self.error(entry.key, path, "a key is empty");
                     }
-                    self.pair_value(&mut entry.node, bare, &path.key(key));
+                    if let Err(invalid) = self.pair_value(&mut entry.node, bare, &path.key(key)) {
+                        self.reject(&mut entry.node, invalid, &path.key(key));
+                    }
                 }
             }
             Value::List(items) => {
                 let mut map = Map::with_capacity(items.len());
-                for (index, item) in std::mem::take(items).into_iter().enumerate() {
-                    self.pair_item(item, bare, &mut map, &path.index(index));
+                for (index, item) in items.iter_mut().enumerate() {
+                    if let Err(invalid) = self.pair_item(item, bare, &mut map, &path.index(index)) {
+                        self.reject(item, invalid, &path.index(index));
+                    }
                 }
                 node.value = Value::Map(map);
             }
-            Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Str(_) => {
-                self.wrong_type(
-                    node,
-                    Expected::Pairs,
-                    "a mapping (`key: value`) or a list of `key=value`",
-                    path,
-                );
-            }
+            _ => return wrong_type(Expected::Pairs, ALLOWED),
         }
+        Ok(())
     }
 
-    fn pair_value(&mut self, node: &mut Node, bare: Bare, path: &KeyPath<'_>) {
-        if node.mark == Mark::Reset {
-            return;
+    fn pair_value(&mut self, node: &mut Node, bare: Bare, path: &KeyPath<'_>) -> Outcome {
+        let stays_null = node.value == Value::Null && bare == Bare::Null;
+        if node.mark == Mark::Reset || node.as_str().is_some() || stays_null {
+            return Ok(());
         }
-        match &node.value {
-            Value::Str(_) => {}
-            Value::Null if bare == Bare::Null => {}
-            Value::Float(number) if !number.is_finite() => {
-                let written = self.sources.text(node.span);
-                node.value = Value::Str(written.into());
+        let Some(mut text) = node.scalar_text() else {
+            return wrong_type(Expected::Text, "a string, number, boolean or nothing");
+        };
+        let written = self.sources.text(node.span);
+        let is_numeral = written.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c));
+        match node.as_float() {
+            Some(number) if !number.is_finite() => text = written.to_owned(),
+            Some(_) if is_numeral && written != text => {
+                let message = format!("`{written}` is a number in YAML and becomes `{text}`");
+                self.warn(node.span, path, message)
+                    .help(format!("to keep it, quote it: \"{written}\""));
             }
-            Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => {
-                if let Some(text) = node.scalar_text() {
-                    let written = self.sources.text(node.span);
-                    let is_number = matches!(node.value, Value::Int(_) | Value::Float(_))
-                        && written.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c));
-                    if is_number && written != text {
-                        let message =
-                            format!("`{written}` is a number in YAML and becomes `{text}`");
-                        self.problems.push(
-                            Problem::warning(node.span, path, message)
-                                .help(format!("to keep it, quote it: \"{written}\"")),
-                        );
-                    }
-                    node.value = Value::Str(text.into());
-                }
-            }
-            Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Text, "a string, number, boolean or nothing", path);
-            }
+            _ => {}
         }
+        node.value = Value::text(text);
+        Ok(())
     }
 
-    fn pair_item(&mut self, mut item: Node, bare: Bare, map: &mut Map, path: &KeyPath<'_>) {
-        if item.mark == Mark::Reset {
-            return;
+    fn pair_item(&mut self, item: &Node, bare: Bare, map: &mut Map, path: &KeyPath<'_>) -> Outcome {
+        let Node { span, mark, .. } = *item;
+        if mark == Mark::Reset {
+            return Ok(());
         }
         if let Value::Map(one) = &item.value {
             let help = one.first().map(|(key, entry)| {
                 let value = entry.node.scalar_text().unwrap_or_default();
                 format!("write `- {key}={value}`, or leave out the `-` of every entry")
             });
-            self.bad(&mut item, "this is a mapping in a list".into(), "`key=value`", help, path);
-            return;
+            return Err(Invalid::new("this is a mapping in a list", "`key=value`").help(help));
         }
-        let (span, mark) = (item.span, item.mark);
-        if !matches!(item.value, Value::Str(_)) {
-            self.wrong_type(&mut item, Expected::Text, "a string `key=value`", path);
-            return;
-        }
-        let Value::Str(text) = item.value else { return };
+        let text = scalars::text(item, "a string `key=value`")?;
         let (key, value) = match text.split_once('=') {
-            Some((key, value)) => (key, Value::Str(value.into())),
-            None if bare == Bare::Null => (text.as_str(), Value::Null),
-            None => (text.as_str(), Value::Str(Text::default())),
+            Some((key, value)) => (key, Value::text(value)),
+            None if bare == Bare::Null => (text, Value::Null),
+            None => (text, Value::text("")),
         };
+        let node = Node { value, span, mark };
         if key.is_empty() {
             // The remainder of `- ${LABEL}` when the variable is empty.
             let message = format!("`{text}` has no name and is left out");
-            self.problems.push(Problem::warning(span, path, message).allowed("`key=value`"));
-            return;
-        };
-        let node = Node { value, span, mark };
-        if let Some(earlier) = map.get(key).map(|e| e.key) {
-            self.problems.push(
-                Problem::warning(span, path, format!("`{key}` is given twice; this one counts"))
-                    .related(earlier, "first here"),
-            );
+            self.warn(span, path, message).allowed("`key=value`");
+        } else if let Some(earlier) = map.insert(key.into(), MapEntry { key: span, node }) {
+            let message = format!("`{key}` is given twice; this one counts");
+            self.warn(span, path, message).related(earlier.key, "first here");
         }
-        map.insert(key.into(), MapEntry { key: span, node });
+        Ok(())
     }
 
-    pub(super) fn hosts(&mut self, node: &mut Node, path: &KeyPath<'_>) {
+    pub(super) fn hosts(&mut self, node: &mut Node, path: &KeyPath<'_>) -> Outcome {
         const ALLOWED: &str = "a mapping `name: address` or a list of `name:address`";
         let mut hosts = Vec::new();
         match &mut node.value {
@@ -119,12 +98,12 @@ impl Canon<'_> {
                         Value::Null => {}
                         Value::List(addresses) => {
                             for (index, address) in addresses.iter_mut().enumerate() {
-                                self.text(address, &path.index(index));
+                                self.form(address, &TEXT, &path.index(index));
                                 hosts.extend(host(name, address));
                             }
                         }
                         _ => {
-                            self.word(&mut entry.node, &path);
+                            self.form(&mut entry.node, &WORD, &path);
                             hosts.extend(host(name, &entry.node));
                         }
                     }
@@ -134,32 +113,20 @@ impl Canon<'_> {
             Value::List(items) => {
                 for (index, item) in items.iter_mut().enumerate() {
                     let path = path.index(index);
-                    self.text(item, &path);
+                    self.form(item, &TEXT, &path);
                     let Value::Str(text) = &item.value else { continue };
-                    match text.split_once(['=', ':']) {
-                        Some((name, address)) => {
-                            let address = Node::text(address, item.span);
-                            hosts.extend(host(name, &address));
-                        }
-                        None => {
-                            let message = format!("`{text}` has no address");
-                            self.bad(
-                                item,
-                                message,
-                                "`name:address` or `name=address`",
-                                None,
-                                &path,
-                            );
-                        }
+                    if let Some((name, address)) = text.split_once(['=', ':']) {
+                        hosts.extend(host(name, &Node::text(address, item.span)));
+                    } else {
+                        self.error(item.span, path, format!("`{text}` has no address"))
+                            .allowed("`name:address` or `name=address`");
                     }
                 }
             }
-            Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Str(_) => {
-                self.wrong_type(node, Expected::Other, ALLOWED, path);
-                return;
-            }
+            _ => return wrong_type(Expected::Other, ALLOWED),
         }
         node.value = Value::List(hosts);
+        Ok(())
     }
 }
 

@@ -1,311 +1,175 @@
 //! Scalar values: strings, numbers, durations, sizes, commands.
 
-use super::{Canon, Expected};
+use super::{Canon, Expected, Invalid, Outcome, wrong_type};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
-use crate::problem::Problem;
+use crate::problem::Report;
 use crate::quantity::{cpus, duration, size, words};
 use crate::schema::SizeForm;
-use crate::yaml::{Node, Value, scalar};
+use crate::yaml::{Node, Text, Value, scalar};
+
+pub(super) fn text<'n>(node: &'n Node, allowed: &str) -> Outcome<&'n str> {
+    node.as_str().map_or_else(|| wrong_type(Expected::Text, allowed), Ok)
+}
+
+/// A string, or a number as one.
+pub(super) fn word(node: &Node, expected: Expected, allowed: &str) -> Outcome<Text> {
+    match &node.value {
+        Value::Str(text) => Ok(text.clone()),
+        Value::Int(_) | Value::Float(_) => Ok(node.scalar_text().unwrap_or_default().into()),
+        _ => wrong_type(expected, allowed),
+    }
+}
+
+pub(super) fn boolean(node: &Node) -> Outcome<bool> {
+    match &node.value {
+        Value::Bool(value) => Ok(*value),
+        Value::Str(text) => scalar::truth(text).ok_or_else(|| {
+            let help = did_you_mean(text, ["true", "false", "yes", "no"]);
+            Invalid::new(format!("`{text}` is not a boolean"), "true or false").help(help)
+        }),
+        _ => wrong_type(Expected::Other, "true or false"),
+    }
+}
+
+pub(super) fn int(node: &Node, min: i64, max: i64) -> Outcome<Value> {
+    let number = integer(node).or_else(|| node.as_str()?.parse().ok());
+    if let Some(number) = number.filter(|number| (min..=max).contains(number)) {
+        return Ok(Value::Int(number));
+    }
+    let allowed = bounds(min, max);
+    let text = word(node, Expected::Other, &allowed)?;
+    let digits = text.strip_prefix('-').unwrap_or(&text);
+    if number.is_some() || !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) {
+        return Err(Invalid::new(format!("{text} is out of range"), &allowed));
+    }
+    Err(Invalid::new(format!("`{text}` is not a whole number"), &allowed))
+}
+
+fn integer(node: &Node) -> Option<i64> {
+    node.as_int().or_else(|| whole(node.as_float()?))
+}
+
+/// Octal in a string: `"0440"` and a variable holding `0440` mean what `0440` means.
+pub(super) fn mode(node: &Node) -> Outcome<Value> {
+    const ALLOWED: &str = "permission bits such as 0440";
+    let octal = node.as_str().map(|text| {
+        i64::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8)
+            .map_err(|_| Invalid::new(format!("`{text}` is not an octal number"), ALLOWED))
+    });
+    match octal.transpose()?.or(integer(node)) {
+        // `mode: 444` is read as decimal 444 by YAML: 0674. Not an error by itself.
+        Some(mode @ 0..=0o7777) => Ok(Value::Int(mode)),
+        Some(mode) => Err(Invalid::new(format!("{mode} is not a valid file mode"), ALLOWED)),
+        None => wrong_type(Expected::Other, ALLOWED),
+    }
+}
+
+pub(super) fn number(node: &Node) -> Outcome<Value> {
+    match node.as_str() {
+        Some(text) => match text.parse::<f64>().ok().filter(|number| number.is_finite()) {
+            Some(number) => Ok(whole(number).map_or(Value::Float(number), Value::Int)),
+            None => Err(Invalid::new(format!("`{text}` is not a number"), "a number")),
+        },
+        None if node.as_float().is_some_and(f64::is_finite) => Ok(node.value.clone()),
+        None => wrong_type(Expected::Other, "a number"),
+    }
+}
+
+pub(super) fn duration(node: &Node) -> Outcome<Value> {
+    const ALLOWED: &str = "a duration such as 10s, 1m30s, 500ms (units h, m, s, ms, us)";
+    match &node.value {
+        Value::Str(text) => match nanos(text, ALLOWED)? {
+            ..0 => Err(Invalid::new(format!("`{text}` is negative"), ALLOWED)),
+            nanos => Ok(Value::text(duration::text(nanos))),
+        },
+        Value::Int(number) => Err(Invalid::new(format!("{number} has no unit"), ALLOWED)
+            .help(format!("write `{number}s` for seconds"))),
+        _ => wrong_type(Expected::Other, ALLOWED),
+    }
+}
+
+pub(super) fn micros(node: &mut Node) -> Outcome<Value> {
+    const ALLOWED: &str = "a number of microseconds, or a duration such as 50ms";
+    if let Value::Str(text) = &node.value {
+        let micros = text.parse().or_else(|_| nanos(text, ALLOWED).map(|nanos| nanos / 1_000))?;
+        node.value = Value::Int(micros);
+    }
+    int(node, -1, i64::MAX)
+}
+
+fn nanos(text: &str, allowed: &str) -> Outcome<i64> {
+    duration::parse(text).map_err(|error| {
+        Invalid::new(format!("`{text}` is not a duration: {error}"), allowed).help(error.help())
+    })
+}
+
+pub(super) fn size(node: &Node, form: SizeForm) -> Outcome<Value> {
+    if form == SizeForm::TextOnly && node.as_float().is_some() {
+        let help = node.as_int().map(|n| format!("quote it, or give a unit: \"{n}\", {n}M"));
+        return Err(Invalid::new("this is a number", size::ALLOWED).help(help));
+    }
+    let text = word(node, Expected::Other, size::ALLOWED)?;
+    match (size::parse(&text), form) {
+        (_, SizeForm::OrUnlimited) if text == "-1" => Ok(Value::Str(text)),
+        (Ok(_), SizeForm::AsGiven) => Ok(Value::Str(text)),
+        (Ok(bytes), SizeForm::Number) => Ok(Value::Int(bytes)),
+        (Ok(bytes), _) => Ok(Value::text(bytes.to_string())),
+        (Err(error), _) => {
+            let message = format!("`{text}` is not a size: {error}");
+            Err(Invalid::new(message, size::ALLOWED).help(error.help(&text)))
+        }
+    }
+}
+
+pub(super) fn cpus(node: &Node) -> Outcome<Value> {
+    const ALLOWED: &str = "a number of CPUs such as 0.5";
+    let text = word(node, Expected::Other, ALLOWED)?;
+    match cpus::parse(&text) {
+        Err(error) if !text.is_empty() => {
+            Err(Invalid::new(format!("`{text}` is not a number of CPUs: {error}"), ALLOWED))
+        }
+        _ => Ok(Value::Str(text)),
+    }
+}
+
+pub(super) fn command(node: &Node) -> Outcome<Value> {
+    let line = text(node, "a string (a command line) or a list of words")?;
+    let words = words::split(line).map_err(|error| {
+        Invalid::new(format!("invalid command line: {error}"), "a command line, or a list of words")
+            .help("give a list to be exact: [\"sh\", \"-c\", \"…\"]".to_owned())
+    })?;
+    Ok(Value::List(words.into_iter().map(|word| Node::text(word, node.span)).collect()))
+}
+
+pub(super) fn health_test(node: &Node) -> Outcome<Value> {
+    let line = text(node, "a string (a shell command) or a list of words")?;
+    Ok(Value::List(["CMD-SHELL", line].map(|word| Node::text(word, node.span)).into()))
+}
 
 impl Canon<'_> {
-    pub(super) fn text(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        if !matches!(node.value, Value::Str(_)) {
-            self.wrong_type(node, Expected::Text, "a string", path);
-        }
-    }
-
-    pub(super) fn word(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        match node.value {
-            Value::Str(_) => {}
-            Value::Int(_) | Value::Float(_) => {
-                if let Some(text) = node.scalar_text() {
-                    node.value = Value::Str(text.into());
-                }
-            }
-            Value::Null | Value::Bool(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Text, "a string or a number", path);
-            }
-        }
-    }
-
-    pub(super) fn boolean(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        match &node.value {
-            Value::Bool(_) => {}
-            Value::Str(text) => match scalar::truth(text) {
-                Some(value) => node.value = Value::Bool(value),
-                None => {
-                    let help = did_you_mean(text, ["true", "false", "yes", "no"]);
-                    self.bad(
-                        node,
-                        format!("`{text}` is not a boolean"),
-                        "true or false",
-                        help,
-                        path,
-                    );
-                }
-            },
-            Value::Null | Value::Int(_) | Value::Float(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Other, "true or false", path);
-            }
-        }
-    }
-
-    pub(super) fn int(&mut self, node: &mut Node, min: i64, max: i64, path: &KeyPath<'_>) {
-        let allowed = bounds(min, max);
-        let number = match &node.value {
-            Value::Int(number) => Some(*number),
-            Value::Float(number) => whole(*number),
-            Value::Str(text) => text.parse().ok(),
-            Value::Null | Value::Bool(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Other, &allowed, path);
-                return;
-            }
-        };
-        match number {
-            Some(number) if (min..=max).contains(&number) => node.value = Value::Int(number),
-            _ => {
-                let text = node.scalar_text().unwrap_or_default();
-                let digits = text.strip_prefix('-').unwrap_or(&text);
-                let is_number = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
-                let message = if number.is_some() || is_number {
-                    format!("{text} is out of range")
-                } else {
-                    format!("`{text}` is not a whole number")
-                };
-                self.bad(node, message, &allowed, None, path);
-            }
-        }
-    }
-
-    /// Octal in a string: `"0440"` and a variable holding `0440` mean what `0440` means.
-    pub(super) fn mode(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        const ALLOWED: &str = "permission bits such as 0440";
-        if let Value::Str(text) = &node.value {
-            let digits = text.strip_prefix("0o").unwrap_or(text);
-            match i64::from_str_radix(digits, 8) {
-                Ok(mode) => node.value = Value::Int(mode),
-                Err(_) => {
-                    let message = format!("`{text}` is not an octal number");
-                    self.bad(node, message, ALLOWED, None, path);
-                    return;
-                }
-            }
-        }
-        if let Value::Float(number) = node.value
-            && let Some(number) = whole(number)
-        {
-            node.value = Value::Int(number);
-        }
-        match node.value {
-            Value::Int(mode) if (0..=0o7777).contains(&mode) => {}
-            Value::Int(mode) => {
-                // `mode: 444` is read as decimal 444 by YAML: 0674. Not an error by itself.
-                let message = format!("{mode} is not a valid file mode");
-                self.bad(node, message, ALLOWED, None, path);
-            }
-            _ => self.wrong_type(node, Expected::Other, ALLOWED, path),
-        }
-    }
-
-    pub(super) fn number(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        match &node.value {
-            Value::Int(_) => {}
-            Value::Float(number) if number.is_finite() => {}
-            Value::Str(text) => match text.parse::<f64>() {
-                Ok(number) if number.is_finite() && !text.contains(['n', 'N', 'i', 'I']) => {
-                    node.value = whole(number).map_or(Value::Float(number), Value::Int);
-                }
-                _ => {
-                    let message = format!("`{text}` is not a number");
-                    self.bad(node, message, "a number", None, path);
-                }
-            },
-            Value::Null | Value::Bool(_) | Value::Float(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Other, "a number", path)
-            }
-        }
-    }
-
-    pub(super) fn duration(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        const ALLOWED: &str = "a duration such as 10s, 1m30s, 500ms (units h, m, s, ms, us)";
-        let text = match &node.value {
-            Value::Str(text) => text,
-            Value::Int(number) => {
-                let help = Some(format!("write `{number}s` for seconds"));
-                let message = format!("{number} has no unit");
-                self.bad(node, message, ALLOWED, help, path);
-                return;
-            }
-            Value::Null | Value::Bool(_) | Value::Float(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Other, ALLOWED, path);
-                return;
-            }
-        };
-        match duration::parse(text) {
-            Ok(nanos) if nanos >= 0 => node.value = Value::Str(duration::text(nanos).into()),
-            Ok(_) => {
-                let message = format!("`{text}` is negative");
-                self.bad(node, message, ALLOWED, None, path);
-            }
-            Err(error) => {
-                let message = format!("`{text}` is not a duration: {error}");
-                self.bad(node, message, ALLOWED, error.help(), path);
-            }
-        }
-    }
-
-    pub(super) fn micros(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        const ALLOWED: &str = "a number of microseconds, or a duration such as 50ms";
-        if let Value::Str(text) = &node.value {
-            let micros = match text.parse::<i64>() {
-                Ok(micros) => Ok(micros),
-                Err(_) => duration::parse(text).map(|nanos| nanos / 1_000),
-            };
-            match micros {
-                Ok(micros) => node.value = Value::Int(micros),
-                Err(error) => {
-                    let message = format!("`{text}` is not a duration: {error}");
-                    self.bad(node, message, ALLOWED, error.help(), path);
-                    return;
-                }
-            }
-        }
-        self.int(node, -1, i64::MAX, path);
-    }
-
-    pub(super) fn size(&mut self, node: &mut Node, form: SizeForm, path: &KeyPath<'_>) {
-        let text = match &node.value {
-            Value::Str(text) => text.clone(),
-            Value::Int(_) | Value::Float(_) if form != SizeForm::TextOnly => {
-                node.scalar_text().unwrap_or_default().into()
-            }
-            Value::Int(number) => {
-                let help = Some(format!("quote it, or give a unit: \"{number}\", {number}M"));
-                self.bad(node, "this is a number".to_owned(), size::ALLOWED, help, path);
-                return;
-            }
-            Value::Null | Value::Bool(_) | Value::Float(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Other, size::ALLOWED, path);
-                return;
-            }
-        };
-        if form == SizeForm::OrUnlimited && text == "-1" {
-            node.value = Value::Str(text);
-            return;
-        }
-        match size::parse(&text) {
-            Ok(bytes) => {
-                node.value = match form {
-                    SizeForm::Number => Value::Int(bytes),
-                    SizeForm::AsGiven => Value::Str(text),
-                    SizeForm::TextOnly | SizeForm::Digits | SizeForm::OrUnlimited => {
-                        Value::Str(bytes.to_string().into())
-                    }
-                };
-            }
-            Err(error) => {
-                let message = format!("`{text}` is not a size: {error}");
-                self.bad(node, message, size::ALLOWED, error.help(&text), path);
-            }
-        }
-    }
-
-    pub(super) fn cpus(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        const ALLOWED: &str = "a number of CPUs such as 0.5";
-        let text = match &node.value {
-            Value::Str(text) => text.clone(),
-            Value::Int(_) | Value::Float(_) => node.scalar_text().unwrap_or_default().into(),
-            Value::Null | Value::Bool(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, Expected::Other, ALLOWED, path);
-                return;
-            }
-        };
-        if !text.is_empty()
-            && let Err(error) = cpus::parse(&text)
-        {
-            let message = format!("`{text}` is not a number of CPUs: {error}");
-            self.bad(node, message, ALLOWED, None, path);
-            return;
-        }
-        node.value = Value::Str(text);
-    }
-
     pub(super) fn one_of(
         &mut self,
         node: &mut Node,
-        words: &'static [&'static str],
+        words: &[&str],
         path: &KeyPath<'_>,
-    ) {
-        self.text(node, path);
-        let Value::Str(text) = &node.value else { return };
-        if text.is_empty() || words.contains(&text.as_str()) {
-            return;
+    ) -> Outcome {
+        let text = text(node, "a string")?;
+        if text.is_empty() || words.contains(&text) {
+            return Ok(());
         }
-        let lower = text.to_ascii_lowercase();
-        if words.contains(&lower.as_str()) {
-            node.value = Value::Str(lower.into());
-            return;
-        }
+        let mut meant = text.to_ascii_lowercase();
         // The name that `restart` uses for it.
-        if words.contains(&"any") && matches!(text.as_str(), "always" | "unless-stopped") {
-            self.problems.push(
-                Problem::warning(node.span, path, format!("`{text}` is called `any` here"))
-                    .allowed(words.join(", ")),
-            );
-            node.value = Value::Str("any".into());
-            return;
+        if words.contains(&"any") && matches!(text, "always" | "unless-stopped") {
+            let message = format!("`{text}` is called `any` here");
+            self.warn(node.span, path, message).allowed(words.join(", "));
+            meant = "any".to_owned();
+        } else if !words.contains(&meant.as_str()) {
+            let invalid = Invalid::new(format!("unknown value `{text}`"), &words.join(", "));
+            return Err(invalid.help(did_you_mean(text, words.iter().copied())));
         }
-        let help = did_you_mean(text, words.iter().copied());
-        self.bad(node, format!("unknown value `{text}`"), &words.join(", "), help, path);
-    }
-
-    pub(super) fn command(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        match &node.value {
-            Value::Null => {}
-            Value::Str(line) => match words::split(line) {
-                Ok(words) => {
-                    let span = node.span;
-                    node.value =
-                        Value::List(words.into_iter().map(|w| Node::text(w, span)).collect());
-                }
-                Err(error) => self.bad(
-                    node,
-                    format!("invalid command line: {error}"),
-                    "a command line, or a list of words",
-                    Some("give a list to be exact: [\"sh\", \"-c\", \"…\"]".to_owned()),
-                    path,
-                ),
-            },
-            Value::List(_) => self.list(node, &crate::schema::TEXT, path),
-            Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Map(_) => {
-                self.wrong_type(
-                    node,
-                    Expected::Text,
-                    "a string (a command line) or a list of words",
-                    path,
-                );
-            }
-        }
-    }
-
-    pub(super) fn health_test(&mut self, node: &mut Node, path: &KeyPath<'_>) {
-        match &node.value {
-            Value::Str(line) => {
-                let span = node.span;
-                let words = [Node::text("CMD-SHELL", span), Node::text(line.clone(), span)];
-                node.value = Value::List(words.into());
-            }
-            Value::List(_) => self.list(node, &crate::schema::TEXT, path),
-            Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Map(_) => {
-                self.wrong_type(
-                    node,
-                    Expected::Text,
-                    "a string (a shell command) or a list of words",
-                    path,
-                );
-            }
-        }
+        node.value = Value::text(meant);
+        Ok(())
     }
 }
 

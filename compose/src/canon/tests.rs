@@ -10,7 +10,7 @@ fn form(service: &str) -> (serde_json::Value, Vec<String>) {
     let id = sources.add("f.yml", text.as_str());
     let mut problems = Vec::new();
     let mut tree = parse(&text, id, &mut problems).expect("a tree");
-    Canon::new(&sources, &mut problems).node(&mut tree, &top::FILE, &KeyPath::ROOT);
+    Canon::new(&sources, &mut problems).node(&mut tree, &top::FILE, &KeyPath::Root);
     (tree.to_json()["services"]["a"].take(), Problems::new(problems, sources).lines())
 }
 

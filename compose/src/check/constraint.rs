@@ -17,49 +17,33 @@ const ALLOWED: &str = "node.id, node.hostname, node.role, node.ip, node.platform
 
 /// Checks one constraint.
 pub(super) fn check(text: &str) -> Result<(), ConstraintError> {
-    let (at, operator) = match (text.find("=="), text.find("!=")) {
-        (Some(a), Some(b)) if b < a => (b, "!="),
-        (Some(a), _) => (a, "=="),
-        (None, Some(b)) => (b, "!="),
-        (None, None) => {
-            return Err(ConstraintError {
-                message: format!("`{text}` has no comparison operator"),
-                allowed: Some("`FIELD == VALUE` or `FIELD != VALUE`".to_owned()),
-                help: text.contains('=').then(|| {
-                    let (field, value) = text.split_once('=').unwrap_or((text, ""));
-                    let field = field.trim_end_matches(['~', '<', '>', ' ']);
-                    format!("write `{field} == {}`", value.trim())
-                }),
-            });
-        }
+    let refuse = |message, allowed: Option<&str>, help| {
+        Err(ConstraintError { message, allowed: allowed.map(str::to_owned), help })
     };
-    let (field, value) = (text[..at].trim(), text[at + operator.len()..].trim());
-    if !is_property(field) && !FIELDS.contains(&field.to_ascii_lowercase().as_str()) {
-        return Err(ConstraintError {
-            message: format!("`{field}` is not a property of nodes"),
-            allowed: Some(ALLOWED.to_owned()),
-            help: did_you_mean(field, FIELDS)
-                .or_else(|| {
-                    field.strip_prefix("node.label.").map(|n| format!("write `node.labels.{n}`"))
-                })
-                .or_else(|| {
-                    (!field.contains('.')).then(|| format!("a label? Write `node.labels.{field}`"))
-                }),
+    let Some(at) = ["==", "!="].into_iter().filter_map(|operator| text.find(operator)).min() else {
+        let help = text.split_once('=').map(|(field, value)| {
+            format!("write `{} == {}`", field.trim_end_matches(['~', '<', '>', ' ']), value.trim())
         });
+        let allowed = "`FIELD == VALUE` or `FIELD != VALUE`";
+        return refuse(format!("`{text}` has no comparison operator"), Some(allowed), help);
+    };
+    let (field, value) = (text[..at].trim(), text[at + 2..].trim());
+    if !is_property(field) && !FIELDS.contains(&field.to_ascii_lowercase().as_str()) {
+        let help =
+            did_you_mean(field, FIELDS).or_else(|| match field.strip_prefix("node.label.") {
+                Some(name) => Some(format!("write `node.labels.{name}`")),
+                None => {
+                    (!field.contains('.')).then(|| format!("a label? Write `node.labels.{field}`"))
+                }
+            });
+        return refuse(format!("`{field}` is not a property of nodes"), Some(ALLOWED), help);
     }
     if value.is_empty() {
-        return Err(ConstraintError {
-            message: format!("`{text}` has no value to compare with"),
-            allowed: None,
-            help: None,
-        });
+        return refuse(format!("`{text}` has no value to compare with"), None, None);
     }
     if field.eq_ignore_ascii_case("node.role") && !matches!(value, "manager" | "worker") {
-        return Err(ConstraintError {
-            message: format!("no node has the role `{value}`"),
-            allowed: Some("manager, worker".to_owned()),
-            help: did_you_mean(value, ["manager", "worker"]),
-        });
+        let help = did_you_mean(value, ["manager", "worker"]);
+        return refuse(format!("no node has the role `{value}`"), Some("manager, worker"), help);
     }
     Ok(())
 }

@@ -2,11 +2,12 @@
 
 use super::{Check, constraint, items};
 use crate::path::KeyPath;
+use crate::problem::Report;
 use crate::quantity::{cpus, size};
 use crate::yaml::Node;
 
 /// The engine's minimum container memory, in bytes.
-const MIN_MEMORY: i64 = 6 * 1024 * 1024;
+pub(super) const MIN_MEMORY: i64 = 6 * 1024 * 1024;
 const MIN_MEMORY_OF_SWARM: i64 = 4 * 1024 * 1024;
 
 /// The fewest CPUs that Docker accepts, in billionths.
@@ -18,9 +19,9 @@ impl Check<'_> {
             && let Some(replicas) = service.get("deploy").and_then(|d| d.get("replicas"))
             && scale.value != replicas.value
         {
-            let message = "`scale` and `deploy.replicas` differ".to_owned();
-            self.error(scale.span, &path.key("scale"), message).related =
-                Some((replicas.span, "the other number".to_owned()));
+            let message = "`scale` and `deploy.replicas` differ";
+            self.error(scale.span, path.key("scale"), message)
+                .related(replicas.span, "the other number");
         }
         let Some(deploy) = service.get("deploy") else { return };
         let path = path.key("deploy");
@@ -30,9 +31,9 @@ impl Check<'_> {
         {
             let message = format!("`replicas` cannot be used with the mode {mode}");
             let place = deploy.get("mode").map_or(replicas.span, |mode| mode.span);
-            let problem = self.error(replicas.span, &path.key("replicas"), message);
-            problem.help = Some("global means one task on every node that fits".to_owned());
-            problem.related = Some((place, "the mode".to_owned()));
+            self.error(replicas.span, path.key("replicas"), message)
+                .help("global means one task on every node that fits")
+                .related(place, "the mode");
         }
         for key in ["update_config", "rollback_config"] {
             let Some(config) = deploy.get(key) else { continue };
@@ -42,14 +43,13 @@ impl Check<'_> {
             {
                 let text = ratio.scalar_text().unwrap_or_default();
                 let message = format!("{text} is not a ratio");
-                self.refusal(ratio.span, &path.key("max_failure_ratio"), message).allowed =
-                    Some("a number from 0 to 1".to_owned());
+                self.refusal(ratio.span, path.key("max_failure_ratio"), message)
+                    .allowed("a number from 0 to 1");
             }
             if key == "rollback_config" && config.str("failure_action") == Some("rollback") {
                 let span = config.get("failure_action").map_or(config.span, |n| n.span);
-                let message = "a failed rollback cannot be rolled back; it pauses".to_owned();
-                self.warn(span, &path.key("failure_action"), message).allowed =
-                    Some("pause, continue".to_owned());
+                let message = "a failed rollback cannot be rolled back; it pauses";
+                self.warn(span, path.key("failure_action"), message).allowed("pause, continue");
             }
         }
         if let Some(placement) = deploy.get("placement") {
@@ -65,7 +65,7 @@ impl Check<'_> {
         for (index, node) in items(placement, "constraints") {
             let Some(text) = node.as_str() else { continue };
             if let Err(error) = constraint::check(text) {
-                let problem = self.refusal(node.span, &key.index(index), error.message);
+                let problem = self.refusal(node.span, key.index(index), error.message);
                 problem.allowed = error.allowed;
                 problem.help = error.help;
             }
@@ -75,13 +75,10 @@ impl Check<'_> {
             let Some(spread) = node.get("spread") else { continue };
             let text = spread.as_str().unwrap_or("");
             if !constraint::is_property(text) {
-                let path = key.index(index);
-                self.warn(
-                    spread.span,
-                    &path.key("spread"),
-                    format!("nothing is spread over `{text}`: it is not a label of nodes"),
-                )
-                .allowed = Some("node.labels.NAME, engine.labels.NAME".to_owned());
+                let message =
+                    format!("nothing is spread over `{text}`: it is not a label of nodes");
+                self.warn(spread.span, key.index(index).key("spread"), message)
+                    .allowed("node.labels.NAME, engine.labels.NAME");
             }
         }
     }
@@ -95,19 +92,14 @@ impl Check<'_> {
             Some((number?, node))
         };
         for key in ["cpus", "memory"] {
-            if let (Some((limit, _)), Some((reserved, node))) =
+            if let (Some((limit, limit_node)), Some((reserved, node))) =
                 (value("limits", key), value("reservations", key))
                 && limit > 0
                 && reserved > limit
             {
-                let reservations = path.key("reservations");
-                let limit = resources.get("limits").and_then(|limits| limits.get(key));
-                self.refusal(
-                    node.span,
-                    &reservations.key(key),
-                    format!("more {key} is reserved than the limit allows"),
-                )
-                .related = limit.map(|limit| (limit.span, "the limit".to_owned()));
+                let message = format!("more {key} is reserved than the limit allows");
+                self.refusal(node.span, path.key("reservations").key(key), message)
+                    .related(limit_node.span, "the limit");
             }
         }
         for part in ["limits", "reservations"] {
@@ -115,23 +107,16 @@ impl Check<'_> {
             if let Some((memory, node)) = value(part, "memory") {
                 let key = path.key("memory");
                 if memory > 0 && memory < MIN_MEMORY_OF_SWARM {
-                    self.refusal(node.span, &key, format!("{memory} bytes are too few")).allowed =
-                        Some("4 MiB and more".to_owned());
+                    self.refusal(node.span, key, format!("{memory} bytes are too few"))
+                        .allowed("4 MiB and more");
                 } else if part == "limits" && memory > 0 && memory < MIN_MEMORY {
                     let message = format!("{memory} bytes are too few for a container to start");
-                    self.warn(node.span, &key, message).allowed = Some("6 MiB and more".to_owned());
+                    self.warn(node.span, key, message).allowed("6 MiB and more");
                 }
             }
-            if let Some((cpus, node)) = value(part, "cpus")
-                && cpus > 0
-                && cpus < MIN_CPUS
-            {
-                self.refusal(
-                    node.span,
-                    &path.key("cpus"),
-                    "too small a part of a CPU".to_owned(),
-                )
-                .allowed = Some("0.001 and more".to_owned());
+            if let Some((1..MIN_CPUS, node)) = value(part, "cpus") {
+                self.refusal(node.span, path.key("cpus"), "too small a part of a CPU")
+                    .allowed("0.001 and more");
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Check;
 use crate::path::KeyPath;
-use crate::problem::Missing;
+use crate::problem::{Missing, Report};
 use crate::spec::is_external;
 
 impl Check<'_> {
@@ -13,20 +13,13 @@ impl Check<'_> {
             let thing = &entry.node;
             let Some(map) = thing.as_map() else { continue };
             if is_external(thing) {
-                self.external(
-                    thing,
-                    &["file", "environment", "content", "driver", "labels", "x-certificate"],
-                    &path,
-                );
+                self.external(thing, &[&SOURCES[..], &["labels", "x-certificate"]].concat(), &path);
                 continue;
             }
-            let given: Vec<&str> = SOURCES
-                .into_iter()
-                .filter(|s| match map.get(*s) {
-                    Some(entry) => *s == "content" || !entry.node.is_empty(),
-                    None => false,
-                })
-                .collect();
+            let is_given = |key: &&str| {
+                map.get(*key).is_some_and(|it| *key == "content" || !it.node.is_empty())
+            };
+            let given = Vec::from_iter(SOURCES.into_iter().filter(is_given));
             let singular = section.trim_end_matches('s');
             match given.as_slice() {
                 [] => {
@@ -35,15 +28,13 @@ impl Check<'_> {
                         _ => "`file`, `environment`, `driver` or `external: true`",
                     };
                     let message = format!("the {singular} has no content");
-                    let problem = self.error(entry.key, &path, message);
-                    problem.missing = Some(Missing::Value);
-                    problem.allowed = Some(allowed.to_owned());
+                    self.error(entry.key, path, message).missing(Missing::Value).allowed(allowed);
                 }
                 [_] => {}
                 [first, second, ..] => {
                     let span = map.get(*second).map_or(entry.key, |e| e.key);
                     let message = format!("`{first}` and `{second}` are both given");
-                    self.error(span, &path, message).help = Some("keep one".to_owned());
+                    self.error(span, path, message).help("keep one");
                 }
             }
         }

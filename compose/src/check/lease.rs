@@ -2,6 +2,7 @@
 
 use super::Check;
 use crate::path::KeyPath;
+use crate::problem::Report;
 use crate::spec::lease::{KEY, value};
 use crate::yaml::Node;
 
@@ -9,8 +10,8 @@ impl Check<'_> {
     pub(super) fn lease(&mut self, service: &Node, path: &KeyPath<'_>) {
         // As an unknown extension it would be ignored without a word.
         if let Some(option) = service.get(KEY) {
-            self.error(option.span, &path.key(KEY), format!("`{KEY}` belongs under `deploy`"))
-                .help = Some(format!("did you mean `deploy.{KEY}`?"));
+            self.error(option.span, path.key(KEY), format!("`{KEY}` belongs under `deploy`"))
+                .help(format!("did you mean `deploy.{KEY}`?"));
         }
         let Some(option) = service.get("deploy").and_then(|deploy| deploy.get(KEY)) else { return };
         let message = match value(option).map(|value| model::lease::parse(&value)) {
@@ -18,6 +19,6 @@ impl Check<'_> {
             Some(Err(error)) => error.to_string(),
             None => "expected true, false, or a mapping such as `{lease: 30s}`".to_owned(),
         };
-        self.error(option.span, &path.key("deploy").key(KEY), message);
+        self.error(option.span, path.key("deploy").key(KEY), message);
     }
 }

@@ -15,7 +15,7 @@ mod references;
 mod service;
 
 use crate::path::KeyPath;
-use crate::problem::{Missing, Problem, Severity};
+use crate::problem::{Missing, Problem, Report};
 use crate::source::{Sources, Span};
 use crate::spec::Specs;
 use crate::yaml::{Map, Node};
@@ -30,20 +30,16 @@ struct Check<'a> {
 /// Checks the merged document.
 pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
     let mut check = Check { file, sources, problems };
-    let root = KeyPath::ROOT;
+    let root = KeyPath::Root;
     let services = root.key("services");
     let empty = Map::new();
     let all = file.get("services").and_then(Node::as_map).unwrap_or(&empty);
     // A value that is not a mapping has already been reported.
     let reported = check.problems.iter().any(|p| p.path == "services");
     if all.is_empty() && !reported {
-        check.warn(file.span, &services, "the stack has no service".to_owned()).missing =
-            Some(Missing::Value);
+        check.warn(file.span, services, "the stack has no service").missing(Missing::Value);
     }
-    for (name, entry) in all {
-        if entry.node.as_map().is_none() {
-            continue;
-        }
+    for (name, entry) in all.iter().filter(|(_, entry)| entry.node.as_map().is_some()) {
         let path = services.key(name);
         check.name(name, entry.key, &path);
         check.service(&entry.node, &path);
@@ -53,7 +49,7 @@ pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
         check.lease(&entry.node, &path);
         check.references(name, &entry.node, &path);
         check.service_networks(&entry.node, &path);
-        check.notes(&entry.node, &path);
+        check.notes(&entry.node, &crate::schema::service::SERVICE, &path);
     }
     check.cycles(all, &services);
     check.ports(all, &services);
@@ -73,16 +69,10 @@ pub fn check_specs(specs: &Specs, file: &Node, problems: &mut Vec<Problem>) {
         if service.name.len() > MAX_LABEL_BYTES && key.len() <= MAX_LABEL_BYTES {
             let entry = file.get("services").and_then(|s| s.as_map()?.get(key));
             let span = entry.map_or(file.span, |e| e.key);
-            problems.push(
-                Problem::error(
-                    span,
-                    "services",
-                    format!("`{}` has {} characters", service.name, service.name.len()),
-                )
-                .allowed(format!(
-                    "{MAX_LABEL_BYTES}: the name of stack and service is a DNS label"
-                )),
-            );
+            let message = format!("`{}` has {} characters", service.name, service.name.len());
+            problems.error(span, "services", message).allowed(format!(
+                "{MAX_LABEL_BYTES}: the name of stack and service is a DNS label"
+            ));
         }
     }
 }
@@ -90,27 +80,18 @@ pub fn check_specs(specs: &Specs, file: &Node, problems: &mut Vec<Problem>) {
 /// The longest label of a DNS name, in bytes (RFC 1035).
 const MAX_LABEL_BYTES: usize = 63;
 
-impl Check<'_> {
-    fn error(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
-        self.problems.push_mut(Problem::error(span, path, message))
+impl Report for Check<'_> {
+    fn add(&mut self, problem: Problem) -> &mut Problem {
+        self.problems.add(problem)
     }
+}
 
+impl Check<'_> {
     /// Reports a value that only an engine would reject. If it comes from a variable this is a
     /// warning: the variable may be valid elsewhere, and the cluster validates again.
-    fn refusal(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
-        if self.sources.text(span).contains('$') {
-            self.warn(span, path, message)
-        } else {
-            self.error(span, path, message)
-        }
-    }
-
-    fn warn(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
-        self.problems.push_mut(Problem::warning(span, path, message))
-    }
-
-    fn note(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
-        self.problems.push_mut(Problem::new(Severity::Note, span, path, message))
+    fn refusal(&mut self, span: Span, path: impl ToString, text: impl ToString) -> &mut Problem {
+        let has_variable = self.sources.text(span).contains('$');
+        if has_variable { self.warn(span, path, text) } else { self.error(span, path, text) }
     }
 
     /// The entries of a section.
@@ -120,8 +101,8 @@ impl Check<'_> {
 
     fn name(&mut self, name: &str, span: Span, path: &KeyPath<'_>) {
         if name.len() > MAX_LABEL_BYTES {
-            self.error(span, path, format!("the name has {} characters", name.len())).allowed =
-                Some(format!("{MAX_LABEL_BYTES}: it is a label of DNS names"));
+            self.error(span, path, format!("the name has {} characters", name.len()))
+                .allowed(format!("{MAX_LABEL_BYTES}: it is a label of DNS names"));
         }
     }
 }
@@ -129,6 +110,11 @@ impl Check<'_> {
 /// Entries of a list under `key`, with their places in it.
 fn items<'n>(node: &'n Node, key: &str) -> impl Iterator<Item = (usize, &'n Node)> {
     node.list(key).iter().enumerate()
+}
+
+/// Those that are mappings. The others have been reported.
+fn mappings<'n>(node: &'n Node, key: &str) -> impl Iterator<Item = (usize, &'n Node)> {
+    items(node, key).filter(|(_, item)| item.as_map().is_some())
 }
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Check, items};
+use super::{Check, items, mappings};
 use crate::path::{KeyPath, is_windows};
+use crate::problem::Report;
 use crate::source::Span;
 use crate::yaml::Node;
 
@@ -14,15 +15,11 @@ impl Check<'_> {
     pub(super) fn mounts(&mut self, service: &Node, path: &KeyPath<'_>) {
         let mut taken = Targets::new();
         let key = path.key("volumes");
-        for (index, mount) in items(service, "volumes") {
-            if mount.as_map().is_none() {
-                continue;
-            }
+        for (index, mount) in mappings(service, "volumes") {
             let path = key.index(index);
             self.mount(mount, &path);
-            if let Some(target) = mount.get("target") {
-                let text = target.as_str().unwrap_or("");
-                self.target(text, target.span, &path, &mut taken);
+            if let Some((target, span)) = mount.located("target") {
+                self.target(target, span, &path, &mut taken);
             }
         }
         let key = path.key("tmpfs");
@@ -43,31 +40,23 @@ impl Check<'_> {
 
     fn target(&mut self, target: &str, span: Span, path: &KeyPath<'_>, taken: &mut Targets) {
         if target.is_empty() {
-            self.warn(span, path, "the target is empty: the engine will refuse it".to_owned());
-            return;
+            self.warn(span, path, "the target is empty: the engine will refuse it");
+        } else if !target.starts_with('/') && !is_windows(target) {
+            self.refusal(span, path, format!("the target `{target}` is not absolute"))
+                .help(format!("write `/{}`", target.trim().trim_start_matches('/')));
+        } else if target == "/" {
+            self.refusal(span, path, "nothing can be mounted on `/`");
+        } else {
+            self.once(target.trim_end_matches('/'), span, path, taken);
         }
-        if !target.starts_with('/') && !is_windows(target) {
-            self.refusal(span, path, format!("the target `{target}` is not absolute")).help =
-                Some(format!("write `/{}`", target.trim().trim_start_matches('/')));
-            return;
-        }
-        if target == "/" {
-            self.refusal(span, path, "nothing can be mounted on `/`".to_owned());
-            return;
-        }
-        let normal = target.trim_end_matches('/').to_owned();
-        self.once(&normal, span, path, taken);
     }
 
     fn once(&mut self, target: &str, span: Span, path: &KeyPath<'_>, taken: &mut Targets) {
-        match taken.get(target) {
-            Some(&first) => {
-                let message = format!("something is mounted at `{target}` already");
-                self.refusal(span, path, message).related = Some((first, "first here".to_owned()));
-            }
-            None => {
-                taken.insert(target.to_owned(), span);
-            }
+        if let Some(&first) = taken.get(target) {
+            let message = format!("something is mounted at `{target}` already");
+            self.refusal(span, path, message).related(first, "first here");
+        } else {
+            taken.insert(target.to_owned(), span);
         }
     }
 
@@ -83,10 +72,10 @@ impl Check<'_> {
             self.error(span, path, format!("`x-copy` is for bind mounts, not for the type {kind}"));
         }
         if kind == "tmpfs" && !source.is_empty() {
-            self.refusal(span, path, "a mount of type tmpfs has no `source`".to_owned());
+            self.refusal(span, path, "a mount of type tmpfs has no `source`");
         }
         if mount.as_map().is_some_and(|m| !m.contains_key("target")) {
-            self.refusal(span, path, "the mount has no `target`".to_owned());
+            self.refusal(span, path, "the mount has no `target`");
         }
         for options in ["bind", "volume", "tmpfs", "image", "cluster"] {
             let own = options == kind
@@ -99,7 +88,7 @@ impl Check<'_> {
             };
             if !own && let Some(given) = mount.get(options).filter(|given| !is_label(given)) {
                 let message = format!("`{options}` options cannot be used with the type {kind}");
-                self.error(given.span, &path.key(options), message);
+                self.error(given.span, path.key(options), message);
             }
         }
     }

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 
 use super::{Check, items};
 use crate::path::KeyPath;
+use crate::problem::Report;
 use crate::source::Span;
-use crate::spec::is_external;
+use crate::spec::{is_anothers, is_external};
 use crate::yaml::Node;
 
 impl Check<'_> {
@@ -20,62 +21,46 @@ impl Check<'_> {
                 self.external(network, &others, &path);
                 continue;
             }
-            if matches!(network.str("driver"), Some("bridge" | "nat"))
-                && let Some(driver) = network.get("driver")
-            {
-                self.note(
-                    driver.span,
-                    &path.key("driver"),
-                    "an overlay network is created, so that services on different nodes can communicate"
-                        .to_owned(),
-                );
+            if let Some(("bridge" | "nat", span)) = network.located("driver") {
+                let message = "an overlay network is created, so that services on different \
+                               nodes can communicate";
+                self.note(span, path.key("driver"), message);
             }
             let Some(ipam) = network.get("ipam") else { continue };
-            let key = path.key("ipam");
-            let key = key.key("config");
             for (index, pool) in items(ipam, "config") {
-                self.pool(pool, &key.index(index), &mut subnets);
+                self.pool(pool, &path.key("ipam").key("config").index(index), &mut subnets);
             }
         }
     }
 
     fn pool(&mut self, pool: &Node, path: &KeyPath<'_>, subnets: &mut Vec<(IpNet, Span)>) {
-        let Some(node) = pool.get("subnet").filter(|n| !n.is_empty()) else { return };
-        let text = node.as_str().unwrap_or("");
-        let path_of_subnet = path.key("subnet");
+        let Some((text, span)) = pool.filled("subnet") else { return };
+        let key = path.key("subnet");
         let Ok(subnet) = text.parse::<IpNet>() else {
-            self.refusal(node.span, &path_of_subnet, format!("`{text}` is not a subnet")).allowed =
-                Some("an address and a prefix length, such as 10.1.0.0/16".to_owned());
+            self.refusal(span, key, format!("`{text}` is not a subnet"))
+                .allowed("an address and a prefix length, such as 10.1.0.0/16");
             return;
         };
         if subnet.trunc() != subnet {
-            self.warn(node.span, &path_of_subnet, format!("`{text}` has bits behind its prefix"))
-                .help = Some(format!("write `{}`", subnet.trunc()));
+            self.warn(span, key, format!("`{text}` has bits behind its prefix"))
+                .help(format!("write `{}`", subnet.trunc()));
         }
-        let overlapping = subnets
-            .iter()
-            .find(|(other, _)| other.contains(&subnet.trunc()) || subnet.contains(&other.trunc()));
-        if let Some(&(other, span)) = overlapping {
-            let message = format!("`{text}` overlaps {other}");
-            self.refusal(node.span, &path_of_subnet, message).related =
-                Some((span, "of this network".to_owned()));
+        let overlaps = |it: &IpNet| it.contains(&subnet.trunc()) || subnet.contains(&it.trunc());
+        if let Some(&(other, there)) = subnets.iter().find(|(other, _)| overlaps(other)) {
+            self.refusal(span, key, format!("`{text}` overlaps {other}"))
+                .related(there, "of this network");
         }
-        subnets.push((subnet, node.span));
-        if let Some(gateway) = pool.get("gateway").filter(|n| !n.is_empty()) {
-            let text = gateway.as_str().unwrap_or("");
-            let inside = text.parse::<IpAddr>().is_ok_and(|a| subnet.contains(&a));
-            if !inside {
-                let message = format!("`{text}` is not an address of {subnet}");
-                self.refusal(gateway.span, &path.key("gateway"), message);
-            }
+        subnets.push((subnet, span));
+        if let Some((text, span)) = pool.filled("gateway")
+            && !text.parse::<IpAddr>().is_ok_and(|address| subnet.contains(&address))
+        {
+            let message = format!("`{text}` is not an address of {subnet}");
+            self.refusal(span, path.key("gateway"), message);
         }
-        if let Some(range) = pool.get("ip_range").filter(|n| !n.is_empty()) {
-            let text = range.as_str().unwrap_or("");
-            let inside = text.parse::<IpNet>().is_ok_and(|r| subnet.contains(&r));
-            if !inside {
-                let message = format!("`{text}` is not a part of {subnet}");
-                self.refusal(range.span, &path.key("ip_range"), message);
-            }
+        if let Some((text, span)) = pool.filled("ip_range")
+            && !text.parse::<IpNet>().is_ok_and(|range| subnet.contains(&range))
+        {
+            self.refusal(span, path.key("ip_range"), format!("`{text}` is not a part of {subnet}"));
         }
     }
 
@@ -85,12 +70,9 @@ impl Check<'_> {
             if let Some(entry) = thing.as_map().and_then(|m| m.get(*key))
                 && !entry.node.is_empty()
             {
-                self.warn(
-                    entry.key,
-                    &path.key(key),
-                    format!("`{key}` has no effect with `external: true`"),
-                )
-                .help = Some(format!("it exists already: remove `{key}`, or `external`"));
+                let message = format!("`{key}` has no effect with `external: true`");
+                self.warn(entry.key, path.key(key), message)
+                    .help(format!("it exists already: remove `{key}`, or `external`"));
             }
         }
     }
@@ -111,32 +93,29 @@ impl Check<'_> {
             "host" | "none" => {
                 if service.get("networks").is_some_and(|n| !n.is_empty()) {
                     let message = format!("`network_mode: {text}` cannot be used with `networks`");
-                    self.error(mode.span, &path, message);
+                    self.error(mode.span, path, message);
                 }
             }
             "" => {}
             "bridge" | "default" => {
-                self.note(
-                    mode.span,
-                    &path,
-                    "the service joins an overlay network instead, to be reached on every node"
-                        .to_owned(),
-                );
+                let message =
+                    "the service joins an overlay network instead, to be reached on every node";
+                self.note(mode.span, path, message);
             }
-            _ if text.starts_with("service:") || text.starts_with("container:") => {
+            _ if is_anothers(text) => {
                 let (_, other) = text.split_once(':').unwrap_or_default();
                 let message = format!(
                     "no task can share the network of `{other}`, which may be on another node; \
                      with a network of its own, its traffic would bypass `{other}`"
                 );
-                self.error(mode.span, &path, message).help = Some(format!(
+                self.error(mode.span, path, message).help(format!(
                     "if the two only talk to each other, remove this line; if `{other}` is a VPN or a proxy, \
                      put both on a network with `internal: true` and set `HTTPS_PROXY` to the proxy of `{other}`"
                 ));
             }
             _ => {
-                self.warn(mode.span, &path, format!("unknown value `{text}` is ignored")).allowed =
-                    Some("host, none".to_owned());
+                self.warn(mode.span, path, format!("unknown value `{text}` is ignored"))
+                    .allowed("host, none");
             }
         }
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Check, items};
+use super::{Check, mappings};
 use crate::path::KeyPath;
-use crate::source::Span;
+use crate::problem::Report;
 use crate::spec::loopback;
 use crate::yaml::{Map, Node};
 
@@ -18,46 +18,35 @@ impl Check<'_> {
         for (name, entry) in all {
             let service_path = services.key(name);
             let path = service_path.key("ports");
-            let dnsrr =
-                entry.node.get("deploy").and_then(|d| d.str("endpoint_mode")) == Some("dnsrr");
-            for (index, port) in items(&entry.node, "ports") {
-                if port.as_map().is_none() {
-                    continue;
-                }
+            let endpoint_mode = entry.node.get("deploy").and_then(|d| d.located("endpoint_mode"));
+            for (index, port) in mappings(&entry.node, "ports") {
                 let path = path.index(index);
                 if let Some(target) = port.get("target").filter(|t| t.as_int() == Some(0)) {
                     let message = "0 is out of range: a container listens on no such port";
-                    self.error(target.span, &path.key("target"), message.to_owned()).allowed =
-                        Some("a port from 1 to 65535".to_owned());
+                    self.error(target.span, path.key("target"), message)
+                        .allowed("a port from 1 to 65535");
                 }
                 let on_host = port.str("mode") == Some("host");
-                if dnsrr && !on_host {
-                    let place = entry.node.get("deploy").and_then(|d| d.get("endpoint_mode"));
+                if !on_host && let Some(("dnsrr", place)) = endpoint_mode {
                     let message = "a port in ingress mode needs the endpoint mode vip, not dnsrr";
-                    let problem = self.error(port.span, &path, message.to_owned());
-                    problem.help =
-                        Some("use `mode: host`, or leave `endpoint_mode` out".to_owned());
-                    problem.related = place.map(|p| (p.span, "the endpoint mode".to_owned()));
+                    self.error(port.span, path, message)
+                        .help("use `mode: host`, or leave `endpoint_mode` out")
+                        .related(place, "the endpoint mode");
                 }
                 self.address(port, &path);
                 let Some(key) = key_of(port) else { continue };
-                let user = User { service: name, span: port.span, on_host, port };
-                let taken = match (ingress.get(&key), host.get(&key)) {
-                    (Some(other), _) => Some(*other),
-                    (None, Some(other)) if !on_host || other.service == name => Some(*other),
-                    (None, _) => None,
-                };
-                match taken {
+                let user = User { service: name, on_host, port };
+                let of_host = host.get(&key).filter(|other| !on_host || other.service == name);
+                match ingress.get(&key).or(of_host).copied() {
                     Some(other) if other.is_same_elsewhere(&user) => {}
-                    Some(User { service: other, span, .. }) => {
+                    Some(User { service: other, port: first, .. }) => {
                         let who = if other == name {
                             "this service already".to_owned()
                         } else {
                             format!("the service `{other}`")
                         };
                         let message = format!("{who} publishes port {}/{}", key.0, key.1);
-                        let problem = self.error(port.span, &path, message);
-                        problem.related = Some((span, "first here".to_owned()));
+                        self.error(port.span, path, message).related(first.span, "first here");
                     }
                     None => {
                         let map = if on_host { &mut host } else { &mut ingress };
@@ -75,9 +64,9 @@ impl Check<'_> {
         }
         let message =
             format!("the port is open on every address of the node, not only on {address}");
-        self.warn(port.span, path, message).help = Some(
-            "one address is one node's; write `127.0.0.1` for a port that only programs of the nodes use"
-                .to_owned(),
+        self.warn(port.span, path, message).help(
+            "one address is one node's; write `127.0.0.1` for a port that only programs of the \
+             nodes use",
         );
     }
 }
@@ -86,7 +75,6 @@ impl Check<'_> {
 #[derive(Clone, Copy)]
 struct User<'a> {
     service: &'a str,
-    span: Span,
     on_host: bool,
     port: &'a Node,
 }
@@ -102,10 +90,8 @@ impl User<'_> {
 }
 
 fn key_of(port: &Node) -> Option<Port> {
-    let published = match port.get("published") {
-        Some(node) => node.as_int().or_else(|| node.as_str()?.parse().ok())?,
-        None => return None,
-    };
+    let published =
+        port.get("published")?.as_int().or_else(|| port.str("published")?.parse().ok())?;
     let protocol = port.str("protocol").filter(|p| !p.is_empty()).unwrap_or("tcp");
     (published != 0).then(|| (published, protocol.to_owned()))
 }

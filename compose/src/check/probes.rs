@@ -2,6 +2,7 @@
 
 use super::Check;
 use crate::path::KeyPath;
+use crate::problem::Report;
 use crate::schema::probes::PROBES;
 use crate::spec::probes::labels_of;
 use crate::yaml::Node;
@@ -12,9 +13,9 @@ impl Check<'_> {
         if let Some((_, entry)) = service.entries("deploy").find(|(key, _)| *key == "x-probes")
             && PROBES.shares_key_with(&entry.node)
         {
-            let message = "`x-probes` does not belong under `deploy`".to_owned();
-            self.error(entry.key, &path.key("deploy").key("x-probes"), message).help =
-                Some("did you mean `x-probes` beside `image`?".to_owned());
+            let message = "`x-probes` does not belong under `deploy`";
+            self.error(entry.key, path.key("deploy").key("x-probes"), message)
+                .help("did you mean `x-probes` beside `image`?");
         }
         for (kind, entry) in service.entries("x-probes") {
             self.probe(kind, &entry.node, &path.key("x-probes").key(kind));
@@ -29,12 +30,12 @@ impl Check<'_> {
         }
         let labels = labels_of(kind, probe);
         if labels.is_empty() {
-            self.error(probe.span, path, format!("the {kind} probe has nothing to check")).help =
-                Some("add `http`, `tcp` or `grpc` with a port".to_owned());
+            self.error(probe.span, path, format!("the {kind} probe has nothing to check"))
+                .help("add `http`, `tcp` or `grpc` with a port");
         } else if let Err(error) = model::probe::parse(&labels) {
             let key = error.key.split_once('.').map_or("", |(_, key)| key);
             let span = probe.get(key).map_or(probe.span, |node| node.span);
-            self.error(span, &path.key(key), error.message).help = Some(error.help);
+            self.error(span, path.key(key), error.message).help(error.help);
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{Check, items};
+use super::{Check, items, mappings};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
-use crate::problem::Missing;
+use crate::problem::{Missing, Report};
 use crate::source::Span;
 use crate::spec::names::{LinkFault, ServiceAliases, ServiceLink};
 use crate::yaml::{Map, Node, Text};
@@ -28,22 +28,20 @@ impl Check<'_> {
         }
         for section in ["secrets", "configs"] {
             let key = path.key(section);
-            for (index, usage) in items(service, section) {
-                if usage.as_map().is_some() {
-                    let source = usage.str("source").unwrap_or("");
-                    self.defined(section, source, usage.span, &key.index(index));
-                }
+            for (index, usage) in mappings(service, section) {
+                let source = usage.str("source").unwrap_or("");
+                self.defined(section, source, usage.span, &key.index(index));
             }
         }
-        if let Some(config) = service.get("credential_spec").and_then(|c| c.get("config")) {
-            let path = path.key("credential_spec");
-            self.defined("configs", config.as_str().unwrap_or(""), config.span, &path);
+        if let Some((name, span)) = service.get("credential_spec").and_then(|c| c.located("config"))
+        {
+            self.defined("configs", name, span, &path.key("credential_spec"));
         }
         let key = path.key("depends_on");
         for (other, entry) in service.entries("depends_on") {
             let required = entry.node.get("required").and_then(Node::as_bool) != Some(false);
             if other == name {
-                self.error(entry.key, &key, "the service depends on itself".to_owned());
+                self.error(entry.key, key, "the service depends on itself");
             } else if required {
                 let message = format!("undefined service `{other}`: nothing waits for it");
                 self.warn_if_undefined(other, entry.key, &key, message);
@@ -53,16 +51,15 @@ impl Check<'_> {
         for (index, from) in items(service, "volumes_from") {
             let other = from.as_str().unwrap_or("").split(':').next().unwrap_or("");
             if other == "container" {
-                let message = "containers outside the stack are on one node only".to_owned();
-                self.error(from.span, &key.index(index), message).help =
-                    Some("use a named volume".to_owned());
+                let message = "containers outside the stack are on one node only";
+                self.error(from.span, key.index(index), message).help("use a named volume");
             } else {
                 self.defined("services", other, from.span, &key.index(index));
                 if let Some(path) = self.anonymous_volume(service, other) {
                     let message =
                         format!("the anonymous volume of `{other}` at {path} cannot be shared");
-                    self.error(from.span, &key.index(index), message).help =
-                        Some(format!("mount a named volume there in `{other}`"));
+                    self.error(from.span, key.index(index), message)
+                        .help(format!("mount a named volume there in `{other}`"));
                 }
             }
         }
@@ -77,9 +74,9 @@ impl Check<'_> {
     fn warn_if_undefined(&mut self, name: &str, span: Span, path: &KeyPath<'_>, message: String) {
         if !self.section("services").is_some_and(|m| m.contains_key(name)) {
             let help = self.near("services", name);
-            let problem = self.warn(span, path, message);
-            problem.missing = Some(Missing::Definition("services"));
-            problem.help = help;
+            self.warn(span, path, message)
+                .missing(Missing::Definition("services"))
+                .maybe_help(help);
         }
     }
 
@@ -118,9 +115,8 @@ impl Check<'_> {
                     format!("use the name `{target}`, or an alias that is free"),
                 ),
             };
-            let path = services.key(service);
-            let path = path.key("links");
-            self.warn(link.span, &path.index(link.index), message).help = Some(help);
+            self.warn(link.span, services.key(service).key("links").index(link.index), message)
+                .help(help);
         }
     }
 
@@ -133,7 +129,7 @@ impl Check<'_> {
         let few = self.section(section).filter(|map| !map.is_empty() && map.len() <= 30);
         let allowed = few.map(|map| map.keys().map(Text::as_str).collect::<Vec<_>>().join(", "));
         let problem = self.error(span, path, format!("undefined {singular} `{name}`"));
-        problem.missing = Some(Missing::Definition(section));
+        problem.missing(Missing::Definition(section));
         problem.allowed = allowed;
         problem.help = near.or_else(|| {
             (section != "services").then(|| format!("define it in the section `{section}`"))
@@ -189,24 +185,17 @@ impl Check<'_> {
     }
 
     fn cycle(&mut self, all: &Map, cycle: &[&str], services: &KeyPath<'_>) {
-        let Some(first) = cycle.iter().min().copied() else { return };
-        let span = all
-            .get(first)
-            .and_then(|e| e.node.as_map()?.get("depends_on").map(|d| d.key))
-            .unwrap_or(self.file.span);
-        let path = services.key(first);
+        let Some((at, first)) = cycle.iter().enumerate().min_by_key(|(_, name)| **name) else {
+            return;
+        };
+        let entry = |name: &str| all.get(name)?.node.as_map()?.get("depends_on");
+        let span = entry(first).map_or(self.file.span, |it| it.key);
         // The one that leads back to it.
-        let at = cycle.iter().position(|name| *name == first).unwrap_or(0);
         let last = cycle[(at + cycle.len() - 1) % cycle.len()];
-        let back = all
-            .get(last)
-            .and_then(|e| e.node.get("depends_on")?.as_map()?.get(first).map(|d| d.key));
-        let problem = self.error(
-            span,
-            &path.key("depends_on"),
-            format!("dependency cycle: {} -> {}", cycle.join(" -> "), cycle[0]),
-        );
-        problem.help = Some("remove one of these dependencies".to_owned());
-        problem.related = back.map(|span| (span, "and back".to_owned()));
+        let back = entry(last).and_then(|it| Some(it.node.as_map()?.get(*first)?.key));
+        let message = format!("dependency cycle: {} -> {}", cycle.join(" -> "), cycle[0]);
+        self.error(span, services.key(first).key("depends_on"), message)
+            .help("remove one of these dependencies")
+            .related(back, "and back");
     }
 }

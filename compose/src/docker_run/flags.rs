@@ -7,15 +7,8 @@ use crate::nearest::nearest;
 pub(super) struct Flag {
     pub name: &'static str,
     pub letter: Option<char>,
-    pub takes: FlagValue,
+    pub takes_value: bool,
     pub to: ComposeTarget,
-}
-
-/// Whether a value follows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FlagValue {
-    Nothing,
-    Value,
 }
 
 /// The Compose key that an option maps to.
@@ -31,7 +24,7 @@ pub(super) enum ComposeTarget {
     Under(&'static str, &'static str),
     /// A number of seconds.
     Seconds(&'static str),
-    Health(&'static str),
+    Retries,
     NoHealth,
     LogOption,
     Ulimit,
@@ -46,11 +39,11 @@ pub(super) enum ComposeTarget {
 }
 
 const fn value(name: &'static str, to: ComposeTarget) -> Flag {
-    Flag { name, letter: None, takes: FlagValue::Value, to }
+    Flag { name, letter: None, takes_value: true, to }
 }
 
 const fn switch(name: &'static str, to: ComposeTarget) -> Flag {
-    Flag { name, letter: None, takes: FlagValue::Nothing, to }
+    Flag { name, letter: None, takes_value: false, to }
 }
 
 const fn or(flag: Flag, letter: char) -> Flag {
@@ -106,12 +99,12 @@ static FLAGS: &[Flag] = &[
     value("expose", ComposeTarget::Item("expose")),
     value("gpus", ComposeTarget::Gpus),
     value("group-add", ComposeTarget::Item("group_add")),
-    value("health-cmd", ComposeTarget::Health("test")),
-    value("health-interval", ComposeTarget::Health("interval")),
-    value("health-retries", ComposeTarget::Health("retries")),
-    value("health-start-interval", ComposeTarget::Health("start_interval")),
-    value("health-start-period", ComposeTarget::Health("start_period")),
-    value("health-timeout", ComposeTarget::Health("timeout")),
+    value("health-cmd", ComposeTarget::Under("healthcheck", "test")),
+    value("health-interval", ComposeTarget::Under("healthcheck", "interval")),
+    value("health-retries", ComposeTarget::Retries),
+    value("health-start-interval", ComposeTarget::Under("healthcheck", "start_interval")),
+    value("health-start-period", ComposeTarget::Under("healthcheck", "start_period")),
+    value("health-timeout", ComposeTarget::Under("healthcheck", "timeout")),
     or(value("hostname", ComposeTarget::Text("hostname")), 'h'),
     switch("init", ComposeTarget::Bool("init")),
     or(switch("interactive", ComposeTarget::Bool("stdin_open")), 'i'),

@@ -5,7 +5,7 @@
 
 use serde_json::Value as Json;
 
-use super::{ConvertError, Converted, Draft, VolumeNames, entry, list, map, text};
+use super::{ConvertError, Converted, Draft, entry, list, map, text};
 use crate::quantity::duration;
 use crate::yaml::Value;
 
@@ -27,11 +27,9 @@ pub fn inspected(container: &Json, image: Option<&Json>) -> Result<Converted, Co
 pub(super) fn making(container: &Json, image: Option<&Json>) -> Result<Draft, ConvertError> {
     let config = &container["Config"];
     let name = config["Image"].as_str().ok_or(ConvertError::NotContainer)?;
-    let nothing = Json::Null;
-    let own =
-        image.map_or(&nothing, |i| &i.as_array().and_then(|a| a.first()).unwrap_or(i)["Config"]);
+    let own = image.map_or(&Json::Null, |image| &image.get(0).unwrap_or(image)["Config"]);
     let own_name = container["Name"].as_str().map(|n| n.trim_start_matches('/').to_owned());
-    let mut made = Draft { name: own_name, volume_names: VolumeNames::Kept, ..Draft::default() };
+    let mut made = Draft { name: own_name, keeps_volume_names: true, ..Draft::default() };
     made.set("image", text(name));
     process(&mut made, container, config, own);
     host(&mut made, &container["HostConfig"]);
@@ -48,11 +46,9 @@ pub(super) fn making(container: &Json, image: Option<&Json>) -> Result<Draft, Co
 /// The command, its user and its working directory.
 fn process(made: &mut Draft, container: &Json, config: &Json, own: &Json) {
     for (key, field) in [("entrypoint", "Entrypoint"), ("command", "Cmd")] {
-        if config[field] != own[field] {
-            let words = strings(&config[field]);
-            if !words.is_empty() {
-                made.set(key, list(words.iter().map(|w| text(w)).collect()));
-            }
+        let words = strings(&config[field]);
+        if config[field] != own[field] && !words.is_empty() {
+            made.set(key, list(words.iter().map(|w| text(w)).collect()));
         }
     }
     let of_image = strings(&own["Env"]);
@@ -81,9 +77,8 @@ fn process(made: &mut Draft, container: &Json, config: &Json, own: &Json) {
     if !host.is_empty() && !id.starts_with(host) && made.name.as_deref() != Some(host) {
         made.set("hostname", text(host));
     }
-    for (key, field) in [("tty", "Tty"), ("stdin_open", "OpenStdin")] {
-        flag(made, key, &config[field]);
-    }
+    flag(made, "tty", &config["Tty"]);
+    flag(made, "stdin_open", &config["OpenStdin"]);
     if let Some(seconds) = config["StopTimeout"].as_i64() {
         made.set("stop_grace_period", text(&format!("{seconds}s")));
     }
@@ -118,23 +113,19 @@ fn is_agents(container: &Json, mount: &Json) -> bool {
 
 /// What the engine does for it.
 fn host(made: &mut Draft, host: &Json) {
+    let attempts = host["RestartPolicy"]["MaximumRetryCount"].as_i64().unwrap_or(0);
     match host["RestartPolicy"]["Name"].as_str() {
-        Some("on-failure") => {
-            let attempts = host["RestartPolicy"]["MaximumRetryCount"].as_i64().unwrap_or(0);
-            let word =
-                if attempts > 0 { format!("on-failure:{attempts}") } else { "on-failure".into() };
-            made.set("restart", text(&word));
+        Some("on-failure") if attempts > 0 => {
+            made.set("restart", text(&format!("on-failure:{attempts}")))
         }
-        Some(word @ ("always" | "unless-stopped")) => made.set("restart", text(word)),
+        Some(word @ ("always" | "unless-stopped" | "on-failure")) => {
+            made.set("restart", text(word))
+        }
         _ => {}
     }
-    for (key, field) in [
-        ("privileged", "Privileged"),
-        ("read_only", "ReadonlyRootfs"),
-        ("oom_kill_disable", "OomKillDisable"),
-    ] {
-        flag(made, key, &host[field]);
-    }
+    flag(made, "privileged", &host["Privileged"]);
+    flag(made, "read_only", &host["ReadonlyRootfs"]);
+    flag(made, "oom_kill_disable", &host["OomKillDisable"]);
     for (key, field) in [
         ("cap_add", "CapAdd"),
         ("cap_drop", "CapDrop"),
@@ -148,15 +139,11 @@ fn host(made: &mut Draft, host: &Json) {
     ] {
         strings(&host[field]).iter().for_each(|item| made.push(key, text(item)));
     }
-    for (key, field) in [
-        ("pid", "PidMode"),
-        ("uts", "UTSMode"),
-        ("userns_mode", "UsernsMode"),
-        ("cgroup_parent", "CgroupParent"),
-        ("cpuset", "CpusetCpus"),
-    ] {
-        declared(made, key, &host[field]);
-    }
+    declared(made, "pid", &host["PidMode"]);
+    declared(made, "uts", &host["UTSMode"]);
+    declared(made, "userns_mode", &host["UsernsMode"]);
+    declared(made, "cgroup_parent", &host["CgroupParent"]);
+    declared(made, "cpuset", &host["CpusetCpus"]);
     // These are there for every container.
     for (key, field, usual) in [
         ("ipc", "IpcMode", ["private", "shareable"]),
@@ -273,33 +260,22 @@ fn mounts(made: &mut Draft, container: &Json) {
     }
     let mounts = container["HostConfig"]["Mounts"].as_array().into_iter().flatten();
     for mount in mounts.filter(|mount| !is_agents(container, mount)) {
-        let part = |key: &str| mount[key].as_str().unwrap_or("");
-        let mut words =
-            vec![format!("type={}", part("Type")), format!("target={}", part("Target"))];
-        if !part("Source").is_empty() {
-            words.push(format!("source={}", part("Source")));
-        }
-        if mount["ReadOnly"].as_bool() == Some(true) {
-            words.push("readonly".to_owned());
-        }
-        if mount["VolumeOptions"]["NoCopy"].as_bool() == Some(true) {
-            words.push("volume-nocopy".to_owned());
-        }
-        if let Some(mode) = mount["TmpfsOptions"]["Mode"].as_i64().filter(|m| *m > 0) {
-            words.push(format!("tmpfs-mode={mode:o}"));
-        }
-        for (key, options, field) in [
-            ("bind-propagation", "BindOptions", "Propagation"),
-            ("volume-subpath", "VolumeOptions", "Subpath"),
-        ] {
-            if let Some(value) = mount[options][field].as_str().filter(|v| !v.is_empty()) {
-                words.push(format!("{key}={value}"));
-            }
-        }
-        if let Some(size) = mount["TmpfsOptions"]["SizeBytes"].as_i64().filter(|s| *s > 0) {
-            words.push(format!("tmpfs-size={size}"));
-        }
-        made.mount(&words.join(","));
+        let (volume, tmpfs) = (&mount["VolumeOptions"], &mount["TmpfsOptions"]);
+        let word = |key: &str, value: &Json| format!("{key}={}", value.as_str().unwrap_or(""));
+        let optional = |key, value: &Json| (!value.as_str()?.is_empty()).then(|| word(key, value));
+        let positive = |value: &Json| value.as_i64().filter(|number| *number > 0);
+        let words = [
+            Some(word("type", &mount["Type"])),
+            Some(word("target", &mount["Target"])),
+            optional("source", &mount["Source"]),
+            (mount["ReadOnly"] == true).then(|| "readonly".to_owned()),
+            (volume["NoCopy"] == true).then(|| "volume-nocopy".to_owned()),
+            positive(&tmpfs["Mode"]).map(|mode| format!("tmpfs-mode={mode:o}")),
+            optional("bind-propagation", &mount["BindOptions"]["Propagation"]),
+            optional("volume-subpath", &volume["Subpath"]),
+            positive(&tmpfs["SizeBytes"]).map(|size| format!("tmpfs-size={size}")),
+        ];
+        made.mount(&Vec::from_iter(words.into_iter().flatten()).join(","));
     }
     strings(&container["HostConfig"]["VolumesFrom"]).iter().for_each(|from| {
         made.notes.push(format!("the volumes of the container `{from}` are not in the file"));
@@ -310,16 +286,10 @@ fn networks(made: &mut Draft, container: &Json) {
     let mode = container["HostConfig"]["NetworkMode"].as_str().unwrap_or("");
     if mode.starts_with("container:") {
         made.notes.push(format!("`{mode}` is left out: a task has its own network"));
-        return;
-    }
-    if matches!(mode, "host" | "none") {
+    } else if matches!(mode, "host" | "none") {
         made.network(mode);
-        return;
-    }
-    for name in
-        container["NetworkSettings"]["Networks"].as_object().into_iter().flatten().map(|(n, _)| n)
-    {
-        made.network(name);
+    } else if let Some(joined) = container["NetworkSettings"]["Networks"].as_object() {
+        joined.keys().for_each(|name| made.network(name));
     }
 }
 

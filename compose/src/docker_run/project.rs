@@ -106,18 +106,32 @@ fn service(
     if !secrets.is_empty() {
         making.set("secrets", list(secrets));
     }
-    restart(&container, making.service.contains_key("restart"), sections, name)
-        .into_iter()
-        .for_each(|word| making.set("restart", text(word)));
+    // By default containers run once, whereas tasks are replaced.
+    if !making.service.contains_key("restart") {
+        if container["State"]["Status"] == "exited" && container["State"]["ExitCode"] == 0 {
+            making.set("restart", text("no"));
+        } else {
+            sections.notes.push(format!(
+                "{name}: it had no restart policy; in a cluster its tasks are replaced when they end, unless the file sets `restart: \"no\"`"
+            ));
+        }
+    }
     if !making.service.contains_key("network_mode") {
         let networks = networks(project, containers, sections, name);
         if !networks.is_empty() {
             making.set("networks", Value::Map(networks));
         }
     }
-    let depends_on = depends_on(label(&container, DEPENDS_ON).unwrap_or(""), services);
-    if !depends_on.is_empty() {
-        making.set("depends_on", Value::Map(depends_on));
+    // `db:service_healthy:false,cache:service_started:true`; the last part is `restart`.
+    for item in label(&container, DEPENDS_ON).unwrap_or("").split(',') {
+        let mut parts = item.split(':');
+        let Some(other) = parts.next().filter(|name| services.contains(name)) else { continue };
+        let condition = ("condition", text(parts.next().unwrap_or("service_started")));
+        let how = match parts.next() {
+            Some("true") => map([condition, ("restart", Value::Bool(true))]),
+            _ => map([condition]),
+        };
+        making.set_under("depends_on", other, how);
     }
     let unpushed = image.is_some_and(|image| strings(&image["RepoDigests"]).is_empty());
     if unpushed {
@@ -130,20 +144,15 @@ fn service(
             sections.notes.push(note);
         }
     }
-    let mut deploy = Map::new();
     if containers.len() > 1 {
         let replicas = i64::try_from(containers.len()).unwrap_or(i64::MAX);
-        deploy.insert("replicas".into(), entry(Value::Int(replicas)));
+        making.set_under("deploy", "replicas", Value::Int(replicas));
     }
     if unpushed || has_data(&container) {
         let here = text(&format!("node.hostname == {}", project.host));
-        let placement = map([("constraints", list(vec![here]))]);
-        deploy.insert("placement".into(), entry(placement));
+        making.set_under("deploy", "placement", map([("constraints", list(vec![here]))]));
     }
-    if !deploy.is_empty() {
-        making.set("deploy", Value::Map(deploy));
-    }
-    Ok(std::mem::take(&mut making.service))
+    Ok(making.service)
 }
 
 /// Takes the files of secrets out of the mounts: they become secrets of the cluster.
@@ -194,13 +203,10 @@ fn name_volumes(container: &mut Json, sections: &mut Sections, service: &str, re
         else {
             continue;
         };
-        if binds.iter().any(|bind| bind.split(':').nth(1) == Some(target)) {
-            continue;
-        }
         let named = host["Mounts"].as_array().into_iter().flatten().any(|asked| {
             asked["Target"] == target && asked["Source"].as_str().is_some_and(|s| !s.is_empty())
         });
-        if named {
+        if named || binds.iter().any(|bind| bind.split(':').nth(1) == Some(target)) {
             continue;
         }
         if replicas > 1 {
@@ -227,26 +233,6 @@ fn name_volumes(container: &mut Json, sections: &mut Sections, service: &str, re
     }
 }
 
-/// By default containers run once, whereas tasks are replaced.
-fn restart(
-    container: &Json,
-    declared: bool,
-    sections: &mut Sections,
-    service: &str,
-) -> Option<&'static str> {
-    if declared {
-        return None;
-    }
-    let state = &container["State"];
-    if state["Status"] == "exited" && state["ExitCode"] == 0 {
-        return Some("no");
-    }
-    sections.notes.push(format!(
-        "{service}: it had no restart policy; in a cluster its tasks are replaced when they end, unless the file sets `restart: \"no\"`"
-    ));
-    None
-}
-
 fn networks(
     project: &Project<'_>,
     containers: &[&Json],
@@ -262,8 +248,9 @@ fn networks(
         alias == service
             || containers.iter().any(|container| {
                 let named = container["Name"].as_str().unwrap_or("").trim_start_matches('/');
-                let numbered = named.ends_with(&format!("{service}-{}", number(container)))
-                    || named.ends_with(&format!("{service}_{}", number(container)));
+                let number = label(container, NUMBER).unwrap_or("1");
+                let numbered = named.ends_with(&format!("{service}-{number}"))
+                    || named.ends_with(&format!("{service}_{number}"));
                 (named == alias && numbered)
                     || container["Id"].as_str().is_some_and(|id| id.starts_with(alias))
             })
@@ -272,19 +259,15 @@ fn networks(
         let known = project.networks.iter().find(|network| network["Name"] == **name);
         let key = known.and_then(|network| network["Labels"][NETWORK].as_str());
         let mut definition = Map::new();
-        match known.filter(|_| key.is_some()) {
-            Some(network) if network["Internal"] == true => {
-                definition.insert("internal".into(), entry(Value::Bool(true)));
+        if key.is_none() {
+            definition.insert("external".into(), entry(Value::Bool(true)));
+            if !sections.networks.contains_key(name.as_str()) {
+                sections.notes.push(format!(
+                    "the network `{name}` is not the project's: create it in the cluster with `swarmctl network create {name}`"
+                ));
             }
-            Some(_) => {}
-            None => {
-                definition.insert("external".into(), entry(Value::Bool(true)));
-                if !sections.networks.contains_key(name.as_str()) {
-                    sections.notes.push(format!(
-                        "the network `{name}` is not the project's: create it in the cluster with `swarmctl network create {name}`"
-                    ));
-                }
-            }
+        } else if known.is_some_and(|network| network["Internal"] == true) {
+            definition.insert("internal".into(), entry(Value::Bool(true)));
         }
         let key = key.unwrap_or(name);
         let aliases = strings(&place["Aliases"]);
@@ -299,27 +282,6 @@ fn networks(
     let only = found.get("default").filter(|_| found.len() == 1);
     if only.is_some_and(|default| default.node.value == Value::Null) {
         return Map::new();
-    }
-    found
-}
-
-fn number(container: &Json) -> &str {
-    label(container, NUMBER).unwrap_or("1")
-}
-
-/// `db:service_healthy:false,cache:service_started:true`; the last part is `restart`.
-fn depends_on(line: &str, services: &BTreeSet<&str>) -> Map {
-    let mut found = Map::new();
-    for item in line.split(',') {
-        let mut parts = item.split(':');
-        let Some(service) = parts.next().filter(|name| services.contains(name)) else { continue };
-        let mut how = Map::new();
-        let condition = parts.next().unwrap_or("service_started");
-        how.insert("condition".into(), entry(text(condition)));
-        if parts.next() == Some("true") {
-            how.insert("restart".into(), entry(Value::Bool(true)));
-        }
-        found.insert(service.into(), entry(Value::Map(how)));
     }
     found
 }

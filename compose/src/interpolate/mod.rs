@@ -7,10 +7,10 @@ pub mod template;
 use std::collections::BTreeSet;
 
 use crate::path::KeyPath;
-use crate::problem::Problem;
+use crate::problem::{Problem, Report};
 use crate::source::{Sources, Span, to_u32};
 use crate::yaml::{Mark, Node, Value};
-use template::{Lookup, TemplateError, is_plain, substitute};
+use template::{Lookup, TemplateError, substitute};
 
 /// Fills in all variables below `node`; problems and warnings go to `problems`.
 pub fn interpolate(
@@ -21,7 +21,7 @@ pub fn interpolate(
 ) {
     let mut walk =
         Walk { lookup, sources, problems, warned: BTreeSet::new(), bytes_left: MAX_BYTES };
-    walk.node(node, &KeyPath::ROOT);
+    walk.node(node, &KeyPath::Root);
 }
 
 /// Bytes that variables may put into one file.
@@ -38,36 +38,10 @@ struct Walk<'a> {
 impl Walk<'_> {
     fn node(&mut self, node: &mut Node, path: &KeyPath<'_>) {
         match &mut node.value {
-            Value::Str(text) if !is_plain(text) => match substitute(text, self.lookup) {
-                Ok(done) => {
-                    for (name, at) in done.unset {
-                        let span = self.place(node.span, text, at);
-                        self.unset(name, span, path);
-                    }
-                    if let Some(at) = done.kept.first() {
-                        let span = self.place(node.span, text, *at);
-                        self.kept(span, path);
-                    }
-                    match self.bytes_left.checked_sub(done.text.len()) {
-                        Some(left) => {
-                            self.bytes_left = left;
-                            *text = done.text.into();
-                        }
-                        None => {
-                            let error = TemplateError::Long { at: 0 };
-                            self.refuse(&error, node.span, path);
-                            node.mark = Mark::Reset;
-                        }
-                    }
-                }
-                Err(errors) => {
-                    for error in errors {
-                        let span = self.place(node.span, text, error.at());
-                        self.refuse(&error, span, path);
-                    }
-                    // So that later passes do not complain about the template itself.
-                    node.mark = Mark::Reset;
-                }
+            Value::Str(text) if text.contains('$') => match self.fill(text, node.span, path) {
+                Some(filled) => *text = filled.into(),
+                // So that later passes do not complain about the template itself.
+                None => node.mark = Mark::Reset,
             },
             Value::List(items) => {
                 for (index, item) in items.iter_mut().enumerate() {
@@ -83,31 +57,36 @@ impl Walk<'_> {
         }
     }
 
-    fn unset(&mut self, name: String, span: Span, path: &KeyPath<'_>) {
-        if self.warned.contains(&name) {
-            return;
+    fn fill(&mut self, text: &str, span: Span, path: &KeyPath<'_>) -> Option<String> {
+        let done = match substitute(text, self.lookup) {
+            Ok(done) => done,
+            Err(errors) => {
+                for (at, error) in errors {
+                    let span = self.place(span, text, at);
+                    self.problems.error(span, path, &error).maybe_help(error.help());
+                }
+                return None;
+            }
+        };
+        for (name, at) in done.unset {
+            if self.warned.insert(name.clone()) {
+                let span = self.place(span, text, at);
+                let message = format!("the variable `{name}` is not set; it is taken as empty");
+                let help = format!("set it, or give a default: ${{{name}:-…}}");
+                self.problems.warn(span, path, message).about(&name).help(help);
+            }
         }
-        self.problems.push(
-            Problem::warning(
-                span,
-                path,
-                format!("the variable `{name}` is not set; it is taken as empty"),
-            )
-            .about(&name)
-            .help(format!("set it, or give a default: ${{{name}:-…}}")),
-        );
-        self.warned.insert(name);
-    }
-
-    fn kept(&mut self, span: Span, path: &KeyPath<'_>) {
-        self.problems.push(
-            Problem::warning(span, path, "this `$` begins no variable and is kept")
-                .help("write `$$`, which means a dollar sign everywhere"),
-        );
-    }
-
-    fn refuse(&mut self, error: &TemplateError, span: Span, path: &KeyPath<'_>) {
-        self.problems.push(Problem::error(span, path, error.to_string()).maybe_help(error.help()));
+        if let Some(at) = done.kept.first() {
+            let span = self.place(span, text, *at);
+            let help = "write `$$`, which means a dollar sign everywhere";
+            self.problems.warn(span, path, "this `$` begins no variable and is kept").help(help);
+        }
+        if done.text.len() > self.bytes_left {
+            self.problems.error(span, path, TemplateError::Long);
+            return None;
+        }
+        self.bytes_left -= done.text.len();
+        Some(done.text)
     }
 
     /// The place of byte `at` of a value, where its source text holds the value as it is.

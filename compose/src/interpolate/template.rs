@@ -1,7 +1,5 @@
 //! The interpolation syntax: `$X`, `${X:-default}`, `$$`.
 
-use std::borrow::Cow;
-
 /// Returns the value of a variable, when it is set.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -28,64 +26,45 @@ pub struct Substituted {
     pub kept: Vec<usize>,
 }
 
-/// Why a template cannot be filled in, and at which byte of it.
+/// An error, and the byte of the template at which it is.
+pub type Located = (usize, TemplateError);
+
+/// Why a template cannot be filled in.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     #[error("`$` begins no variable")]
-    Lone { at: usize },
+    Lone,
     #[error("`${{` is never closed")]
-    Open { at: usize },
-    #[error("`{name}` is not the name of a variable")]
-    Name { at: usize, name: String },
-    #[error("`{operator}` is not a way to use a variable")]
-    Operator { at: usize, operator: String },
-    #[error("the variable `{name}` is required: {}", or_default(.message))]
-    Required { at: usize, name: String, message: String },
+    Open,
+    #[error("`{0}` is not the name of a variable")]
+    Name(String),
+    #[error("`{0}` is not a way to use a variable")]
+    Operator(String),
+    #[error("the variable `{name}` is required: {message}")]
+    Required { name: String, message: String },
     #[error("defaults are nested more than {MAX_DEPTH} deep")]
-    Deep { at: usize },
+    Deep,
     #[error("the value grows beyond {MAX_VALUE_BYTES} bytes")]
-    Long { at: usize },
+    Long,
 }
 
 impl TemplateError {
-    /// Where in the template, in bytes.
-    #[must_use]
-    pub fn at(&self) -> usize {
-        match self {
-            TemplateError::Lone { at }
-            | TemplateError::Open { at }
-            | TemplateError::Name { at, .. }
-            | TemplateError::Operator { at, .. }
-            | TemplateError::Required { at, .. }
-            | TemplateError::Deep { at }
-            | TemplateError::Long { at } => *at,
-        }
-    }
-
     /// The accepted syntax, or a suggested fix.
     #[must_use]
     pub fn help(&self) -> Option<String> {
-        match self {
-            TemplateError::Lone { .. } => Some("write `$$` for a dollar sign".to_owned()),
-            TemplateError::Open { .. } => Some("close it with `}`".to_owned()),
-            TemplateError::Name { .. } => Some(
-                "letters, digits and `_`, not a digit first; `$$` for a dollar sign".to_owned(),
-            ),
-            TemplateError::Operator { .. } => Some(
+        let help = match self {
+            Self::Lone => "write `$$` for a dollar sign",
+            Self::Open => "close it with `}`",
+            Self::Name(_) => "letters, digits and `_`, not a digit first; `$$` for a dollar sign",
+            Self::Operator(_) => {
                 "one of ${X} ${X:-default} ${X-default} ${X:?message} ${X?message} \
                  ${X:+instead} ${X+instead}"
-                    .to_owned(),
-            ),
-            TemplateError::Required { name, .. } => {
-                Some(format!("set {name} in the environment or in `.env`"))
             }
-            TemplateError::Deep { .. } | TemplateError::Long { .. } => None,
-        }
+            Self::Required { name, .. } => &format!("set {name} in the environment or in `.env`"),
+            Self::Deep | Self::Long => return None,
+        };
+        Some(help.to_owned())
     }
-}
-
-fn or_default(message: &str) -> Cow<'_, str> {
-    if message.is_empty() { "it is not set".into() } else { message.into() }
 }
 
 /// Fills in the variables of `template`.
@@ -94,132 +73,89 @@ fn or_default(message: &str) -> Cow<'_, str> {
 ///
 /// # Errors
 /// Everything that is wrong with it, in the order of the text.
-pub fn substitute(template: &str, lookup: Lookup<'_>) -> Result<Substituted, Vec<TemplateError>> {
-    let mut out = Substituted::default();
-    let mut errors = Vec::new();
-    if let Err(error) = expand(template, 0, 0, lookup, &mut out, &mut errors) {
-        errors.push(error);
+pub fn substitute(template: &str, lookup: Lookup<'_>) -> Result<Substituted, Vec<Located>> {
+    let mut expansion = Expansion { lookup, out: Substituted::default(), errors: Vec::new() };
+    if let Err(error) = expansion.expand(template, 0, 0) {
+        expansion.errors.push(error);
     }
-    if errors.is_empty() { Ok(out) } else { Err(errors) }
+    if expansion.errors.is_empty() { Ok(expansion.out) } else { Err(expansion.errors) }
 }
 
-/// True when there is nothing to fill in.
-#[must_use]
-pub fn is_plain(text: &str) -> bool {
-    !text.bytes().any(|b| b == b'$')
+struct Expansion<'a> {
+    lookup: Lookup<'a>,
+    out: Substituted,
+    /// The recoverable ones. A returned error ends the expansion.
+    errors: Vec<Located>,
 }
 
-/// Recoverable errors are added to `errors`; a returned error ends the expansion.
-fn expand(
-    template: &str,
-    base: usize,
-    depth: usize,
-    lookup: Lookup<'_>,
-    out: &mut Substituted,
-    errors: &mut Vec<TemplateError>,
-) -> Result<(), TemplateError> {
-    if depth > MAX_DEPTH {
-        return Err(TemplateError::Deep { at: base });
-    }
-    let mut rest = 0;
-    while let Some(dollar) = template[rest..].find('$').map(|n| rest + n) {
-        out.text.push_str(&template[rest..dollar]);
-        let at = base + dollar;
-        let after = &template[dollar + 1..];
-        if after.starts_with('$') {
-            out.text.push('$');
-            rest = dollar + 2;
-        } else if let Some(body) = after.strip_prefix('{') {
-            let close = closing(body).ok_or(TemplateError::Open { at })?;
-            braced(&body[..close], at, depth, lookup, out, errors)?;
-            rest = dollar + 2 + close + 1;
-        } else {
-            let len = name_len(after);
-            match after.chars().next() {
-                _ if len > 0 => value_of(&after[..len], at, lookup, out),
-                // These are not variables; `docker compose` keeps them too.
-                Some(c) if KEPT.contains(c) || c.is_ascii_digit() => {
-                    out.text.push('$');
-                    out.kept.push(at);
+impl Expansion<'_> {
+    fn expand(&mut self, template: &str, base: usize, depth: usize) -> Result<(), Located> {
+        if depth > MAX_DEPTH {
+            return Err((base, TemplateError::Deep));
+        }
+        let mut rest = 0;
+        while let Some(dollar) = template[rest..].find('$').map(|n| rest + n) {
+            self.out.text.push_str(&template[rest..dollar]);
+            let at = base + dollar;
+            let after = &template[dollar + 1..];
+            if after.starts_with('$') {
+                self.out.text.push('$');
+                rest = dollar + 2;
+            } else if let Some(body) = after.strip_prefix('{') {
+                let close = closing(body).ok_or((at, TemplateError::Open))?;
+                self.braced(&body[..close], at, depth)?;
+                rest = dollar + 2 + close + 1;
+            } else {
+                let len = name_len(after);
+                match after.chars().next() {
+                    _ if len > 0 => self.braced(&after[..len], at, depth)?,
+                    // These are not variables; `docker compose` keeps them too.
+                    Some(c) if KEPT.contains(c) || c.is_ascii_digit() => {
+                        self.out.text.push('$');
+                        self.out.kept.push(at);
+                    }
+                    _ => self.errors.push((at, TemplateError::Lone)),
                 }
-                _ => errors.push(TemplateError::Lone { at }),
+                rest = dollar + 1 + len;
             }
-            rest = dollar + 1 + len;
+            if self.out.text.len() > MAX_VALUE_BYTES || self.errors.len() > MAX_ERRORS {
+                return Err((at, TemplateError::Long));
+            }
         }
-        if out.text.len() > MAX_VALUE_BYTES || errors.len() > MAX_ERRORS {
-            return Err(TemplateError::Long { at });
-        }
+        self.out.text.push_str(&template[rest..]);
+        Ok(())
     }
-    out.text.push_str(&template[rest..]);
-    Ok(())
-}
 
-/// Handles the text between `${` and `}`; `at` is the offset of the dollar sign.
-fn braced(
-    body: &str,
-    at: usize,
-    depth: usize,
-    lookup: Lookup<'_>,
-    out: &mut Substituted,
-    errors: &mut Vec<TemplateError>,
-) -> Result<(), TemplateError> {
-    let len = name_len(body);
-    let (name, rest) = body.split_at(len);
-    if name.is_empty() {
-        errors.push(TemplateError::Name { at, name: body.to_owned() });
-        return Ok(());
-    }
-    if rest.is_empty() {
-        value_of(name, at, lookup, out);
-        return Ok(());
-    }
-    let (operator, argument) = if rest.starts_with(':') && rest.len() > 1 {
-        rest.split_at(1 + rest[1..].chars().next().map_or(0, char::len_utf8))
-    } else {
-        rest.split_at(rest.chars().next().map_or(0, char::len_utf8))
-    };
-    let value = lookup(name);
-    let strict = operator.starts_with(':');
-    let usable = value.as_ref().filter(|v| !strict || !v.is_empty());
-    let argument_at = at + 2 + len + operator.len();
-    match operator {
-        ":-" | "-" => match usable {
-            Some(value) => out.text.push_str(value),
-            None => expand(argument, argument_at, depth + 1, lookup, out, errors)?,
-        },
-        ":+" | "+" => {
-            if usable.is_some() {
-                expand(argument, argument_at, depth + 1, lookup, out, errors)?;
-            }
+    /// Handles the text between `${` and `}`, or a bare name; `at` is the offset of the `$`.
+    fn braced(&mut self, body: &str, at: usize, depth: usize) -> Result<(), Located> {
+        let (name, rest) = body.split_at(name_len(body));
+        if name.is_empty() {
+            self.errors.push((at, TemplateError::Name(body.to_owned())));
+            return Ok(());
         }
-        ":?" | "?" => match usable {
-            Some(value) => out.text.push_str(value),
-            None => {
+        let strict = rest.starts_with(':');
+        let length = rest.chars().take(if strict { 2 } else { 1 }).map(char::len_utf8).sum();
+        let (operator, argument) = rest.split_at(length);
+        match (operator, (self.lookup)(name).filter(|value| !strict || !value.is_empty())) {
+            ("" | ":-" | "-" | ":?" | "?", Some(value)) => self.out.text.push_str(&value),
+            ("", None) => self.out.unset.push((name.to_owned(), at)),
+            (":-" | "-", None) | (":+" | "+", Some(_)) => {
+                self.expand(argument, at + 2 + name.len() + length, depth + 1)?;
+            }
+            (":+" | "+", None) => {}
+            (":?" | "?", None) => {
                 // A message that is not a template itself is shown verbatim.
-                let message = match depth {
-                    MAX_DEPTH => argument.to_owned(),
-                    _ => substitute(argument, lookup)
-                        .map_or_else(|_| argument.to_owned(), |message| message.text),
-                };
-                errors.push(TemplateError::Required { at, name: name.to_owned(), message });
+                let filled = (depth < MAX_DEPTH).then(|| substitute(argument, self.lookup).ok());
+                let message = filled.flatten().map_or_else(|| argument.to_owned(), |it| it.text);
+                let message = if message.is_empty() { "it is not set".to_owned() } else { message };
+                self.errors.push((at, TemplateError::Required { name: name.to_owned(), message }));
             }
-        },
-        _ if name_like(rest) => {
-            errors.push(TemplateError::Name { at, name: body.to_owned() });
+            _ if rest.starts_with(|c: char| c.is_alphanumeric() || c == ' ' || c == '.') => {
+                self.errors.push((at, TemplateError::Name(body.to_owned())));
+            }
+            _ => self.errors.push((at, TemplateError::Operator(operator.to_owned()))),
         }
-        _ => errors.push(TemplateError::Operator { at, operator: operator.to_owned() }),
-    }
-    Ok(())
-}
-
-fn name_like(rest: &str) -> bool {
-    rest.chars().next().is_some_and(|c| c.is_alphanumeric() || c == ' ' || c == '.')
-}
-
-fn value_of(name: &str, at: usize, lookup: Lookup<'_>, out: &mut Substituted) {
-    match lookup(name) {
-        Some(value) => out.text.push_str(&value),
-        None => out.unset.push((name.to_owned(), at)),
+        Ok(())
     }
 }
 
@@ -258,7 +194,7 @@ fn matching(body: &str, opens: fn(Option<u8>) -> bool) -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn fill(template: &str, v: Option<&str>) -> Result<String, TemplateError> {
+    fn fill(template: &str, v: Option<&str>) -> Result<String, Located> {
         let lookup = |name: &str| match name {
             "V" => v.map(str::to_owned),
             "W" => Some("w".to_owned()),
@@ -296,13 +232,13 @@ mod tests {
 
     #[test]
     fn invalid_template_is_refused_with_position() {
-        assert_eq!(fill("a$", None), Err(TemplateError::Lone { at: 1 }));
-        assert_eq!(fill("ab${V", None), Err(TemplateError::Open { at: 2 }));
-        assert!(matches!(fill("${1}", None), Err(TemplateError::Name { at: 0, .. })));
-        assert!(matches!(fill("${V%x}", None), Err(TemplateError::Operator { at: 0, .. })));
-        assert!(matches!(fill("$ 1", None), Err(TemplateError::Lone { at: 0 })));
+        assert_eq!(fill("a$", None), Err((1, TemplateError::Lone)));
+        assert_eq!(fill("ab${V", None), Err((2, TemplateError::Open)));
+        assert!(matches!(fill("${1}", None), Err((0, TemplateError::Name(_)))));
+        assert!(matches!(fill("${V%x}", None), Err((0, TemplateError::Operator(_)))));
+        assert!(matches!(fill("$ 1", None), Err((0, TemplateError::Lone))));
         let all = substitute("a$ ${V:?v} ${1} ${W:?w} ${", &|_| None).expect_err("wrong");
-        let places: Vec<usize> = all.iter().map(TemplateError::at).collect();
+        let places: Vec<usize> = all.iter().map(|(at, _)| *at).collect();
         assert_eq!(places, [1, 3, 11, 16, 24]);
     }
 
@@ -315,9 +251,9 @@ mod tests {
 
     #[test]
     fn a_missing_required_variable_is_reported_with_its_message() {
-        let error = fill("x${V:?set ${W}}", None).expect_err("required");
+        let (at, error) = fill("x${V:?set ${W}}", None).expect_err("required");
         assert_eq!(error.to_string(), "the variable `V` is required: set w");
-        assert_eq!(error.at(), 1);
+        assert_eq!(at, 1);
         assert_eq!(fill("${V?e}", Some("")).as_deref(), Ok(""));
         assert!(fill("${V:?e}", Some("")).is_err());
     }

@@ -1,8 +1,8 @@
 //! Variables and labels of services: their own, and those of files.
 
-use crate::env_file::{self, AS_COMPOSE, Form, NAME_OF_FILE};
+use crate::env_file::{self, AS_COMPOSE, Form, NAME_OF_FILE, Variable};
 use crate::path::KeyPath;
-use crate::problem::Problem;
+use crate::problem::Report;
 use crate::source::Span;
 use crate::yaml::{Map, MapEntry, Node, Value};
 
@@ -23,21 +23,17 @@ pub(super) fn fill_in(tree: &mut Node, lookup: &dyn Fn(&str) -> Option<String>) 
 }
 
 impl Loader<'_> {
-    /// Reads every `env_file`; `environment` takes precedence.
-    pub(super) fn read_env_files(&mut self, tree: &mut Node, place: &FileContext) {
-        self.read_into(tree, "env_file", "environment", place);
-    }
-
-    /// Reads every `label_file`; `labels` takes precedence.
-    pub(super) fn read_label_files(&mut self, tree: &mut Node) {
-        let nowhere = FileContext { dir: "/".to_owned(), ..FileContext::default() };
-        self.read_into(tree, "label_file", "labels", &nowhere);
-    }
-
-    fn read_into(&mut self, tree: &mut Node, from: &str, into: &str, place: &FileContext) {
+    /// Reads the files under each service's key `from` into its key `into`, which takes precedence.
+    pub(super) fn read_into(
+        &mut self,
+        tree: &mut Node,
+        from: &str,
+        into: &str,
+        place: &FileContext,
+    ) {
         let Some(services) = tree.map_mut("services") else { return };
         for (service_name, entry) in services.iter_mut() {
-            let path = KeyPath::ROOT.key("services");
+            let path = KeyPath::Root.key("services");
             let path = path.key(service_name);
             let Some(service) = entry.node.as_map_mut() else { continue };
             let Some(files) = service.shift_remove(from) else { continue };
@@ -45,10 +41,15 @@ impl Loader<'_> {
             for (index, file) in files.node.items().iter().enumerate() {
                 let path = path.key(from);
                 let path = path.index(index);
-                for (name, value, span) in self.recorded_variables(file, &path, place) {
+                let Some(name) = file.str("path").or(file.as_str()) else { continue };
+                let (variables, span) =
+                    self.variables_of(name, file, &path, place).unwrap_or_default();
+                let recorded = self.record.env_files.entry(name.to_owned()).or_default();
+                for (key, value) in variables {
+                    let value = value.or_else(|| place.lookup(&key));
+                    recorded.extend(value.clone().map(|value| (key.clone(), value)));
                     if let Some(value) = value.or((into == "labels").then(String::new)) {
-                        let node = Node::text(value, span);
-                        all.insert(name.into(), MapEntry { key: span, node });
+                        all.insert(key.into(), MapEntry::text(value, span));
                     }
                 }
             }
@@ -62,92 +63,61 @@ impl Loader<'_> {
         }
     }
 
-    /// The variables of a file, or of the last deploy if it is absent; bare names are looked up.
-    fn recorded_variables(
-        &mut self,
-        file: &Node,
-        path: &KeyPath<'_>,
-        place: &FileContext,
-    ) -> Vec<(String, Option<String>, Span)> {
-        let Some(name) = file.str("path").or(file.as_str()) else { return Vec::new() };
-        let mut variables: Vec<(String, Option<String>, Span)> = match self.kept_variables(name) {
-            Some(kept) => {
-                let bytes: usize = kept.iter().map(|(key, value)| key.len() + value.len()).sum();
-                if !self.has_room_for(bytes, file.span, path) {
-                    return Vec::new();
-                }
-                kept.into_iter().map(|(key, value)| (key, Some(value), file.span)).collect()
-            }
-            None => self.variables_of(file, path, place),
-        };
-        let recorded = self.record.env_files.entry(name.to_owned()).or_default();
-        for (key, value, _) in &mut variables {
-            *value = value.take().or_else(|| place.lookup(key.as_str()));
-            if let Some(value) = value {
-                recorded.insert(key.clone(), value.clone());
-            }
-        }
-        variables
-    }
-
     /// Counts bytes of variables, and reports when they are too many.
     fn has_room_for(&mut self, bytes: usize, span: Span, path: &KeyPath<'_>) -> bool {
         self.variable_bytes = self.variable_bytes.saturating_add(bytes);
         let has_room = self.variable_bytes <= MAX_VARIABLE_BYTES;
         if !has_room {
             let message = format!("more than {MAX_VARIABLE_BYTES} bytes of variables");
-            self.problems.push(Problem::error(span, path, message));
+            self.problems.error(span, path, message);
         }
         has_room
     }
 
-    /// The variables of one file, each with the place that named the file.
+    /// The variables of a file, or of the last deploy if it is absent, and the place that names it.
     fn variables_of(
         &mut self,
+        name: &str,
         file: &Node,
         path: &KeyPath<'_>,
         place: &FileContext,
-    ) -> Vec<(String, Option<String>, Span)> {
-        let long = file.as_map().is_some();
-        let named = if long { file.get("path") } else { Some(file) };
-        let Some(name) = named.and_then(Node::as_str) else { return Vec::new() };
-        let span = named.map_or(file.span, |n| n.span);
+    ) -> Option<(Vec<Variable>, Span)> {
+        if let Some(kept) = self.kept_variables(name) {
+            let bytes = kept.iter().map(|(key, value)| key.len() + value.len()).sum();
+            let kept = kept.into_iter().map(|(key, value)| (key, Some(value)));
+            return self.has_room_for(bytes, file.span, path).then(|| (kept.collect(), file.span));
+        }
+        let span = file.get("path").unwrap_or(file).span;
         let required = file.get("required").and_then(Node::as_bool) != Some(false);
         if !required && self.reader.read(name).is_err() {
-            return Vec::new();
+            return None;
         }
-        let Some(bytes) = self.named_file(name, span, path) else { return Vec::new() };
+        let bytes = self.named_file(name, span, path)?;
         if !self.has_room_for(bytes.len(), span, path) {
-            return Vec::new();
+            return None;
         }
         let (id, text) = self.variables_text(name, &bytes);
         // The short form is the docker CLI's, the long one Compose's.
-        let short = !long || file.get("required").is_none() && file.get("format").is_none();
+        let short = file.get("required").is_none() && file.get("format").is_none();
         let form =
             if short || file.str("format") == Some("raw") { Form::Raw } else { Form::Dotenv };
         let lookup = |name: &str| place.lookup(name);
         let before = self.problems.len();
-        let read = env_file::parse(&text, id, form, &lookup, &mut self.problems);
+        let mut read = env_file::parse(&text, id, form, &lookup, &mut self.problems);
         let typed = name.strip_prefix(&format!("{}/", place.dir)).unwrap_or(name);
         for problem in &mut self.problems[before..] {
             if problem.help.as_deref() == Some(AS_COMPOSE) {
                 problem.help = Some(AS_COMPOSE.replace(NAME_OF_FILE, typed));
             }
         }
-        read.into_iter()
-            .map(|(name, value)| {
-                let value = value.map(|v| match unquoted(&v).filter(|_| short) {
-                    Some(bare) => {
-                        let message =
-                            format!("the quotes around the value of `{name}` are dropped");
-                        self.problems.push(Problem::warning(span, path, message).about(&name));
-                        bare.to_owned()
-                    }
-                    None => v,
-                });
-                (name, value, span)
-            })
-            .collect()
+        for (name, value) in &mut read {
+            if short && let Some(bare) = value.as_deref().and_then(unquoted) {
+                let message = format!("the quotes around the value of `{name}` are dropped");
+                self.problems.warn(span, path, message).about(name);
+                *value = Some(bare.to_owned());
+            }
+        }
+        Some((read, span))
     }
 }
 

@@ -1,13 +1,11 @@
 //! `extends`: a service inherits the definition of another.
 
-use std::collections::BTreeSet;
-
 use crate::merge::merge;
 use crate::nearest::did_you_mean;
 use crate::path::{KeyPath, parent};
-use crate::problem::Problem;
+use crate::problem::Report;
 use crate::schema::service::SERVICE;
-use crate::yaml::{Node, Value};
+use crate::yaml::Node;
 
 use super::{FileContext, Loader};
 
@@ -17,14 +15,9 @@ const MAX_DEPTH: usize = 64;
 impl Loader<'_> {
     /// Resolves `extends` of every service of `tree`, which is the file at `path`.
     pub(super) fn extend_services(&mut self, tree: &mut Node, path: &str, place: &FileContext) {
-        let names: Vec<String> = tree
-            .entries("services")
-            .filter(|(_, e)| e.node.get("extends").is_some())
-            .map(|(name, _)| name.to_string())
-            .collect();
-        for name in names {
-            let mut trail = Vec::new();
-            self.extend_one(tree, path, &name, place, &mut trail);
+        let heirs = tree.entries("services").filter(|(_, it)| it.node.get("extends").is_some());
+        for name in Vec::from_iter(heirs.map(|(name, _)| name.clone())) {
+            self.extend_one(tree, path, &name, place, &mut Vec::new());
         }
     }
 
@@ -37,10 +30,8 @@ impl Loader<'_> {
         trail: &mut Vec<(String, String)>,
     ) {
         let Some(service) = service_mut(tree, name) else { return };
-        let Some(extends) = service.as_map_mut().and_then(|m| m.shift_remove("extends")) else {
-            return;
-        };
-        let services = KeyPath::ROOT.key("services");
+        let Some(extends) = service.remove("extends") else { return };
+        let services = KeyPath::Root.key("services");
         let own = services.key(name);
         let own = own.key("extends");
         let span = extends.node.span;
@@ -48,46 +39,37 @@ impl Loader<'_> {
         trail.push((file.to_owned(), name.to_owned()));
         if trail.len() > MAX_DEPTH {
             let message = format!("`extends` is nested more than {MAX_DEPTH} levels deep");
-            self.problems.push(Problem::error(span, own, message));
+            self.problems.error(span, own, message);
             return;
         }
-        let from = extends.node.str("file").map(str::to_owned);
-        let base_file = from.clone().unwrap_or_else(|| file.to_owned());
-        if trail.contains(&(base_file.clone(), other.clone())) {
+        let from = extends.node.str("file").unwrap_or(file);
+        if trail.contains(&(from.to_owned(), other.clone())) {
             let cycle: Vec<&str> = trail.iter().map(|(_, name)| name.as_str()).collect();
-            self.problems.push(Problem::error(
-                span,
-                own,
-                format!("`extends` cycle: {} -> {other}", cycle.join(" -> ")),
-            ));
+            let message = format!("`extends` cycle: {} -> {other}", cycle.join(" -> "));
+            self.problems.error(span, own, message);
             return;
         }
-        let base = match from.filter(|f| f != file) {
-            None => {
-                self.extend_one(tree, file, &other, place, trail);
-                find(tree, &other).cloned().ok_or_else(|| names(tree))
-            }
-            Some(from) => {
-                let tree = self.foreign(&from, &extends.node, &own, place);
-                let Some(mut foreign) = tree else { return };
-                let there = FileContext { dir: parent(&from).to_owned(), ..place.clone() };
-                self.extend_one(&mut foreign, &from, &other, &there, trail);
-                find(&foreign, &other).cloned().ok_or_else(|| names(&foreign))
-            }
+        let mut foreign;
+        let home = if from == file {
+            self.extend_one(tree, file, &other, place, trail);
+            &*tree
+        } else {
+            let there = FileContext { dir: parent(from).to_owned(), ..place.clone() };
+            foreign = self.foreign(from, &extends.node, &own, &there);
+            let Some(foreign) = &mut foreign else { return };
+            self.extend_one(foreign, from, &other, &there, trail);
+            foreign
         };
-        match base {
-            Ok(mut base) => {
-                let Some(service) = service_mut(tree, name) else { return };
-                let over = std::mem::replace(service, Node::new(Value::Null, span));
-                merge(&mut base, over, &SERVICE);
-                *service = base;
-            }
-            Err(names) => self.problems.push(
-                Problem::error(span, own, format!("undefined service `{other}`"))
-                    .maybe_help(did_you_mean(&other, names.iter().map(String::as_str)))
-                    .allowed(names.into_iter().collect::<Vec<_>>().join(", ")),
-            ),
-        }
+        let Some(base) = find(home, &other).cloned() else {
+            let mut names = Vec::from_iter(home.entries("services").map(|(name, _)| name.as_str()));
+            names.sort_unstable();
+            let problem = self.problems.error(span, own, format!("undefined service `{other}`"));
+            problem.allowed(names.join(", ")).maybe_help(did_you_mean(&other, names));
+            return;
+        };
+        let Some(service) = service_mut(tree, name) else { return };
+        let over = std::mem::replace(service, base);
+        merge(service, over, &SERVICE);
     }
 
     /// The tree of another file, in its one form.
@@ -104,8 +86,7 @@ impl Loader<'_> {
         let span = extends.get("file").map_or(extends.span, |n| n.span);
         let bytes = self.named_file(path, span, key)?;
         let mut tree = self.tree(path, &bytes, place)?;
-        let there = FileContext { dir: parent(path).to_owned(), ..place.clone() };
-        self.form(&mut tree, &there);
+        self.form(&mut tree, place);
         self.trees.insert(path.to_owned(), tree.clone());
         Some(tree)
     }
@@ -117,8 +98,4 @@ fn service_mut<'n>(tree: &'n mut Node, name: &str) -> Option<&'n mut Node> {
 
 fn find<'n>(tree: &'n Node, name: &str) -> Option<&'n Node> {
     tree.get("services")?.as_map()?.get(name).map(|e| &e.node)
-}
-
-fn names(tree: &Node) -> BTreeSet<String> {
-    tree.entries("services").map(|(name, _)| name.to_string()).collect()
 }

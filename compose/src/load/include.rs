@@ -2,9 +2,9 @@
 
 use crate::merge::merge;
 use crate::path::{KeyPath, absolute, parent};
-use crate::problem::Problem;
+use crate::problem::Report;
 use crate::schema::top::FILE;
-use crate::yaml::{Map, MapEntry, Node};
+use crate::yaml::{Map, MapEntry, Node, Value};
 
 use super::{FileContext, Loader, empty_map};
 
@@ -12,20 +12,13 @@ use super::{FileContext, Loader, empty_map};
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
 
 impl Loader<'_> {
-    /// `tree`, the file at `path`, with the files that it includes.
-    pub(super) fn with_included(
-        &mut self,
-        mut tree: Node,
-        path: &str,
-        place: &FileContext,
-    ) -> Node {
-        let Some(include) = tree.as_map_mut().and_then(|m| m.shift_remove("include")) else {
-            return tree;
-        };
-        let key = KeyPath::ROOT.key("include");
+    /// `tree`, the file that was opened last, with the files that it includes.
+    pub(super) fn with_included(&mut self, mut tree: Node, place: &FileContext) -> Node {
+        let Some(include) = tree.remove("include") else { return tree };
+        let key = KeyPath::Root.key("include");
         let mut whole = empty_map(include.node.span);
         for (index, item) in include.node.items().iter().enumerate() {
-            if let Some(other) = self.included(item, &key.index(index), path, place) {
+            if let Some(other) = self.included(item, &key.index(index), place) {
                 self.join(&mut whole, other);
             }
         }
@@ -34,32 +27,28 @@ impl Loader<'_> {
         whole
     }
 
-    fn included(
-        &mut self,
-        item: &Node,
-        key: &KeyPath<'_>,
-        from: &str,
-        place: &FileContext,
-    ) -> Option<Node> {
+    fn included(&mut self, item: &Node, key: &KeyPath<'_>, place: &FileContext) -> Option<Node> {
         let paths = item.strings("path");
-        let first = paths.first()?;
-        let dir = match item.str("project_directory") {
-            Some(dir) => dir.to_owned(),
-            None => parent(first).to_owned(),
-        };
-        let place = FileContext {
-            variables: self.variables_there(item, &dir, key, place),
-            dir,
-            ..place.clone()
-        };
+        let dir = item.str("project_directory").unwrap_or(parent(paths.first()?)).to_owned();
+        let (env_files, default) = (item.strings("env_file"), absolute(&dir, ".env"));
+        let mut variables = super::Variables::new();
+        for path in &env_files {
+            if let Some(bytes) = self.named_file(path, item.span, key) {
+                variables.extend(self.dotenv(path, &bytes, &place.variables));
+            }
+        }
+        if env_files.is_empty()
+            && let Ok(bytes) = self.reader.read(&default)
+        {
+            variables = self.dotenv(&default, &bytes, &place.variables);
+        }
+        // Those of the including file win.
+        variables.extend(place.variables.clone());
+        let place = FileContext { variables, dir, ..place.clone() };
         let mut whole: Option<Node> = None;
         for path in &paths {
-            if self.open.contains(path) || path == from {
-                self.problems.push(Problem::error(
-                    item.span,
-                    key,
-                    format!("`{path}` includes itself"),
-                ));
+            if self.open.contains(path) {
+                self.problems.error(item.span, key, format!("`{path}` includes itself"));
                 return None;
             }
             let bytes = self.named_file(path, item.span, key)?;
@@ -72,52 +61,22 @@ impl Loader<'_> {
         whole
     }
 
-    /// The variables of an included file: the including one's win over its `.env` or `env_file`.
-    fn variables_there(
-        &mut self,
-        item: &Node,
-        dir: &str,
-        key: &KeyPath<'_>,
-        place: &FileContext,
-    ) -> std::collections::BTreeMap<String, String> {
-        let mut files = item.strings("env_file");
-        let named = !files.is_empty();
-        if !named {
-            files.push(absolute(dir, ".env"));
-        }
-        let mut all = std::collections::BTreeMap::new();
-        for path in files {
-            let missing = named && self.reader.read(&path).is_err();
-            if missing {
-                self.named_file(&path, item.span, key);
-            } else if let Some(text) = self.optional_text(&path, &path) {
-                all.extend(self.dotenv(text, &place.variables));
-            }
-        }
-        all.extend(place.variables.iter().map(|(k, v)| (k.clone(), v.clone())));
-        all
-    }
-
     /// Merges in another included file.
-    fn join(&mut self, tree: &mut Node, other: Node) {
+    fn join(&mut self, tree: &mut Node, mut other: Node) {
         let Some(map) = tree.as_map_mut() else { return };
-        let crate::yaml::Value::Map(mut other) = other.value else { return };
         for section in SECTIONS {
-            let Some(theirs) = other.shift_remove(section) else { continue };
+            let Some(theirs) = other.remove(section) else { continue };
             match map.get_mut(section) {
-                None => {
-                    map.insert(section.into(), theirs);
-                }
+                None => drop(map.insert(section.into(), theirs)),
                 Some(ours) => self.join_section(section, ours, theirs),
             }
         }
     }
 
     fn join_section(&mut self, section: &str, ours: &mut MapEntry, theirs: MapEntry) {
-        let crate::yaml::Value::Map(theirs) = theirs.node.value else { return };
-        let empty = || crate::yaml::Value::Map(Map::new());
-        if ours.node.value == crate::yaml::Value::Null {
-            ours.node.value = empty();
+        let Value::Map(theirs) = theirs.node.value else { return };
+        if ours.node.value == Value::Null {
+            ours.node.value = Value::Map(Map::new());
         }
         let Some(map) = ours.node.as_map_mut() else { return };
         for (name, entry) in theirs {
@@ -128,18 +87,14 @@ impl Loader<'_> {
             if own.node.to_json() == entry.node.to_json() {
                 continue;
             }
-            let path = KeyPath::ROOT.key(section);
-            self.problems.push(
-                Problem::error(
-                    own.key,
-                    path.key(&name),
-                    format!("two included files define `{name}` differently"),
-                )
+            let path = KeyPath::Root.key(section);
+            let message = format!("two included files define `{name}` differently");
+            self.problems
+                .error(own.key, path.key(&name), message)
                 .related(entry.key, "the other one")
                 .help(
                     "rename one, or include both files as one: `include: [{path: [a.yml, b.yml]}]`",
-                ),
-            );
+                );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Checks relative mount sources on this machine: content must not become an empty directory on a node.
 
 use crate::input::FileReader;
-use crate::problem::{Problem, Severity};
+use crate::problem::{Problem, Report};
 use crate::spec::is_implied;
 use crate::yaml::{Node, Value};
 
@@ -21,7 +21,7 @@ pub(super) fn settle(tree: &mut Node, reader: &dyn FileReader, problems: &mut Ve
             }
             options.shift_remove(CREATE);
             if options.is_empty() {
-                mount.as_map_mut().and_then(|m| m.shift_remove("bind"));
+                mount.remove("bind");
             }
             let (message, help) = if reader.is_file(&source) {
                 (
@@ -35,7 +35,7 @@ pub(super) fn settle(tree: &mut Node, reader: &dyn FileReader, problems: &mut Ve
                 )
             };
             let path = format!("services.{name}.volumes[{index}]");
-            problems.push(Problem::new(Severity::Note, span, path, message).help(help));
+            problems.note(span, path, message).help(help);
         }
     }
 }

@@ -7,39 +7,23 @@ use crate::yaml::{Node, Value};
 
 /// Resolves every path below `tree` that names something on this machine or on the nodes.
 pub(super) fn resolve(tree: &mut Node, dir: &str, home: Option<&str>) {
+    let resolve = |node: &mut Node| one(node, dir, home);
     for section in ["secrets", "configs"] {
-        for thing in things(tree, section) {
-            if !is_external(thing) {
-                set(thing, "file", dir, home);
-            }
-        }
+        let own = things(tree, section).filter(|thing| !is_external(thing));
+        own.filter_map(|thing| thing.get_mut("file")).for_each(resolve);
     }
     for service in things(tree, "services") {
-        for item in items(service, "volumes") {
-            if item.str("type") == Some("bind") {
-                set(item, "source", dir, home);
-            }
-        }
-        for item in items(service, "env_file") {
-            set(item, "path", dir, home);
-        }
-        for item in items(service, "label_file") {
-            one(item, dir, home);
-        }
-        for item in items(service, "security_opt") {
-            profile(item, dir, home);
-        }
-        if let Some(extends) = service.get_mut("extends") {
-            set(extends, "file", dir, home);
-        }
+        let binds = items(service, "volumes").filter(|item| item.str("type") == Some("bind"));
+        binds.filter_map(|bind| bind.get_mut("source")).for_each(resolve);
+        items(service, "env_file").filter_map(|item| item.get_mut("path")).for_each(resolve);
+        items(service, "label_file").for_each(resolve);
+        items(service, "security_opt").for_each(|item| profile(item, dir, home));
+        service.get_mut("extends").and_then(|it| it.get_mut("file")).into_iter().for_each(resolve);
     }
     for item in items(tree, "include") {
-        for key in ["path", "env_file"] {
-            for path in items(item, key) {
-                one(path, dir, home);
-            }
-        }
-        set(item, "project_directory", dir, home);
+        items(item, "path").for_each(resolve);
+        items(item, "env_file").for_each(resolve);
+        item.get_mut("project_directory").into_iter().for_each(resolve);
     }
 }
 
@@ -62,17 +46,8 @@ fn things<'n>(file: &'n mut Node, section: &str) -> impl Iterator<Item = &'n mut
     file.map_mut(section).into_iter().flatten().map(|(_, entry)| &mut entry.node)
 }
 
-fn items<'n>(node: &'n mut Node, key: &str) -> &'n mut [Node] {
-    match node.get_mut(key).map(|it| &mut it.value) {
-        Some(Value::List(items)) => items,
-        _ => &mut [],
-    }
-}
-
-fn set(node: &mut Node, key: &str, dir: &str, home: Option<&str>) {
-    if let Some(path) = node.get_mut(key) {
-        one(path, dir, home);
-    }
+fn items<'n>(node: &'n mut Node, key: &str) -> impl Iterator<Item = &'n mut Node> {
+    node.get_mut(key).into_iter().flat_map(Node::items_mut)
 }
 
 /// `seccomp=FILE`: the file belongs to the project.

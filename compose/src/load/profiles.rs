@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::input::Input;
 use crate::path::KeyPath;
-use crate::problem::{Problem, Severity};
+use crate::problem::{Problem, Report};
 use crate::yaml::Node;
 
 /// The active profiles: the caller's and those of `COMPOSE_PROFILES`.
@@ -17,7 +17,7 @@ pub(super) fn active(input: &Input<'_>, variables: &BTreeMap<String, String>) ->
 /// Leaves out the services of other profiles, with a note; and the dependencies on them.
 pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut Vec<Problem>) {
     let Some(services) = tree.map_mut("services") else { return };
-    let path = KeyPath::ROOT.key("services");
+    let path = KeyPath::Root.key("services");
     let mut left_out = BTreeSet::new();
     services.retain(|name, entry| {
         let profiles = entry.node.strings("profiles");
@@ -25,34 +25,23 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
             || active.contains("*")
             || profiles.iter().any(|p| active.contains(p));
         if !takes_part {
-            problems.push(
-                Problem::new(
-                    Severity::Note,
-                    entry.key,
-                    path.key(name),
-                    format!("`{name}` is left out: its profile is not active"),
-                )
+            let message = format!("`{name}` is left out: its profile is not active");
+            problems
+                .note(entry.key, path.key(name), message)
                 .about(name.as_str())
-                .help(format!("activate one of: {}", profiles.join(", "))),
-            );
+                .help(format!("activate one of: {}", profiles.join(", ")));
             left_out.insert(name.clone());
         }
         takes_part
     });
     for (name, entry) in services.iter_mut() {
-        let Some(map) = entry.node.as_map_mut() else { continue };
-        map.shift_remove("profiles");
-        let Some(dependencies) = entry.node.map_mut("depends_on") else {
-            continue;
-        };
+        entry.node.remove("profiles");
+        let Some(dependencies) = entry.node.map_mut("depends_on") else { continue };
         dependencies.retain(|other, dependency| {
             let gone = left_out.contains(other);
             if gone {
-                problems.push(Problem::warning(
-                    dependency.key,
-                    path.key(name).key("depends_on"),
-                    format!("`{other}` is left out by its profile; it is not waited for"),
-                ));
+                let message = format!("`{other}` is left out by its profile; it is not waited for");
+                problems.warn(dependency.key, path.key(name).key("depends_on"), message);
             }
             !gone
         });

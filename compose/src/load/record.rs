@@ -14,10 +14,10 @@ use model::spec::{KeptContent, ServiceSpec, SourceBuild, SourceFile, StackSource
 use super::{FileContext, Loader};
 use crate::input::{Deployed, FileReader, Input, ReadError};
 use crate::path::absolute;
-use crate::problem::Problem;
+use crate::problem::Report;
 use crate::source::{SourceId, Span};
-use crate::spec::{SpecSource, Specs};
-use crate::yaml::{Map, MapEntry, Node};
+use crate::spec::Specs;
+use crate::yaml::{MapEntry, Node};
 
 /// Stands for a value that is not known here. It never leaves the load.
 const UNKNOWN: &str = "swarmctl-value-not-uploaded:";
@@ -86,9 +86,9 @@ impl Loader<'_> {
             };
             service.shift_remove("build");
             service.shift_remove("pull_policy");
-            set(service, "image", &build.image, span);
+            service.insert("image".into(), MapEntry::text(&build.image, span));
             if !build.pushed {
-                set(service, "pull_policy", "never", span);
+                service.insert("pull_policy".into(), MapEntry::text("never", span));
             }
             let build = SourceBuild { has_section, ..build.clone() };
             self.record.source.builds.insert(name.to_string(), build);
@@ -97,44 +97,28 @@ impl Loader<'_> {
 
     /// Notes where each secret and config comes from. One whose origin is unchanged and absent is kept.
     pub(super) fn keep_contents(&mut self, file: &mut Node, stack: &str, place: &FileContext) {
-        for section in ["secrets", "configs"] {
-            let names = SpecSource {
-                stack,
-                file: &*file,
-                reader: self.reader,
-                environment: &|_| None,
-                room: std::cell::Cell::new(0),
-            };
-            let mut kept = BTreeMap::new();
-            for (key, node) in entries(names.file, section) {
+        let Record { kept, source, .. } = &mut self.record;
+        for (section, kept) in [("secrets", &mut kept.secrets), ("configs", &mut kept.configs)] {
+            for (key, MapEntry { key: span, node }) in file.map_mut(section).into_iter().flatten() {
                 let (path, variable) = (node.str("file"), node.str("environment"));
                 let Some(origin) = path.or(variable) else { continue };
                 if crate::document::is_external(node) || node.get("driver").is_some() {
                     continue;
                 }
-                let name = names.full_name(section, key);
+                let name = crate::spec::full_name(stack, key, Some(node));
                 let id = format!("{section}/{name}");
                 let before = self.deployed.and_then(|it| it.source.origins.get(&id));
+                source.origins.insert(id, origin.to_owned());
                 if before.is_some_and(|before| before == origin)
                     && !path.is_some_and(|path| self.reader.is_file(path))
                     && !variable.is_some_and(|variable| place.variables.contains_key(variable))
+                    && let Some(map) = node.as_map_mut()
                 {
-                    kept.insert(key.to_owned(), name);
+                    map.shift_remove("file");
+                    map.shift_remove("environment");
+                    map.insert("content".into(), MapEntry::text(UNKNOWN, *span));
+                    kept.insert(name);
                 }
-                self.record.source.origins.insert(id, origin.to_owned());
-            }
-            for (key, name) in kept {
-                let entry = file.map_mut(section).and_then(|it| it.get_mut(key.as_str()));
-                let Some(entry) = entry else { continue };
-                let span = entry.key;
-                let Some(map) = entry.node.as_map_mut() else { continue };
-                map.shift_remove("file");
-                map.shift_remove("environment");
-                set(map, "content", UNKNOWN, span);
-                let all = &mut self.record.kept;
-                let of_kind =
-                    if section == "secrets" { &mut all.secrets } else { &mut all.configs };
-                of_kind.insert(name);
             }
         }
     }
@@ -178,20 +162,20 @@ impl Loader<'_> {
                 kept.copies.insert(source.path.clone());
             } else if !input.reader.is_file(&path) {
                 let message = format!("`{}` will hold only the uploaded files", source.path);
-                self.problems.push(Problem::warning(start, "", message));
+                self.problems.warn(start, "", message);
             }
         }
         let services = serde_json::to_string(&specs.services).unwrap_or_default();
         for path in deployed.source.env_files.keys() {
             if services.contains(&format!("{UNKNOWN}{}\"", escaped(path))) {
                 let message = format!("`{path}` is needed: not all of its values are stored");
-                self.problems.push(Problem::error(start, "", message).help("upload it"));
+                self.problems.error(start, "", message).help("upload it");
             }
         }
         for (name, results) in place.lookups.borrow().iter() {
             if results.contains(&None) && deployed.source.withheld.contains(name) {
                 let message = format!("the variable `{name}` is needed: its value is not stored");
-                self.problems.push(Problem::error(start, "", message).help("enter it again"));
+                self.problems.error(start, "", message).help("enter it again");
             }
         }
     }
@@ -314,8 +298,4 @@ fn variable_of<'a>(service: &'a ServiceSpec, name: &str) -> Option<&'a str> {
 
 fn entries<'a>(file: &'a Node, section: &'a str) -> impl Iterator<Item = (&'a str, &'a Node)> {
     file.entries(section).map(|(key, entry)| (key.as_str(), &entry.node))
-}
-
-fn set(map: &mut Map, key: &str, text: &str, span: Span) {
-    map.insert(key.into(), MapEntry { key: span, node: Node::text(text, span) });
 }

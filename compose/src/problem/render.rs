@@ -1,6 +1,5 @@
 //! Renders problems as text, each with its source line.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
@@ -34,28 +33,33 @@ pub(crate) fn render(problems: &Problems, colour: Colour) -> String {
         problems.list.iter().partition(|problem| problem.severity == Severity::Error);
     others.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     let others = grouped(&others);
-    let errors: Vec<Message<'_>> = errors.into_iter().map(Message::from).collect();
+    let errors = Vec::from_iter(errors.into_iter().map(|problem| (problem, Vec::new())));
     let mut out = String::new();
     // Errors take the room first.
     let detailed_errors = errors.len().min(MAX_SNIPPETS);
     let detailed_others = others.len().min(MAX_SNIPPETS - detailed_errors);
     let mut reported = BTreeMap::new();
-    part(&others, detailed_others, problems, &renderer, &mut reported, &mut out);
-    part(&errors, detailed_errors, problems, &renderer, &mut reported, &mut out);
+    for (list, detailed) in [(others, detailed_others), (errors, detailed_errors)] {
+        for message in &list[..detailed] {
+            out.push_str(&one(message, problems, &renderer, &mut reported));
+            out.push_str("\n\n");
+        }
+        for (problem, also) in list.iter().take(MAX_PROBLEMS).skip(detailed) {
+            out.push_str(&problem.line());
+            if !also.is_empty() {
+                out.push_str(&format!("; {}", same_for(problem, also)));
+            }
+            out.push('\n');
+        }
+        if list.len() > MAX_PROBLEMS {
+            out.push_str(&format!("… and {} more\n", list.len() - MAX_PROBLEMS));
+        }
+    }
     out
 }
 
 /// A problem, and the locations of identical ones.
-struct Message<'a> {
-    problem: &'a Problem,
-    also: Vec<Cow<'a, str>>,
-}
-
-impl<'a> From<&'a Problem> for Message<'a> {
-    fn from(problem: &'a Problem) -> Message<'a> {
-        Message { problem, also: Vec::new() }
-    }
-}
+type Message<'a> = (&'a Problem, Vec<String>);
 
 /// Each message once: thirty services with the same useless key are one note.
 fn grouped<'a>(list: &[&'a Problem]) -> Vec<Message<'a>> {
@@ -64,16 +68,14 @@ fn grouped<'a>(list: &[&'a Problem]) -> Vec<Message<'a>> {
     for &problem in list {
         let key = wording(problem);
         let equal = places.get(&key).and_then(|at| messages.get_mut(*at));
-        let place = match &problem.location {
-            _ if !problem.path.is_empty() => Some(Cow::Borrowed(problem.path.as_str())),
-            location => location.as_ref().map(|location| Cow::Owned(location.to_string())),
-        };
-        let place = problem.subject.as_deref().map(Cow::Borrowed).or(place);
+        let path = (!problem.path.is_empty()).then(|| problem.path.clone());
+        let location = || problem.location.as_ref().map(ToString::to_string);
+        let place = problem.subject.clone().or(path).or_else(location);
         match equal.zip(place).filter(|_| problem.related.is_none()) {
-            Some((message, place)) => message.also.push(place),
+            Some(((_, also), place)) => also.push(place),
             None => {
                 places.insert(key, messages.len());
-                messages.push(Message::from(problem));
+                messages.push((problem, Vec::new()));
             }
         }
     }
@@ -93,7 +95,7 @@ fn wording(problem: &Problem) -> String {
 const MAX_LISTED_PATHS: usize = 3;
 
 /// `the same for services.b.x, services.c.x and 28 more`.
-fn same_for(problem: &Problem, paths: &[Cow<'_, str>]) -> String {
+fn same_for(problem: &Problem, paths: &[String]) -> String {
     // Names are all listed: each may need a value.
     if problem.subject.is_some() {
         let names: BTreeSet<&str> = paths.iter().map(|name| &**name).collect();
@@ -109,33 +111,8 @@ fn same_for(problem: &Problem, paths: &[Cow<'_, str>]) -> String {
 /// Long lists of allowed values already shown, each with the problem that showed it.
 type ShownLists<'a> = BTreeMap<&'a str, &'a Problem>;
 
-/// `list`, its first `whole` problems with their lines.
-fn part<'a>(
-    list: &[Message<'a>],
-    whole: usize,
-    problems: &Problems,
-    renderer: &Renderer,
-    reported: &mut ShownLists<'a>,
-    out: &mut String,
-) {
-    for message in &list[..whole] {
-        out.push_str(&one(message, problems, renderer, reported));
-        out.push_str("\n\n");
-    }
-    for Message { problem, also } in list.iter().take(MAX_PROBLEMS).skip(whole) {
-        out.push_str(&problem.line());
-        if !also.is_empty() {
-            out.push_str(&format!("; {}", same_for(problem, also)));
-        }
-        out.push('\n');
-    }
-    if list.len() > MAX_PROBLEMS.max(whole) {
-        out.push_str(&format!("… and {} more\n", list.len() - MAX_PROBLEMS));
-    }
-}
-
 fn one<'a>(
-    &Message { problem, ref also }: &Message<'a>,
+    &(problem, ref also): &Message<'a>,
     problems: &Problems,
     renderer: &Renderer,
     reported: &mut ShownLists<'a>,
@@ -145,15 +122,9 @@ fn one<'a>(
         Severity::Warning => Level::WARNING,
         Severity::Note => Level::NOTE,
     };
-    let title = if problem.path.is_empty() {
-        problem.message.clone()
-    } else {
-        format!("{}: {}", problem.path, problem.message)
-    };
-    let mut group = Group::with_title(level.primary_title(title));
-    if let Some((span, source)) =
-        problem.span.and_then(|span| Some((span, problems.sources.get(span.source)?)))
-    {
+    let mut group = Group::with_title(level.primary_title(problem.title()));
+    let span = problem.span;
+    if let Some(source) = problems.sources.get(span.source) {
         let other = problem.related.as_ref().filter(|(other, _)| other.source == span.source);
         // Pass only the relevant lines, because the renderer scans all its input.
         let first = other.map_or(span.start, |(other, _)| other.start.min(span.start));
@@ -179,19 +150,17 @@ fn one<'a>(
         group = group.element(Level::HELP.message(help.clone()));
     }
     if let Some(allowed) = &problem.allowed {
-        let allowed = match reported.get(allowed.as_str()) {
+        let note = match reported.get(allowed.as_str()) {
             Some(first) => format!("allowed: the same as for `{}`, above", first.path),
             None => format!("allowed: {allowed}"),
         };
-        group = group.element(Level::NOTE.message(allowed));
+        group = group.element(Level::NOTE.message(note));
+        if allowed.len() > MAX_REPEATED_LENGTH {
+            reported.entry(allowed).or_insert(problem);
+        }
     }
     if !also.is_empty() {
         group = group.element(Level::NOTE.message(same_for(problem, also)));
-    }
-    if let Some(allowed) =
-        problem.allowed.as_deref().filter(|text| text.len() > MAX_REPEATED_LENGTH)
-    {
-        reported.entry(allowed).or_insert(problem);
     }
     renderer.render(&[group])
 }

@@ -5,37 +5,28 @@
 /// # Errors
 /// Describes why the value is invalid.
 pub fn parse(text: &str) -> Result<i64, CpuError> {
-    let (top, bottom) = match text.split_once('/') {
-        Some((top, bottom)) => (top, Some(bottom)),
-        None => (text, None),
-    };
+    let (top, bottom) = super::split_optional(text, '/');
     let (digits, power) = decimal(top)?;
     let mut value = digits.checked_mul(1_000_000_000).ok_or(CpuError::TooMany)?;
     if power < 0 {
-        let divisor = 10_i128.checked_pow(power.unsigned_abs()).ok_or(CpuError::TooPrecise)?;
-        if value % divisor != 0 {
-            return Err(CpuError::TooPrecise);
-        }
-        value /= divisor;
+        value =
+            divide(value, 10_i128.checked_pow(power.unsigned_abs()).ok_or(CpuError::TooPrecise)?)?;
     } else {
         let factor = 10_i128.checked_pow(power.unsigned_abs()).ok_or(CpuError::TooMany)?;
         value = value.checked_mul(factor).ok_or(CpuError::TooMany)?;
     }
     if let Some(bottom) = bottom {
-        let divisor: i128 = bottom
-            .parse()
-            .ok()
-            .filter(|&d: &i128| d > 0 && bottom.bytes().all(|b| b.is_ascii_digit()))
-            .ok_or(CpuError::NotANumber)?;
-        if value % divisor != 0 {
-            return Err(CpuError::TooPrecise);
-        }
-        value /= divisor;
+        let divisor = bottom.parse().ok().filter(|it| *it > 0 && !bottom.starts_with('+'));
+        value = divide(value, divisor.ok_or(CpuError::NotANumber)?)?;
     }
     if value < 0 {
         return Err(CpuError::Negative);
     }
     i64::try_from(value).map_err(|_| CpuError::TooMany)
+}
+
+fn divide(value: i128, divisor: i128) -> Result<i128, CpuError> {
+    if value % divisor == 0 { Ok(value / divisor) } else { Err(CpuError::TooPrecise) }
 }
 
 /// Why a string is not a number of CPUs.
@@ -53,20 +44,13 @@ pub enum CpuError {
 
 /// Digits without a point, and the power of ten that goes with them.
 fn decimal(text: &str) -> Result<(i128, i32), CpuError> {
-    let (mantissa, exponent) = match text.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => {
-            (mantissa, exponent.parse::<i32>().map_err(|_| CpuError::NotANumber)?)
-        }
-        None => (text, 0),
-    };
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let exponent: i32 = exponent.parse().map_err(|_| CpuError::NotANumber)?;
     if exponent.abs() > 30 {
         return Err(CpuError::TooMany);
     }
-    let (sign, unsigned) = match mantissa.as_bytes().first() {
-        Some(b'-') => (-1, &mantissa[1..]),
-        Some(b'+') => (1, &mantissa[1..]),
-        _ => (1, mantissa),
-    };
+    let sign = if mantissa.starts_with('-') { -1 } else { 1 };
+    let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let fraction = fraction.trim_end_matches('0');
     let digits = format!("{whole}{fraction}");

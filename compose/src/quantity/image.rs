@@ -2,6 +2,8 @@
 //!
 //! Follows the grammar of the distribution project's reference package.
 
+use super::split_optional;
+
 /// The reference in its short usual form, with `:latest` when it has neither tag nor digest.
 ///
 /// `docker.io/library/redis` is `redis:latest`. A bare image id (64 hexadecimal digits) stays.
@@ -12,13 +14,8 @@ pub fn normal(text: &str) -> Result<String, ImageError> {
     if text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f')) {
         return Ok(format!("sha256:{text}"));
     }
-    let Parts { name, tag, digest } = parts(text)?;
-    Ok(match (tag, digest) {
-        (None, None) => [name, ":latest"].concat(),
-        (Some(tag), None) => [name, ":", tag].concat(),
-        (None, Some(digest)) => [name, "@", digest].concat(),
-        (Some(tag), Some(digest)) => [name, ":", tag, "@", digest].concat(),
-    })
+    let (name, version) = parts(text)?;
+    Ok([name, if version.is_empty() { ":latest" } else { version }].concat())
 }
 
 /// Checks a reference.
@@ -29,27 +26,17 @@ pub fn check(text: &str) -> Result<(), ImageError> {
     parts(text).map(drop)
 }
 
-struct Parts<'t> {
-    /// In its short usual form.
-    name: &'t str,
-    tag: Option<&'t str>,
-    digest: Option<&'t str>,
-}
-
-fn parts(text: &str) -> Result<Parts<'_>, ImageError> {
+/// The name in its short usual form, and what follows it: `[:tag][@digest]`.
+fn parts(text: &str) -> Result<(&str, &str), ImageError> {
     if text.is_empty() {
         return Err(ImageError::Empty);
     }
-    let (rest, digest) = match split_once(text, b'@') {
-        Some((rest, digest)) => (rest, Some(digest)),
-        None => (text, None),
+    let (rest, digest) = split_optional(text, '@');
+    let (name, tag) = match rest.rsplit_once(':') {
+        Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
+        _ => (rest, None),
     };
-    let last_slash = rest.bytes().rposition(|b| b == b'/').map_or(0, |at| at + 1);
-    let (name, tag) = match rest[last_slash..].bytes().rposition(|b| b == b':') {
-        Some(at) => (&rest[..last_slash + at], Some(&rest[last_slash + at + 1..])),
-        None => (rest, None),
-    };
-    let (domain, path) = match split_once(name, b'/') {
+    let (domain, path) = match name.split_once('/') {
         Some((first, path)) if is_domain(first) => (first, path),
         _ => ("docker.io", name),
     };
@@ -61,21 +48,17 @@ fn parts(text: &str) -> Result<Parts<'_>, ImageError> {
     if path.len() > 255 {
         return Err(ImageError::TooLong);
     }
-    if let Some(tag) = tag
-        && !tag_is_valid(tag)
-    {
+    if let Some(tag) = tag.filter(|tag| !tag_is_valid(tag)) {
         return Err(ImageError::Tag(tag.to_owned()));
     }
-    if let Some(digest) = digest
-        && !digest_is_valid(digest)
-    {
+    if let Some(digest) = digest.filter(|digest| !digest_is_valid(digest)) {
         return Err(ImageError::Digest(digest.to_owned()));
     }
-    let name = match domain {
+    let short = match domain {
         "docker.io" => path.strip_prefix("library/").filter(|p| !p.contains('/')).unwrap_or(path),
         _ => name,
     };
-    Ok(Parts { name, tag, digest })
+    Ok((short, &text[name.len()..]))
 }
 
 /// Why a string is not an image reference.
@@ -106,32 +89,17 @@ fn is_domain(first: &str) -> bool {
 }
 
 fn domain_is_valid(domain: &str) -> bool {
-    let host = if let Some(inner) = domain.strip_prefix('[') {
+    if let Some(inner) = domain.strip_prefix('[') {
         let Some((address, rest)) = inner.split_once(']') else { return false };
-        if !address.bytes().all(|b| b.is_ascii_hexdigit() || b == b':') {
-            return false;
-        }
-        return rest.is_empty() || rest.strip_prefix(':').is_some_and(is_digits);
-    } else if let Some((host, port)) = split_once(domain, b':') {
-        if !is_digits(port) {
-            return false;
-        }
-        host
-    } else {
-        domain
+        return address.bytes().all(|b| b.is_ascii_hexdigit() || b == b':')
+            && (rest.is_empty() || rest.strip_prefix(':').is_some_and(is_digits));
+    }
+    let is_label = |label: &str| {
+        !matches!(label.as_bytes(), [] | [b'-', ..] | [.., b'-'])
+            && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };
-    host.as_bytes().split(|b| *b == b'.').all(|bytes| {
-        !bytes.is_empty()
-            && bytes.iter().all(|b| b.is_ascii_alphanumeric() || *b == b'-')
-            && bytes[0] != b'-'
-            && bytes[bytes.len() - 1] != b'-'
-    })
-}
-
-/// For strings as short as these a plain search is the fastest.
-fn split_once(text: &str, byte: u8) -> Option<(&str, &str)> {
-    let at = text.bytes().position(|b| b == byte)?;
-    Some((&text[..at], &text[at + 1..]))
+    let (host, port) = split_optional(domain, ':');
+    port.is_none_or(is_digits) && host.split('.').all(is_label)
 }
 
 fn is_digits(text: &str) -> bool {

@@ -9,3 +9,8 @@ pub mod volume;
 pub mod words;
 
 pub use model::duration;
+
+/// What is before the first `separator` and, if there is one, what follows it.
+pub(crate) fn split_optional(text: &str, separator: char) -> (&str, Option<&str>) {
+    text.split_once(separator).map_or((text, None), |(before, after)| (before, Some(after)))
+}

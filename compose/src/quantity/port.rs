@@ -18,44 +18,33 @@ pub struct ShortPort {
 /// # Errors
 /// Describes why the value is invalid.
 pub fn parse(text: &str) -> Result<Vec<ShortPort>, PortError> {
-    let (address, published, target) = parts(text);
-    let (target, protocol) = match target.split_once('/') {
-        Some((target, protocol)) => (target, protocol.to_ascii_lowercase()),
-        None => (target, "tcp".to_owned()),
-    };
+    let (rest, target) = text.rsplit_once(':').unwrap_or(("", text));
+    let (address, published) = rest.rsplit_once(':').unwrap_or(("", rest));
+    let (target, protocol) = target.split_once('/').unwrap_or((target, "tcp"));
     if target.is_empty() {
         return Err(PortError::NoTarget);
     }
-    let protocol = match protocol.as_str() {
+    let protocol = match protocol.to_ascii_lowercase().as_str() {
         "tcp" | "" => "tcp",
         "udp" => "udp",
         "sctp" => "sctp",
-        _ => return Err(PortError::Protocol(protocol)),
+        other => return Err(PortError::Protocol(other.to_owned())),
     };
-    let address = match address.strip_prefix('[') {
-        Some(rest) => {
-            rest.strip_suffix(']').ok_or_else(|| PortError::Address(address.to_owned()))?
-        }
-        None => address,
-    };
+    let address = address.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(address);
     if !address.is_empty() && address.parse::<IpAddr>().is_err() {
         return Err(PortError::Address(address.to_owned()));
     }
     let (first, last) = range(target)?;
-    let made =
-        |target, published| ShortPort { host_ip: address.to_owned(), published, target, protocol };
+    let made = |(target, published): (u16, u16)| {
+        let published = (published != 0).then_some(published);
+        ShortPort { host_ip: address.to_owned(), published, target, protocol }
+    };
     if published.is_empty() {
-        return Ok((first..=last).map(|target| made(target, None)).collect());
+        return Ok((first..=last).map(|target| made((target, 0))).collect());
     }
     let (from, to) = range(published)?;
-    if last - first == to - from {
-        return Ok((first..=last)
-            .zip(from..=to)
-            .map(|(target, published)| made(target, zero_is_any(published)))
-            .collect());
-    }
-    if first == last {
-        return Ok((from..=to).map(|p| made(first, zero_is_any(p))).collect());
+    if last - first == to - from || first == last {
+        return Ok((first..=last).cycle().zip(from..=to).map(made).collect());
     }
     Err(PortError::Ranges { target: target.to_owned(), published: published.to_owned() })
 }
@@ -80,18 +69,6 @@ pub enum PortError {
 /// Describes a valid port in error messages.
 pub const ALLOWED: &str = "[address:][published:]target[/tcp|udp|sctp], ports from 1 to 65535 or ranges such as 8000-8010";
 
-fn zero_is_any(port: u16) -> Option<u16> {
-    (port != 0).then_some(port)
-}
-
-fn parts(text: &str) -> (&str, &str, &str) {
-    let Some((rest, target)) = text.rsplit_once(':') else { return ("", "", text) };
-    match rest.rsplit_once(':') {
-        Some((address, published)) => (address, published, target),
-        None => ("", rest, target),
-    }
-}
-
 fn range(text: &str) -> Result<(u16, u16), PortError> {
     let number = |text: &str| {
         text.parse::<u16>()
@@ -99,17 +76,9 @@ fn range(text: &str) -> Result<(u16, u16), PortError> {
             .filter(|_| text.bytes().all(|b| b.is_ascii_digit()))
             .ok_or_else(|| PortError::Number(text.to_owned()))
     };
-    match text.split_once('-') {
-        None => number(text).map(|port| (port, port)),
-        Some((first, last)) => {
-            let (first, last) = (number(first)?, number(last)?);
-            if last < first {
-                Err(PortError::Backwards(text.to_owned()))
-            } else {
-                Ok((first, last))
-            }
-        }
-    }
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let (first, last) = (number(first)?, number(last)?);
+    if last < first { Err(PortError::Backwards(text.to_owned())) } else { Ok((first, last)) }
 }
 
 #[cfg(test)]

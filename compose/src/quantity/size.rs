@@ -60,14 +60,8 @@ impl SizeError {
     /// A suggested replacement.
     #[must_use]
     pub fn help(&self, text: &str) -> Option<String> {
-        match self {
-            SizeError::Unit(unit) if unit.ends_with(['i', 'I']) => Some(format!("write `{text}B`")),
-            SizeError::Unit(_)
-            | SizeError::NoNumber
-            | SizeError::BadNumber(_)
-            | SizeError::Negative
-            | SizeError::TooLarge => None,
-        }
+        let lacks_b = matches!(self, SizeError::Unit(unit) if unit.ends_with(['i', 'I']));
+        lacks_b.then(|| format!("write `{text}B`"))
     }
 }
 

@@ -1,11 +1,10 @@
 //! `deploy.x-schedule`, `x-backup`, `x-autoscale`, `x-canary` and `x-disruption-budget`. Each key becomes
 //! a label of the service.
 
-use super::{BOOL, COUNT, DURATION, Shape, TEXT, ValueKind, WORD, field, shape};
+use super::{BOOL, COUNT, DURATION, TEXT, ValueKind, WORD, field, shape};
 
 /// `x-schedule`
-pub const SCHEDULE: ValueKind = ValueKind::Object(&SCHEDULE_SHAPE);
-const SCHEDULE_SHAPE: Shape = shape(
+pub const SCHEDULE: ValueKind = ValueKind::Object(&shape(
     "x-schedule",
     &[
         field("cron", &TEXT).to("Labels").keep_empty(),
@@ -16,11 +15,10 @@ const SCHEDULE_SHAPE: Shape = shape(
         field("history", &COUNT).to("Labels").keep_empty(),
         field("paused", &BOOL).to("Labels").keep_empty(),
     ],
-);
+));
 
 /// `x-backup`
-pub const BACKUP: ValueKind = ValueKind::Object(&BACKUP_SHAPE);
-const BACKUP_SHAPE: Shape = shape(
+pub const BACKUP: ValueKind = ValueKind::Object(&shape(
     "x-backup",
     &[
         field("repository", &TEXT).to("Labels").keep_empty(),
@@ -39,11 +37,10 @@ const BACKUP_SHAPE: Shape = shape(
         field("keep_weekly", &COUNT).to("Labels").keep_empty(),
         field("keep_monthly", &COUNT).to("Labels").keep_empty(),
     ],
-);
+));
 
 /// `x-autoscale`
-pub const AUTOSCALE: ValueKind = ValueKind::Object(&AUTOSCALE_SHAPE);
-const AUTOSCALE_SHAPE: Shape = shape(
+pub const AUTOSCALE: ValueKind = ValueKind::Object(&shape(
     "x-autoscale",
     &[
         field("min", &COUNT).to("Labels").keep_empty(),
@@ -57,11 +54,10 @@ const AUTOSCALE_SHAPE: Shape = shape(
         field("requests", &WORD).to("Labels"),
         field("latency", &WORD).to("Labels"),
     ],
-);
+));
 
 /// `x-canary`
-pub const CANARY: ValueKind = ValueKind::Object(&CANARY_SHAPE);
-const CANARY_SHAPE: Shape = shape(
+pub const CANARY: ValueKind = ValueKind::Object(&shape(
     "x-canary",
     &[
         field("steps", &ValueKind::OneOrMore(&WORD)).to("Labels"),
@@ -73,15 +69,14 @@ const CANARY_SHAPE: Shape = shape(
         field("min_requests", &COUNT).to("Labels").keep_empty(),
         field("manual", &BOOL).to("Labels").keep_empty(),
     ],
-);
+));
 
 /// `x-disruption-budget`
-pub const DISRUPTION_BUDGET: ValueKind = ValueKind::Object(&DISRUPTION_BUDGET_SHAPE);
-const DISRUPTION_BUDGET_SHAPE: Shape = shape(
+pub const DISRUPTION_BUDGET: ValueKind = ValueKind::Object(&shape(
     "x-disruption-budget",
     &[
         field("group", &TEXT).to("Labels").keep_empty(),
         field("max_unavailable", &COUNT).to("Labels").keep_empty(),
         field("min_available", &COUNT).to("Labels").keep_empty(),
     ],
-);
+));

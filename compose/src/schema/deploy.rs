@@ -64,19 +64,17 @@ const RESERVATIONS: Shape = shape(
     ],
 );
 
-const GENERIC: ValueKind = ValueKind::Object(&GENERIC_SHAPE);
-const GENERIC_SHAPE: Shape = shape(
+const GENERIC: ValueKind = ValueKind::Object(&shape(
     "generic_resources",
     &[field("discrete_resource_spec", &ValueKind::Object(&DISCRETE)).to("DiscreteResourceSpec")],
-);
+));
 const DISCRETE: Shape = shape(
     "discrete_resource_spec",
     &[field("kind", &TEXT).to("Kind"), field("value", &INT).to("Value").keep_empty()],
 );
 
 /// A request for devices such as GPUs.
-pub const DEVICE_REQUEST: ValueKind = ValueKind::Object(&DEVICE_REQUEST_SHAPE);
-const DEVICE_REQUEST_SHAPE: Shape = shape(
+pub const DEVICE_REQUEST: ValueKind = ValueKind::Object(&shape(
     "devices",
     &[
         field("capabilities", &TEXT_SET).to("Capabilities"),
@@ -85,7 +83,7 @@ const DEVICE_REQUEST_SHAPE: Shape = shape(
         field("driver", &TEXT).to("Driver"),
         field("options", &PAIRS).to("Options"),
     ],
-);
+));
 
 const RESTART: Shape = shape(
     "restart_policy",

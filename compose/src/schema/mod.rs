@@ -70,8 +70,8 @@ pub enum ValueKind {
     Object(&'static Shape),
     /// A null, or this.
     Nullable(&'static ValueKind),
-    /// A short syntax that `expand` converts to the long one.
-    Short { expand: Short, long: &'static ValueKind },
+    /// A short syntax, and the long one that it is expanded to.
+    Short(Short, &'static ValueKind),
     /// Published ports: a list whose items may expand to several.
     Ports,
 }
@@ -81,9 +81,9 @@ impl ValueKind {
     pub(crate) fn fields(&self) -> &'static [Field] {
         match self {
             ValueKind::Object(shape) => shape.fields,
-            ValueKind::List(inner)
-            | ValueKind::Nullable(inner)
-            | ValueKind::Short { long: inner, .. } => inner.fields(),
+            ValueKind::List(inner) | ValueKind::Nullable(inner) | ValueKind::Short(_, inner) => {
+                inner.fields()
+            }
             _ => &[],
         }
     }
@@ -96,7 +96,7 @@ impl ValueKind {
                 .chain(node.items())
                 .filter_map(Node::as_map)
                 .flat_map(|map| map.keys())
-                .any(|key| nearest(key, shape.fields.iter().map(|field| field.name)).is_some()),
+                .any(|key| nearest(key, shape.names()).is_some()),
             _ => false,
         }
     }
@@ -129,22 +129,12 @@ pub enum SizeForm {
 /// The short forms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Short {
-    /// `x` for `{context: x}`
-    Build,
-    /// `x` for `{service: x}`
-    Extends,
-    /// `x` for `{path: x}`
-    EnvFile,
-    /// `x` for `{path: [x]}`
-    Include,
-    /// `x` for `{source: x}`
-    FileUse,
+    /// `x` for `{KEY: x}`
+    Key(&'static str),
     /// `[x]` for `{x: {condition: service_started, required: true}}`
     DependsOn,
     /// `[x]` for `{x: null}`
-    Networks,
-    /// `[x]` for `{x: null}`
-    Models,
+    Names,
     /// `source:target:options` for its parts
     Mount,
     /// `{source, target, permissions}` for `source:target:permissions`
@@ -283,6 +273,10 @@ impl Field {
 }
 
 impl Shape {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.fields.iter().map(|field| field.name)
+    }
+
     /// The key of this name.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&'static Field> {

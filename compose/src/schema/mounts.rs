@@ -4,8 +4,7 @@ use super::extensions::extension;
 use super::{BOOL, Others, PAIRS, Shape, Short, SizeForm, TEXT, ValueKind, field, shape};
 
 /// One item of a service's `volumes`.
-pub const MOUNT: ValueKind =
-    ValueKind::Short { expand: Short::Mount, long: &ValueKind::Object(&MOUNT_SHAPE) };
+pub const MOUNT: ValueKind = ValueKind::Short(Short::Mount, &ValueKind::Object(&MOUNT_SHAPE));
 
 const MOUNT_SHAPE: Shape = shape(
     "volumes",
@@ -67,7 +66,7 @@ const IMAGE: Shape = shape("image", &[field("subpath", &TEXT).to("Subpath")]);
 pub const FILE_USES: ValueKind = ValueKind::List(&FILE_USE);
 
 const FILE_USE: ValueKind =
-    ValueKind::Short { expand: Short::FileUse, long: &ValueKind::Object(&FILE_USE_SHAPE) };
+    ValueKind::Short(Short::Key("source"), &ValueKind::Object(&FILE_USE_SHAPE));
 const FILE_USE_SHAPE: Shape = shape(
     "secrets and configs",
     &[

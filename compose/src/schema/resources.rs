@@ -6,7 +6,7 @@ use super::{
     shape,
 };
 
-const EXTERNAL: ValueKind = ValueKind::Short { expand: Short::External, long: &ValueKind::Bool };
+const EXTERNAL: ValueKind = ValueKind::Short(Short::External, &ValueKind::Bool);
 
 /// One network.
 pub const NETWORK: Shape = shape(
@@ -34,8 +34,7 @@ const IPAM: Shape = shape(
     ],
 );
 
-const POOL: ValueKind = ValueKind::Object(&POOL_SHAPE);
-const POOL_SHAPE: Shape = shape(
+const POOL: ValueKind = ValueKind::Object(&shape(
     "ipam.config",
     &[
         field("subnet", &TEXT).to("Subnet"),
@@ -43,7 +42,7 @@ const POOL_SHAPE: Shape = shape(
         field("gateway", &TEXT).to("Gateway"),
         field("aux_addresses", &ValueKind::Map(&TEXT)).to("AuxiliaryAddresses"),
     ],
-);
+));
 
 /// One volume.
 pub const VOLUME: Shape = shape(

@@ -148,18 +148,16 @@ const FIELDS: &[Field] = &[
     extension("x-probes"),
 ];
 
-const BUILD: ValueKind =
-    ValueKind::Short { expand: Short::Build, long: &ValueKind::Object(&build::BUILD) };
+const BUILD: ValueKind = ValueKind::Short(Short::Key("context"), &ValueKind::Object(&build::BUILD));
 const DEPLOY: ValueKind = ValueKind::Object(&deploy::DEPLOY);
 const DEVELOP: ValueKind = ValueKind::Object(&build::DEVELOP);
 const CGROUP: ValueKind = ValueKind::OneOf(&["host", "private"]);
 const EXTENDS: ValueKind =
-    ValueKind::Short { expand: Short::Extends, long: &ValueKind::Object(&EXTENDS_SHAPE) };
+    ValueKind::Short(Short::Key("service"), &ValueKind::Object(&EXTENDS_SHAPE));
 const EXTENDS_SHAPE: Shape =
     shape("extends", &[field("service", &TEXT), field("file", &TEXT)]).required(&["service"]);
-const DEVICE: ValueKind = ValueKind::Short { expand: Short::Device, long: &ValueKind::Text };
-const GPUS: ValueKind =
-    ValueKind::Short { expand: Short::Gpus, long: &ValueKind::List(&deploy::DEVICE_REQUEST) };
+const DEVICE: ValueKind = ValueKind::Short(Short::Device, &ValueKind::Text);
+const GPUS: ValueKind = ValueKind::Short(Short::Gpus, &ValueKind::List(&deploy::DEVICE_REQUEST));
 
 const BLKIO: Shape = shape(
     "blkio_config",
@@ -173,22 +171,20 @@ const BLKIO: Shape = shape(
     ],
 );
 const RATES: ValueKind = ValueKind::List(&RATE);
-const RATE: ValueKind = ValueKind::Object(&RATE_SHAPE);
-const RATE_SHAPE: Shape = shape(
+const RATE: ValueKind = ValueKind::Object(&shape(
     "blkio_config",
     &[
         field("path", &TEXT).to("Path"),
         field("rate", &ValueKind::Size(SizeForm::Number)).to("Rate"),
     ],
-);
-const WEIGHT: ValueKind = ValueKind::Object(&WEIGHT_SHAPE);
-const WEIGHT_SHAPE: Shape = shape(
+));
+const WEIGHT: ValueKind = ValueKind::Object(&shape(
     "weight_device",
     &[
         field("path", &TEXT).to("Path"),
         field("weight", &ValueKind::Int { min: 0, max: 1000 }).to("Weight"),
     ],
-);
+));
 
 const CREDENTIAL: Shape = shape(
     "credential_spec",
@@ -199,8 +195,7 @@ const CREDENTIAL: Shape = shape(
     ],
 );
 
-const DEPENDS_ON: ValueKind =
-    ValueKind::Short { expand: Short::DependsOn, long: &ValueKind::Named(&DEPENDENCY) };
+const DEPENDS_ON: ValueKind = ValueKind::Short(Short::DependsOn, &ValueKind::Named(&DEPENDENCY));
 const DEPENDENCY: ValueKind = ValueKind::Object(&DEPENDENCY_SHAPE);
 const DEPENDENCY_SHAPE: Shape = shape(
     "depends_on",
@@ -221,7 +216,7 @@ const DEPENDENCY_SHAPE: Shape = shape(
 .required(&["condition"]);
 
 const ENV_FILE: ValueKind =
-    ValueKind::Short { expand: Short::EnvFile, long: &ValueKind::Object(&ENV_FILE_SHAPE) };
+    ValueKind::Short(Short::Key("path"), &ValueKind::Object(&ENV_FILE_SHAPE));
 const ENV_FILE_SHAPE: Shape = shape(
     "env_file",
     &[
@@ -251,16 +246,13 @@ const LOGGING: Shape = shape(
 );
 const OPTION: ValueKind = ValueKind::WordOrEmpty;
 
-const MODELS: ValueKind =
-    ValueKind::Short { expand: Short::Models, long: &ValueKind::Named(&MODEL_USE) };
+const MODELS: ValueKind = ValueKind::Short(Short::Names, &ValueKind::Named(&MODEL_USE));
 const MODEL_USE: ValueKind = ValueKind::Nullable(&MODEL_USE_OBJECT);
 const MODEL_USE_OBJECT: ValueKind = ValueKind::Object(&build::MODEL_USE);
 
-const NETWORKS: ValueKind =
-    ValueKind::Short { expand: Short::Networks, long: &ValueKind::Named(&NETWORK_USE) };
+const NETWORKS: ValueKind = ValueKind::Short(Short::Names, &ValueKind::Named(&NETWORK_USE));
 const NETWORK_USE: ValueKind = ValueKind::Nullable(&NETWORK_USE_OBJECT);
-const NETWORK_USE_OBJECT: ValueKind = ValueKind::Object(&NETWORK_USE_SHAPE);
-const NETWORK_USE_SHAPE: Shape = shape(
+const NETWORK_USE_OBJECT: ValueKind = ValueKind::Object(&shape(
     "networks",
     &[
         field("aliases", &TEXT_SET).to("Aliases").merge(Merge::Replace),
@@ -274,7 +266,7 @@ const NETWORK_USE_SHAPE: Shape = shape(
             .noted("networks are joined in the order of their names"),
         field("gw_priority", &ValueKind::Number).noted("the way out is chosen by the node"),
     ],
-);
+));
 
 const HOOK: ValueKind = ValueKind::Object(&HOOK_SHAPE);
 const HOOK_SHAPE: Shape = shape(
@@ -291,7 +283,7 @@ const HOOK_SHAPE: Shape = shape(
 
 /// Resource limits by name.
 pub const ULIMITS: ValueKind = ValueKind::Map(&ULIMIT);
-const ULIMIT: ValueKind = ValueKind::Short { expand: Short::Ulimit, long: &ANY };
+const ULIMIT: ValueKind = ValueKind::Short(Short::Ulimit, &ANY);
 /// The long form of a limit.
 pub const ULIMIT_SHAPE: Shape = shape(
     "ulimits",

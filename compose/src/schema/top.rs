@@ -34,8 +34,7 @@ pub const FILE_SHAPE: Shape = shape(
 const NETWORK: ValueKind = ValueKind::Object(&resources::NETWORK);
 const VOLUME: ValueKind = ValueKind::Object(&resources::VOLUME);
 
-const INCLUDE: ValueKind =
-    ValueKind::Short { expand: Short::Include, long: &ValueKind::Object(&INCLUDE_SHAPE) };
+const INCLUDE: ValueKind = ValueKind::Short(Short::Key("path"), &ValueKind::Object(&INCLUDE_SHAPE));
 const INCLUDE_SHAPE: Shape = shape(
     "include",
     &[

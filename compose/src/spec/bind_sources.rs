@@ -8,7 +8,7 @@ use model::spec::{BindSource, BindUse, CopyPolicy, Project};
 use super::{SpecSource, string};
 use crate::input::ReadError;
 use crate::path::contains;
-use crate::problem::{Problem, Severity};
+use crate::problem::{Problem, Report, Severity};
 use crate::source::Span;
 use crate::yaml::Node;
 
@@ -37,10 +37,12 @@ pub(crate) fn collect(
     let mut by_source: BTreeMap<&str, Vec<(&Bind<'_>, CopyPolicy)>> = BTreeMap::new();
     for bind in &binds {
         match policy(input, bind, project, &written) {
-            Some(CopyPolicy::Always) if !bind.mount.flag("read_only") => problems.push(
-                Problem::error(bind.mount.span, &bind.key, "only a read-only mount can be copied")
-                    .help("add `read_only: true`, or remove `x-copy`"),
-            ),
+            Some(CopyPolicy::Always) if !bind.mount.flag("read_only") => {
+                let help = "add `read_only: true`, or remove `x-copy`";
+                problems
+                    .error(bind.mount.span, &bind.key, "only a read-only mount can be copied")
+                    .help(help);
+            }
             Some(copy) => by_source.entry(bind.source.as_str()).or_default().push((bind, copy)),
             None => {}
         }
@@ -178,20 +180,20 @@ fn report(
     if copy == CopyPolicy::Always && source.data.is_empty() {
         let message = format!("`{}` cannot be copied: {}", source.path, source.problem);
         let help = "put it into the image, or use the hosts' path with `x-copy: false`";
-        problems.push(Problem::error(span, &bind.key, message).help(help));
+        problems.error(span, &bind.key, message).help(help);
     }
     if !copy.wants_copy() || source.data.is_empty() {
         return;
     }
     // Before the files were merged, it was noted that nodes need this path.
-    problems.retain(|it| it.span != Some(span) || it.severity != Severity::Note);
+    problems.retain(|it| it.span != span || it.severity != Severity::Note);
     if let Some(path) = private
         && archive::owner(&string(bind.service, "user")).is_none()
     {
         let message = format!("only root can read the copy of `{}`", path.trim_end_matches('/'));
         let help = "if the program runs as another user, set `user:` to its number, or make the \
                     file readable by all";
-        problems.push(Problem::new(Severity::Note, span, &bind.key, message).help(help));
+        problems.note(span, &bind.key, message).help(help);
     }
 }
 

@@ -112,9 +112,6 @@ fn dns(service: &Node) -> Option<DnsConfig> {
 
 /// `cap_add` and `cap_drop` in their full names, sorted; an added capability is not dropped as well.
 fn capabilities(service: &Node) -> (Vec<String>, Vec<String>) {
-    if service.get("cap_add").is_none() && service.get("cap_drop").is_none() {
-        return (Vec::new(), Vec::new());
-    }
     let read = |key: &str| -> BTreeSet<String> {
         let all: BTreeSet<String> = service.strings(key).iter().map(|c| capability(c)).collect();
         if all.contains("ALL") { BTreeSet::from(["ALL".to_owned()]) } else { all }

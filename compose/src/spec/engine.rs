@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 
 use super::{SpecSource, bytes, int, string, text_map};
 use crate::path::KeyPath;
-use crate::problem::Problem;
+use crate::problem::{Problem, Report};
 use crate::schema::service::SERVICE_SHAPE;
 use crate::yaml::Node;
 
@@ -17,12 +17,10 @@ pub(super) fn engine(
     problems: &mut Vec<Problem>,
 ) -> Option<Box<EngineOptions>> {
     // Fast path: most services set none of these keys.
-    let asks = |key: &str| {
-        SERVICE_SHAPE.field(key).is_some_and(|field| field.of_engine)
-            || key == "networks" && has_own_address(service)
-    };
+    let asks = |key: &str| SERVICE_SHAPE.field(key).is_some_and(|field| field.of_engine);
     let on_gpus = || service.get("deploy").is_some_and(|d| d.get("resources").is_some());
-    if !service.as_map()?.keys().any(|key| asks(key)) && !on_gpus() {
+    let mac_address = mac_address(service);
+    if !service.as_map()?.keys().any(|key| asks(key)) && !on_gpus() && mac_address.is_empty() {
         return None;
     }
     let (of_cdi, of_host): (Vec<String>, Vec<String>) =
@@ -40,8 +38,8 @@ pub(super) fn engine(
         pull_policy: string(service, "pull_policy"),
         platform: string(service, "platform"),
         domainname: string(service, "domainname"),
-        mac_address: mac_address(service),
-        network_mode: network_mode(service),
+        mac_address,
+        network_mode: super::network::own_mode(service).unwrap_or("").to_owned(),
         devices: of_host.iter().map(|d| device(d)).collect(),
         device_cgroup_rules: service.strings("device_cgroup_rules"),
         device_requests,
@@ -77,11 +75,6 @@ pub(super) fn engine(
         ..EngineOptions::default()
     };
     (options != EngineOptions::default()).then(|| Box::new(options))
-}
-
-/// True when a network is joined with a MAC address.
-fn has_own_address(service: &Node) -> bool {
-    service.entries("networks").any(|(_, use_)| use_.node.get("mac_address").is_some())
 }
 
 /// A mode that is not another container's, which may be on another node.
@@ -122,7 +115,7 @@ fn security(
             Ok(profile) => out.push(format!("seccomp={profile}")),
             Err(why) => {
                 let message = format!("the profile `{file}` cannot be used: {why}");
-                problems.push(Problem::error(item.span, key.index(index), message));
+                problems.error(item.span, key.index(index), message);
             }
         }
     }
@@ -151,35 +144,19 @@ fn mac_address(service: &Node) -> String {
     service.str("mac_address").or_else(of_network).unwrap_or("").to_owned()
 }
 
-fn network_mode(service: &Node) -> String {
-    if super::network::has_own_mode(service) {
-        string(service, "network_mode")
-    } else {
-        String::new()
-    }
-}
-
 /// `host[:container[:permissions]]`; anything else, such as a CDI name, is passed through.
 fn device(text: &str) -> DeviceMapping {
     let mut parts = text.split(':');
-    let host = parts.next().unwrap_or("").to_owned();
-    let second = parts.next().filter(|p| !p.is_empty());
-    let third = parts.next();
-    let is_permissions =
-        |p: &str| !p.is_empty() && p.len() <= 3 && p.chars().all(|c| "rwm".contains(c));
-    let (container, permissions) = match (second, third) {
-        (Some(one), None) if is_permissions(one) && !one.starts_with('/') => {
-            (host.clone(), one.to_owned())
-        }
-        (Some(container), permissions) => {
-            (container.to_owned(), permissions.unwrap_or("rwm").to_owned())
-        }
-        (None, permissions) => (host.clone(), permissions.unwrap_or("rwm").to_owned()),
+    let host = parts.next().unwrap_or("");
+    let is_permissions = |text: &str| text.len() <= 3 && text.chars().all(|c| "rwm".contains(c));
+    let (container, permissions) = match (parts.next().filter(|p| !p.is_empty()), parts.next()) {
+        (Some(one), None) if is_permissions(one) => (host, one),
+        (container, permissions) => (container.unwrap_or(host), permissions.unwrap_or("rwm")),
     };
     DeviceMapping {
-        path_on_host: host,
-        path_in_container: container,
-        cgroup_permissions: permissions,
+        path_on_host: host.to_owned(),
+        path_in_container: container.to_owned(),
+        cgroup_permissions: permissions.to_owned(),
     }
 }
 
@@ -233,16 +210,10 @@ fn blkio(node: &Node) -> Extra {
         ("device_write_iops", "BlkioDeviceWriteIOps", "rate"),
         ("weight_device", "BlkioWeightDevice", "weight"),
     ] {
-        let items: Vec<Json> = node
-            .list(key)
-            .iter()
-            .map(|n| {
-                let name = if value == "rate" { "Rate" } else { "Weight" };
-                json!({ "Path": string(n, "path"), name: int(n, value).unwrap_or(0) })
-            })
-            .collect();
-        if !items.is_empty() {
-            out.insert(field.to_owned(), Json::Array(items));
+        let name = if value == "rate" { "Rate" } else { "Weight" };
+        let item = |n| json!({ "Path": string(n, "path"), name: int(n, value).unwrap_or(0) });
+        if !node.list(key).is_empty() {
+            out.insert(field.to_owned(), node.list(key).iter().map(item).collect());
         }
     }
     out

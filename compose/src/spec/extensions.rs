@@ -5,7 +5,7 @@ use model::{automation, disruption, routing};
 
 use super::schedule;
 use crate::path::KeyPath;
-use crate::problem::{Problem, Severity};
+use crate::problem::{Problem, Report, Severity};
 use crate::schema::ValueKind;
 use crate::schema::extensions::service_labels;
 use crate::yaml::Node;
@@ -51,7 +51,7 @@ pub(super) fn apply(
             let labels = deploy.get("labels").unwrap_or(deploy);
             (path.key("labels").key(label).to_string(), labels.get(label).unwrap_or(labels))
         });
-        Problem::error(node.span, place, message)
+        Problem::new(Severity::Error, node.span, place, message)
     };
     for error in routing::check(&spec.labels) {
         let problem = locate(&error.label, error.message);
@@ -100,7 +100,7 @@ fn sources<'a>(
             if node.as_map().is_some() && !node.is_empty() {
                 sources.push(LabelSource { label: format!("{label}.{index}"), place, node });
             } else if !problems.iter().any(|known| known.path.starts_with(&place)) {
-                problems.push(Problem::error(node.span, place, "a route needs `host` and `port`"));
+                problems.error(node.span, place, "a route needs `host` and `port`");
             }
         }
     }

@@ -7,7 +7,7 @@ use model::spec::{
 use super::{MAX_CONTENT, SpecSource, Specs, is_external, string, text_map};
 use crate::input::ReadError;
 use crate::path::KeyPath;
-use crate::problem::Problem;
+use crate::problem::{Problem, Report};
 use crate::yaml::{Node, Text};
 
 /// The most that a secret or config may hold, in bytes: Docker's limits.
@@ -60,20 +60,14 @@ pub(super) fn configs(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
 
 /// The definitions of a section that the stack creates itself, in the order of their keys.
 fn own<'a>(source: &'a SpecSource<'_>, section: &str) -> Vec<(&'a Text, &'a Node)> {
-    let mut all: Vec<_> = source
-        .file
-        .entries(section)
-        .map(|(key, entry)| (key, &entry.node))
-        .filter(|(_, node)| node.as_map().is_some() && !is_external(node))
-        .collect();
+    let all = source.file.entries(section).map(|(key, entry)| (key, &entry.node));
+    let mut all = Vec::from_iter(all.filter(|(_, it)| it.as_map().is_some() && !is_external(it)));
     all.sort_by_key(|(key, _)| *key);
     all
 }
 
 fn templating(node: &Node) -> Option<Driver> {
-    node.str("template_driver")
-        .filter(|d| !d.is_empty())
-        .map(|name| Driver { name: name.to_owned(), ..Driver::default() })
+    Some(Driver { name: node.filled("template_driver")?.0.to_owned(), ..Driver::default() })
 }
 
 /// The content in base64, from a file, a variable or the document itself.
@@ -85,77 +79,59 @@ fn content(
     max: usize,
     problems: &mut Vec<Problem>,
 ) -> String {
-    let path = KeyPath::ROOT.key(section);
+    let path = KeyPath::Root.key(section);
     let path = path.key(key);
-    let data = read(source, node, &path).unwrap_or_else(|problem| {
-        problems.push(problem);
-        Vec::new()
-    });
+    let data = if let Some((name, span)) = node.filled("file") {
+        source.reader.read(name).unwrap_or_else(|error| {
+            let message = format!("`{name}` cannot be read: {error}");
+            problems.error(span, path.key("file"), message).help(match error {
+                ReadError::NotFound => "the path starts at the project's directory",
+                ReadError::Other(_) => "it must be a file that can be read",
+            });
+            Vec::new()
+        })
+    } else if let Some((name, span)) = node.filled("environment") {
+        (source.environment)(name).map(String::into_bytes).unwrap_or_else(|| {
+            let message = format!("the variable `{name}` is not set");
+            let help = format!("set {name}; its value becomes the content");
+            problems.error(span, path.key("environment"), message).help(help);
+            Vec::new()
+        })
+    } else {
+        string(node, "content").into_bytes()
+    };
     let Some(left) = source.room.get().checked_sub(data.len()) else {
         let message = format!("more than {MAX_CONTENT} bytes of content in all");
-        problems.push(Problem::error(node.span, path, message));
+        problems.error(node.span, path, message);
         return String::new();
     };
     source.room.set(left);
     if data.len() > max {
-        problems.push(
-            Problem::error(node.span, path, format!("{} bytes of content", data.len()))
-                .allowed(format!("{max} bytes")),
-        );
+        problems
+            .error(node.span, path, format!("{} bytes of content", data.len()))
+            .allowed(format!("{max} bytes"));
     }
     data_encoding::BASE64.encode(&data)
 }
 
-fn read(source: &SpecSource<'_>, node: &Node, path: &KeyPath<'_>) -> Result<Vec<u8>, Problem> {
-    if let Some(file) = node.get("file").filter(|f| !f.is_empty()) {
-        let name = file.as_str().unwrap_or("");
-        source.reader.read(name).map_err(|error| {
-            let message = format!("`{name}` cannot be read: {error}");
-            Problem::error(file.span, path.key("file"), message).help(match error {
-                ReadError::NotFound => "the path starts at the project's directory",
-                ReadError::Other(_) => "it must be a file that can be read",
-            })
-        })
-    } else if let Some(variable) = node.get("environment").filter(|f| !f.is_empty()) {
-        let name = variable.as_str().unwrap_or("");
-        (source.environment)(name).map(String::into_bytes).ok_or_else(|| {
-            let message = format!("the variable `{name}` is not set");
-            Problem::error(variable.span, path.key("environment"), message)
-                .help(format!("set {name}; its value becomes the content"))
-        })
-    } else {
-        Ok(string(node, "content").into_bytes())
-    }
-}
-
 /// The secrets that a service uses, by name.
 pub(super) fn secret_references(source: &SpecSource<'_>, service: &Node) -> Vec<SecretReference> {
-    let mut out: Vec<SecretReference> = service
-        .list("secrets")
-        .iter()
-        .filter(|n| n.as_map().is_some())
-        .map(|node| SecretReference {
-            file: Some(target(node)),
-            secret_id: String::new(),
-            secret_name: source.full_name("secrets", node.str("source").unwrap_or("")),
-        })
-        .collect();
+    let mut out = Vec::from_iter(service.mappings("secrets").map(|node| SecretReference {
+        file: Some(target(node)),
+        secret_id: String::new(),
+        secret_name: source.full_name("secrets", node.str("source").unwrap_or("")),
+    }));
     out.sort_by(|a, b| a.secret_name.cmp(&b.secret_name));
     out
 }
 
 /// The configs that a service uses, by name; one for its credential spec among them.
 pub(super) fn config_references(source: &SpecSource<'_>, service: &Node) -> Vec<ConfigReference> {
-    let mut out: Vec<ConfigReference> = service
-        .list("configs")
-        .iter()
-        .filter(|n| n.as_map().is_some())
-        .map(|node| ConfigReference {
-            file: Some(target(node)),
-            config_name: source.full_name("configs", node.str("source").unwrap_or("")),
-            ..ConfigReference::default()
-        })
-        .collect();
+    let mut out = Vec::from_iter(service.mappings("configs").map(|node| ConfigReference {
+        file: Some(target(node)),
+        config_name: source.full_name("configs", node.str("source").unwrap_or("")),
+        ..ConfigReference::default()
+    }));
     if let Some(config) = service.get("credential_spec").and_then(|c| c.str("config")) {
         out.push(ConfigReference {
             runtime: Some(Empty {}),
@@ -168,16 +144,8 @@ pub(super) fn config_references(source: &SpecSource<'_>, service: &Node) -> Vec<
 }
 
 fn target(node: &Node) -> FileTarget {
-    let or_root = |key: &str| {
-        let given = string(node, key);
-        if given.is_empty() { "0".to_owned() } else { given }
-    };
-    let name = node.str("target").filter(|t| !t.is_empty()).or(node.str("source")).unwrap_or("");
+    let text = |key, default| node.filled(key).map_or(default, |(text, _)| text).to_owned();
+    let name = text("target", node.str("source").unwrap_or(""));
     let mode = node.get("mode").and_then(Node::as_int).and_then(|m| u32::try_from(m).ok());
-    FileTarget {
-        name: name.to_owned(),
-        uid: or_root("uid"),
-        gid: or_root("gid"),
-        mode: mode.unwrap_or(0o444),
-    }
+    FileTarget { name, uid: text("uid", "0"), gid: text("gid", "0"), mode: mode.unwrap_or(0o444) }
 }

@@ -81,26 +81,28 @@ impl SpecSource<'_> {
         self.file.get(section)?.as_map()?.get(key).map(|e| &e.node)
     }
 
-    /// The full name of `key`: its `name`, else the key scoped to the stack.
-    #[must_use]
-    pub fn full_name(&self, section: &str, key: &str) -> String {
-        let own = self.definition(section, key);
-        match own.and_then(|d| d.str("name")).filter(|n| !n.is_empty()) {
-            Some(name) => name.to_owned(),
-            None if own.is_some_and(is_external) => key.to_owned(),
-            None => self.scoped(key),
-        }
+    fn full_name(&self, section: &str, key: &str) -> String {
+        full_name(self.stack, key, self.definition(section, key))
     }
 
     /// A name that no other stack has.
     fn scoped(&self, key: &str) -> String {
-        [self.stack, "_", key].concat()
+        full_name(self.stack, key, None)
     }
 
     fn labels(&self, node: Option<&Node>) -> Labels {
         let mut labels = node.map(|n| text_map(n, "labels")).unwrap_or_default();
         labels.insert(STACK_LABEL.to_owned(), self.stack.to_owned());
         labels
+    }
+}
+
+/// The full name of `key`: its `name`, else the key scoped to the stack.
+pub(crate) fn full_name(stack: &str, key: &str, definition: Option<&Node>) -> String {
+    match definition.and_then(|it| it.filled("name")) {
+        Some((name, _)) => name.to_owned(),
+        None if definition.is_some_and(is_external) => key.to_owned(),
+        None => [stack, "_", key].concat(),
     }
 }
 
@@ -120,7 +122,7 @@ fn services(
     wanted: fn(&Node) -> bool,
     problems: &mut Vec<Problem>,
 ) {
-    let path = KeyPath::ROOT.key("services");
+    let path = KeyPath::Root.key("services");
     let mut sorted: Vec<(&Text, &Node)> =
         source.file.entries("services").map(|(k, e)| (k, &e.node)).collect();
     sorted.sort_unstable_by_key(|(name, _)| *name);

@@ -12,30 +12,21 @@ use crate::yaml::{Map, Node};
 
 /// The mounts of a service, in the order of the file; those of `volumes_from` follow.
 pub(super) fn mounts(source: &SpecSource<'_>, service: &Node) -> Vec<Mount> {
-    let mut out: Vec<Mount> = own(source, service);
+    let own = |service| Node::mappings(service, "volumes").map(|node| mount(source, node));
+    let mut out: Vec<Mount> = own(service).collect();
     for from in service.strings("volumes_from") {
-        let (name, read_only) = match from.split_once(':') {
-            Some((name, options)) => (name.to_owned(), options == "ro"),
-            None => (from, false),
-        };
-        let Some(other) = source.definition("services", &name) else { continue };
-        for mut mount in own(source, other) {
+        let (name, options) = from.split_once(':').unwrap_or((&from, ""));
+        for mut mount in source.definition("services", name).into_iter().flat_map(own) {
             if out.iter().all(|m| m.target != mount.target) {
-                mount.read_only |= read_only;
+                mount.read_only |= options == "ro";
                 out.push(mount);
             }
         }
     }
-    if service.flag("use_api_socket") {
-        const SOCKET: &str = "/var/run/docker.sock";
-        if out.iter().all(|m| m.target != SOCKET) {
-            out.push(Mount {
-                r#type: "bind".to_owned(),
-                source: SOCKET.to_owned(),
-                target: SOCKET.to_owned(),
-                ..Mount::default()
-            });
-        }
+    const SOCKET: &str = "/var/run/docker.sock";
+    if service.flag("use_api_socket") && out.iter().all(|m| m.target != SOCKET) {
+        let (source, target) = (SOCKET.to_owned(), SOCKET.to_owned());
+        out.push(Mount { r#type: "bind".to_owned(), source, target, ..Mount::default() });
     }
     out
 }
@@ -59,15 +50,6 @@ pub(super) fn exclusive_labels(source: &SpecSource<'_>, service: &Node) -> Label
         }
     }
     labels
-}
-
-fn own(source: &SpecSource<'_>, service: &Node) -> Vec<Mount> {
-    service
-        .list("volumes")
-        .iter()
-        .filter(|n| n.as_map().is_some())
-        .map(|node| mount(source, node))
-        .collect()
 }
 
 fn mount(source: &SpecSource<'_>, node: &Node) -> Mount {
@@ -145,17 +127,12 @@ pub(crate) fn is_implied(bind: &Map) -> bool {
 }
 
 fn bind(node: &Node) -> BindOptions {
-    let mut extra = Extra::new();
     let recursive = node.str("recursive").unwrap_or("");
-    match recursive {
-        "writable" => {
-            extra.insert("ReadOnlyNonRecursive".to_owned(), json!(true));
-        }
-        "readonly" => {
-            extra.insert("ReadOnlyForceRecursive".to_owned(), json!(true));
-        }
-        _ => {}
-    }
+    let extra = match recursive {
+        "writable" => Extra::from([("ReadOnlyNonRecursive".to_owned(), json!(true))]),
+        "readonly" => Extra::from([("ReadOnlyForceRecursive".to_owned(), json!(true))]),
+        _ => Extra::new(),
+    };
     BindOptions {
         propagation: string(node, "propagation"),
         non_recursive: recursive == "disabled",

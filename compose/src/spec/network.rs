@@ -13,11 +13,8 @@ pub(super) const DEFAULT: &str = "default";
 
 /// Requests for every network in use that is the stack's own.
 pub(super) fn networks(source: &SpecSource<'_>, out: &mut Specs) {
-    let mut used = BTreeSet::new();
-    for (_, entry) in source.file.entries("services") {
-        used.extend(keys_of(&entry.node));
-    }
-    for key in used {
+    let used = source.file.entries("services").flat_map(|(_, entry)| keys_of(&entry.node));
+    for key in BTreeSet::from_iter(used) {
         let definition = source.definition("networks", key);
         let name = source.full_name("networks", key);
         if !definition.is_some_and(is_external) {
@@ -30,16 +27,16 @@ pub(super) fn networks(source: &SpecSource<'_>, out: &mut Specs) {
 
 /// The keys of the networks that a service joins.
 pub(super) fn keys_of(service: &Node) -> impl Iterator<Item = &str> {
-    let joins = service.as_map().is_some() && !has_own_mode(service);
+    let joins = service.as_map().is_some() && own_mode(service).is_none();
     let named = service.get("networks").and_then(Node::as_map).filter(|_| joins);
     let none_named = joins && named.is_none_or(Map::is_empty);
     let keys = named.into_iter().flat_map(|map| map.keys().map(Text::as_str));
     keys.chain(none_named.then_some(DEFAULT))
 }
 
-/// True when `network_mode` takes the place of networks.
-pub(super) fn has_own_mode(service: &Node) -> bool {
-    matches!(service.str("network_mode"), Some("host" | "none"))
+/// The `network_mode`, if it takes the place of networks.
+pub(super) fn own_mode(service: &Node) -> Option<&str> {
+    service.str("network_mode").filter(|mode| matches!(*mode, "host" | "none"))
 }
 
 fn network(source: &SpecSource<'_>, name: String, definition: Option<&Node>) -> NetworkSpec {
@@ -68,12 +65,7 @@ fn ipam(node: &Node) -> Option<Ipam> {
     let driver = string(node, "driver");
     let config: Vec<IpamConfig> = node.list("config").iter().map(pool).collect();
     let options = text_map(node, "options");
-    (!driver.is_empty() || !config.is_empty() || !options.is_empty()).then(|| Ipam {
-        driver,
-        options,
-        config,
-        ..Ipam::default()
-    })
+    Some(Ipam { driver, options, config, ..Ipam::default() }).filter(|it| *it != Ipam::default())
 }
 
 fn pool(node: &Node) -> IpamConfig {

@@ -107,10 +107,8 @@ fn declared_restart(service: &Node) -> Option<RestartPolicy> {
             ..RestartPolicy::default()
         });
     }
-    let (word, attempts) = match service.str("restart")?.split_once(':') {
-        Some((word, attempts)) => (word, attempts.parse::<u64>().ok()),
-        None => (service.str("restart")?, None),
-    };
+    let (word, attempts) = crate::quantity::split_optional(service.str("restart")?, ':');
+    let attempts = attempts.and_then(|count| count.parse().ok());
     let condition = match word {
         "always" | "unless-stopped" => "any",
         "on-failure" => "on-failure",
@@ -154,27 +152,19 @@ pub(super) fn placement(service: &Node) -> Placement {
         constraints: node.map(|n| n.strings("constraints")).unwrap_or_default(),
         preferences,
         max_replicas: node.and_then(|n| count(n, "max_replicas_per_node")).unwrap_or(0),
-        platforms: service
-            .str("platform")
-            .filter(|p| !p.is_empty())
-            .map(platform)
-            .into_iter()
-            .collect(),
+        platforms: Vec::from_iter(service.filled("platform").map(|(text, _)| platform(text))),
         ..Placement::default()
     }
 }
 
 /// `os[/arch[/variant]]` or just `arch`.
 fn platform(text: &str) -> Platform {
-    let mut parts = text.split('/');
-    let first = parts.next().unwrap_or("").to_owned();
-    match parts.next() {
-        Some(arch) => Platform { architecture: arch.to_owned(), os: first },
-        None if matches!(first.as_str(), "linux" | "windows") => {
-            Platform { os: first, ..Platform::default() }
-        }
-        None => Platform { architecture: first, ..Platform::default() },
-    }
+    let (os, architecture) = match Vec::from_iter(text.split('/'))[..] {
+        [os, architecture, ..] => (os, architecture),
+        ["linux" | "windows"] => (text, ""),
+        _ => ("", text),
+    };
+    Platform { architecture: architecture.to_owned(), os: os.to_owned() }
 }
 
 /// `depends_on`, by the other services' full names. Those that the stack does not have are left out.

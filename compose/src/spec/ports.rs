@@ -9,9 +9,7 @@ use crate::yaml::Node;
 
 /// How the service is reached from outside.
 pub(super) fn endpoint(node: &Node) -> EndpointSpec {
-    let items = node.list("ports");
-    let mut ports: Vec<PortConfig> =
-        items.iter().filter(|item| item.as_map().is_some()).map(port).collect();
+    let mut ports: Vec<PortConfig> = node.mappings("ports").map(port).collect();
     ports.sort_by_key(|p| p.published_port);
     EndpointSpec {
         mode: node.get("deploy").map(|d| string(d, "endpoint_mode")).unwrap_or_default(),

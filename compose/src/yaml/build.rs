@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use saphyr_parser::{Event, ScalarStyle, Tag};
 
 use super::{Map, MapEntry, Mark, Node, Text, Value, scalar};
-use crate::problem::Problem;
-use crate::source::{SourceId, Span};
+use crate::problem::{Problem, Report};
+use crate::source::Span;
 
 /// Nesting beyond this is refused: nothing real comes near, and later passes recurse.
 pub(super) const MAX_DEPTH: usize = 100;
@@ -29,7 +29,6 @@ pub(super) struct Stop;
 
 /// The tree so far.
 pub(super) struct Builder<'t, 'p> {
-    pub source: SourceId,
     /// The text as given, to which spans refer.
     given: &'t str,
     problems: &'p mut Vec<Problem>,
@@ -65,13 +64,8 @@ enum Key {
 }
 
 impl<'t, 'p> Builder<'t, 'p> {
-    pub(super) fn new(
-        given: &'t str,
-        source: SourceId,
-        problems: &'p mut Vec<Problem>,
-    ) -> Builder<'t, 'p> {
+    pub(super) fn new(given: &'t str, problems: &'p mut Vec<Problem>) -> Builder<'t, 'p> {
         Builder {
-            source,
             given,
             problems,
             frames: Vec::new(),
@@ -88,11 +82,10 @@ impl<'t, 'p> Builder<'t, 'p> {
             Event::DocumentStart(_) => {
                 self.documents += 1;
                 if self.documents == 2 {
-                    self.problems.push(
-                        Problem::error(span, "", "a second YAML document begins here")
-                            .allowed("one document in a file")
-                            .help("put it into a file of its own and name both, in order"),
-                    );
+                    self.problems
+                        .error(span, "", "a second YAML document begins here")
+                        .allowed("one document in a file")
+                        .help("put it into a file of its own and name both, in order");
                     return Err(Stop);
                 }
             }
@@ -125,11 +118,7 @@ impl<'t, 'p> Builder<'t, 'p> {
         kind: FrameKind,
     ) -> Result<(), Stop> {
         if self.frames.len() >= MAX_DEPTH {
-            self.problems.push(Problem::error(
-                span,
-                "",
-                format!("nested more than {MAX_DEPTH} levels deep"),
-            ));
+            self.problems.error(span, "", format!("nested more than {MAX_DEPTH} levels deep"));
             return Err(Stop);
         }
         let mark = self.mark(tag, span);
@@ -189,11 +178,10 @@ impl<'t, 'p> Builder<'t, 'p> {
                 Key::Bad => {}
                 Key::Merge(at) => {
                     if let Some(first) = merge {
-                        self.problems.push(
-                            Problem::error(at, "", "the merge key `<<` is given twice")
-                                .related(first.0, "first here")
-                                .help("give one list: `<<: [*a, *b]`"),
-                        );
+                        self.problems
+                            .error(at, "", "the merge key `<<` is given twice")
+                            .related(first.0, "first here")
+                            .help("give one list: `<<: [*a, *b]`");
                     } else {
                         *merge = Some(Box::new((at, node)));
                     }
@@ -201,11 +189,10 @@ impl<'t, 'p> Builder<'t, 'p> {
                 Key::Text(name, at) => match map.get_mut(&name) {
                     None => drop(map.insert(name, MapEntry { key: at, node })),
                     Some(there) => {
-                        self.problems.push(
-                            Problem::error(at, "", format!("`{name}` is given twice"))
-                                .related(there.key, "first here")
-                                .help("keep one of the two"),
-                        );
+                        self.problems
+                            .error(at, "", format!("`{name}` is given twice"))
+                            .related(there.key, "first here")
+                            .help("keep one of the two");
                         let first = std::mem::replace(there, MapEntry { key: at, node });
                         // So that nothing that only the first one has seems not to be there.
                         if let (Value::Map(all), Value::Map(first)) =
@@ -235,7 +222,7 @@ impl<'t, 'p> Builder<'t, 'p> {
     fn alias(&mut self, anchor: usize, span: Span) -> Result<Node, Stop> {
         let Some((node, nodes, bytes)) = self.anchors.get(&anchor) else {
             let path = self.path();
-            self.problems.push(Problem::error(span, path, "the alias is inside its own anchor"));
+            self.problems.error(span, path, "the alias is inside its own anchor");
             return Err(Stop);
         };
         let (node, nodes, bytes) = (node.clone(), *nodes, *bytes);
@@ -244,20 +231,15 @@ impl<'t, 'p> Builder<'t, 'p> {
     }
 
     fn charge(&mut self, nodes: usize, bytes: usize, span: Span) -> Result<(), Stop> {
-        match (self.nodes_left.checked_sub(nodes), self.bytes_left.checked_sub(bytes)) {
-            (Some(nodes), Some(bytes)) => {
-                (self.nodes_left, self.bytes_left) = (nodes, bytes);
-                Ok(())
-            }
-            _ => {
-                let path = self.path();
-                self.problems.push(
-                    Problem::error(span, path, "aliases repeat too much")
-                        .allowed(format!("{MAX_COPIED_NODES} repeated values in a file")),
-                );
-                Err(Stop)
-            }
+        if nodes > self.nodes_left || bytes > self.bytes_left {
+            let (path, allowed) =
+                (self.path(), format!("{MAX_COPIED_NODES} repeated values in a file"));
+            self.problems.error(span, path, "aliases repeat too much").allowed(allowed);
+            return Err(Stop);
         }
+        self.nodes_left -= nodes;
+        self.bytes_left -= bytes;
+        Ok(())
     }
 
     /// Adds the entries of a merge key that the mapping does not override.
@@ -265,10 +247,9 @@ impl<'t, 'p> Builder<'t, 'p> {
         let sources = if let Value::List(items) = node.value { items } else { vec![node] };
         for source in sources {
             let Value::Map(other) = source.value else {
-                self.problems.push(
-                    Problem::error(at, "", format!("`<<` merges {}", source.kind()))
-                        .allowed("a mapping or a list of mappings"),
-                );
+                self.problems
+                    .error(at, "", format!("`<<` merges {}", source.kind()))
+                    .allowed("a mapping or a list of mappings");
                 continue;
             };
             for (key, entry) in other {
@@ -306,11 +287,7 @@ impl<'t, 'p> Builder<'t, 'p> {
             _ => Some(scalar::plain(text)),
         };
         let value = value.unwrap_or_else(|| {
-            self.problems.push(Problem::error(
-                span,
-                "",
-                format!("`{text}` is not a `!!{}`", tag.suffix),
-            ));
+            self.problems.error(span, "", format!("`{text}` is not a `!!{}`", tag.suffix));
             Value::Null
         });
         Node::new(value, span)
@@ -325,14 +302,8 @@ impl<'t, 'p> Builder<'t, 'p> {
             Some(tag) if tag.suffix.is_empty() => Mark::None,
             Some(tag) => {
                 let path = self.path();
-                self.problems.push(
-                    Problem::warning(
-                        span,
-                        path,
-                        format!("the tag `{}{}` has no effect here", tag.handle, tag.suffix),
-                    )
-                    .allowed("`!reset`, `!override`"),
-                );
+                let message = format!("the tag `{}{}` has no effect here", tag.handle, tag.suffix);
+                self.problems.warn(span, path, message).allowed("`!reset`, `!override`");
                 Mark::None
             }
         }
@@ -347,25 +318,18 @@ fn key_of(node: Node, text: &str, problems: &mut Vec<Problem>) -> Key {
         Value::Str(name) => Key::Text(name, node.span),
         Value::List(_) | Value::Map(_) => {
             let after = text.get(node.span.start as usize..).unwrap_or("");
-            let problem =
-                Problem::error(node.span, "", format!("expected a key, found {}", node.kind()));
-            problems.push(if after.starts_with("{{") || after.starts_with('{') {
-                problem.help("a template? Render it first, or quote it: \"{{ … }}\"")
+            let message = format!("expected a key, found {}", node.kind());
+            problems.error(node.span, "", message).help(if after.starts_with('{') {
+                "a template? Render it first, or quote it: \"{{ … }}\""
             } else {
-                problem.help("quote it if it is a string")
+                "quote it if it is a string"
             });
             Key::Bad
         }
         Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => {
             let source = source();
-            problems.push(
-                Problem::error(
-                    node.span,
-                    "",
-                    format!("the key `{source}` is {}, not a string", node.kind()),
-                )
-                .help(format!("quote it: \"{source}\"")),
-            );
+            let message = format!("the key `{source}` is {}, not a string", node.kind());
+            problems.error(node.span, "", message).help(format!("quote it: \"{source}\""));
             Key::Bad
         }
     }

@@ -106,34 +106,18 @@ fn literal(value: &str, indent: usize, out: &mut String) {
 
 /// A single-line string: plain if unambiguous, else quoted.
 fn text(value: &str, out: &mut String) {
-    if plain_is_safe(value) {
-        out.push_str(value);
-    } else {
-        quoted(value, out);
-    }
+    if plain_is_safe(value) { out.push_str(value) } else { quoted(value, out) }
 }
 
 /// True for words that every YAML reader, of version 1.1 or 1.2, parses as a string.
 fn plain_is_safe(value: &str) -> bool {
-    let Some(first) = value.chars().next() else { return false };
-    if value.len() > 200 && value.contains(' ') {
-        return false;
-    }
-    let starts_well = first.is_alphabetic() || matches!(first, '/' | '_' | '.' | '$' | '(' | ')');
-    if !starts_well
-        || value.ends_with([' ', ':'])
-        || value.contains(": ")
-        || value.contains(" #")
-        || value.chars().any(special)
-        || value.contains(['\t', '\n'])
-    {
-        return false;
-    }
-    if !matches!(scalar::plain(value), Value::Str(_)) {
-        return false;
-    }
-    let lower = value.to_ascii_lowercase();
-    !matches!(lower.as_str(), "y" | "n" | "yes" | "no" | "on" | "off" | "..." | "=" | "<<")
+    value.starts_with(|c: char| c.is_alphabetic() || "/_.$()".contains(c))
+        && (value.len() <= 200 || !value.contains(' '))
+        && !value.ends_with([' ', ':'])
+        && ![": ", " #", "\t", "\n"].iter().any(|part| value.contains(part))
+        && !value.contains(special)
+        && scalar::word(value).is_none()
+        && !["y", "n", "yes", "no", "on", "off", "..."].contains(&&*value.to_ascii_lowercase())
 }
 
 fn special(c: char) -> bool {

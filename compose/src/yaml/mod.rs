@@ -60,6 +60,19 @@ pub struct MapEntry {
     pub node: Node,
 }
 
+impl Value {
+    pub(crate) fn text(text: impl Into<Text>) -> Value {
+        Value::Str(text.into())
+    }
+}
+
+impl MapEntry {
+    /// A generated entry.
+    pub(crate) fn text(text: impl Into<Text>, span: Span) -> MapEntry {
+        MapEntry { key: span, node: Node::text(text, span) }
+    }
+}
+
 impl Node {
     /// An untagged node.
     #[must_use]
@@ -121,6 +134,10 @@ impl Node {
         if let Value::List(items) = &self.value { items } else { &[] }
     }
 
+    pub(crate) fn items_mut(&mut self) -> &mut [Node] {
+        if let Value::List(items) = &mut self.value { items } else { &mut [] }
+    }
+
     /// The value of `key`, when this is a mapping that has it and it is not null.
     #[must_use]
     #[inline]
@@ -133,6 +150,25 @@ impl Node {
     #[inline]
     pub fn str(&self, key: &str) -> Option<&str> {
         self.get(key)?.as_str()
+    }
+
+    /// The text of `key`, and its place.
+    pub(crate) fn located(&self, key: &str) -> Option<(&str, Span)> {
+        self.get(key).map(|node| (node.as_str().unwrap_or(""), node.span))
+    }
+
+    /// The same, unless it is empty.
+    pub(crate) fn filled(&self, key: &str) -> Option<(&str, Span)> {
+        self.located(key).filter(|(text, _)| !text.is_empty())
+    }
+
+    /// The mappings of the list `key`. Its other items were invalid.
+    pub(crate) fn mappings(&self, key: &str) -> impl Iterator<Item = &Node> {
+        self.list(key).iter().filter(|item| item.as_map().is_some())
+    }
+
+    pub(crate) fn remove(&mut self, key: &str) -> Option<MapEntry> {
+        self.as_map_mut()?.shift_remove(key)
     }
 
     /// The strings of the list `key`.
@@ -229,10 +265,15 @@ impl Node {
 /// A mapping whose spans all equal `span`, for generated nodes.
 #[must_use]
 pub fn map_of<K: Into<Text>>(entries: impl IntoIterator<Item = (K, Value)>, span: Span) -> Value {
-    Value::Map(
-        entries
-            .into_iter()
-            .map(|(key, value)| (key.into(), MapEntry { key: span, node: Node::new(value, span) }))
-            .collect(),
-    )
+    let entry = |value| MapEntry { key: span, node: Node::new(value, span) };
+    Value::Map(entries.into_iter().map(|(key, value)| (key.into(), entry(value))).collect())
+}
+
+/// The same, of the entries that have a value; `None` if none has.
+pub(crate) fn present<const N: usize>(
+    all: [(&str, Option<Value>); N],
+    span: Span,
+) -> Option<Value> {
+    let mut entries = all.into_iter().filter_map(|(key, value)| Some((key, value?))).peekable();
+    entries.peek().is_some().then(|| map_of(entries, span))
 }

@@ -6,12 +6,12 @@
 
 use std::ops::Range;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, Span as Marks, StrInput};
+use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 
 use super::build::{Builder, MAX_DEPTH};
 use super::repair::RepairedText;
 use super::{Node, recover};
-use crate::problem::Problem;
+use crate::problem::{Problem, Report};
 use crate::source::{SourceId, Span, to_u32};
 
 /// The result of parsing.
@@ -119,25 +119,35 @@ fn attempt(
     source: SourceId,
     problems: &mut Vec<Problem>,
 ) -> Result<Option<Node>, SyntaxError> {
-    let mut builder = Builder::new(repaired.map_or(text, |(_, given)| given), source, problems);
-    let places = PositionMap {
-        text,
-        offsets: Offsets::new(text),
-        repaired: repaired.map(|(repaired, _)| repaired),
+    let mut builder = Builder::new(repaired.map_or(text, |(_, given)| given), problems);
+    // The parser's positions count characters.
+    let offsets =
+        (!text.is_ascii()).then(|| Vec::from_iter(text.char_indices().map(|(at, _)| to_u32(at))));
+    let byte = |character: usize| match &offsets {
+        None => character.min(text.len()),
+        Some(offsets) => offsets.get(character).map_or(text.len(), |at| *at as usize),
     };
+    let as_given = |at| repaired.map_or(to_u32(at), |(repaired, _)| repaired.original(to_u32(at)));
     let mut parser = Parser::new(StrInput::new(text));
     while let Some(next) = parser.next_event() {
-        match next {
-            Ok((event, marks)) => {
-                let span = places.span(marks, &event, builder.source);
-                if builder.event(event, span).is_err() {
-                    return Ok(None);
-                }
+        let (event, marks) = next.map_err(|error| SyntaxError {
+            at: to_u32(byte(error.marker().index())),
+            info: error.info().to_owned(),
+        })?;
+        let (start, end) = (byte(marks.start.index()), byte(marks.end.index()));
+        // To the parser the blanks and the comment behind a token belong to it.
+        let trimmed = match event {
+            Event::Scalar(_, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted, ..) => {
+                quoted_end(text, start)
             }
-            Err(error) => {
-                let at = places.offsets.byte(error.marker().index());
-                return Err(SyntaxError { at, info: error.info().to_owned() });
+            Event::SequenceStart(..) | Event::MappingStart(..) if end > start => {
+                bracket_end(text, start)
             }
+            _ => None,
+        };
+        let end = as_given(trimmed.unwrap_or(end.max(start)));
+        if builder.event(event, Span { source, start: as_given(start), end }).is_err() {
+            return Ok(None);
         }
     }
     Ok(builder.root)
@@ -153,7 +163,7 @@ fn syntax_error(
 ) {
     let SyntaxError { at, info } = error;
     let at = (*at as usize).min(text.len());
-    let find_culprit = recover::find_culprit(text, at, info);
+    let culprit = recover::find_culprit(text, at, info);
     let place = |at: usize| {
         let at = to_u32(given.floor_char_boundary(at));
         Span { source, start: at, end: at }
@@ -163,43 +173,11 @@ fn syntax_error(
     } else {
         format!("not valid YAML: {info}")
     };
-    let mut problem = Problem::error(place(find_culprit.at), "", message);
-    if let Some(help) = find_culprit.help {
-        problem = problem.help(help);
-    }
-    if text[find_culprit.at.min(at)..find_culprit.at.max(at)].contains('\n') {
-        problem = problem.related(place(at), "noticed here");
-    }
-    problems.push(problem);
-}
-
-/// From the parser's marks in the text that it reads to places in the text as given.
-struct PositionMap<'t> {
-    text: &'t str,
-    offsets: Offsets,
-    repaired: Option<&'t RepairedText>,
-}
-
-impl PositionMap<'_> {
-    fn span(&self, marks: Marks, event: &Event<'_>, source: SourceId) -> Span {
-        let mut start = self.offsets.byte(marks.start.index());
-        let mut end = self.offsets.byte(marks.end.index()).max(start);
-        // To the parser the blanks and the comment behind a token belong to it.
-        let trimmed = match event {
-            Event::Scalar(_, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted, ..) => {
-                quoted_end(self.text, start as usize)
-            }
-            Event::SequenceStart(..) | Event::MappingStart(..) if end > start => {
-                bracket_end(self.text, start as usize)
-            }
-            _ => None,
-        };
-        end = trimmed.map_or(end, to_u32);
-        if let Some(repaired) = self.repaired {
-            (start, end) = (repaired.original(start), repaired.original(end));
-        }
-        Span { source, start, end }
-    }
+    let is_apart = text[culprit.at.min(at)..culprit.at.max(at)].contains('\n');
+    problems
+        .error(place(culprit.at), "", message)
+        .maybe_help(culprit.help.map(str::to_owned))
+        .related(is_apart.then(|| place(at)), "noticed here");
 }
 
 /// The offset after any anchor and tag at `start`.
@@ -229,28 +207,6 @@ fn quoted_end(text: &str, start: usize) -> Option<usize> {
             b'\'' if quote == b'\'' && bytes.get(at + 1) == Some(&quote) => at += 2,
             byte if byte == quote => return Some(start + at + 1),
             _ => at += 1,
-        }
-    }
-}
-
-/// From the parser's positions, which count characters, to bytes.
-struct Offsets {
-    /// One entry a character; none when every character is one byte.
-    bytes: Option<Vec<u32>>,
-    len: u32,
-}
-
-impl Offsets {
-    fn new(text: &str) -> Offsets {
-        let bytes = (!text.is_ascii())
-            .then(|| text.char_indices().map(|(at, _)| to_u32(at)).collect::<Vec<_>>());
-        Offsets { bytes, len: to_u32(text.len()) }
-    }
-
-    fn byte(&self, character: usize) -> u32 {
-        match &self.bytes {
-            None => to_u32(character).min(self.len),
-            Some(bytes) => bytes.get(character).copied().unwrap_or(self.len),
         }
     }
 }

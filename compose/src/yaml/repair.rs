@@ -112,10 +112,7 @@ impl RepairedText {
         if self.text[line..at].trim().is_empty() && self.pad_lines(&[line]) {
             return true;
         }
-        match self.text[at..].find('\n') {
-            Some(next) => self.pad_lines(&[at + next + 1]),
-            None => false,
-        }
+        self.text[at..].find('\n').is_some_and(|next| self.pad_lines(&[at + next + 1]))
     }
 
     /// Puts [`PAD`] blanks at the start of each of these lines, which are in order; tabs that they begin

@@ -43,48 +43,21 @@ pub fn number(text: &str) -> Option<Value> {
         return None;
     }
     let plain: String = text.chars().filter(|&c| c != '_').collect();
-    match whole(&plain) {
-        Whole::Number(number) => return Some(Value::Int(number)),
-        Whole::TooLarge => return None,
-        Whole::Not => {}
+    let unsigned = plain.strip_prefix(['-', '+']).unwrap_or(&plain);
+    let (radix, digits) = match unsigned.as_bytes() {
+        [b'0', b'x' | b'X', ..] => (16, &unsigned[2..]),
+        [b'0', b'b' | b'B', ..] => (2, &unsigned[2..]),
+        [b'0', b'o' | b'O', ..] => (8, &unsigned[2..]),
+        [b'0', ..] => (8, unsigned),
+        _ => (10, unsigned),
+    };
+    if !digits.is_empty() && digits.chars().all(|c| c.is_digit(radix)) {
+        let sign = if first == b'-' { "-" } else { "" };
+        return i64::from_str_radix(&format!("{sign}{digits}"), radix).ok().map(Value::Int);
     }
     // Rust would also read `+inf` and `-nan`.
     let is_decimal = plain.bytes().all(|b| b.is_ascii_digit() || b".+-eE".contains(&b));
     plain.parse().ok().filter(|_| is_decimal).map(Value::Float)
-}
-
-enum Whole {
-    Number(i64),
-    TooLarge,
-    Not,
-}
-
-/// Integers with the prefixes `0x`, `0b`, `0o` and `0`, and a sign.
-fn whole(text: &str) -> Whole {
-    let (sign, digits) = match text.as_bytes().first() {
-        Some(b'-') => ("-", &text[1..]),
-        Some(b'+') => ("", &text[1..]),
-        _ => ("", text),
-    };
-    let lower = digits.to_ascii_lowercase();
-    let (radix, digits) = if let Some(hex) = lower.strip_prefix("0x") {
-        (16, hex)
-    } else if let Some(binary) = lower.strip_prefix("0b") {
-        (2, binary)
-    } else if let Some(octal) = lower.strip_prefix("0o") {
-        (8, octal)
-    } else if lower.len() > 1 && lower.starts_with('0') {
-        (8, &lower[1..])
-    } else {
-        (10, lower.as_str())
-    };
-    if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
-        return Whole::Not;
-    }
-    match i64::from_str_radix(&format!("{sign}{digits}"), radix) {
-        Ok(number) => Whole::Number(number),
-        Err(_) => Whole::TooLarge,
-    }
 }
 
 /// A float as the docker CLI writes it: shortest form, an exponent below 1e-4 and from 1e21 on.
@@ -100,11 +73,7 @@ pub fn float_text(number: f64) -> String {
     if size != 0.0 && !(1e-4..1e21).contains(&size) {
         let text = format!("{number:e}");
         let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-        let (sign, digits) = match exponent.strip_prefix('-') {
-            Some(digits) => ('-', digits),
-            None => ('+', exponent),
-        };
-        return format!("{mantissa}e{sign}{digits:0>2}");
+        return format!("{mantissa}e{:+03}", exponent.parse::<i32>().unwrap_or(0));
     }
     format!("{number}")
 }
