@@ -15,8 +15,8 @@ use crate::State;
 /// Everything that clients have written.
 #[must_use]
 pub fn take(state: &State) -> Backup {
-    let networks = state.networks().filter(|n| n.removed.is_none() && !n.spec.ingress);
-    let services = state.services().filter(|s| s.removed.is_none() && s.one_off.is_none());
+    let networks = state.live_networks().filter(|n| !n.spec.ingress);
+    let services = state.live_services().filter(|s| s.one_off.is_none());
     let written = state.volumes().filter(|it| it.holds_data() && it.last_written.is_some());
     Backup {
         format: BACKUP_FORMAT,
@@ -65,22 +65,19 @@ fn by_names(state: &State, service: &Service) -> ServiceSpec {
     let mut spec = service.shown_spec().into_owned();
     let networks = spec.task_template.networks.iter_mut().chain(&mut spec.networks);
     for network in networks {
-        let known = network.network().and_then(|id| state.network(id));
-        if let Some(known) = known {
+        if let Some(known) = network.network().and_then(|id| state.network(id)) {
             network.target.clone_from(&known.spec.name);
         }
     }
     let Some(container) = &mut spec.task_template.container_spec else { return spec };
     for secret in &mut container.secrets {
-        let known = secret.secret().and_then(|id| state.secret(id));
-        if let Some(known) = known {
+        if let Some(known) = secret.secret().and_then(|id| state.secret(id)) {
             secret.secret_id.clone_from(&known.spec.name);
             secret.secret_name.clone_from(&known.spec.name);
         }
     }
     for config in &mut container.configs {
-        let known = config.config().and_then(|id| state.config(id));
-        if let Some(known) = known {
+        if let Some(known) = config.config().and_then(|id| state.config(id)) {
             config.config_id.clone_from(&known.spec.name);
             config.config_name.clone_from(&known.spec.name);
         }

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::built_image::{CAPABILITY, COPIES, MAX_UNNEEDED, is_built};
-use model::object::{NodeState, OperationKind, OperationSpec};
-use model::spec::{Role, TaskSpec};
+use model::object::{OperationKind, OperationSpec};
+use model::spec::Role;
 use model::{Millis, NodeId, Timestamp};
 
 use crate::state::State;
@@ -57,26 +57,17 @@ fn named(state: &State) -> impl Iterator<Item = &str> {
 /// Whether the node has a task of this image that has not ended.
 #[must_use]
 pub fn may_fetch(state: &State, node: NodeId, image: &str) -> bool {
-    state
-        .tasks_on(node)
-        .filter(|task| !task.status.state.is_terminal())
-        .filter_map(|task| state.service(task.service)?.templates.get(&task.template))
-        .any(|template| built_image(&template.task) == Some(image))
-}
-
-fn built_image(task: &TaskSpec) -> Option<&str> {
-    task.container_spec.as_ref().map(|it| it.image.as_str()).filter(|image| is_built(image))
+    let live = state.tasks_on(node).filter(|task| !task.status.state.is_terminal());
+    let mut containers = live.filter_map(|it| state.template_of(it)?.task.container_spec.as_ref());
+    is_built(image) && containers.any(|container| container.image == image)
 }
 
 /// The nodes that can send and receive images now. Managers come first and so get the spare copies:
 /// they are trusted with every secret already, and rarely leave.
 #[must_use]
 pub fn peers(state: &State) -> Vec<NodeId> {
-    let mut nodes: Vec<_> = state
-        .nodes()
-        .filter(|node| node.status.state == NodeState::Ready)
-        .filter(|node| node.description.capabilities.iter().any(|it| it == CAPABILITY))
-        .collect();
+    let mut nodes = Vec::from_iter(state.ready_nodes());
+    nodes.retain(|node| node.description.capabilities.iter().any(|it| it == CAPABILITY));
     nodes.sort_by_key(|node| node.spec.role != Role::Manager);
     nodes.into_iter().map(|node| node.id).collect()
 }

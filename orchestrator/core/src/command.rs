@@ -25,7 +25,7 @@ use model::level::supported;
 use model::lifecycle::Desired;
 use model::object::{
     AutomationStatus, DeployOutcome, NodeDescription, NodeState, NodeTrust, Restarts, Revision,
-    RollbackCause, Rollout, Slot, StackData, Task, TemplateVersion, Version, Volume,
+    RollbackCause, Rollout, Service, Slot, StackData, Task, TemplateVersion, Version, Volume,
 };
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
@@ -337,6 +337,14 @@ pub enum Command {
     },
 }
 
+impl Command {
+    /// Changes the service as it is now, and keeps its registry login.
+    pub(crate) fn update_service(service: &Service, change: ServiceChange) -> Command {
+        let (id, version) = (service.id, service.meta.version);
+        Command::UpdateService { id, version, change, registry_auth: RegistryAuth::Keep }
+    }
+}
+
 /// The change that a service update requests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -424,6 +432,26 @@ pub struct CreateTask {
     pub is_staged: bool,
 }
 
+impl CreateTask {
+    /// A task of the service's current template and run, without a node or a predecessor.
+    pub(crate) fn new(service: &Service, slot: Slot, desired: Desired) -> CreateTask {
+        CreateTask {
+            service: service.id,
+            slot,
+            template: service.template,
+            job_iteration: service.iteration(),
+            node: None,
+            desired,
+            not_before: None,
+            restarts: Restarts::default(),
+            waiting: None,
+            beside: None,
+            is_standby: false,
+            is_staged: false,
+        }
+    }
+}
+
 /// What a command did.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -473,6 +501,27 @@ pub enum CommandError {
     #[error("planned on outdated state: {what}")]
     Outdated { what: String },
 }
+
+impl CommandError {
+    pub(crate) fn not_found(kind: ObjectKind, name: impl ToString) -> CommandError {
+        CommandError::NotFound { kind, name: name.to_string() }
+    }
+
+    pub(crate) fn invalid(problem: impl ToString) -> CommandError {
+        CommandError::Invalid { problems: vec![problem.to_string()] }
+    }
+
+    pub(crate) fn precondition(message: impl Into<String>) -> CommandError {
+        CommandError::Precondition { message: message.into() }
+    }
+
+    pub(crate) fn outdated(what: impl Into<String>) -> CommandError {
+        CommandError::Outdated { what: what.into() }
+    }
+}
+
+/// What became of one command.
+pub type CommandResult = Result<Response, CommandError>;
 
 /// What one entry did to the state.
 #[derive(Clone, Debug, PartialEq)]

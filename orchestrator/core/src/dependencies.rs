@@ -172,10 +172,8 @@ fn obstacle(state: &State, service: &Service, dependency: &Dependency) -> Option
         return (is_awaited && !dependency.optional).then_some(BlockedBy::Removal);
     };
     let (own, theirs) = (service.outcomes.template_since, other.outcomes.template_since);
-    let has_crashed = other
-        .rollout
-        .as_ref()
-        .is_some_and(|it| it.state == RolloutState::Paused && it.failures > 0);
+    let rollout = other.rollout.as_ref();
+    let has_crashed = rollout.is_some_and(|it| it.state == RolloutState::Paused && it.failures > 0);
     if other.outcomes.is_undone && theirs > own {
         Some(BlockedBy::Rollback)
     } else if has_crashed && theirs >= own {
@@ -253,7 +251,7 @@ fn has_reached(
 /// The old template with the best claim to be the one that serves. History counts only while the
 /// service has nothing else.
 fn stable_template(state: &State, service: &Service) -> Option<TemplateVersion> {
-    let is_empty = state.tasks_of(service.id).all(|task| task.desired > Desired::Running);
+    let is_empty = state.wanted_tasks(service.id).next().is_none();
     let last = if is_empty { Desired::Shutdown } else { Desired::Running };
     let old = state
         .tasks_of(service.id)

@@ -10,7 +10,7 @@ use model::exclusive::{WriteClaim, claims, exclusive_mounts};
 use model::object::{Service, Task, Template, TemplateVersion};
 use model::{Desired, NodeId, ServiceId};
 
-use crate::State;
+use crate::state::{State, is_live};
 
 /// What all tasks of one template write to.
 pub(crate) struct TemplateClaims {
@@ -21,10 +21,8 @@ pub(crate) struct TemplateClaims {
 impl TemplateClaims {
     pub(crate) fn of(service: ServiceId, template: &Template) -> TemplateClaims {
         let all = claims(&template.task).map(|(_, claim)| claim);
-        TemplateClaims {
-            service,
-            claims: all.filter(|claim| !has_placeholder(claim, ".Task.")).collect(),
-        }
+        let claims = all.filter(|claim| !has_placeholder(claim, ".Task.")).collect();
+        TemplateClaims { service, claims }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -48,11 +46,10 @@ impl TemplateClaims {
     ) -> Option<(&'s Task, &WriteClaim)> {
         let mut seen = BTreeSet::new();
         state.tasks_on(node).map(Arc::as_ref).find_map(|task| {
-            let is_live = task.desired <= Desired::Running && !task.status.state.is_terminal();
-            if !is_live || !stays(task) || !seen.insert((task.service, task.template)) {
+            if !is_live(task) || !stays(task) || !seen.insert((task.service, task.template)) {
                 return None;
             }
-            let template = state.service(task.service)?.templates.get(&task.template)?;
+            let template = state.template_of(task)?;
             Some((task, self.conflict(&TemplateClaims::of(task.service, template))?))
         })
     }
@@ -69,7 +66,7 @@ pub(crate) fn is_exclusive(service: &Service, version: TemplateVersion) -> bool 
 
 /// Whether the task is told to stop, and may have kept another off its node until then.
 pub(crate) fn releases_data(state: &State, task: &Task) -> bool {
-    let template = || state.service(task.service)?.templates.get(&task.template);
+    let template = || state.template_of(task);
     task.desired > Desired::Running
         && template().is_some_and(|it| it.task.mounts().any(|mount| mount.is_writable_data()))
 }

@@ -48,7 +48,7 @@ const FULL_PASS_INTERVAL: Millis = Millis::from_secs(60);
 const TASKS_PER_EXTRA_MILLI: u64 = 2;
 
 /// One leadership's memory.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LeaderState {
     /// Its term.
     pub term: u64,
@@ -140,25 +140,12 @@ impl LeaderState {
             live: Liveness::since(now),
             work_queue,
             projector: Projector::new(term),
-            sessions: BTreeMap::new(),
-            planned: 0,
-            wake_at: None,
-            coalescer: Coalescer::default(),
             full_pass_at: next_full_pass(state, now),
             node_timeout: heartbeat_timeout(state),
             schedules: Schedules::new(state),
             rebalancer: Rebalancer::new(state, now),
             outcomes: Recorder::new(state, now),
-            commands: Vec::new(),
-            descriptions: BTreeMap::new(),
-            present: BTreeSet::new(),
-            inventories: Inventories::default(),
-            reporting: BTreeMap::new(),
-            report_seqs: BTreeMap::new(),
-            last_reporter: NodeId::default(),
-            stopping: Vec::new(),
-            in_flight: VecDeque::new(),
-            is_in_doubt: false,
+            ..LeaderState::default()
         }
     }
 
@@ -320,7 +307,7 @@ impl LeaderState {
             FromAgent::Inventory { seq, inventory } => {
                 self.inventories.insert(node, seq, inventory)
             }
-            FromAgent::Resend => return self.snapshot(state, node),
+            FromAgent::Resend => return self.open(state, node, self.projector.capabilities(node)),
             FromAgent::Leaving => {
                 self.live.left(node);
                 let message = "the node has left the cluster".to_owned();
@@ -343,7 +330,7 @@ impl LeaderState {
     /// The ready nodes whose routes may be older than `revision`.
     #[must_use]
     pub fn lagging_nodes(&self, state: &State, revision: Revision) -> Vec<NodeId> {
-        let ready = state.nodes().filter(|node| node.status.state == NodeState::Ready);
+        let ready = state.ready_nodes();
         ready.map(|node| node.id).filter(|id| self.live.acknowledged(*id) < revision).collect()
     }
 
@@ -526,11 +513,6 @@ impl LeaderState {
         mesh_report::admit(state, node, &mut description);
         let is_news = state.node(node)?.description != description || self.is_in_doubt;
         is_news.then(|| Command::DescribeNode { node, description: Box::new(description) })
-    }
-
-    /// All orders of a node that has a session, again.
-    fn snapshot(&mut self, state: &State, node: NodeId) -> Option<OutgoingFrame> {
-        self.open(state, node, self.projector.capabilities(node))
     }
 
     fn open(

@@ -35,6 +35,7 @@ mod port_check;
 pub mod progress;
 pub mod project;
 mod refusal;
+mod specs;
 mod stack_data;
 pub mod state;
 pub mod stateful;

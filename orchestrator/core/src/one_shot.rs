@@ -58,7 +58,7 @@ pub(crate) fn has_stopping_namesake(state: &State, service: &Service) -> bool {
     let mut tasks = state.removed_services(&service.spec.name).flat_map(|id| state.tasks_of(id));
     is_migration(state, service)
         && tasks.any(|task| {
-            let node = task.node.and_then(|id| state.node(id));
+            let node = state.node_of(task);
             !task.status.state.is_terminal()
                 && node.is_some_and(|node| node.status.state == NodeState::Ready)
         })

@@ -60,14 +60,9 @@ fn of_published_ports(service: &Service) -> PortCheck {
 /// The container ports that the spec's own routes lead to.
 pub(crate) fn routed_ports(state: &State, id: ServiceId, spec: &ServiceSpec) -> BTreeSet<u16> {
     let table = state.table_of([(id, spec)]);
-    table
-        .routes()
-        .iter()
-        .filter(|route| route.owner == id)
-        .filter_map(Route::used_target)
-        .map(|(_, port)| port)
-        .chain(Upstream::of(&spec.labels).port)
-        .collect()
+    let own = table.routes().iter().filter(|route| route.owner == id);
+    let ports = own.filter_map(Route::used_target).map(|(_, port)| port);
+    ports.chain(Upstream::of(&spec.labels).port).collect()
 }
 
 fn of_routes(state: &State, service: &Service) -> PortCheck {

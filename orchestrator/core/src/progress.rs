@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use model::api::Verdict;
 use model::lifecycle::Desired;
-use model::object::{ClosedPort, NodeState, RolloutKind, RolloutState, Service, Slot, Task, Trial};
+use model::object::{ClosedPort, RolloutKind, RolloutState, Service, Slot, Task, Trial};
 use model::reason::Reason;
 use model::spec::ModeKind;
 use model::{Millis, TaskState, Timestamp};
@@ -69,7 +69,10 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         let works = live.iter().any(|t| !t.status.state.is_terminal());
         (done, done, 0, gave_up > 0 && !works && done + gave_up >= wanted)
     } else {
-        let has_finished = |t: &Task| has_finished(service, t) && !has_quit(t);
+        // It ended well and its restart policy starts no other: that is how it should be.
+        let has_finished = |t: &Task| {
+            t.status.state == TaskState::Complete && stays_complete(service) && !has_quit(t)
+        };
         let serves = |t: &Task| !must_complete && state.serves(t) && !lacks_port(t);
         let is_done = |t: &Task| is_current(t) && !t.leaves && (serves(t) || has_finished(t));
         let is_closed = live.iter().any(|t| {
@@ -132,9 +135,8 @@ pub fn outdated_tasks<'a>(
 ) -> impl Iterator<Item = &'a Task> {
     let template = service.templates.get(&service.template);
     let requirements = template.map(|template| TaskRequirements::of(state, template));
-    let live = state.tasks_of(service.id).map(Arc::as_ref);
-    live.filter(|task| task.desired <= Desired::Running).filter(move |task| {
-        let node = task.node.and_then(|id| state.node(id));
+    state.wanted_tasks(service.id).filter(move |task| {
+        let node = state.node_of(task);
         let suits = node.zip(requirements.as_ref()).is_none_or(|(n, r)| r.still_suits(n));
         !service.is_current(task.template) || task.job_iteration < service.iteration() || !suits
     })
@@ -153,12 +155,12 @@ pub fn warnings(state: &State, service: &Service) -> Vec<String> {
         })
     };
     let mut told = Vec::new();
-    for node in state.nodes().filter(|node| node.status.state == NodeState::Ready) {
+    for node in state.ready_nodes() {
         let closed = node.description.closed_ports.iter().filter(publishes);
         told.extend(closed.map(|closed| closed.message(&node.description.hostname)));
     }
-    for task in state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running) {
-        let node = task.node.and_then(|id| state.node(id));
+    for task in state.wanted_tasks(service.id) {
+        let node = state.node_of(task);
         let host = node.map_or("its node", |node| node.description.hostname.as_str());
         let warning = task.status.container.as_ref().map_or("", |c| c.warning.as_str());
         let text = format!("on {host} {warning}");
@@ -182,8 +184,8 @@ pub fn warnings(state: &State, service: &Service) -> Vec<String> {
 #[must_use]
 pub fn created_directories(state: &State, service: &Service) -> Vec<String> {
     let mut told = Vec::new();
-    for task in state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running) {
-        let Some(node) = task.node.and_then(|id| state.node(id)) else { continue };
+    for task in state.wanted_tasks(service.id) {
+        let Some(node) = state.node_of(task) else { continue };
         let host = &node.description.hostname;
         let made = task.status.container.iter().flat_map(|c| &c.created_directories);
         told.extend(made.map(|path| format!("made {path} on {host}")));
@@ -208,17 +210,9 @@ fn wanted(state: &State, service: &Service, live: &[&Task]) -> u64 {
     }
 }
 
-/// The task ended well and its restart policy starts no other: that is how it should be.
-fn has_finished(service: &Service, task: &Task) -> bool {
-    task.status.state == TaskState::Complete && stays_complete(service)
-}
-
 fn failed<'a>(service: &Service, tasks: &[&'a Task]) -> Vec<&'a Task> {
-    let mut failed: Vec<&Task> = tasks
-        .iter()
-        .copied()
-        .filter(|t| matches!(t.status.state, TaskState::Failed | TaskState::Rejected))
-        .collect();
+    let mut failed = tasks.to_vec();
+    failed.retain(|t| matches!(t.status.state, TaskState::Failed | TaskState::Rejected));
     let back = service.rollout.as_ref().is_some_and(|r| {
         let is_own =
             |t: &&Task| service.is_current(t.template) && t.meta.created_at >= r.started_at;

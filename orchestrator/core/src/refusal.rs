@@ -24,6 +24,11 @@ pub enum Refusal {
     Conflict(String),
 }
 
+/// Refuses with all problems, one a line, if there are any.
+pub(crate) fn refuse_any(problems: &[String]) -> Result<(), Refusal> {
+    if problems.is_empty() { Ok(()) } else { Err(Refusal::Invalid(problems.join("\n"))) }
+}
+
 /// The results of two checks, or the problems of both. Of other errors the first counts.
 pub(crate) fn both<A, B>(
     first: Result<A, CommandError>,
@@ -44,5 +49,5 @@ pub(crate) fn found<T>(
     id: impl ToString,
     object: Option<&Arc<T>>,
 ) -> Result<&T, CommandError> {
-    object.map(AsRef::as_ref).ok_or_else(|| CommandError::NotFound { kind, name: id.to_string() })
+    object.map(AsRef::as_ref).ok_or_else(|| CommandError::not_found(kind, id))
 }

@@ -21,8 +21,7 @@ use crate::volumes::mounts;
 pub(crate) fn of(state: &State, stack: &str) -> StackData {
     state.stack_data(stack).cloned().unwrap_or_else(|| {
         let mut data = state.stack(stack).map(|it| of_revisions(it)).unwrap_or_default();
-        let services = state.services().filter(|it| it.removed.is_none());
-        let own = services.filter(|it| it.spec.stack() == Some(stack));
+        let own = state.live_services().filter(|it| it.spec.stack() == Some(stack));
         data.volumes.extend(own.flat_map(|it| prefixed_volumes(stack, &it.spec)).cloned());
         StackData { stack: stack.to_owned(), ..data }
     })
@@ -133,7 +132,7 @@ pub(crate) fn owners_of_volume<'a>(state: &State, name: &'a str) -> Vec<&'a str>
 /// The volumes and directories that several stacks write to, each taking it for its own.
 pub(crate) fn shared_unknowingly(state: &State) -> Vec<(VolumeName, Vec<&str>)> {
     let mut writers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for service in state.services().filter(|it| it.removed.is_none()) {
+    for service in state.live_services() {
         let Some(stack) = service.spec.stack() else { continue };
         let mounts = service.spec.task_template.mounts();
         for mount in mounts.filter(|it| it.is_writable_data() && !it.source.contains(".Service.")) {

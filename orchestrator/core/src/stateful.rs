@@ -13,7 +13,6 @@ pub fn has_state_or_identity(service: &Service, task: &Task) -> bool {
 /// The task has data of its own, or others tell it apart from the service's other tasks.
 #[must_use]
 pub fn holds_data_or_identity(service: &Service, task: &Task) -> bool {
-    let labels = &service.spec.labels;
     let is_in_spec = service.templates.get(&task.template).is_some_and(|template| {
         template.task.mounts().any(Mount::is_writable_data)
             || template.task.container_spec.iter().any(names_slot)
@@ -21,12 +20,17 @@ pub fn holds_data_or_identity(service: &Service, task: &Task) -> bool {
     });
     is_in_spec
         || task.status.container.as_ref().is_some_and(|container| container.has_writable_volume)
-        || labels.contains_key(NODE_TIMEOUT_LABEL)
-        || labels.get(NOT_READY_PEERS_LABEL).is_some_and(|value| value == "true")
+        || service.spec.labels.contains_key(NODE_TIMEOUT_LABEL)
+        || has_not_ready_peers(service)
 }
 
 pub(crate) fn is_single_replica(service: &Service) -> bool {
     matches!(service.spec.mode.kind(), ModeKind::Replicated { replicas: 1 })
+}
+
+/// Whether the service's tasks are to find each other before they are ready.
+pub(crate) fn has_not_ready_peers(service: &Service) -> bool {
+    service.spec.labels.get(NOT_READY_PEERS_LABEL).is_some_and(|value| value == "true")
 }
 
 fn names_slot(container: &ContainerSpec) -> bool {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use model::api::{ManagerState, StateComparison};
 use model::features::has_probes;
 use model::object::{Node, NodeDescription};
-use model::spec::{Driver, PortConfig, ServiceSpec, TaskSpec};
+use model::spec::{PortConfig, ServiceSpec, TaskSpec};
 use model::{FeatureLevel, NodeId};
 use serde::Deserialize;
 
@@ -18,6 +18,7 @@ pub use features::Feature;
 use crate::State;
 use crate::command::{Command, CommandError};
 use crate::english::few;
+use crate::specs::{config_ids, secret_ids};
 
 /// What the leader knows of each manager's copy of the state, its own included.
 pub type ManagerStates = BTreeMap<NodeId, ManagerState>;
@@ -56,7 +57,7 @@ pub fn finalize(state: &State, managers: &ManagerStates) -> Result<Option<Comman
     }
     obstacles.sort();
     let message = format!("cannot finalize the upgrade: {}", obstacles.join("; "));
-    Err(CommandError::Precondition { message })
+    Err(CommandError::precondition(message))
 }
 
 /// How much a manager may give up when it takes the leader's state.
@@ -99,15 +100,10 @@ pub(crate) fn usable_level(state: &State) -> FeatureLevel {
 #[must_use]
 pub fn remaining_steps(state: &State) -> String {
     let finalize = "run `swarmctl cluster finalize`";
-    match old_managers(state) {
+    match hosts_below(state.managers().map(AsRef::as_ref), FeatureLevel::LATEST) {
         Some(hosts) => format!("upgrade {hosts}, then {finalize}"),
         None => finalize.to_owned(),
     }
-}
-
-/// The names of the managers that do not support the latest level.
-fn old_managers(state: &State) -> Option<String> {
-    hosts_below(state.managers().map(AsRef::as_ref), FeatureLevel::LATEST)
 }
 
 /// The refusal of `features` that the cluster's level lacks.
@@ -115,7 +111,7 @@ pub(crate) fn unavailable(state: &State, features: &str) -> CommandError {
     let steps = remaining_steps(state);
     let message =
         format!("{features}: not available until the cluster's upgrade is finished; {steps}");
-    CommandError::Precondition { message }
+    CommandError::precondition(message)
 }
 
 /// Checks that a host can apply the cluster's log.
@@ -130,7 +126,7 @@ pub fn check_manager(state: &State, host: &NodeDescription) -> Result<(), Comman
     let message = format!(
         "{name} cannot become a manager: its swarmctl is too old for the cluster's feature level {level}; upgrade {name} first"
     );
-    Err(CommandError::Precondition { message })
+    Err(CommandError::precondition(message))
 }
 
 /// The level that an agent must support to run a task as it is specified.
@@ -138,7 +134,7 @@ pub(crate) fn agent_level(state: &State, task: &TaskSpec, ports: &[PortConfig]) 
     let is_private = |port: &PortConfig| port.publish_mode.is_host() && !port.host_ip.is_empty();
     if model::lease::of(task).is_some()
         || model::exclusive::is_declared(task)
-        || has_copies(state, task)
+        || secret_ids(task).filter_map(|id| state.secret(id)).any(|it| it.spec.is_archive())
         || task.has_stdin_once()
     {
         FeatureLevel::V3
@@ -168,17 +164,11 @@ pub fn excluded_nodes(state: &State, spec: &ServiceSpec) -> Option<String> {
     ))
 }
 
-fn has_copies(state: &State, task: &TaskSpec) -> bool {
-    let secrets = task.container_spec.iter().flat_map(|container| &container.secrets);
-    secrets.filter_map(|it| state.secret(it.secret()?)).any(|it| it.spec.is_archive())
-}
-
-fn has_templates(state: &State, task: &TaskSpec) -> bool {
-    let Some(container) = &task.container_spec else { return false };
-    let is_set = |driver: &Option<Driver>| driver.as_ref().is_some_and(|d| !d.name.is_empty());
-    let mut secrets = container.secrets.iter().filter_map(|it| state.secret(it.secret()?));
-    let mut configs = container.configs.iter().filter_map(|it| state.config(it.config()?));
-    secrets.any(|it| is_set(&it.spec.templating)) || configs.any(|it| is_set(&it.spec.templating))
+/// Whether a secret or config of the task is expanded by its agent.
+pub(crate) fn has_templates(state: &State, task: &TaskSpec) -> bool {
+    let secrets = secret_ids(task).filter_map(|id| state.secret(id)?.spec.templating.as_ref());
+    let configs = config_ids(task).filter_map(|id| state.config(id)?.spec.templating.as_ref());
+    secrets.chain(configs).any(|driver| !driver.name.is_empty())
 }
 
 fn hosts_below<'a>(nodes: impl Iterator<Item = &'a Node>, level: FeatureLevel) -> Option<String> {

@@ -67,10 +67,8 @@ impl Needs {
     /// Traefik's routers, services and middlewares share one namespace.
     pub(super) fn traefik_labels(&mut self, labels: &Labels) {
         let is_definition = |key: String| key.starts_with("traefik.") && key != "traefik.enable";
-        self.setting_if(
-            labels.keys().any(|key| is_definition(key.to_ascii_lowercase())),
-            "TraefikLabels",
-        );
+        let has_any = labels.keys().any(|key| is_definition(key.to_ascii_lowercase()));
+        self.setting_if(has_any, "TraefikLabels");
     }
 
     pub(super) fn file_labels(&mut self, labels: &Labels) {
@@ -90,19 +88,15 @@ impl Needs {
         let driver = task.log_driver.as_ref().map_or("", |it| &it.name);
         self.setting_if(!LOG_DRIVERS.contains(&driver), &format!("LogDriver.{driver}"));
         let reserved = task.resources.as_ref().and_then(|it| it.reservations.as_ref());
-        self.setting_if(
-            reserved.is_some_and(|it| !it.generic_resources.is_empty()),
-            "GenericResources",
-        );
+        let has_generic = reserved.is_some_and(|it| !it.generic_resources.is_empty());
+        self.setting_if(has_generic, "GenericResources");
         task.container_spec.iter().for_each(|it| self.container(it));
     }
 
     fn container(&mut self, container: &ContainerSpec) {
         self.only_fields("", container, CONTAINER);
-        self.only_labels(
-            &container.labels,
-            &[probe::LABEL_PREFIX, exclusive::LABEL_PREFIX, lease::LABEL, ONE_OFF_LABEL],
-        );
+        let allowed = [probe::LABEL_PREFIX, exclusive::LABEL_PREFIX, lease::LABEL, ONE_OFF_LABEL];
+        self.only_labels(&container.labels, &allowed);
         self.traefik_labels(&container.labels);
         self.setting_if(container.oom_score_adj < 0, "OomScoreAdj");
         let added = container.capability_add.iter().map(|it| Grant::new(GrantKind::Capability, it));
@@ -117,31 +111,23 @@ impl Needs {
     fn privileges(&mut self, privileges: &Privileges) {
         self.only_fields("", privileges, "SELinuxContext Seccomp AppArmor NoNewPrivileges");
         let selinux = privileges.selinux_context.as_ref();
-        self.setting_if(
-            selinux.is_some_and(|it| *it != SeLinuxContext::default()),
-            "SELinuxContext",
-        );
+        let has_context = selinux.is_some_and(|it| *it != SeLinuxContext::default());
+        self.setting_if(has_context, "SELinuxContext");
         for (name, mode) in [("Seccomp", &privileges.seccomp), ("AppArmor", &privileges.app_armor)]
         {
-            self.setting_if(
-                mode.as_ref().is_some_and(|it| {
-                    !["", "default"].contains(&&*it.mode) || !it.profile.is_empty()
-                }),
-                name,
-            );
+            let Some(mode) = mode else { continue };
+            let is_default = ["", "default"].contains(&&*mode.mode) && mode.profile.is_empty();
+            self.setting_if(!is_default, name);
         }
     }
 
     fn engine(&mut self, engine: &EngineOptions) {
         self.only_fields("", engine, ENGINE);
-        self.setting_if(
-            engine.post_start.iter().chain(&engine.pre_stop).any(|it| it.privileged),
-            "Privileged",
-        );
-        self.setting_if(
-            engine.security_opt.iter().any(|it| !it.starts_with("no-new-privileges")),
-            "SecurityOpt",
-        );
+        let mut hooks = engine.post_start.iter().chain(&engine.pre_stop);
+        self.setting_if(hooks.any(|it| it.privileged), "Privileged");
+        let only_restricts =
+            engine.security_opt.iter().all(|it| it.starts_with("no-new-privileges"));
+        self.setting_if(!only_restricts, "SecurityOpt");
         self.setting_if(!["", "none", "private"].contains(&&*engine.ipc_mode), "IpcMode");
         self.setting_if(!["", "private"].contains(&&*engine.cgroupns_mode), "CgroupnsMode");
         if !["", "none"].contains(&&*engine.network_mode) {
@@ -152,16 +138,11 @@ impl Needs {
 
     fn mount(&mut self, mount: &Mount) {
         self.only_fields("Mount.", mount, MOUNT);
-        self.only_fields(
-            "Mount.",
-            &mount.bind_options,
-            "Propagation NonRecursive CreateMountpoint IfNew",
-        );
+        let bind = mount.bind_options.as_ref();
+        self.only_fields("Mount.", &bind, "Propagation NonRecursive CreateMountpoint IfNew");
         self.only_fields("Mount.", &mount.volume_options, "NoCopy Labels Subpath DriverConfig");
-        self.setting_if(
-            mount.bind_options.as_ref().is_some_and(|it| it.propagation.ends_with("shared")),
-            "Mount.Propagation",
-        );
+        let is_shared = bind.is_some_and(|it| it.propagation.ends_with("shared"));
+        self.setting_if(is_shared, "Mount.Propagation");
         // With options, the local driver mounts any path or device of the host.
         let driver = mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
         self.setting_if(

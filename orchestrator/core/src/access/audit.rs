@@ -26,16 +26,11 @@ pub fn describe(state: &State, mut record: AuditRecord, command: Option<&Command
     let is_plan =
         command.is_none() && query.split('&').any(|it| it == "dryRun=1") && noun == "stack";
     record.action = action.clone() + if is_plan { " --plan" } else { "" };
-    let name = query
-        .split('&')
-        .find_map(|it| it.strip_prefix("name="))
-        .filter(|_| name.is_empty())
-        .unwrap_or(name);
+    let in_query = query.split('&').find_map(|it| it.strip_prefix("name="));
+    let name = in_query.filter(|_| name.is_empty()).unwrap_or(name);
     let found = find(state, noun, name);
-    found
-        .and_then(|it| ownership::name_of(state, it))
-        .map_or(name, String::as_str)
-        .clone_into(&mut record.object);
+    let stored = found.and_then(|it| ownership::name_of(state, it));
+    stored.map_or(name, String::as_str).clone_into(&mut record.object);
     let stack = match noun {
         "stack" => Some(name),
         "volume" => ownership::of_volume(state, name),
@@ -66,12 +61,9 @@ fn from_path<'a>(method: &str, path: &'a str) -> (String, &'a str) {
     let words = Vec::from_iter(path.split('/').filter(|it| !it.is_empty()));
     let (first, rest) = words.split_first().unwrap_or((&"cluster", &[]));
     let noun = match *first {
-        "containers" => "container",
-        "images" => "image",
-        "networks" => "network",
-        "nodes" => "node",
-        "plugins" => "plugin",
-        "volumes" => "volume",
+        "containers" | "images" | "networks" | "nodes" | "plugins" | "volumes" => {
+            first.trim_end_matches('s')
+        }
         other => other,
     };
     let (name, verbs) = match rest {
@@ -150,10 +142,8 @@ fn describe_access(record: &mut AuditRecord, change: &AccessChange) {
         }
         AccessChange::UpdateGrants(GrantsUpdate { stack, add, remove }) => {
             record.stack.clone_from(stack);
-            let changes = add
-                .iter()
-                .map(|it| format!("granted {it}"))
-                .chain(remove.iter().map(|it| format!("revoked {it}")));
+            let granted = add.iter().map(|it| format!("granted {it}"));
+            let changes = granted.chain(remove.iter().map(|it| format!("revoked {it}")));
             (stack, Vec::from_iter(changes).join(", "))
         }
     };

@@ -4,7 +4,6 @@
 //! reveals nothing. And as it was admitted, because that is what takes effect.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use model::ServiceId;
 use model::access::{AccessRole, Grant, GrantKind, Permissions};
@@ -79,9 +78,12 @@ impl<'a> Authorizer<'a> {
             for spec in &request.services {
                 let old = state.service_named(&spec.name).map(|it| ObjectRef::Service(it.id));
                 this.declared(stack, GrantKind::Service, &spec.name, old);
-                let mut settled = without_copies(spec, request);
-                // The second check sees which path these get.
+                let mut settled = spec.clone();
+                let uses = request.bind_sources.iter().flat_map(|source| &source.mounts);
+                let copied = uses.filter(|it| it.service == spec.name && it.copy.wants_copy());
+                // The second check sees which became copies, and which path the others get.
                 if let Some(container) = &mut settled.task_template.container_spec {
+                    copied.for_each(|used| container.mounts.retain(|it| it.target != used.target));
                     container.mounts.retain(|it| !may_be_replaced(&data, &project, &spec.name, it));
                 }
                 this.service_spec(stack, &settled);
@@ -120,11 +122,8 @@ impl<'a> Authorizer<'a> {
         for (stack, grants) in &self.missing {
             let flags: String =
                 grants.iter().map(|it| format!(" --{} {}", it.kind, quoted(&it.value))).collect();
-            let _ = write!(
-                line,
-                "; an admin can allow it with `swarmctl stack grant {}{flags}`",
-                quoted(stack)
-            );
+            let stack = quoted(stack);
+            line += &format!("; an admin can allow it with `swarmctl stack grant {stack}{flags}`");
         }
         if self.missing.values().flatten().any(Grant::exposes_host) {
             line.push_str(", which can give control of the hosts");
@@ -156,13 +155,10 @@ impl<'a> Authorizer<'a> {
             Command::CreateService { spec, .. } => self.create_service(spec),
             Command::UpdateService { id, change, .. } => self.update_service(*id, change),
             Command::OneOff(OneOffChange::Create { origin, spec, .. }) => {
-                if let Some(stack) =
-                    self.deploys(&format!("service {}", origin.service), origin.stack.as_deref())
-                {
-                    self.service_spec(
-                        stack,
-                        &ServiceSpec { name: origin.service.clone(), ..(**spec).clone() },
-                    );
+                let name = origin.service.clone();
+                let stack = self.deploys(&format!("service {name}"), origin.stack.as_deref());
+                if let Some(stack) = stack {
+                    self.service_spec(stack, &ServiceSpec { name, ..(**spec).clone() });
                 }
             }
             Command::CreateNetwork { spec } => {
@@ -192,10 +188,7 @@ impl<'a> Authorizer<'a> {
     }
 
     /// The kind of the operation that is begun or cancelled.
-    fn requested_kind<'c>(&self, change: &'c VolumeChange) -> Option<&'c OperationKind>
-    where
-        'a: 'c,
-    {
+    fn requested_kind<'c>(&'c self, change: &'c VolumeChange) -> Option<&'c OperationKind> {
         match change {
             VolumeChange::Begin(spec) => Some(&spec.kind),
             VolumeChange::Step { number, result: StepResult::Cancelled, .. } => {
@@ -284,20 +277,16 @@ impl<'a> Authorizer<'a> {
 
     fn update_service(&mut self, id: ServiceId, change: &ServiceChange) {
         let Some(stack) = self.existing(ObjectRef::Service(id)) else { return };
+        let Some(old) = self.state.service(id) else { return };
         let spec: Option<&ServiceSpec> = match change {
             ServiceChange::Spec(spec)
             | ServiceChange::SpecAndStatus { spec, .. }
             | ServiceChange::Judged { spec, .. } => Some(spec),
-            ServiceChange::Rollback => {
-                self.state.service(id).and_then(|it| it.rollback_spec()).map(AsRef::as_ref)
-            }
+            ServiceChange::Rollback => old.rollback_spec().map(AsRef::as_ref),
         };
         // Stopping a service is allowed whatever it uses, as removing it is.
-        let stopped = self
-            .state
-            .service(id)
-            .map(|it| ServiceSpec { mode: ServiceMode::replicated(0), ..(*it.spec).clone() });
-        if let Some(spec) = spec.filter(|it| Some(*it) != stopped.as_ref()) {
+        let stopped = ServiceSpec { mode: ServiceMode::replicated(0), ..(*old.spec).clone() };
+        if let Some(spec) = spec.filter(|it| **it != stopped) {
             self.stays_in(stack, &format!("service {}", spec.name), spec.stack());
             self.service_spec(stack, spec);
         }
@@ -333,18 +322,6 @@ impl<'a> Authorizer<'a> {
             self.missing.entry(stack.to_owned()).or_default().extend(needs);
         }
     }
-}
-
-/// The spec without the bind mounts that may become copies. The second check sees which did.
-fn without_copies(spec: &ServiceSpec, request: &StackRequest) -> ServiceSpec {
-    let mut spec = spec.clone();
-    let uses = request.bind_sources.iter().flat_map(|source| &source.mounts);
-    for used in uses.filter(|it| it.service == spec.name && it.copy.wants_copy()) {
-        if let Some(container) = &mut spec.task_template.container_spec {
-            container.mounts.retain(|mount| mount.target != used.target);
-        }
-    }
-    spec
 }
 
 /// A deployer chooses these words, and an admin pastes them into a shell.

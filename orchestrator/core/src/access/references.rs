@@ -6,7 +6,7 @@ use model::ServiceId;
 use model::access::{Grant, GrantKind, matches_pattern};
 use model::automation::BACKUP;
 use model::object::Service;
-use model::routing::{Middleware, host_matches};
+use model::routing::{Middleware, Route, host_matches};
 use model::spec::{NetworkAttachmentConfig, ServiceSpec, TaskSpec};
 use model::wire::mesh::MeshPorts;
 
@@ -101,21 +101,14 @@ impl StackScope<'_> {
             // `host` wins over a network whose id begins so.
             let is_predefined = crate::check::PREDEFINED_NETWORKS.contains(&&*network.target);
             let found = self.state.find_network(&network.target).one().filter(|_| !is_predefined);
-            self.object(
-                needs,
-                GrantKind::Network,
-                &network.target,
-                found.map(|it| ObjectRef::Network(it.id)),
-            );
+            let found = found.map(|it| ObjectRef::Network(it.id));
+            self.object(needs, GrantKind::Network, &network.target, found);
         }
     }
 
     fn service(&self, needs: &mut Needs, name: &str) {
-        let found = self.state.service_named(name);
-        if !found.map_or_else(
-            || ownership::is_named_after(self.state, name, self.stack),
-            |it| self.owns(it),
-        ) {
+        let is_own = self.state.service_named(name).map(|it| self.owns(it));
+        if !is_own.unwrap_or_else(|| ownership::is_named_after(self.state, name, self.stack)) {
             needs.add(GrantKind::Service, name);
         }
     }
@@ -148,33 +141,26 @@ impl StackScope<'_> {
 
     /// Whether the stack is among those with such a grant; `None` if none has one.
     fn is_reserved(&self, kind: GrantKind, test: impl Fn(&str) -> bool) -> Option<bool> {
-        let holders = self
-            .state
-            .grants()
-            .filter(|it| it.grants.iter().any(|it| it.kind == kind && test(&it.value)));
+        let matches = |grant: &Grant| grant.kind == kind && test(&grant.value);
+        let holders = self.state.grants().filter(|it| it.grants.iter().any(matches));
         holders.map(|it| matches_pattern(&it.stack, self.stack)).max()
     }
 
     fn ports(&self, needs: &mut Needs, spec: &ServiceSpec) {
         for port in published_ports(spec) {
             let (ingress, text) = (self.state.ingress_settings(), port.to_string());
+            let mut managers = self.state.managers().flat_map(|it| &it.manager_address);
             let is_ordinary = port >= FIRST_UNPRIVILEGED_PORT
                 && !API_PORTS.contains(&port)
-                && !self
-                    .state
-                    .managers()
-                    .flat_map(|it| &it.manager_address)
-                    .any(|it| it.ends_with(&format!(":{port}")))
+                && !managers.any(|it| it.ends_with(&format!(":{port}")))
                 && ![ingress.http_port, ingress.https_port].contains(&port)
                 && self.state.cluster().is_some_and(|it| {
                     !(MeshPorts::below(it.data_path_port).control()..=it.data_path_port)
                         .contains(&port)
                 });
             let is_own = self.is_own_where(|it| published_ports(&it.spec).any(|it| it == port));
-            if !is_own
-                .or_else(|| self.is_reserved(GrantKind::Port, |it| it == text))
-                .unwrap_or(is_ordinary)
-            {
+            let is_own = is_own.or_else(|| self.is_reserved(GrantKind::Port, |it| it == text));
+            if !is_own.unwrap_or(is_ordinary) {
                 needs.add(GrantKind::Port, &text);
             }
         }
@@ -183,14 +169,11 @@ impl StackScope<'_> {
     /// A domain is the stack's if it routes it already, or if no other stack does or has a grant.
     fn routes(&self, needs: &mut Needs, spec: &ServiceSpec) {
         let existing = self.state.route_table();
+        let is_own =
+            |route: &Route| self.state.service(route.owner).is_some_and(|it| self.owns(it));
         let is_routed = |by_own: bool, test: &dyn Fn(&str) -> bool| {
-            existing
-                .routes()
-                .iter()
-                .filter(|route| {
-                    self.state.service(route.owner).is_some_and(|it| self.owns(it)) == by_own
-                })
-                .any(|route| route.rule.hosts().unwrap_or(vec!["*"]).into_iter().any(test))
+            let mut routes = existing.routes().iter().filter(|route| is_own(route) == by_own);
+            routes.any(|route| route.rule.hosts().unwrap_or(vec!["*"]).into_iter().any(test))
         };
         let wanted = self.state.table_of([(ServiceId::default(), spec)]);
         for route in wanted.routes().iter().filter(|it| it.owner == ServiceId::default()) {
@@ -207,11 +190,8 @@ impl StackScope<'_> {
                     && !is_routed(false, &takes_from);
                 // With a route for any host, a longer path would take requests from all stacks.
                 let is_kept = if host == "*" {
-                    existing.routes().iter().any(|it| {
-                        it.rule == route.rule
-                            && it.priority == route.priority
-                            && self.state.service(it.owner).is_some_and(|it| self.owns(it))
-                    })
+                    let mut own = existing.routes().iter().filter(|it| is_own(it));
+                    own.any(|it| it.rule == route.rule && it.priority == route.priority)
                 } else {
                     is_routed(true, &|own| own == host) && !is_routed(false, &|other| other == host)
                 };
@@ -234,9 +214,6 @@ impl StackScope<'_> {
 }
 
 fn published_ports(spec: &ServiceSpec) -> impl Iterator<Item = u16> {
-    spec.endpoint_spec
-        .iter()
-        .flat_map(|it| &it.ports)
-        .map(|it| it.published_port)
-        .filter(|it| *it != 0)
+    let ports = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
+    ports.map(|it| it.published_port).filter(|it| *it != 0)
 }

@@ -29,7 +29,7 @@ pub fn status(
     status.health = status.problems.first().map_or(ClusterHealth::Healthy, |worst| worst.severity);
     (status.services, status.tasks) = (Share::default(), Share::default());
     let troubled = BTreeSet::from_iter(status.problems.iter().map(|it| it.name.clone()));
-    let services = state.services().filter(|it| it.removed.is_none() && it.one_off.is_none());
+    let services = state.live_services().filter(|it| it.one_off.is_none());
     for service in services.filter(|it| is_visible(state, permissions, ObjectRef::Service(it.id))) {
         let (is_good, tasks) =
             (!troubled.contains(&service.spec.name), describe::service_status(state, service));

@@ -5,8 +5,8 @@ use model::access::{
 };
 
 use crate::State;
-use crate::admission::Refusal;
 use crate::command::AccessChange;
+use crate::refusal::{Refusal, refuse_any};
 
 const MAX_TOKENS: usize = 1_000;
 const MAX_SESSIONS: usize = 10_000;
@@ -38,14 +38,12 @@ pub(super) fn check_change(state: &State, change: &mut AccessChange) -> Result<(
             problems.mapping(mapping);
         }
         AccessChange::RemoveMapping { provider, mapping } => {
-            mappings(provider)?
-                .iter()
-                .find(|it| *it == mapping)
-                .ok_or_else(|| missing("mapping of", provider))?;
+            let known = mappings(provider)?.iter().find(|it| *it == mapping);
+            known.ok_or_else(|| missing("mapping of", provider))?;
         }
         AccessChange::UpdateGrants(update) => problems.grants(state, update),
     }
-    if problems.0.is_empty() { Ok(()) } else { Err(Refusal::Invalid(problems.0.join("\n"))) }
+    refuse_any(&problems.0)
 }
 
 fn is_name(name: &str) -> bool {
@@ -143,11 +141,8 @@ impl Problems {
     fn grants(&mut self, state: &State, GrantsUpdate { stack, add, remove }: &mut GrantsUpdate) {
         self.stack(stack);
         add.iter_mut().chain(remove.iter_mut()).for_each(|it| *it = Grant::new(it.kind, &it.value));
-        self.limit(
-            state.grants().map(|it| it.grants.len()).sum::<usize>() + add.len(),
-            MAX_GRANTS,
-            "grants",
-        );
+        let stored: usize = state.grants().map(|it| it.grants.len()).sum();
+        self.limit(stored + add.len(), MAX_GRANTS, "grants");
         for grant @ Grant { kind, value } in add.iter() {
             let (is_valid, expected) = match kind {
                 GrantKind::Port => (

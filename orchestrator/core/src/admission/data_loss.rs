@@ -16,6 +16,7 @@ use model::storage::{VolumeName, data_path};
 use model::{Desired, NodeId, TaskState};
 
 use crate::english::few;
+use crate::specs::creates_source;
 use crate::upgrade::Feature;
 use crate::volumes::operations::hostname;
 use crate::volumes::{self, Policy, mounts};
@@ -68,14 +69,8 @@ pub(super) fn find(
         if !copies.is_empty() {
             let is_mounted = will_be.task.mounts().any(|it| it.source == mount.source);
             let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
-            losses.push(Loss {
-                mount: mount.clone(),
-                is_mounted,
-                is_database,
-                is_dropped: change.is_dropped(),
-                copies,
-                instead,
-            });
+            let (mount, is_dropped) = (mount.clone(), change.is_dropped());
+            losses.push(Loss { mount, is_mounted, is_database, is_dropped, copies, instead });
         }
     }
     losses
@@ -173,10 +168,7 @@ fn is_running_with(state: &State, service: &Service, task: &TaskSpec) -> bool {
     state.tasks_of(service.id).any(|it| {
         it.template != service.template
             && (it.desired, it.status.state) == (Desired::Running, TaskState::Running)
-            && service
-                .templates
-                .get(&it.template)
-                .is_some_and(|it| it.task.container_spec == task.container_spec)
+            && state.template_of(it).is_some_and(|it| it.task.container_spec == task.container_spec)
     })
 }
 
@@ -247,8 +239,7 @@ impl MountChange<'_> {
     /// A new volume or empty directory inside of the mount, which hides what the service has written there.
     fn cover(&self) -> Option<(String, PathBuf)> {
         let new = self.will_be.mounts().find(|it| {
-            (it.is_local_volume()
-                || it.bind_options.as_ref().is_some_and(|it| it.create_mountpoint))
+            (it.is_local_volume() || creates_source(it))
                 && it.is_writable_data()
                 && !Path::new(&it.source).starts_with(&self.mount.source)
                 && model::anonymous::parse(&it.source).is_none()
@@ -308,19 +299,14 @@ impl MountChange<'_> {
             && has_task(TaskState::Failed)
             && !has_task(TaskState::Running);
         // Code and configuration are put in place before their service, in each release's directory.
-        let is_prepared = |new: &Mount| {
-            new.r#type != "volume"
-                && new.bind_options.as_ref().is_none_or(|it| !it.create_mountpoint)
-        };
+        let is_prepared = |new: &Mount| new.r#type != "volume" && !creates_source(new);
         let record = self.old.spec.stack().and_then(|it| self.state.stack_data(it));
         let mut recorded = record.iter().flat_map(|it| it.directories.values());
+        let generation = copy.generation.as_ref();
         let is_configuration = copy.name.is_directory()
             && !recorded.any(|it| it.path == copy.name.0 && it.since.is_none())
             && copy.writers().all(|it| !it.began_empty)
-            && copy
-                .generation
-                .as_ref()
-                .is_none_or(|it| it.timeline.marks == 0 && it.ancestors.is_empty())
+            && generation.is_none_or(|it| it.timeline.marks == 0 && it.ancestors.is_empty())
             && self.replacement().is_none_or(is_prepared)
             && self.old.settings.backup.is_none()
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);

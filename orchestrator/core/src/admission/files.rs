@@ -190,6 +190,5 @@ pub(super) fn update<S: FileSpec>(
     if is_kept {
         return Ok(());
     }
-    let problem = format!("only updates to Labels are allowed{remedy}");
-    Err(CommandError::Invalid { problems: vec![problem] })
+    Err(CommandError::invalid(format!("only updates to Labels are allowed{remedy}")))
 }

@@ -3,6 +3,8 @@
 
 use model::spec::{BindOptions, Mount, ServiceSpec};
 
+use crate::specs::creates_source;
+use crate::stack_data::is_absent_on_client;
 use crate::state::State;
 
 /// Docker's clients do not know the address of a published port. They send the spec back without it: the port
@@ -52,9 +54,7 @@ pub(super) fn mount_order(old: &ServiceSpec, new: &mut ServiceSpec) {
 /// Decides which bind mount directories may be created on the hosts. A service that has run with
 /// existing directories keeps requiring them: a new one on another node would be empty.
 pub(super) fn mounts(state: &State, spec: &mut ServiceSpec) {
-    let is_open = |mount: &Mount| mount.bind_options.as_ref().is_some_and(|b| b.if_new);
-    let container = spec.task_template.container_spec.as_ref();
-    if !container.is_some_and(|container| container.mounts.iter().any(is_open)) {
+    if !spec.task_template.mounts().any(is_absent_on_client) {
         return;
     }
     let old = state.service_named(&spec.name).filter(|old| {
@@ -62,16 +62,11 @@ pub(super) fn mounts(state: &State, spec: &mut ServiceSpec) {
         let mut tasks = state.tasks_of(old.id).peekable();
         tasks.peek().is_none() || tasks.any(|task| task.status.running_since.is_some())
     });
-    let old = old.and_then(|old| old.spec.task_template.container_spec.as_ref());
-    let found = |mount: &Mount| {
-        old.into_iter().flat_map(|old| &old.mounts).any(|old| {
-            let makes = old.bind_options.as_ref().is_some_and(|b| b.create_mountpoint);
-            (&old.source, &old.target) == (&mount.source, &mount.target) && !makes
-        })
-    };
-    let container = spec.task_template.container_spec.iter_mut();
-    for mount in container.flat_map(|container| &mut container.mounts).filter(|m| is_open(m)) {
-        let is_found = found(mount);
+    let had = || old.into_iter().flat_map(|old| old.spec.task_template.mounts());
+    let mounts = spec.task_template.container_spec.iter_mut().flat_map(|it| &mut it.mounts);
+    for mount in mounts.filter(|it| is_absent_on_client(it)) {
+        let is_same = |old: &Mount| (&old.source, &old.target) == (&mount.source, &mount.target);
+        let is_found = had().any(|old| is_same(old) && !creates_source(old));
         if let Some(options) = &mut mount.bind_options {
             options.if_new = false;
             options.create_mountpoint &= !is_found;

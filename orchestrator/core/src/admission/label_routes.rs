@@ -7,33 +7,23 @@ use model::object::Service;
 use model::routing::{Route, RouteTable, ineffective_labels};
 use model::spec::ServiceSpec;
 
+use crate::check::Findings;
 use crate::{State, check};
 
-/// What a change does to the routers.
-#[derive(Default)]
-pub(super) struct RouterFindings {
-    pub problems: Vec<String>,
-    pub warnings: Vec<String>,
-}
-
 /// For a stack, whose services are all in `after`.
-pub(super) fn of_stack(before: &State, after: &State) -> RouterFindings {
+pub(super) fn of_stack(before: &State, after: &State) -> Findings {
     if !after.ingress_settings().traefik_labels {
-        return RouterFindings::default();
+        return Findings::default();
     }
     compare(before, after, &after.route_table(), |_| true)
 }
 
 /// For one service. `docker stack deploy` writes them one by one, so a name may still be missing.
-pub(super) fn of_service(
-    state: &State,
-    spec: &ServiceSpec,
-    old: Option<&Service>,
-) -> RouterFindings {
+pub(super) fn of_service(state: &State, spec: &ServiceSpec, old: Option<&Service>) -> Findings {
     let labels = state.routing_labels(spec);
     let is_same = old.map_or(labels.is_empty(), |old| state.routing_labels(&old.spec) == labels);
     if is_same || !state.ingress_settings().traefik_labels {
-        return RouterFindings::default();
+        return Findings::default();
     }
     let id = old.map(|old| old.id).unwrap_or_default();
     let others = state.routed_services().filter(|other| other.id != id);
@@ -57,14 +47,14 @@ fn compare(
     after: &State,
     table: &RouteTable,
     is_certain: impl Fn(&Route) -> bool,
-) -> RouterFindings {
+) -> Findings {
     let (settings, old) = (after.ingress_settings(), before.route_table());
     let mut known: BTreeSet<String> = old.routes().iter().flat_map(errors).collect();
     // Traefik serves its labels until it gives up the ports.
     let is_serving = [settings.http_port, settings.https_port]
         .into_iter()
         .all(|port| check::port_holder(after, port).is_none());
-    let mut found = RouterFindings::default();
+    let mut found = Findings::default();
     for route in table.routes().iter().filter(|route| route.is_traefik) {
         for error in errors(route).filter(|error| known.insert(error.clone())) {
             if is_serving && is_certain(route) {

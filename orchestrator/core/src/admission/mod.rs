@@ -115,7 +115,7 @@ pub fn admit(
             let notes = admit_command(state, &mut command, Source::Client(options), context)?;
             let mut updated = None;
             if let Command::UpdateService { id, change, .. } = &mut command {
-                let old = updated.insert(service::existing(state, *id)?);
+                let old = updated.insert(state.existing_service(*id)?);
                 if !options.accepts_data_loss {
                     service::keep_data(state, old, change)?;
                 }
@@ -127,11 +127,11 @@ pub fn admit(
             Ok((Admitted(Batch { commands, base: None }), notes.warnings))
         }
         Request::OneOff(id, request) => {
-            let command = one_off::create(state, service::existing(state, id)?, &request)?;
+            let command = one_off::create(state, state.existing_service(id)?, &request)?;
             Ok((Admitted(Batch { commands: vec![command], base: None }), Vec::new()))
         }
         Request::Rollout(id, action) => {
-            let batch = rollouts::act(state, service::existing(state, id)?, action, context.now)?;
+            let batch = rollouts::act(state, state.existing_service(id)?, action, context.now)?;
             Ok((Admitted(batch), Vec::new()))
         }
     }
@@ -172,7 +172,7 @@ fn admit_command(
     match command {
         Command::CreateService { spec, .. } => notes = service::create(state, spec, source)?,
         Command::UpdateService { id, version, change, registry_auth } => {
-            let old = service::existing(state, *id)?;
+            let old = state.existing_service(*id)?;
             one_off::check_ordinary(old)?;
             crate::automation::rebase(old, *version, change.spec_mut())?;
             *version = old.meta.version;
@@ -260,11 +260,8 @@ fn admit_command(
 }
 
 fn network(state: &State, spec: &mut NetworkSpec, source: Source) -> Result<Vec<String>, Refusal> {
-    let mut new = spec.clone();
     // A spec from a backup describes a network that was already created.
-    if source != Source::Backup {
-        new = new.for_creation();
-    }
+    let new = if source == Source::Backup { spec.clone() } else { spec.clone().for_creation() };
     *spec = keep_clear(state, new);
     match check::network(state, spec) {
         Ok(checked) => Ok(checked.warnings),

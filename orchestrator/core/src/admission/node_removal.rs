@@ -21,5 +21,5 @@ pub(super) fn check(state: &State, id: NodeId, force: Force) -> Result<(), Comma
          --force to give the data up and start empty elsewhere",
         node.description.hostname
     );
-    Err(CommandError::Precondition { message })
+    Err(CommandError::precondition(message))
 }

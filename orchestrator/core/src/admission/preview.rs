@@ -6,11 +6,11 @@ mod tests;
 use std::sync::Arc;
 
 use model::api::{ImpactReply, ProposedChange};
-use model::object::{NodeState, Revision};
+use model::object::NodeState;
 
 use super::{Context, HostIpFrom, Refusal, Request, UpdateOptions, admit};
 use crate::State;
-use crate::command::{Command, Force, RegistryAuth, ServiceChange};
+use crate::command::{Command, Force, ServiceChange};
 use crate::diagnosis::impact::{Scope, assess};
 use crate::state::Lookup;
 
@@ -46,9 +46,8 @@ pub fn preview(state: &State, changes: Vec<ProposedChange>, context: Context) ->
 /// Returns admission's warnings.
 fn apply(state: &mut State, request: Request, context: Context) -> Result<Vec<String>, Refusal> {
     let (admitted, warnings) = admit(state, request, context)?;
-    let entry = state.entry(context.now, admitted.into_batch());
-    let next = Revision(state.revision().0 + 1);
-    state.apply(next, &entry).responses.into_iter().next().transpose()?;
+    let applied = state.apply_next(context.now, admitted.into_batch());
+    applied.responses.into_iter().next().transpose()?;
     Ok(warnings)
 }
 
@@ -61,14 +60,8 @@ fn command(state: &State, change: ProposedChange, scope: &mut Scope) -> Result<C
     };
     let mut update = |name: &str, change: ServiceChange| {
         let service = found("service", name, state.find_service(name))?;
-        let (id, version) = (service.id, service.meta.version);
-        services.insert(id);
-        Ok::<_, Refusal>(Command::UpdateService {
-            id,
-            version,
-            change,
-            registry_auth: RegistryAuth::Keep,
-        })
+        services.insert(service.id);
+        Ok::<_, Refusal>(Command::update_service(service, change))
     };
     Ok(match change {
         ProposedChange::UpdateNode { node, spec } => {

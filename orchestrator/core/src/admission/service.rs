@@ -1,17 +1,17 @@
 //! Admits the creation, update and rollback of a service.
 
+use model::Timestamp;
 use model::object::{DeployOutcome, Service, status_label};
 use model::spec::ServiceSpec;
-use model::{ServiceId, Timestamp};
 
 use super::compare::fields;
 use super::logins::{self, AuthFrom};
 use super::{Notes, Source, data_loss, kept, label_routes, takeover, versions};
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
-use crate::command::{CommandError, ObjectKind, RegistryAuth, ServiceChange};
+use crate::command::{CommandError, RegistryAuth, ServiceChange};
 use crate::diagnosis::describe::complete;
-use crate::refusal::{Refusal, both, found};
+use crate::refusal::{Refusal, both, refuse_any};
 use crate::upgrade::Feature;
 use crate::{State, outcomes};
 
@@ -32,10 +32,6 @@ pub enum HostIpFrom {
     Service,
     /// None: the client has left it out on purpose.
     Spec,
-}
-
-pub(super) fn existing(state: &State, id: ServiceId) -> Result<&Service, CommandError> {
-    found(ObjectKind::Service, id, state.service(id).filter(|service| service.removed.is_none()))
 }
 
 pub(super) fn create(
@@ -63,7 +59,13 @@ pub(super) fn update(
         return roll_back(state, old, change, now);
     };
     let (checked, of_labels) = validate(state, spec, Some(old), source)?;
-    *login = next_login(old, spec, login, source)?;
+    let sent = if let RegistryAuth::Set(sent) = &*login { Some(sent.as_str()) } else { None };
+    let from =
+        if let Source::Client(options) = source { options.auth_from } else { AuthFrom::Spec };
+    if from == AuthFrom::PreviousSpec && sent.is_none() && old.previous_spec.is_none() {
+        return Err(Refusal::Invalid("service does not have a previous spec".to_owned()));
+    }
+    *login = logins::after(old, spec, sent, from);
     let mut notes = Notes::default();
     if matches!(source, Source::Stack | Source::Backup) {
         // Compared as it would be shown, so that an unchanged file changes nothing, even after a
@@ -98,8 +100,7 @@ pub(super) fn keep_data(
         new.map(|new| data_loss::find(state, old, new, &|_, _| false)).unwrap_or_default();
     // That is what `--mount-rm` is for.
     losses.retain(|it| !it.is_dropped);
-    let lines = data_loss::describe(&[(old.spec.name.clone(), losses)]);
-    if lines.is_empty() { Ok(()) } else { Err(Refusal::Invalid(lines.join("\n"))) }
+    refuse_any(&data_loss::describe(&[(old.spec.name.clone(), losses)]))
 }
 
 fn roll_back(
@@ -148,7 +149,8 @@ fn validate(
     };
     let of_container =
         both(check::probes(spec), both(check::lease(spec, old), check::exclusive(spec))).map(drop);
-    let of_container = both(of_container, backups(state, spec, source)).map(drop);
+    let backups = if source == Source::Backup { Ok(()) } else { backups(state, spec) };
+    let of_container = both(of_container, backups).map(drop);
     let labels = both(of_container, both(automation, routes));
     let (((), (mut automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
     if source != Source::Backup {
@@ -163,25 +165,18 @@ fn validate(
 }
 
 /// What `x-backup` needs of the cluster. A backup brings its repositories along.
-fn backups(state: &State, spec: &ServiceSpec, source: Source) -> Result<(), CommandError> {
+fn backups(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
     let name = spec.labels.get(&model::automation::BACKUP.label("repository")).map(|it| it.trim());
     let policy = model::automation::AutomationSettings::of(spec).backup;
-    if source != Source::Backup
-        && policy.is_some_and(|it| it.mounts.is_empty())
-        && !state.has(Feature::AnonymousVolumes)
-    {
+    if policy.is_some_and(|it| it.mounts.is_empty()) && !state.has(Feature::AnonymousVolumes) {
         let steps = crate::upgrade::remaining_steps(state);
         let problem = format!("x-backup: nothing to back up: mount a named volume, or {steps}");
-        return Err(CommandError::Invalid { problems: vec![problem] });
+        return Err(CommandError::invalid(problem));
     }
-    match name.filter(|it| source != Source::Backup && state.repository(it).is_none()) {
-        Some(name) => Err(CommandError::Invalid {
-            problems: vec![format!(
-                "x-backup: there is no repository {name}; `swarmctl repository add {name} URL` creates it"
-            )],
-        }),
-        None => Ok(()),
-    }
+    let Some(name) = name.filter(|it| state.repository(it).is_none()) else { return Ok(()) };
+    Err(CommandError::invalid(format!(
+        "x-backup: there is no repository {name}; `swarmctl repository add {name} URL` creates it"
+    )))
 }
 
 /// Returns warnings. The routers of a stack are judged when all its services are known.
@@ -241,19 +236,4 @@ fn fill_in(state: &State, spec: &mut ServiceSpec, old: Option<&Service>, source:
     if let (Some(old), 0) = (old, spec.task_template.force_update) {
         spec.task_template.force_update = old.task_template.force_update;
     }
-}
-
-fn next_login(
-    old: &Service,
-    spec: &ServiceSpec,
-    sent: &RegistryAuth,
-    source: Source,
-) -> Result<RegistryAuth, Refusal> {
-    let sent = if let RegistryAuth::Set(login) = sent { Some(login.as_str()) } else { None };
-    let from =
-        if let Source::Client(options) = source { options.auth_from } else { AuthFrom::Spec };
-    if from == AuthFrom::PreviousSpec && sent.is_none() && old.previous_spec.is_none() {
-        return Err(Refusal::Invalid("service does not have a previous spec".to_owned()));
-    }
-    Ok(logins::after(old, spec, sent, from))
 }

@@ -5,6 +5,8 @@ use model::exclusive::{Exclusivity, WriteClaim, claims, declarations, exclusive_
 use model::spec::{LOCAL_VOLUMES_LABEL, ModeKind, Mount, ServiceSpec};
 
 use crate::State;
+use crate::specs::creates_source;
+use crate::specs::is_job;
 use crate::volumes::{Policy, has_records};
 
 const IF_INTENDED: &str =
@@ -17,8 +19,7 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             .any(|(target, value)| target == mount.target && value == "false");
         let is_per_task = names(&claim, ".Task.ID") || names(&claim, ".Task.Name");
         // Other paths of the host are often single files or mounted file servers.
-        let is_data = mount.is_local_volume()
-            || mount.bind_options.as_ref().is_some_and(|bind| bind.create_mountpoint);
+        let is_data = mount.is_local_volume() || creates_source(mount);
         let matters =
             claim.exclusivity != Exclusivity::Shared || (is_data && is_local(spec, mount));
         if matters && !is_intended && !is_per_task {
@@ -45,7 +46,7 @@ fn of_updates(spec: &ServiceSpec, claim: &WriteClaim) -> Option<String> {
     let volume = &claim.volume;
     let starts_first =
         spec.effective_update().starts_first() || spec.effective_rollback().starts_first();
-    if matches!(spec.mode.kind(), ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob) {
+    if is_job(spec) {
         return None;
     }
     // One exclusive mount decides the order for all, and a canary on it is refused.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{Service, Slot, Template, Volume, VolumeClaim, VolumeContent};
+use model::object::{Service, Slot, Template, Volume, VolumeClaim};
 use model::spec::{DnsConfig, Privileges, ServiceSpec, VolumeOptions};
 use model::takeover::{self, COMPLETED_LABEL, FROM_SWARM_LABEL, SWARM_ID_LABEL};
 use model::{NodeId, Timestamp};
@@ -10,6 +10,7 @@ use model::{NodeId, Timestamp};
 use crate::command::{Command, ObjectKind};
 use crate::constraint::{Constraint, Property};
 use crate::refusal::{Refusal, found};
+use crate::state::blank_volume;
 use crate::upgrade::Feature;
 use crate::volumes::location::has_shared_device;
 use crate::volumes::mounts;
@@ -127,20 +128,9 @@ pub fn claim_volumes(
         let all = mounts::of(service, &template, Slot::Replica(slot), Some(node));
         for mount in all.into_iter().filter(|it| it.writes && !has_shared_device(state, it)) {
             volumes.push(Volume {
-                name: mount.name,
-                node: id,
-                hostname: node.description.hostname.clone(),
                 engine_id: String::new(),
-                content: VolumeContent::Unknown,
                 last_used: Some(now),
                 last_written: Some(now),
-                modified: None,
-                copied_at: None,
-                forgotten: false,
-                superseded: false,
-                generation: None,
-                lacks: None,
-                was_stopped: false,
                 claims: vec![VolumeClaim {
                     service: name.clone(),
                     slot,
@@ -149,6 +139,7 @@ pub fn claim_volumes(
                     since: Some(now),
                     ..VolumeClaim::default()
                 }],
+                ..blank_volume(&mount.name, node)
             });
         }
     }

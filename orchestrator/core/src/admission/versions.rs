@@ -13,6 +13,8 @@ use model::spec::{
 
 use super::files::{FileSpec, Stored};
 use crate::State;
+use crate::check::default_file;
+use crate::command::ObjectKind;
 
 /// The stack that an object belongs to, by its labels.
 #[must_use]
@@ -48,13 +50,8 @@ pub(super) fn versions_of<S: FileSpec>(state: &State, stack: &str, name: &str) -
     let is_one = |spec: &S| plain_name(spec) == name && stack_of(spec.labels()) == Some(stack);
     let mut found: Vec<Stored<S>> = S::all(state).filter(|old| is_one(&old.spec)).collect();
     let first = found.iter().find(|old| old.spec.name() == name);
-    let used = first.map(|first| {
-        current(state, &*first.spec).map_or_else(|| name.to_owned(), |c| c.spec.name().to_owned())
-    });
-    found.sort_by_key(|old| {
-        let is_used = used.as_deref() == Some(old.spec.name());
-        std::cmp::Reverse((is_used, number(name, &*old.spec)))
-    });
+    let used = first.map(|first| current(state, &*first.spec).map_or(first.id, |it| it.id));
+    found.sort_by_key(|old| std::cmp::Reverse((used == Some(old.id), number(name, &*old.spec))));
     found
 }
 
@@ -64,64 +61,35 @@ pub(super) fn number(name: &str, spec: &impl FileSpec) -> u64 {
     last.and_then(|(_, number)| number.parse().ok()).unwrap_or(1)
 }
 
-/// Access to a service's references to secrets or configs.
-pub(super) trait Mentioned: FileSpec {
-    /// Calls `change` with each reference's id, name and mount path.
-    fn mentions(
-        spec: &mut ServiceSpec,
-        change: impl FnMut(&mut String, &mut String, Option<&mut Option<FileTarget>>),
-    );
-    /// The default mount path.
-    fn path(name: &str) -> String;
-}
+/// The id, the name and, if it has one, the mount path of a reference to a secret or config.
+type Mention<'a> = (&'a mut String, &'a mut String, Option<&'a mut Option<FileTarget>>);
 
-impl Mentioned for SecretSpec {
-    fn mentions(
-        spec: &mut ServiceSpec,
-        mut change: impl FnMut(&mut String, &mut String, Option<&mut Option<FileTarget>>),
-    ) {
-        for it in spec.task_template.container_spec.iter_mut().flat_map(|c| &mut c.secrets) {
-            change(&mut it.secret_id, &mut it.secret_name, Some(&mut it.file));
-        }
-    }
-
-    fn path(name: &str) -> String {
-        name.to_owned()
-    }
-}
-
-impl Mentioned for ConfigSpec {
-    fn mentions(
-        spec: &mut ServiceSpec,
-        mut change: impl FnMut(&mut String, &mut String, Option<&mut Option<FileTarget>>),
-    ) {
-        for it in spec.task_template.container_spec.iter_mut().flat_map(|c| &mut c.configs) {
-            let file = it.runtime.is_none().then_some(&mut it.file);
-            change(&mut it.config_id, &mut it.config_name, file);
-        }
-    }
-
-    fn path(name: &str) -> String {
-        format!("/{name}")
-    }
+fn mentions<S: FileSpec>(spec: &mut ServiceSpec) -> Vec<Mention<'_>> {
+    let Some(container) = &mut spec.task_template.container_spec else { return Vec::new() };
+    let (secrets, configs) = (container.secrets.iter_mut(), container.configs.iter_mut());
+    let secrets = secrets.map(|it| (&mut it.secret_id, &mut it.secret_name, Some(&mut it.file)));
+    let configs = configs.map(|it| {
+        (&mut it.config_id, &mut it.config_name, it.runtime.is_none().then_some(&mut it.file))
+    });
+    if S::KIND == ObjectKind::Secret { secrets.collect() } else { configs.collect() }
 }
 
 /// Points a service's references at other objects, keeping the mount paths. `other` receives the id
 /// (possibly empty) and the name that the client sent; some clients send the name as the id.
-pub(super) fn rename<S: Mentioned>(
+pub(super) fn rename<S: FileSpec>(
     spec: &mut ServiceSpec,
     other: impl Fn(&str, &str) -> Option<String>,
 ) {
-    S::mentions(spec, |id, name, file| {
+    for (id, name, file) in mentions::<S>(spec) {
         let called = if name.is_empty() { id.clone() } else { name.clone() };
-        let Some(new) = other(id, &called) else { return };
+        let Some(new) = other(id, &called) else { continue };
         if let Some(file @ None) = file {
-            let (uid, gid) = ("0".to_owned(), "0".to_owned());
-            *file = Some(FileTarget { name: S::path(&called), uid, gid, mode: 0o444 });
+            let path = if S::KIND == ObjectKind::Secret { called } else { format!("/{called}") };
+            *file = Some(default_file(path));
         }
         id.clear();
         *name = new;
-    });
+    }
 }
 
 /// Resolves a service's plain names to their current versions. References in its former spec are
@@ -131,11 +99,9 @@ pub(super) fn follow(state: &State, spec: &mut ServiceSpec, former: Option<&Serv
     follow_kind::<ConfigSpec>(state, spec, former);
 }
 
-fn follow_kind<S: Mentioned>(state: &State, spec: &mut ServiceSpec, former: Option<&ServiceSpec>) {
-    let mut used = Vec::new();
-    if let Some(former) = former {
-        S::mentions(&mut former.clone(), |id, _, _| used.push(id.clone()));
-    }
+fn follow_kind<S: FileSpec>(state: &State, spec: &mut ServiceSpec, former: Option<&ServiceSpec>) {
+    let mut former = former.cloned().unwrap_or_default();
+    let used = Vec::from_iter(mentions::<S>(&mut former).into_iter().map(|(id, ..)| id.clone()));
     rename::<S>(spec, |id, name| {
         let requested = S::find(state, id).or_else(|| S::named(state, name))?;
         if used.contains(&requested.id.to_string()) {
@@ -163,15 +129,7 @@ pub(super) fn updated<S: FileSpec>(state: &State, old: &Stored<S>, spec: &S) -> 
     let versions = stack.filter(|_| !spec.data().is_empty() && !same_content(&*old.spec, spec));
     let versions = versions.map(|stack| versions_of::<S>(state, stack, old.spec.name()));
     let version = versions.into_iter().flatten().find(|v| same_content(&*v.spec, spec));
-    match version {
-        Some(version) => {
-            labels.insert(CURRENT_VERSION_LABEL.to_owned(), version.spec.name().to_owned());
-            let name = spec.name().to_owned();
-            spec.only_labels().renamed(&name, labels)
-        }
-        None => {
-            let name = spec.name().to_owned();
-            spec.renamed(&name, labels)
-        }
-    }
+    let Some(version) = version else { return spec.renamed(spec.name(), labels) };
+    labels.insert(CURRENT_VERSION_LABEL.to_owned(), version.spec.name().to_owned());
+    spec.only_labels().renamed(spec.name(), labels)
 }

@@ -5,9 +5,9 @@ use model::object::status_label::{self, STATUS_LABEL};
 use model::object::{AutomationStatus, Service, Version};
 use model::spec::{ServiceMode, ServiceSpec};
 
-use super::replicas;
 use crate::State;
 use crate::command::{CommandError, ObjectKind, ServiceChange};
+use crate::specs::replicas;
 use crate::upgrade::Feature;
 
 /// The status that goes with an admitted spec.
@@ -71,7 +71,6 @@ pub fn admit(
     if !state.has(Feature::Automation) {
         return Ok(AdmittedStatus::default());
     }
-    let invalid = |problem: String| CommandError::Invalid { problems: vec![problem] };
     let mut errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));
     errors.extend(model::disruption::check(spec));
     if !errors.is_empty() {
@@ -85,7 +84,8 @@ pub fn admit(
     let mut status = old.map(AutomationStatus::of).unwrap_or_default();
     let mut warnings = Vec::from_iter(Schedule::warning(spec));
     let has_status = if let Some(settings) = Autoscale::of(spec) {
-        warnings.extend(keep_replicas(spec, old, &settings, is_edit).map_err(invalid)?);
+        warnings
+            .extend(keep_replicas(spec, old, &settings, is_edit).map_err(CommandError::invalid)?);
         true
     } else if let Some((schedule, old)) = Schedule::of(spec).zip(old) {
         keep_run(spec, old, &schedule, &mut status);

@@ -1,18 +1,19 @@
 //! Scales services by the usage and the traffic that their nodes report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use model::automation::{Autoscale, Metric, Target};
 use model::object::{RolloutState, Service, Task, Trial, Version};
 use model::wire::agent_call::NodeUsage;
 use model::wire::traffic::RequestStats;
-use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
+use model::{Millis, NodeId, ServiceId, Timestamp};
 
 use super::traffic::{Meter, Traffic, TrafficQuery};
 use super::trend::{Load, MAX_GAP, Trend};
-use super::{Controller, Findings, Inquiry, if_valid, replicas, step};
+use super::{Controller, Findings, Inquiry, if_valid, step};
 use crate::State;
 use crate::command::{Batch, Command, StepAction};
+use crate::specs::replicas;
 
 /// A task's first sample has no CPU rate, and its usage at startup is not typical.
 const WARM_UP: Millis = Millis::from_secs(30);
@@ -57,7 +58,13 @@ impl Controller for Autoscaler {
     }
 
     fn inquire(&mut self, state: &State, _: Timestamp) -> Inquiry {
-        Inquiry { usage: Self::nodes(state), traffic: Self::query(state), ..Inquiry::default() }
+        let measured = autoscaled(state).filter(|(_, s)| s.targets.iter().any(Target::is_resource));
+        let tasks = measured.flat_map(|(service, _)| placed(state, service));
+        let routed = autoscaled(state).filter(|(it, settings)| {
+            settings.needs_traffic() && suspension(it).is_none() && state.is_routed(&it.spec)
+        });
+        let traffic = TrafficQuery::new(state, routed.map(|(service, _)| service.id).collect());
+        Inquiry { usage: tasks.filter_map(|it| it.node).collect(), traffic, ..Inquiry::default() }
     }
 
     fn decide(
@@ -79,23 +86,6 @@ impl Controller for Autoscaler {
 impl Autoscaler {
     /// The pause between two rounds.
     pub const INTERVAL: Millis = Millis::from_secs(10);
-
-    /// The nodes that have tasks of services that scale on CPU or memory.
-    fn nodes(state: &State) -> BTreeSet<NodeId> {
-        let services = autoscaled(state).filter(|(_, s)| s.targets.iter().any(Target::is_resource));
-        let tasks = services.flat_map(|(service, _)| placed(state, service));
-        tasks.filter_map(|task| task.node).collect()
-    }
-
-    /// The traffic that it needs to know.
-    fn query(state: &State) -> TrafficQuery {
-        let services = autoscaled(state).filter(|(service, settings)| {
-            settings.needs_traffic()
-                && suspension(service).is_none()
-                && state.is_routed(&service.spec)
-        });
-        TrafficQuery::new(state, services.map(|(service, _)| service.id).collect())
-    }
 
     /// Takes the responses of one round, and returns the changes.
     fn observe(
@@ -182,10 +172,8 @@ impl Autoscaler {
         let current = replicas(&service.spec).unwrap_or(1);
         let outlook = match trend.map(|trend| (trend.is_up, trend.outcome(settings, current))) {
             Some((_, (wanted, at))) if wanted != current => {
-                format!(
-                    "; if that lasts, it scales to {wanted} in {}",
-                    whole_seconds(at.since(*now))
-                )
+                let left = whole_seconds(at.since(*now));
+                format!("; if that lasts, it scales to {wanted} in {left}")
             }
             Some((true, _)) => "; it needs more replicas than its maximum".to_owned(),
             None if load.is_partial => {
@@ -259,8 +247,7 @@ impl Autoscaler {
 /// The command that starts a service that has scaled to zero, for a request that waits.
 #[must_use]
 pub fn wake(state: &State, id: ServiceId, now: Timestamp) -> Option<Command> {
-    let service =
-        state.service(id).filter(|s| s.removed.is_none() && replicas(&s.spec) == Some(0))?;
+    let service = state.live_service(id).filter(|s| replicas(&s.spec) == Some(0))?;
     service.settings.autoscale.as_deref().filter(|settings| settings.min == 0)?;
     scale(state, service, 1, "a request is waiting", now)
 }
@@ -283,12 +270,8 @@ fn autoscaled(state: &State) -> impl Iterator<Item = (&Service, &Autoscale)> {
 
 /// A task without a node carries no load, so it does not keep a full cluster from scaling down.
 fn placed<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
-    state.tasks_of(service.id).map(AsRef::as_ref).filter(|task: &&Task| {
-        task.node.is_some()
-            && task.desired <= Desired::Running
-            && !task.status.state.is_terminal()
-            && !state.is_unreachable(task)
-    })
+    let live = state.wanted_tasks(service.id).filter(|task| !task.status.state.is_terminal());
+    live.filter(|task| task.node.is_some() && !state.is_unreachable(task))
 }
 
 /// A write to the service would restart its rollout and forget the failures in it.

@@ -12,11 +12,12 @@ use model::wire::agent_call::NodeUsage;
 use model::{Desired, Millis, NodeId, Timestamp};
 
 use super::rebalancer::{is_on, pinned, steady_at};
-use super::{Controller, Findings, Inquiry, replicas};
+use super::{Controller, Findings, Inquiry};
 use crate::State;
 use crate::command::{Batch, Command, CreateTask};
 use crate::plan::is_equal_place;
 use crate::progress::judge;
+use crate::specs::replicas;
 
 /// Shares of a node's CPUs: from which it is hot, what a target may reach, and what is worth a move.
 const HOT: f64 = 0.9;
@@ -89,18 +90,11 @@ impl HotNodes {
         let (task, to) = self.choose(state, now)?;
         self.nodes.retain(|node, _| *node != to && Some(*node) != task.node);
         let replacement = CreateTask {
-            service: task.service,
-            slot: task.slot,
-            template: state.service(task.service)?.template,
-            job_iteration: 0,
             node: Some(to),
-            desired: Desired::Running,
             not_before: task.not_before,
             restarts: task.passed_on(),
-            waiting: None,
             beside: Some(task.id),
-            is_standby: false,
-            is_staged: false,
+            ..CreateTask::new(state.service(task.service)?, task.slot, Desired::Running)
         };
         let commands = vec![
             Command::MoveTasks { tasks: vec![task.id] },

@@ -21,7 +21,6 @@ mod trend;
 
 use model::Timestamp;
 use model::object::Service;
-use model::spec::ServiceSpec;
 
 pub use admission::{AdmittedStatus, admit, rebase, service_change};
 pub use autoscaler::{Autoscaler, wake};
@@ -36,25 +35,12 @@ use crate::command::{Command, ServiceStep, StepAction};
 use crate::{State, check};
 
 fn step(service: &Service, action: StepAction, message: String, at: Timestamp) -> Box<ServiceStep> {
-    Box::new(ServiceStep {
-        service: service.id,
-        version: service.meta.version,
-        action,
-        at,
-        message,
-    })
+    let (service, version) = (service.id, service.meta.version);
+    Box::new(ServiceStep { service, version, action, at, message })
 }
 
 /// The command for a step, unless the spec that results would be refused if a client sent it.
 fn if_valid(state: &State, service: &Service, step: Box<ServiceStep>) -> Option<Command> {
     let (spec, _) = step.outcome(service);
     check::service(state, &spec, Some(service)).is_ok().then_some(Command::StepService(step))
-}
-
-/// `None` unless the service is replicated.
-fn replicas(spec: &ServiceSpec) -> Option<u64> {
-    match spec.mode.kind() {
-        model::spec::ModeKind::Replicated { replicas } => Some(replicas),
-        _ => None,
-    }
 }

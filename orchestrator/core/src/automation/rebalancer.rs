@@ -10,11 +10,11 @@ use model::automation::may_rebalance;
 use model::object::{Node, Service};
 use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
 
-use super::replicas;
 use crate::State;
 use crate::command::{AppliedEntry, Command, ObjectRef};
 use crate::plan::better_place;
 use crate::progress::judge;
+use crate::specs::replicas;
 use crate::stateful::holds_data_or_identity;
 use crate::volumes::local_volumes;
 
@@ -44,7 +44,7 @@ pub enum Pinned {
 }
 
 /// The leader's queue of services to look at.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Rebalancer {
     sweep_at: Option<Timestamp>,
     queue: BTreeMap<ServiceId, Timestamp>,
@@ -76,13 +76,8 @@ impl Rebalancer {
     /// A new leader first finds out which nodes are alive.
     #[must_use]
     pub fn new(state: &State, now: Timestamp) -> Rebalancer {
-        Rebalancer {
-            sweep_at: is_on(state).then_some(now + STEADY),
-            queue: BTreeMap::new(),
-            first: None,
-            not_before: now,
-            moves: BTreeMap::new(),
-        }
+        let sweep_at = is_on(state).then_some(now + STEADY);
+        Rebalancer { sweep_at, not_before: now, ..Rebalancer::default() }
     }
 
     /// Notes an applied entry, which `state` includes.
@@ -199,17 +194,15 @@ pub(super) fn is_on(state: &State) -> bool {
 #[must_use]
 pub fn pinned(state: &State, service: &Service) -> Option<Pinned> {
     let template = service.templates.get(&service.template)?;
-    let mut mounts = template.task.container_spec.iter().flat_map(|container| &container.mounts);
+    let mut mounts = template.task.mounts();
     let writes_to_host = mounts.any(|m| matches!(m.r#type.as_str(), "bind" | "") && !m.read_only);
     let policy = template.task.restart_policy.as_ref();
     let runs_once = policy.is_some_and(|p| p.condition == "none") || service.settings.is_scheduled;
     let has_created = state.tasks_of(service.id).any(|task| crate::volumes::has_created(task));
-    let mut wanted = state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running);
+    let mut wanted = state.wanted_tasks(service.id);
+    let has_data = writes_to_host || has_created || local_volumes(template).next().is_some();
     let reasons = [
-        (
-            writes_to_host || has_created || local_volumes(template).next().is_some(),
-            Pinned::LocalData,
-        ),
+        (has_data, Pinned::LocalData),
         (!template.host_ports.is_empty(), Pinned::HostPorts),
         (runs_once, Pinned::RunsOnce),
         (wanted.any(|task| holds_data_or_identity(service, task)), Pinned::StateOrIdentity),

@@ -11,11 +11,11 @@ use model::object::{
 use model::reason::Reason;
 use model::{Desired, Millis, TaskState, Timestamp};
 
-use super::replicas;
-use crate::State;
 use crate::command::Command;
 use crate::english::{counted, duration};
 use crate::progress::judge;
+use crate::specs::replicas;
+use crate::state::{State, is_live};
 use crate::upgrade::Feature;
 
 /// No run counts as hung or unplaced sooner.
@@ -33,17 +33,15 @@ pub(super) struct RunMonitor<'a> {
     service: &'a Service,
     schedule: &'a Schedule,
     now: Timestamp,
-    record: RunRecord,
+    /// With what this look has found.
+    pub(super) record: RunRecord,
 }
 
 /// The command that stores `runs`, unless the service has them.
 pub(super) fn store(service: &Service, runs: RunRecord) -> Option<Command> {
     let runs = (runs != RunRecord::default()).then(|| Box::new(runs));
-    (runs != service.automation.runs).then_some(Command::RecordRuns {
-        service: service.id,
-        version: service.meta.version,
-        runs,
-    })
+    let (is_new, version) = (runs != service.automation.runs, service.meta.version);
+    is_new.then_some(Command::RecordRuns { service: service.id, version, runs })
 }
 
 impl<'a> RunMonitor<'a> {
@@ -53,11 +51,6 @@ impl<'a> RunMonitor<'a> {
         let record = service.automation.runs.as_deref().cloned().unwrap_or_default();
         (state.has(Feature::RunRecords) && Schedule::runs_to_completion(&service.spec))
             .then_some(RunMonitor { state, service, schedule, now, record })
-    }
-
-    /// The record with what this look has found.
-    pub(super) fn record(&self) -> RunRecord {
-        self.record.clone()
     }
 
     /// Notes the start or the end of a run. Returns its next deadline, which is `not_before` or later.
@@ -229,7 +222,7 @@ impl<'a> RunMonitor<'a> {
     fn error(&self, task: &Task) -> String {
         let error = task.status.error.trim().trim_start_matches("task: ");
         let error: String = error.chars().take(MAX_ERROR).collect();
-        match task.node.and_then(|id| self.state.node(id)) {
+        match self.state.node_of(task) {
             Some(node) => format!("{error} on {}", node.description.hostname),
             None => error,
         }
@@ -243,8 +236,4 @@ impl<'a> RunMonitor<'a> {
         self.record.current = None;
         self.record.last = Some(EndedRun { id: run.id, ended_at: self.now, failure });
     }
-}
-
-fn is_live(task: &Task) -> bool {
-    task.desired <= Desired::Running && !task.status.state.is_terminal()
 }

@@ -1,17 +1,19 @@
 //! Starts the runs of scheduled services when they are due, and has their outcomes recorded.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use model::api::Verdict;
 use model::automation::{Overlap, Schedule};
 use model::object::{AutomationStatus, Service};
-use model::{Desired, Millis, ServiceId, Timestamp};
+use model::{Millis, ServiceId, Timestamp};
 
 use super::runs::{self, RunMonitor};
-use super::{if_valid, replicas, step};
-use crate::State;
+use super::{if_valid, step};
 use crate::command::{AppliedEntry, Command, ObjectRef, StepAction};
+use crate::plan::Timers;
 use crate::progress::judge;
+use crate::specs::replicas;
+use crate::state::{State, is_live};
 
 /// A run that starts within this time is not late. It covers an election.
 const ON_TIME: Millis = Millis::from_secs(15);
@@ -27,7 +29,7 @@ const TASKS_PER_MILLI: usize = 20;
 /// The leader's timers for schedules.
 #[derive(Debug, Default)]
 pub struct Schedules {
-    timers: BTreeSet<(Timestamp, ServiceId)>,
+    timers: Timers,
     known: BTreeMap<ServiceId, Tracked>,
     /// When this leader first planned.
     began: Option<Timestamp>,
@@ -35,7 +37,6 @@ pub struct Schedules {
 
 #[derive(Debug, Default)]
 struct Tracked {
-    wake_at: Timestamp,
     /// Runs up to this time are skipped. `None` until this leader has looked at the service.
     skipped_until: Option<Timestamp>,
     /// A change of a task causes no look before this time.
@@ -47,9 +48,7 @@ impl Schedules {
     #[must_use]
     pub fn new(state: &State) -> Schedules {
         let mut schedules = Schedules::default();
-        for service in
-            state.services().filter(|it| it.settings.is_scheduled || it.automation.runs.is_some())
-        {
+        for service in state.services().filter(|it| has_runs(it)) {
             schedules.wake(service.id, Timestamp(0));
         }
         schedules
@@ -80,7 +79,7 @@ impl Schedules {
     /// When [`Schedules::plan`] has work.
     #[must_use]
     pub fn wake_at(&self) -> Option<Timestamp> {
-        self.timers.first().map(|(at, _)| *at)
+        self.timers.first()
     }
 
     /// The commands that start runs and record their outcomes now.
@@ -90,12 +89,8 @@ impl Schedules {
         // A run may have ended in time while no leader took reports.
         let reported_by = *self.began.get_or_insert(now) + ON_TIME;
         for _ in 0..MAX_PER_CALL {
-            let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= now) else { break };
-            self.timers.pop_first();
-            let service = state.service(id).filter(|service| service.removed.is_none());
-            let Some(service) =
-                service.filter(|it| it.settings.is_scheduled || it.automation.runs.is_some())
-            else {
+            let Some(id) = self.timers.pop_due(now) else { break };
+            let Some(service) = state.live_service(id).filter(|it| has_runs(it)) else {
                 self.known.remove(&id);
                 continue;
             };
@@ -112,9 +107,8 @@ impl Schedules {
     }
 
     fn wake(&mut self, id: ServiceId, at: Timestamp) {
-        let old = std::mem::replace(&mut self.known.entry(id).or_default().wake_at, at);
-        self.timers.remove(&(old, id));
-        self.timers.insert((at, id));
+        self.known.entry(id).or_default();
+        self.timers.set(id, at);
     }
 }
 
@@ -132,7 +126,7 @@ impl Tracked {
         let mut monitor = RunMonitor::new(state, service, now);
         let deadline = monitor.as_mut().and_then(|monitor| monitor.observe(reported_by));
         // The outcome of a run is written before the next one makes its tasks history.
-        let record = monitor.as_ref().map(RunMonitor::record).unwrap_or_default();
+        let record = monitor.as_ref().map(|it| it.record.clone()).unwrap_or_default();
         if let Some(command) = runs::store(service, record) {
             return (Some(command), None);
         }
@@ -143,7 +137,7 @@ impl Tracked {
             let mut monitor = monitor?;
             monitor.count_skipped();
             // Another program has its own clock and time zone.
-            runs::store(service, monitor.record())
+            runs::store(service, monitor.record)
                 .filter(|_| external_scheduler(state, schedule).is_none())
         });
         (command, deadline.into_iter().chain(schedule.timetable.next_after(now)).min())
@@ -187,6 +181,10 @@ impl Tracked {
     }
 }
 
+fn has_runs(service: &Service) -> bool {
+    service.settings.is_scheduled || service.automation.runs.is_some()
+}
+
 fn message(schedule: &Schedule, last: Timestamp, due: Timestamp, now: Timestamp) -> String {
     let timetable = &schedule.timetable;
     let started = if now.since(due) > ON_TIME {
@@ -206,7 +204,7 @@ fn message(schedule: &Schedule, last: Timestamp, due: Timestamp, now: Timestamp)
 #[must_use]
 pub fn is_running(state: &State, service: &Service) -> bool {
     let mut tasks = state.tasks_of(service.id).filter(|task| !state.is_unreachable_global(task));
-    tasks.any(|task| task.desired <= Desired::Running && !task.status.state.is_terminal())
+    tasks.any(|task| is_live(task))
         || (service.job.is_some()
             && judge(state, service, state.clock()).verdict == Verdict::Waiting)
 }
@@ -215,10 +213,9 @@ pub fn is_running(state: &State, service: &Service) -> bool {
 #[must_use]
 pub fn external_scheduler<'a>(state: &'a State, schedule: &Schedule) -> Option<&'a Service> {
     schedule.cronjob_replicas?;
-    state.services().map(AsRef::as_ref).find(|service: &&Service| {
+    state.live_services().map(AsRef::as_ref).find(|service: &&Service| {
         let container = service.spec.task_template.container_spec.as_ref();
         container.is_some_and(|container| container.image.contains("swarm-cronjob"))
-            && service.removed.is_none()
             && replicas(&service.spec) != Some(0)
     })
 }

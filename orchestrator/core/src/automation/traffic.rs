@@ -52,12 +52,8 @@ impl Meter {
         responses: Vec<(NodeId, NodeTraffic)>,
         now: Timestamp,
     ) -> Traffic {
-        let next = Meter {
-            at: now,
-            services: query.services.clone(),
-            nodes: responses.into_iter().collect(),
-        };
-        let last = std::mem::replace(self, next);
+        let (services, nodes) = (query.services.clone(), responses.into_iter().collect());
+        let last = std::mem::replace(self, Meter { at: now, services, nodes });
         let mut traffic = Traffic { span: now.since(last.at), ..Traffic::default() };
         let is_recent = (Millis(1)..=MAX_GAP).contains(&traffic.span);
         for node in &query.nodes {

@@ -59,10 +59,8 @@ fn is_written_from_several_nodes(spec: &ServiceSpec, mount: &Mount) -> bool {
 /// # Errors
 /// [`CommandError::Invalid`].
 pub fn exclusive_canary(spec: &ServiceSpec, old: Option<&Service>) -> Result<(), CommandError> {
-    let named = old
-        .and_then(|it| it.templates.get(&it.template))
-        .into_iter()
-        .flat_map(|it| it.named_mounts());
+    let template = old.and_then(|it| it.templates.get(&it.template));
+    let named = template.into_iter().flat_map(|it| it.named_mounts());
     let mut named =
         named.filter(|it| model::anonymous::is_database(&spec.task_template, &it.target));
     let Some(mount) = exclusive_mounts(&spec.task_template).next().or(named.next()) else {
@@ -80,5 +78,5 @@ pub fn exclusive_canary(spec: &ServiceSpec, old: Option<&Service>) -> Result<(),
          `x-canary`, or set `x-exclusive: false` (--mount …,exclusive=false) if they can share it",
         mount.source
     );
-    Err(CommandError::Invalid { problems: vec![problem] })
+    Err(CommandError::invalid(problem))
 }

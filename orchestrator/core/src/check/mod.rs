@@ -11,7 +11,6 @@ mod cluster;
 mod container;
 mod endpoint;
 mod exclusive;
-mod features;
 mod lease;
 pub(crate) mod logged;
 mod names;
@@ -29,13 +28,14 @@ pub use cluster::cluster;
 pub use exclusive::{exclusive, exclusive_canary};
 pub(crate) use lease::lease;
 pub use probes::probes;
+pub(crate) use resolve::{default_file, fill_in_mode};
 pub(crate) use routes::publishes;
 pub use routes::{ingress_settings, port_holder, routes};
 pub(crate) use service::invalid_labels;
 
 use crate::State;
 use crate::command::{CommandError, ObjectKind};
-use crate::upgrade::Feature;
+use crate::upgrade::{Feature, unavailable, usable_level};
 
 /// A spec as it will be stored, with warnings for its author.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,9 +47,9 @@ pub struct Checked<T> {
 
 /// The errors and warnings found so far.
 #[derive(Default)]
-struct Findings {
-    problems: Vec<String>,
-    warnings: Vec<String>,
+pub(crate) struct Findings {
+    pub(crate) problems: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Findings {
@@ -93,7 +93,11 @@ pub fn service(
 ) -> Result<Checked<ServiceSpec>, CommandError> {
     let mut found = Findings::default();
     let spec = resolve::service(state, &mut found, spec, old)?;
-    features::available(state, &spec, old)?;
+    // Labels that the service already has do not block its updates.
+    let above = model::features::above(usable_level(state), &spec, old.map(|old| &*old.spec));
+    if !above.is_empty() {
+        return Err(unavailable(state, &above.join(", ")));
+    }
     service::validate(state.level(), &mut found, &spec, old)?;
     found.warnings.extend(crate::upgrade::excluded_nodes(state, &spec));
     found.verdict(spec)
@@ -145,10 +149,7 @@ fn subnets(found: &mut Findings, configs: &[model::spec::IpamConfig]) {
     }
     let subnet: Subnet = match config.subnet.parse() {
         Ok(subnet) => subnet,
-        Err(wrong) => {
-            found.problem(format!("invalid subnet: {wrong}"));
-            return;
-        }
+        Err(wrong) => return found.problem(format!("invalid subnet: {wrong}")),
     };
     let inside = |text: &String| {
         text.is_empty() || text.parse().is_ok_and(|address| subnet.contains(address))

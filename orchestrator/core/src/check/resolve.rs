@@ -35,7 +35,7 @@ pub(super) fn network(
     }
     let config = spec.ipam.as_ref().and_then(|ipam| ipam.config.first());
     if let Some(subnet) = config.and_then(|config| config.subnet.parse::<Subnet>().ok()) {
-        for other in state.networks().filter(|n| n.removed.is_none() && n.subnet.overlaps(subnet)) {
+        for other in state.live_networks().filter(|n| n.subnet.overlaps(subnet)) {
             found.problem(format!(
                 "subnet {subnet} overlaps with {} of network {}",
                 other.subnet, other.spec.name
@@ -66,7 +66,7 @@ pub(super) fn service(
         None => unique(state.service_named(&spec.name), ObjectKind::Service, &spec.name)?,
     }
     let mut spec = spec.clone();
-    mode(&mut spec.mode);
+    fill_in_mode(&mut spec.mode);
     networks(state, found, &mut spec);
     ports(state, found, &spec, old);
     if let Some(container) = &mut spec.task_template.container_spec {
@@ -78,7 +78,7 @@ pub(super) fn service(
 }
 
 /// Fills in the numbers that clients rely on.
-fn mode(mode: &mut ServiceMode) {
+pub(crate) fn fill_in_mode(mode: &mut ServiceMode) {
     match mode.kind() {
         ModeKind::Replicated { replicas } => {
             mode.replicated = Some(Replicated { replicas: Some(replicas) });
@@ -140,20 +140,14 @@ fn ports(state: &State, found: &mut Findings, spec: &ServiceSpec, old: Option<&S
 fn secrets(state: &State, found: &mut Findings, spec: &mut ContainerSpec) {
     let mut absent = Vec::new();
     for reference in &mut spec.secrets {
-        let known = state
-            .find_secret(&reference.secret_id)
-            .one()
-            .or_else(|| state.secret_named(&reference.secret_name));
-        if let Some(secret) = known {
+        let by_id = state.find_secret(&reference.secret_id).one();
+        if let Some(secret) = by_id.or_else(|| state.secret_named(&reference.secret_name)) {
             reference.secret_id = secret.id.to_string();
             reference.secret_name.clone_from(&secret.spec.name);
         } else {
             absent.push(shown(&reference.secret_name, &reference.secret_id));
         }
-        if reference.file.is_none() {
-            let name = reference.secret_name.clone();
-            reference.file = Some(default_file(name));
-        }
+        reference.file.get_or_insert_with(|| default_file(reference.secret_name.clone()));
     }
     missing(found, "secret", &absent);
 }
@@ -161,11 +155,8 @@ fn secrets(state: &State, found: &mut Findings, spec: &mut ContainerSpec) {
 fn configs(state: &State, found: &mut Findings, spec: &mut ContainerSpec) {
     let mut absent = Vec::new();
     for reference in &mut spec.configs {
-        let known = state
-            .find_config(&reference.config_id)
-            .one()
-            .or_else(|| state.config_named(&reference.config_name));
-        if let Some(config) = known {
+        let by_id = state.find_config(&reference.config_id).one();
+        if let Some(config) = by_id.or_else(|| state.config_named(&reference.config_name)) {
             reference.config_id = config.id.to_string();
             reference.config_name.clone_from(&config.spec.name);
         } else {
@@ -184,7 +175,7 @@ fn shown(name: &str, id: &str) -> String {
 }
 
 /// Docker's default: owned by root, readable by all (0444).
-fn default_file(name: String) -> FileTarget {
+pub(crate) fn default_file(name: String) -> FileTarget {
     FileTarget { name, uid: "0".to_owned(), gid: "0".to_owned(), mode: 0o444 }
 }
 

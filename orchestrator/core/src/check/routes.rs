@@ -22,12 +22,8 @@ pub fn routes(
 ) -> Result<Vec<String>, CommandError> {
     let mut found = Findings::default();
     routing::check(&spec.labels).iter().for_each(|error| found.problem(error.to_string()));
-    if spec
-        .task_template
-        .container_spec
-        .as_ref()
-        .is_some_and(|c| routing::is_routed(&c.labels, false))
-    {
+    let container = spec.task_template.container_spec.as_ref();
+    if container.is_some_and(|c| routing::is_routed(&c.labels, false)) {
         found.problem("routes are labels of the service, not of its containers; use --label, or `deploy.x-routes` in a Compose file");
     }
     internal_port(state, spec, old, &mut found);

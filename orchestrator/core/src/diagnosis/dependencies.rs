@@ -28,11 +28,6 @@ pub(super) fn problem(state: &State, service: &Service) -> Option<ClusterProblem
     Some(ClusterProblem { severity, summary, remedy, ..ClusterProblem::default() })
 }
 
-/// The same as sentences of an explanation.
-pub(super) fn sentences(state: &State, service: &Service) -> Vec<String> {
-    problem(state, service).map(|it| vec![it.summary, it.remedy]).unwrap_or_default()
-}
-
 /// The failed tasks of the awaited service, newest first.
 pub(super) fn failures<'a>(state: &'a State, blocked: &Blocked, now: Timestamp) -> Vec<&'a Task> {
     let other = state.service_named(&blocked.service);

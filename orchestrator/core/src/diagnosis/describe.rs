@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use model::TaskState;
 use model::api::{ServiceStatus, UpdateStatus};
-use model::object::{self, RolloutKind, RolloutState, Template};
+use model::object::{self, RolloutKind, RolloutState};
 use model::reason::{Objection, Reason};
-use model::spec::{ModeKind, ReplicatedJob, ServiceMode, ServiceSpec};
+use model::spec::{ModeKind, ServiceSpec};
 
 pub use crate::english::slot_name;
 use crate::node_filter::devices;
@@ -78,7 +78,7 @@ fn reason_text(state: &State, task: &object::Task, reason: &Reason) -> String {
     }
     if let Reason::NoSuitableNode { objections, volumes_on: None } = reason
         && objections.contains_key(&Objection::Resources)
-        && let Some(template) = template(state, task)
+        && let Some(template) = state.template_of(task)
         && let Some(missing) = devices::missing(state, template)
     {
         return format!("{reason}: {missing}");
@@ -126,14 +126,9 @@ pub fn with_constraints(
     }
 }
 
-fn template<'a>(state: &'a State, task: &object::Task) -> Option<&'a Template> {
-    state.service(task.service)?.templates.get(&task.template).map(AsRef::as_ref)
-}
-
 /// The constraints of a task that no node meets.
 pub fn unmet_constraints(state: &State, task: &object::Task) -> Option<String> {
-    let template = template(state, task)?;
-    let constraints = &template.task.placement.as_ref()?.constraints;
+    let constraints = &state.template_of(task)?.task.placement.as_ref()?.constraints;
     constraint::unmet(constraints, &state.nodes().map(AsRef::as_ref).collect::<Vec<_>>())
 }
 
@@ -141,16 +136,7 @@ pub fn unmet_constraints(state: &State, task: &object::Task) -> Option<String> {
 /// and the defaults of unset values in the sections present.
 pub fn complete(spec: &ServiceSpec) -> Arc<ServiceSpec> {
     let mut spec = ServiceSpec::clone(spec);
-    match spec.mode.kind() {
-        ModeKind::Replicated { replicas } => spec.mode = ServiceMode::replicated(replicas),
-        ModeKind::ReplicatedJob { at_once, total } => {
-            spec.mode.replicated_job = Some(ReplicatedJob {
-                max_concurrent: Some(at_once),
-                total_completions: Some(total),
-            });
-        }
-        ModeKind::Global | ModeKind::GlobalJob => {}
-    }
+    crate::check::fill_in_mode(&mut spec.mode);
     let default_to = |word: &mut String, default: &str| {
         if word.is_empty() {
             default.clone_into(word);
@@ -172,14 +158,12 @@ pub fn complete(spec: &ServiceSpec) -> Arc<ServiceSpec> {
 
 /// The progress of the last update.
 pub fn update_status(rollout: &object::Rollout) -> UpdateStatus {
-    let message = match (rollout.kind, rollout.state) {
+    let kind = if rollout.kind == RolloutKind::Update { "update" } else { "rollback" };
+    let message = match rollout.state {
         _ if !rollout.message.is_empty() => rollout.message.clone(),
-        (RolloutKind::Update, RolloutState::Running) => "update in progress".to_owned(),
-        (RolloutKind::Update, RolloutState::Completed) => "update completed".to_owned(),
-        (RolloutKind::Update, RolloutState::Paused) => "update paused".to_owned(),
-        (RolloutKind::Rollback, RolloutState::Running) => "rollback in progress".to_owned(),
-        (RolloutKind::Rollback, RolloutState::Completed) => "rollback completed".to_owned(),
-        (RolloutKind::Rollback, RolloutState::Paused) => "rollback paused".to_owned(),
+        RolloutState::Running => format!("{kind} in progress"),
+        RolloutState::Completed => format!("{kind} completed"),
+        RolloutState::Paused => format!("{kind} paused"),
     };
     UpdateStatus {
         state: rollout.docker_state().to_owned(),

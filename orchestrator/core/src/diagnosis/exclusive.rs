@@ -13,7 +13,7 @@ pub(super) const REMEDY: &str = "Run one task on that data: scale down, remove a
 pub(crate) fn waits_for(state: &State, task: &Task, reason: &Reason) -> Option<String> {
     let Reason::NoSuitableNode { objections, volumes_on, .. } = reason else { return None };
     objections.get(&Objection::MaxReplicas)?;
-    let template = state.service(task.service)?.templates.get(&task.template)?;
+    let template = state.template_of(task)?;
     let claims = TemplateClaims::of(task.service, template);
     if claims.is_empty() {
         return None;

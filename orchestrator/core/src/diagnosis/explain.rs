@@ -1,6 +1,6 @@
 //! Explains the state of a service, task or node in plain words.
 
-use model::api::{Explanation, Verdict, WaitingTask};
+use model::api::{ClusterProblem, Explanation, Verdict, WaitingTask};
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task, Trial};
 use model::reason::{Objection, Reason};
@@ -11,45 +11,36 @@ use super::managers::Members;
 use super::{ServiceNotes, describe, explain_automation, managers, tunnels};
 use crate::english::{capital, duration};
 use crate::progress::{created_directories, judge, warnings};
-use crate::{state, volumes};
+use crate::{State, volumes};
 
 /// Explains a service.
 pub fn service(
-    state: &state::State,
+    state: &State,
     service: &Service,
     notes: &ServiceNotes,
     now: Timestamp,
 ) -> Explanation {
     let status = describe::service_status(state, service);
     let mut sentences = Vec::new();
-    if let Some(rollout) = service.rollout.as_ref().filter(|_| Trial::of(service).is_none()) {
-        let shown = describe::update_status(rollout);
-        match rollout.state {
-            RolloutState::Running | RolloutState::Paused => {
-                let tasks = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
-                let (done, all) = tasks.fold((0, 0), |(done, all), t| {
-                    let is_done = service.is_current(t.template) && state.serves(t);
-                    (done + u64::from(is_done), all + 1)
-                });
-                let change = match (rollout.kind, rollout.state) {
-                    (RolloutKind::Update, RolloutState::Paused) => "Update paused",
-                    (RolloutKind::Rollback, RolloutState::Paused) => "Rollback paused",
-                    (RolloutKind::Update, _) => "Updating",
-                    (RolloutKind::Rollback, _) => "Rolling back",
-                };
-                // An update that is simply running has no cause to name.
-                let why = match (rollout.kind, rollout.state) {
-                    (RolloutKind::Update, RolloutState::Running) => String::new(),
-                    _ => format!(": {}", shown.message),
-                };
-                sentences.push(format!("{change}, {done} of {all} tasks done{why}."));
-            }
-            RolloutState::Completed => {}
-        }
+    let wanted = || state.wanted_tasks(service.id);
+    let unfinished = service.rollout.as_ref().filter(|it| it.state != RolloutState::Completed);
+    if let Some(rollout) = unfinished.filter(|_| Trial::of(service).is_none()) {
+        let done = wanted().filter(|t| service.is_current(t.template) && state.serves(t)).count();
+        let all = wanted().count();
+        let change = match (rollout.kind, rollout.state) {
+            (RolloutKind::Update, RolloutState::Paused) => "Update paused",
+            (RolloutKind::Rollback, RolloutState::Paused) => "Rollback paused",
+            (RolloutKind::Update, _) => "Updating",
+            (RolloutKind::Rollback, _) => "Rolling back",
+        };
+        // An update that is simply running has no cause to name.
+        let why = match (rollout.kind, rollout.state) {
+            (RolloutKind::Update, RolloutState::Running) => String::new(),
+            _ => format!(": {}", describe::update_status(rollout).message),
+        };
+        sentences.push(format!("{change}, {done} of {all} tasks done{why}."));
     }
-    let unready = state.tasks_of(service.id).filter(|t| {
-        t.desired <= Desired::Running && t.status.is_unready() && !state.is_unreachable(t)
-    });
+    let unready = wanted().filter(|t| t.status.is_unready() && !state.is_unreachable(t));
     let (running, desired) = (status.running_tasks + unready.count() as u64, status.desired_tasks);
     let judged = judge(state, service, service.meta.updated_at);
     let completed = judged.completed;
@@ -65,14 +56,8 @@ pub fn service(
         }
         ModeKind::Replicated { .. } | ModeKind::Global => false,
     };
-    let waiting: Vec<WaitingTask> = state
-        .tasks_of(service.id)
-        .filter(|t| t.desired <= Desired::Running)
-        .filter(|t| {
-            t.status.state < TaskState::Running || t.status.is_unready() || state.is_unreachable(t)
-        })
-        .map(|t| waiting(state, t))
-        .collect();
+    let waiting =
+        Vec::from_iter(wanted().filter(|t| !has_come_up(state, t)).map(|t| waiting(state, t)));
     if is_job {
     } else if completed > 0 && completed == desired {
         sentences.push("It has completed.".to_owned());
@@ -82,17 +67,17 @@ pub fn service(
     } else {
         sentences.push(running_of(running, desired));
     }
-    sentences.extend(super::dependencies::sentences(state, service));
+    sentences.extend(sentences_of(super::dependencies::problem(state, service)));
     sentences.extend(summary(&waiting));
     sentences.extend(super::exclusive::remedy(state, &judged.waiting));
-    sentences.extend(super::disruption::sentences(state, &judged.waiting));
+    sentences.extend(sentences_of(super::disruption::problem(state, &judged.waiting)));
     sentences.extend(explain_automation::sentences(state, service, notes, now));
     sentences.extend(notes.routes.iter().cloned());
     sentences.extend(super::ports::sentences(state, service));
     sentences.extend(state.unplaced(service.id).find_map(|task| volumes::remedy(state, task)));
     sentences.extend(crate::volumes::operations::describe::ages(state, service, now));
     sentences.extend(tunnels::between_tasks(state, service).iter().map(|text| format!("{text}.")));
-    if let Some(failed) = last_failure(state, service) {
+    if let Some(failed) = state.last_failure(service.id) {
         sentences.push(format!(
             "The last failure was {} at {}: {}.",
             describe::task_name(state, failed),
@@ -100,8 +85,7 @@ pub fn service(
             words_of(state, failed),
         ));
     }
-    let wanted = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
-    for (task, moved) in wanted.filter_map(|t| Some((t, volumes::moved(state, t)?))) {
+    for (task, moved) in wanted().filter_map(|t| Some((t, volumes::moved(state, t)?))) {
         sentences.push(format!("{} {moved}.", describe::task_name(state, task)));
     }
     let warnings = warnings(state, service);
@@ -132,6 +116,10 @@ fn running_of(running: u64, wanted: u64) -> String {
         (running, wanted) if running == wanted => format!("All {wanted} tasks are running."),
         (running, wanted) => format!("{running} of {wanted} tasks are running."),
     }
+}
+
+fn sentences_of(problem: Option<ClusterProblem>) -> impl Iterator<Item = String> {
+    problem.into_iter().flat_map(|it| [it.summary, it.remedy])
 }
 
 /// One sentence for each reason, with the number of tasks that share it. For retried tasks it
@@ -179,14 +167,7 @@ fn cause(task: &WaitingTask) -> &str {
     }
 }
 
-fn last_failure<'a>(state: &'a state::State, service: &Service) -> Option<&'a Task> {
-    let failed = state
-        .tasks_of(service.id)
-        .filter(|t| matches!(t.status.state, TaskState::Failed | TaskState::Rejected));
-    failed.max_by_key(|t| t.status.since).map(AsRef::as_ref)
-}
-
-pub(super) fn waiting(state: &state::State, task: &Task) -> WaitingTask {
+pub(super) fn waiting(state: &State, task: &Task) -> WaitingTask {
     WaitingTask {
         task_id: task.id.to_string(),
         name: describe::task_name(state, task),
@@ -202,17 +183,21 @@ pub(super) fn waiting(state: &state::State, task: &Task) -> WaitingTask {
 }
 
 /// The name of the task's host; empty while it has none.
-pub(crate) fn host(state: &state::State, task: &Task) -> String {
-    let node = task.node.and_then(|id| state.node(id));
-    node.map(|n| n.description.hostname.clone()).unwrap_or_default()
+pub(crate) fn host(state: &State, task: &Task) -> String {
+    state.node_of(task).map(|n| n.description.hostname.clone()).unwrap_or_default()
 }
 
 fn since(task: &Task) -> Timestamp {
     if task.status.since.0 == 0 { task.meta.created_at } else { task.status.since }
 }
 
+fn has_come_up(state: &State, task: &Task) -> bool {
+    let is_ready = task.status.state >= TaskState::Running && !task.status.is_unready();
+    is_ready && !state.is_unreachable(task)
+}
+
 /// The reason, the error or the message: whichever is most informative.
-pub(super) fn words_of(state: &state::State, task: &Task) -> String {
+pub(super) fn words_of(state: &State, task: &Task) -> String {
     let status = &task.status;
     if let Some(why) = describe::unreachable(state, task) {
         why
@@ -235,7 +220,7 @@ pub(super) fn words_of(state: &state::State, task: &Task) -> String {
 }
 
 /// The reservations, ports and limits of a task that nodes cannot satisfy.
-fn demands(state: &state::State, task: &Task, reason: &Reason) -> String {
+fn demands(state: &State, task: &Task, reason: &Reason) -> String {
     let (Reason::NoSuitableNode { objections, .. }, Some(service)) =
         (reason, state.service(task.service))
     else {
@@ -264,18 +249,16 @@ fn demands(state: &state::State, task: &Task, reason: &Reason) -> String {
 }
 
 /// Explains a task.
-pub fn task(state: &state::State, task: &Task) -> Explanation {
+pub fn task(state: &State, task: &Task) -> Explanation {
     let name = describe::task_name(state, task);
-    let host = task.node.and_then(|id| state.node(id)).map(|n| n.description.hostname.clone());
+    let host = state.node_of(task).map(|n| n.description.hostname.clone());
     let mut sentences = vec![match &host {
         Some(host) => format!("{name} is {} on {host}.", describe::state_name(state, task)),
         None => format!("{name} is {} and has no node.", task.status.state),
     }];
     let settled = match task.desired {
         Desired::Ready | Desired::Running => {
-            let runs = task.status.state >= TaskState::Running
-                && !task.status.is_unready()
-                && !state.is_unreachable(task);
+            let runs = has_come_up(state, task);
             if !runs || task.status.state.is_terminal() {
                 sentences.push(format!("{}.", words_of(state, task)));
             }
@@ -296,7 +279,7 @@ pub fn task(state: &state::State, task: &Task) -> Explanation {
     }
     sentences.extend(volumes::remedy(state, task));
     sentences.extend(volumes::moved(state, task).map(|moved| format!("It {moved}.")));
-    sentences.extend(super::disruption::sentences(state, &[task]));
+    sentences.extend(sentences_of(super::disruption::problem(state, &[task])));
     if task.restarts.in_a_row > 0 {
         let number = task.restarts.in_a_row;
         sentences.push(format!("{number} tasks of its slot failed in a row before it."));
@@ -316,12 +299,11 @@ pub fn task(state: &state::State, task: &Task) -> Explanation {
 }
 
 /// Cluster networks that overlap the host's own subnets.
-fn hidden(state: &state::State, node: &Node) -> Option<String> {
+fn hidden(state: &State, node: &Node) -> Option<String> {
     let own = |network: &model::object::Network| {
         node.description.subnets.iter().find(|subnet| subnet.overlaps(network.subnet)).copied()
     };
-    let networks = state.networks().filter(|network| network.removed.is_none());
-    let (network, subnet) = networks.filter_map(|n| Some((n, own(n)?))).next()?;
+    let (network, subnet) = state.live_networks().filter_map(|n| Some((n, own(n)?))).next()?;
     Some(format!(
         "Its own network {subnet} overlaps with {} of network {}: containers on that reach no hosts there. Give the \
          network another subnet.",
@@ -331,7 +313,7 @@ fn hidden(state: &state::State, node: &Node) -> Option<String> {
 
 /// Explains a node. `ours` is the version of this manager.
 pub fn node(
-    state: &state::State,
+    state: &State,
     node: &Node,
     members: &Members,
     ours: &str,
@@ -359,11 +341,8 @@ pub fn node(
     let alerts = node.description.alerts.iter();
     sentences.extend(alerts.map(|alert| format!("{}. {}", capital(&alert.summary), alert.remedy)));
     let is_ready = node.status.state == NodeState::Ready;
-    let live: Vec<&Task> = state
-        .tasks_on(node.id)
-        .filter(|t| !t.status.state.is_terminal())
-        .map(AsRef::as_ref)
-        .collect();
+    let live = state.tasks_on(node.id).filter(|t| !t.status.state.is_terminal());
+    let live: Vec<&Task> = live.map(AsRef::as_ref).collect();
     sentences.push(
         match node.spec.availability {
             Availability::Active if node.status.takes_orders() => "It takes tasks.",
@@ -393,7 +372,7 @@ pub fn node(
         .map(|t| waiting(state, t))
         .collect();
     sentences.extend(summary(&unsettled));
-    sentences.extend(super::disruption::sentences(state, &live));
+    sentences.extend(sentences_of(super::disruption::problem(state, &live)));
     let closed = &node.description.closed_ports;
     sentences.extend(closed.iter().map(|port| format!("{}.", capital(&port.message(host)))));
     let drained = node.spec.availability != Availability::Drain || live.is_empty();

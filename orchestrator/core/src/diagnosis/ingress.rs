@@ -14,14 +14,14 @@ use model::{Millis, Timestamp};
 use super::ports;
 use crate::automation::acme::{self, Coverage, Renewals};
 use crate::english::duration;
-use crate::{check, state};
+use crate::{State, check};
 
 /// How long before its end a certificate is reported, unless that is over a quarter of its life.
 const EXPIRY_NOTICE: Millis = Millis::from_secs(14 * 86_400);
 
 /// All routes and certificates. `parse` reads the certificate in a secret's data.
 pub fn status(
-    state: &state::State,
+    state: &State,
     renewals: &Renewals,
     parse: fn(&str) -> Result<Coverage, String>,
     now: Timestamp,
@@ -52,10 +52,8 @@ pub fn status(
         .ports(&settings)
         .filter_map(|(port, is_tls)| Some((is_tls, port_problem(state, port)?)));
     let taken: Vec<(bool, String)> = taken.collect();
-    let closed: BTreeMap<_, _> = state
-        .routed_services()
-        .map(|service| (service.id, ports::closed(state, service)))
-        .collect();
+    let closed = state.routed_services().map(|it| (it.id, ports::closed(state, it)));
+    let closed = BTreeMap::from_iter(closed);
     let (served, unserved): (Vec<_>, Vec<_>) = table.routes().iter().partition(|it| it.is_served());
     let routes = served.into_iter().map(|route| {
         let is_tls = route.tls != Tls::Off;
@@ -96,11 +94,8 @@ pub fn status(
     certificates.sort_by(|a, b| a.secret.cmp(&b.secret));
     let mut warnings = label_warnings(state, &settings, holders.into_iter().flatten().next());
     warnings.extend(unserved.into_iter().map(|route| {
-        format!(
-            "{}: router {} is on no entry point that the ingress serves",
-            owner(state, route),
-            route.name
-        )
+        let (service, name) = (owner(state, route), &route.name);
+        format!("{service}: router {name} is on no entry point that the ingress serves")
     }));
     IngressStatus {
         warnings,
@@ -112,13 +107,13 @@ pub fn status(
     }
 }
 
-fn owner(state: &state::State, route: &Route) -> String {
+fn owner(state: &State, route: &Route) -> String {
     state.service(route.owner).map_or("(imported)", |service| &service.spec.name).to_owned()
 }
 
 /// `holder` has a port of the ingress, and may be Traefik.
 fn label_warnings(
-    state: &state::State,
+    state: &State,
     settings: &IngressSettings,
     holder: Option<&Service>,
 ) -> Vec<String> {
@@ -132,8 +127,7 @@ fn label_warnings(
             holder.spec.name
         )
     });
-    let services =
-        state.services().filter(|it| it.removed.is_none() && has_traefik_labels(&it.spec));
+    let services = state.live_services().filter(|it| has_traefik_labels(&it.spec));
     let ineffective = services.flat_map(|service| {
         let found = ineffective_labels(&service.spec, &settings.traefik);
         found.into_iter().map(|text| format!("{}: {text}", service.spec.name))
@@ -152,7 +146,7 @@ fn urls(route: &Route, settings: &IngressSettings) -> Vec<String> {
     hosts.map(|host| format!("{scheme}://{host}{port}{path}")).collect()
 }
 
-fn port_problem(state: &state::State, port: u16) -> Option<String> {
+fn port_problem(state: &State, port: u16) -> Option<String> {
     if let Some(holder) = check::port_holder(state, port) {
         return Some(format!(
             "not served while service {} publishes port {port}",
@@ -194,19 +188,12 @@ impl TlsState<'_> {
     fn problem(&self, route: &Route, host: &str) -> Option<String> {
         let covers =
             |certificate: &Coverage| certificate.hosts.iter().any(|name| host_matches(name, host));
-        let (staging, trusted): (Vec<_>, Vec<_>) = self
-            .certificates
-            .iter()
-            .filter(|(it, _)| covers(it))
-            .partition(|(_, is_staging)| *is_staging);
-        let what = match trusted
-            .into_iter()
-            .map(|(c, _): &(&Coverage, bool)| {
-                (c.valid_to.since(self.now), c.valid_to.since(c.valid_from))
-            })
-            .max()
-        {
-            None if !staging.is_empty() => {
+        let covering = || self.certificates.iter().filter(|(it, _)| covers(it));
+        let trusted = covering().filter(|(_, is_staging)| !is_staging).map(|(it, _)| it);
+        let spans =
+            trusted.map(|it| (it.valid_to.since(self.now), it.valid_to.since(it.valid_from)));
+        let what = match spans.max() {
+            None if covering().next().is_some() => {
                 return Some(format!(
                     "browsers do not trust the staging certificate for {host}; when it works, run \
                      `swarmctl ingress update --acme-directory ''`"
@@ -225,17 +212,12 @@ impl TlsState<'_> {
         let Some(renewals) = self.renewals else {
             return Some(format!("{what}; run `swarmctl ingress update --acme-email ADDRESS`"));
         };
-        Some(
-            match renewals
-                .attempts(host)
-                .and_then(|attempts| Some((attempts.error.as_ref()?, attempts.retry_at)))
-            {
-                Some((error, at)) => format!(
-                    "{what}; the order failed and is repeated in {}, or by `swarmctl ingress retry`: {error}",
-                    duration(at.since(self.now))
-                ),
-                None => format!("{what}; one is being ordered"),
-            },
-        )
+        Some(match renewals.attempts(host).and_then(|it| Some((it.error.as_ref()?, it.retry_at))) {
+            Some((error, at)) => format!(
+                "{what}; the order failed and is repeated in {}, or by `swarmctl ingress retry`: {error}",
+                duration(at.since(self.now))
+            ),
+            None => format!("{what}; one is being ordered"),
+        })
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::Desired;
 use model::object::{Service, Task};
 use model::wire::orders::OnListenTimeout;
 
@@ -21,9 +20,7 @@ pub(super) const QUIT: &str = "the server exited with 0, and its restart policy 
 const MAX_UNCHECKED: usize = 3;
 
 fn live<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
-    let tasks = state.tasks_of(service.id).map(AsRef::as_ref);
-    tasks
-        .filter(move |task: &&Task| task.desired <= Desired::Running && !state.is_unreachable(task))
+    state.wanted_tasks(service.id).filter(|task| !state.is_unreachable(task))
 }
 
 /// Whether the task was to serve ports, and has ended for good.

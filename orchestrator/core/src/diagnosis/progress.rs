@@ -7,9 +7,9 @@ use model::{NodeId, Timestamp};
 
 use super::explain::{host, waiting, words_of};
 use super::{describe, ports, tunnels};
+use crate::State;
 use crate::port_check::{self, evidence};
 use crate::progress::{created_directories, judge, warnings};
-use crate::state;
 
 /// The most failures reported.
 const MAX_FAILURES: usize = 5;
@@ -18,12 +18,7 @@ const MAX_FAILURES: usize = 5;
 const MAX_LAGGING: usize = 5;
 
 /// The progress of a service. `notes` is what the controller of its trial has measured.
-pub fn report(
-    state: &state::State,
-    service: &Service,
-    notes: Vec<String>,
-    now: Timestamp,
-) -> Progress {
+pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timestamp) -> Progress {
     let check = port_check::of(state, service);
     let with_port = |task: &Task| match evidence(check.as_ref(), task).problem() {
         Some(text) if state.serves(task) => {
@@ -39,17 +34,15 @@ pub fn report(
         judged.verdict = Verdict::Paused;
         judged.failed = super::dependencies::failures(state, blocked, now);
     }
+    let routed = check.iter().filter(|check| !check.is_passive);
+    let failed = judged.failed.iter().take(MAX_FAILURES);
+    let has_timed_out = service.has_timed_out(service.iteration());
     Progress {
         id: service.id.to_string(),
         name: service.spec.name.clone(),
         version: service.meta.version.into(),
         template: Some(service.template.0),
-        routed_ports: check
-            .iter()
-            .filter(|check| !check.is_passive)
-            .flat_map(|check| &check.ports)
-            .copied()
-            .collect(),
+        routed_ports: routed.flat_map(|check| &check.ports).copied().collect(),
         revision: (has_ingress && judged.verdict == Verdict::Converged)
             .then_some(state.revision().0),
         lagging_nodes: Vec::new(),
@@ -68,23 +61,14 @@ pub fn report(
         canary: canary(service, notes),
         blocked: blocked.map(|blocked| blocked.to_string()),
         waiting: judged.waiting.iter().copied().map(with_port).collect(),
-        failures: judged
-            .failed
-            .iter()
-            .take(MAX_FAILURES)
-            .map(|task| failure(state, task))
-            .collect(),
+        failures: failed.map(|task| failure(state, task)).collect(),
         warnings: [
             warnings(state, service),
             created_directories(state, service),
             tunnels::between_tasks(state, service),
             ports::unchecked(state, service),
             Vec::from_iter(ports::unused(state, service)),
-            Vec::from_iter(
-                service
-                    .has_timed_out(service.iteration())
-                    .then(|| "the last run timed out".to_owned()),
-            ),
+            Vec::from_iter(has_timed_out.then(|| "the last run timed out".to_owned())),
         ]
         .concat(),
     }
@@ -92,7 +76,7 @@ pub fn report(
 
 /// Adds the nodes that have not applied a converged service. An agent that was stopped on purpose may
 /// stay away for long, so it is not waited for.
-pub fn add_lagging(progress: &mut Progress, state: &state::State, nodes: &[NodeId]) {
+pub fn add_lagging(progress: &mut Progress, state: &State, nodes: &[NodeId]) {
     let nodes = || nodes.iter().filter_map(|id| state.node(*id));
     for node in nodes().filter(|node| node.status.absence.is_none()).take(MAX_LAGGING) {
         progress.lagging_nodes.push(node.description.hostname.clone());
@@ -121,7 +105,7 @@ fn canary(service: &Service, sentences: Vec<String>) -> Option<CanaryProgress> {
     Some(CanaryProgress { state, percent: trial.percent, sentences })
 }
 
-fn failure(state: &state::State, task: &Task) -> FailedTask {
+fn failure(state: &State, task: &Task) -> FailedTask {
     FailedTask {
         task_id: task.id.to_string(),
         name: describe::task_name(state, task),

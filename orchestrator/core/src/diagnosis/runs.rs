@@ -1,9 +1,10 @@
 //! Puts the record of a scheduled service's runs into words, for `status`, `explain` and events.
 
+use model::Timestamp;
 use model::api::{ClusterHealth, ClusterProblem, HistoryLevel, Moment};
 use model::object::{RunProblem, RunProblemKind, Service};
-use model::{TaskState, Timestamp};
 
+use super::status::with_log;
 use crate::english::{capital, counted, duration};
 use crate::state::State;
 
@@ -18,16 +19,10 @@ pub(super) fn problem(state: &State, service: &Service) -> Option<ClusterProblem
             ClusterHealth::Warning
         }
     };
-    let task = problem.task.and_then(|id| state.task(id));
-    Some(ClusterProblem {
-        severity,
-        summary: format!("{name}: {}. {}", words(service, problem), last_success(service)),
-        remedy: remedy(service, problem),
-        task_id: task
-            .filter(|it| it.status.state != TaskState::Rejected)
-            .map(|it| it.id.to_string()),
-        ..ClusterProblem::default()
-    })
+    let task = problem.task.and_then(|id| state.task(id)).map(AsRef::as_ref);
+    let summary = format!("{name}: {}. {}", words(service, problem), last_success(service));
+    let remedy = remedy(service, problem);
+    Some(with_log(ClusterProblem { severity, summary, remedy, ..ClusterProblem::default() }, task))
 }
 
 /// The sentences of `explain`.

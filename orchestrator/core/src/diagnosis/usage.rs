@@ -91,9 +91,7 @@ fn node_row(state: &State, node: &Node, measured: &NodeUsage) -> UsageRow {
 }
 
 fn task_row(state: &State, task: &Task, used: UsageSample) -> UsageRow {
-    let template =
-        state.service(task.service).and_then(|service| service.templates.get(&task.template));
-    let resources = template.and_then(|template| template.task.resources.as_ref());
+    let resources = state.template_of(task).and_then(|template| template.task.resources.as_ref());
     let reserved = resources.and_then(|r| r.reservations.as_ref());
     let limits = resources.and_then(|r| r.limits.as_ref());
     UsageRow {

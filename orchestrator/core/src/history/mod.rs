@@ -98,11 +98,7 @@ impl RecordWriter<'_> {
                     self.task(after, first.before.as_ref(), last.after.as_ref());
                 }
             }
-            ObjectRef::Service(id) => {
-                let [old, new] =
-                    states.map(|state| state.service(id).filter(|s| s.removed.is_none()));
-                self.service(old, new);
-            }
+            ObjectRef::Service(id) => self.service(before.live_service(id), after.live_service(id)),
             ObjectRef::Network(id) => {
                 let networks =
                     states.map(|state| state.network(id).filter(|n| n.removed.is_none()));
@@ -170,11 +166,8 @@ impl RecordWriter<'_> {
         (self.subject.id, self.subject.name, self.subject.node) =
             (node.id.to_string(), host.clone(), host.clone());
         let Some(old) = old else {
-            return self.observed(
-                "joined",
-                Info,
-                &format!("joined as a {}", node.spec.role.name()),
-            );
+            let role = node.spec.role.name();
+            return self.observed("joined", Info, &format!("joined as a {role}"));
         };
         let Some(new) = new else { return self.requested("removed", "removed") };
         self.updated(&old.spec, &new.spec);
@@ -200,11 +193,8 @@ impl RecordWriter<'_> {
             self.observed("alert", level, &format!("reports: {}", texts.join("; ")));
         }
         if old.silent_peers.is_empty() && !new.silent_peers.is_empty() {
-            self.observed(
-                "unreachable",
-                Warning,
-                "cannot reach another node through the overlay network",
-            );
+            let message = "cannot reach another node through the overlay network";
+            self.observed("unreachable", Warning, message);
         }
     }
 
@@ -246,18 +236,14 @@ impl RecordWriter<'_> {
         let (level, message) = match (rollout.kind, rollout.state) {
             // The record of the changed spec covers it.
             (RolloutKind::Update, RolloutState::Running) => return,
-            (RolloutKind::Update, RolloutState::Completed) => {
-                (Info, "finished its update".to_owned())
-            }
+            (RolloutKind::Update, RolloutState::Completed) => (Info, "finished its update"),
             (RolloutKind::Rollback, RolloutState::Running) => {
-                (Warning, format!("is rolling back: {why}"))
+                (Warning, &*format!("is rolling back: {why}"))
             }
-            (RolloutKind::Rollback, RolloutState::Completed) => {
-                (Info, "finished its rollback".to_owned())
-            }
-            (_, RolloutState::Paused) => (Error, why.clone()),
+            (RolloutKind::Rollback, RolloutState::Completed) => (Info, "finished its rollback"),
+            (_, RolloutState::Paused) => (Error, why.as_str()),
         };
-        self.observed(rollout.docker_state(), level, &message);
+        self.observed(rollout.docker_state(), level, message);
     }
 
     fn task(&mut self, state: &State, old: Option<&Arc<Task>>, new: Option<&Arc<Task>>) {
@@ -277,32 +263,9 @@ impl RecordWriter<'_> {
             let why = if is_hot { "whose CPUs are saturated" } else { "to spread tasks evenly" };
             self.requested("rebalanced", &format!("is to move away from {host}, {why}"));
         }
-        match task.status.state {
-            new if old
-                .is_some_and(|old| old.status.state == new || old.status.state.is_terminal()) => {}
-            TaskState::Running => self.observed("started", Info, &format!("started on {host}")),
-            TaskState::Complete => {
-                self.observed("completed", Info, &format!("completed on {host}"))
-            }
-            TaskState::Failed => self.observed(
-                "failed",
-                Error,
-                &format!("failed on {host}: {}", describe::failure(task)),
-            ),
-            TaskState::Rejected => {
-                self.observed(
-                    "rejected",
-                    Error,
-                    &format!("could not start on {host}: {}", describe::failure(task)),
-                );
-            }
-            TaskState::Orphaned => {
-                self.observed("lost", Warning, &format!("was lost with its node {host}"))
-            }
-            TaskState::Shutdown | TaskState::Remove if task.status.running_since.is_some() => {
-                self.observed("stopped", Info, &format!("stopped on {host}"));
-            }
-            _ => {}
+        let was = old.map(|old| old.status.state);
+        if was.is_none_or(|was| was != task.status.state && !was.is_terminal()) {
+            self.task_state(task, &host);
         }
         match (old.map(|old| &old.status), task.status.not_ready()) {
             (Some(old), Some(why)) if old.serves() => {
@@ -322,11 +285,8 @@ impl RecordWriter<'_> {
             Some(why @ Reason::NoSuitableNode { volumes_on: Some(_), .. }) => {
                 let why = describe::why(state, task, why);
                 let remedy = crate::volumes::remedy(state, task).unwrap_or_default();
-                self.observed(
-                    "pending",
-                    Warning,
-                    &format!("cannot be placed: {why}. {}", remedy.trim_end_matches('.')),
-                );
+                let remedy = remedy.trim_end_matches('.');
+                self.observed("pending", Warning, &format!("cannot be placed: {why}. {remedy}"));
             }
             Some(why @ (Reason::NoSuitableNode { .. } | Reason::NoAddress { .. })) => {
                 let why = exclusive::waits_for(state, task, why).unwrap_or_else(|| why.to_string());
@@ -337,6 +297,22 @@ impl RecordWriter<'_> {
             }
             Some(_) | None => {}
         }
+    }
+
+    /// Records the state that a task has just reached.
+    fn task_state(&mut self, task: &Task, host: &str) {
+        let has_run = task.status.running_since.is_some();
+        let (action, level, words) = match task.status.state {
+            TaskState::Running => ("started", Info, "started on"),
+            TaskState::Complete => ("completed", Info, "completed on"),
+            TaskState::Failed => ("failed", Error, "failed on"),
+            TaskState::Rejected => ("rejected", Error, "could not start on"),
+            TaskState::Orphaned => ("lost", Warning, "was lost with its node"),
+            TaskState::Shutdown | TaskState::Remove if has_run => ("stopped", Info, "stopped on"),
+            _ => return,
+        };
+        let why = (level == Error).then(|| format!(": {}", describe::failure(task)));
+        self.observed(action, level, &format!("{words} {host}{}", why.unwrap_or_default()));
     }
 
     /// Records how a spec has changed, if it has.
@@ -369,31 +345,30 @@ impl RecordWriter<'_> {
 
     /// Records what a client may have asked for.
     fn requested(&mut self, action: &str, message: &str) {
-        let record = self.record(self.request, action, Info, message);
-        self.records
-            .push(HistoryRecord { by: self.request.by.clone().unwrap_or_default(), ..record });
+        self.record(self.request, action, Info, message).by =
+            self.request.by.clone().unwrap_or_default();
     }
 
     /// Records what happened by itself.
     fn observed(&mut self, action: &str, level: HistoryLevel, message: &str) {
-        self.records.push(self.record(self.last, action, level, message));
+        self.record(self.last, action, level, message);
     }
 
     fn record(
-        &self,
+        &mut self,
         entry: &AppliedEntry,
         action: &str,
         level: HistoryLevel,
         message: &str,
-    ) -> HistoryRecord {
-        HistoryRecord {
+    ) -> &mut HistoryRecord {
+        self.records.push_mut(HistoryRecord {
             time: Moment(entry.at),
             revision: entry.revision.0,
             action: action.to_owned(),
             level,
             message: message.chars().take(MAX_MESSAGE).collect(),
             ..self.subject.clone()
-        }
+        })
     }
 }
 

@@ -84,7 +84,7 @@ impl Recorder {
         let size = |service: &Service| u64::from(state.task_counts(service).wanted);
         let mut visited = 0;
         self.services.retain(|id| {
-            let service = state.service(*id).filter(|it| it.removed.is_none());
+            let service = state.live_service(*id);
             let Some(service) = service.filter(|it| !it.outcomes.has_served) else { return false };
             if commands.len() >= MAX_PER_ROUND {
                 return true;

@@ -33,7 +33,7 @@ pub(super) struct PlanBuilder<'a> {
     /// do not speak against the node.
     passing: BTreeMap<(ServiceId, NodeId), i64>,
     /// Tasks that a rebalancing takes from a node; their room is not free before they have ended.
-    going: BTreeMap<NodeId, u32>,
+    pub(super) going: BTreeMap<NodeId, u32>,
     /// Tasks that the plan stops.
     pub(super) stopped: BTreeSet<TaskId>,
     /// Tasks of the current service whose stop waits for its disruption budget.
@@ -183,16 +183,6 @@ impl<'a> PlanBuilder<'a> {
         used.tasks = tasks;
         *self.added.entry(key).or_default() += live;
         *self.passing.entry(key).or_default() += live;
-    }
-
-    /// Notes that a rebalancing takes a task from there.
-    pub(super) fn gone(&mut self, node: NodeId) {
-        *self.going.entry(node).or_default() += 1;
-    }
-
-    /// How many a rebalancing takes from there.
-    pub(super) fn going(&self, node: NodeId) -> u32 {
-        self.going.get(&node).copied().unwrap_or(0)
     }
 
     /// Objects if the node will have a task that excludes one with these claims.

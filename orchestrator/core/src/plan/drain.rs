@@ -78,9 +78,7 @@ fn may_route(state: &State, live: &Liveness, node: &Node, now: Timestamp) -> boo
 
 /// If the slot remains, the task is kept as history; otherwise it is removed with its container.
 fn end_of(state: &State, task: &Task) -> Desired {
-    let Some(service) = state.service(task.service).filter(|s| s.removed.is_none()) else {
-        return Desired::Remove;
-    };
+    let Some(service) = state.live_service(task.service) else { return Desired::Remove };
     let wanted = |t: &Task| t.desired <= Desired::Running;
     let continues = state.tasks_in(task.service, task.slot).any(|t| wanted(t));
     match service.spec.mode.kind() {

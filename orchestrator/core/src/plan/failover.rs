@@ -48,7 +48,7 @@ pub(super) fn plan<'a>(
     live: &Liveness,
     views: &mut [SlotView<'a>],
 ) -> bool {
-    let state = work.plan_builder.state;
+    let state = work.state;
     let written = work.plan_builder.written();
     for view in views {
         if !view.tasks.iter().any(|task| task.is_standby || state.is_unreachable(task)) {
@@ -78,8 +78,8 @@ fn plan_unreachable(
     view: &SlotView<'_>,
     task: &Task,
 ) {
-    let (state, now) = (work.plan_builder.state, work.plan_builder.now);
-    let Some(node) = task.node.and_then(|id| state.node(id)) else { return };
+    let (state, now) = (work.state, work.now);
+    let Some(node) = state.node_of(task) else { return };
     if let Some(fenced) = fenced_at(state, live, task).filter(|at| *at > now) {
         work.wake_at(fenced);
         return;
@@ -119,7 +119,7 @@ fn node_timeout(service: &Service, task: &Task) -> Millis {
 
 /// Whether the node is still waited for. If so, schedules a wake-up.
 fn awaits(work: &mut ServicePlan<'_, '_>, live: &Liveness, node: &Node, timeout: Millis) -> bool {
-    let (state, now) = (work.plan_builder.state, work.plan_builder.now);
+    let (state, now) = (work.state, work.now);
     let usual = heartbeat_timeout(state);
     // The node had been silent for the heartbeat timeout when it was marked down.
     let due = node.status.since + Millis(timeout.0.saturating_sub(usual.0));
@@ -141,7 +141,7 @@ fn plan_standby<'a>(work: &mut ServicePlan<'_, 'a>, view: &SlotView<'a>, standby
     let older = view.tasks.iter().copied().take_while(|task| task.id != standby.id);
     let older = older.filter(|task| wanted(task) && !is_dealt_with(task));
     let Some(old) = older.min_by_key(|task| task.status.state.is_terminal()) else { return };
-    let is_needed = work.plan_builder.state.is_unreachable(old);
+    let is_needed = work.state.is_unreachable(old);
     if standby.status.state.is_terminal() {
         // A rejected one stays until `add_standby` has passed its back-off on.
         if !is_needed || is_lost(standby) {
@@ -188,7 +188,7 @@ pub(super) fn add_standby<'a>(
     if let Some(rejected) = view.ended().filter(|task| task.is_standby) {
         let failures = rejected.restarts.in_a_row;
         start.restarts.in_a_row = failures.saturating_add(1);
-        start.not_before = Some(work.plan_builder.now + restart::retry_delay(failures));
+        start.not_before = Some(work.now + restart::retry_delay(failures));
         (start.follows, start.prepare) = (Some(rejected), Prepare::InTime);
     }
     work.start(start);
@@ -196,12 +196,10 @@ pub(super) fn add_standby<'a>(
 
 /// An unreachable global task that its node would keep, or get updated, if it returned now.
 fn is_kept_global(work: &ServicePlan<'_, '_>, task: &Task) -> bool {
-    let (state, service) = (work.plan_builder.state, work.service);
+    let (state, service) = (work.state, work.service);
     let Slot::Node(node) = task.slot else { return false };
-    let (Some(node), Some(template)) = (state.node(node), service.templates.get(&service.template))
-    else {
-        return false;
-    };
+    let Some(node) = state.node(node) else { return false };
+    let Some(template) = service.templates.get(&service.template) else { return false };
     let requirements = TaskRequirements::of(state, template);
     let is_updating = service.rollout.as_ref().is_some_and(|r| r.state != RolloutState::Completed);
     state.is_unreachable(task)

@@ -90,9 +90,7 @@ impl Run {
             return;
         }
         self.commands += batch.commands.len();
-        let entry = self.state.entry(self.now, batch);
-        let next = Revision(self.state.revision().0 + 1);
-        let applied = self.state.apply(next, &entry);
+        let applied = self.state.apply_next(self.now, batch);
         self.queue.note(&self.state, &applied);
         if applied.responses.iter().any(Result::is_err) {
             self.queue.retry(&self.state);

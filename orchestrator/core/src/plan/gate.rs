@@ -42,10 +42,8 @@ impl<'a> Gate<'a> {
         old_stopping: bool,
     ) -> Option<Reason> {
         let (state, service) = (self.state, self.service);
-        if old_stopping || one_shot::has_stopping_namesake(state, service) {
-            return Some(Reason::OldTaskStopping);
-        }
-        if self.state.lease(&self.service.spec.name).is_some() {
+        let is_leased = state.lease(&service.spec.name).is_some();
+        if old_stopping || one_shot::has_stopping_namesake(state, service) || is_leased {
             return Some(Reason::OldTaskStopping);
         }
         if let Some(until) = not_before.filter(|at| *at > self.now) {

@@ -25,7 +25,7 @@ pub(super) fn unsettled_nodes(
     template: &Template,
     held: &BTreeSet<Slot>,
 ) -> BTreeSet<Slot> {
-    let state = work.plan_builder.state;
+    let state = work.state;
     let node_of = |slot: &Slot| match slot {
         Slot::Node(id) => state.node(*id),
         Slot::Replica(_) => None,
@@ -81,7 +81,7 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
 /// Ends the tasks of a node that no longer suits; they stay as history while the node does.
 fn leave<'a>(work: &mut ServicePlan<'_, 'a>, view: &SlotView<'a>) {
     for task in &view.tasks {
-        let gone = task.node.is_none_or(|id| work.plan_builder.state.node(id).is_none());
+        let gone = work.state.node_of(task).is_none();
         if task.status.state.is_terminal() && gone {
             work.forget(task);
         } else if task.status.state.is_terminal() {

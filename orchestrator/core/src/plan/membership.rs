@@ -53,12 +53,8 @@ pub fn membership(state: &State, members: &RaftMembers) -> Option<MembershipChan
         }
     }
     let known = |id: &NodeId| members.voters.contains(id) || members.learners.contains(id);
-    if let Some(node) = members
-        .caught_up
-        .iter()
-        .copied()
-        .find(|id| members.learners.contains(id) && manager(id) && alive(id))
-    {
+    let mut caught_up = members.caught_up.intersection(&members.learners);
+    if let Some(&node) = caught_up.find(|id| manager(id) && alive(id)) {
         return Some(MembershipChange::Promote { node });
     }
     for node in state.managers().filter(|n| !known(&n.id)) {
@@ -77,12 +73,7 @@ pub fn membership(state: &State, members: &RaftMembers) -> Option<MembershipChan
             return Some(MembershipChange::Demote { node });
         }
     }
-    members
-        .learners
-        .iter()
-        .copied()
-        .find(|id| !manager(id))
-        .map(|node| MembershipChange::Remove { node })
+    members.learners.iter().find(|id| !manager(id)).map(|&node| MembershipChange::Remove { node })
 }
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ pub use nodes::{heartbeat, heartbeat_timeout};
 pub use rebalance::{Left, PlannedMove, Rebalance, rebalance};
 pub use scheduled::awaits_run;
 pub(crate) use trial::has_failed;
+pub(crate) use work_queue::Timers;
 pub use work_queue::WorkQueue;
 
 use crate::State;
@@ -140,7 +141,7 @@ pub fn plan(
                     work_queue.slots.insert(id, cache);
                 }
                 if let Some(at) = wake {
-                    work_queue.wake(id, at);
+                    work_queue.timers.set(id, at);
                 }
             }
             work_queue.services = std::mem::take(&mut plan_builder.services);

@@ -100,13 +100,8 @@ fn judge<'a>(
             }
             None => format!("no heartbeat for {}", live.time_limit(node.id, usual)),
         };
-        let down = NodeState::Down;
-        plan_builder.push(Command::NodeStatus {
-            node: node.id,
-            state: down,
-            message,
-            back_within: None,
-        });
+        let (node, state) = (node.id, NodeState::Down);
+        plan_builder.push(Command::NodeStatus { node, state, message, back_within: None });
         plan_builder.end_of_key();
     }
     wake

@@ -1,6 +1,6 @@
 //! Plans a one-off command: one task that its client starts and nothing replaces.
 
-use model::object::{OneOff, Restarts, Slot, Task};
+use model::object::{OneOff, Slot, Task};
 use model::reason::Reason;
 use model::{Desired, NodeId};
 
@@ -13,10 +13,10 @@ use crate::command::{Command, CreateTask};
 const SLOT: Slot = Slot::Replica(0);
 
 pub(super) fn plan(work: &mut ServicePlan<'_, '_>, live: &Liveness, one_off: &OneOff) {
-    let (state, id) = (work.plan_builder.state, work.service.id);
+    let (state, id) = (work.state, work.service.id);
     // No client can renew while there is no leader.
     let deadline = one_off.renewed_at.max(live.counting_since) + OneOff::CLIENT_TIMEOUT;
-    if deadline <= work.plan_builder.now {
+    if deadline <= work.now {
         work.plan_builder.push(Command::RemoveService { id });
         return;
     }
@@ -31,21 +31,9 @@ pub(super) fn plan(work: &mut ServicePlan<'_, '_>, live: &Liveness, one_off: &On
 
 fn create(work: &mut ServicePlan<'_, '_>) {
     let Some(place) = place(work) else { return };
-    let service = work.service;
-    work.plan_builder.push(Command::CreateTask(Box::new(CreateTask {
-        service: service.id,
-        slot: SLOT,
-        template: service.template,
-        job_iteration: service.iteration(),
-        node: place.as_ref().ok().copied(),
-        desired: Desired::Ready,
-        is_standby: false,
-        is_staged: false,
-        not_before: None,
-        restarts: Restarts::default(),
-        waiting: place.err(),
-        beside: None,
-    })));
+    let (node, waiting) = (place.as_ref().ok().copied(), place.err());
+    let task = CreateTask { node, waiting, ..CreateTask::new(work.service, SLOT, Desired::Ready) };
+    work.plan_builder.push(Command::CreateTask(Box::new(task)));
 }
 
 fn assign(work: &mut ServicePlan<'_, '_>, task: &Task) {
@@ -62,7 +50,8 @@ fn assign(work: &mut ServicePlan<'_, '_>, task: &Task) {
 fn place(work: &mut ServicePlan<'_, '_>) -> Option<Result<NodeId, Reason>> {
     let (plan_builder, service) = (&mut *work.plan_builder, work.service);
     let template = service.templates.get(&service.template)?;
-    let place = volumes::with_volumes(plan_builder, service, template, SLOT).unwrap_or_else(|| {
+    let mut placement = volumes::SlotPlacement { plan_builder, service, template, slot: SLOT };
+    let place = placement.with_volumes().unwrap_or_else(|| {
         Scheduler::open(plan_builder, service, template).next(plan_builder, &Default::default())
     });
     if let Ok(node) = &place {

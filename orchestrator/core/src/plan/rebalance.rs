@@ -13,11 +13,9 @@
 //! Deliberately absent: global services and jobs, which have no choice or soon end.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use model::lifecycle::Desired;
 use model::object::{Node, RolloutState, Service, Slot, Task, Template};
-use model::spec::ModeKind;
 use model::{NodeId, ServiceId, TaskId, TaskState};
 
 use super::PlanLimits;
@@ -65,48 +63,29 @@ pub fn rebalance(
 ) -> Rebalance {
     let mut found = Rebalance::default();
     let mut plan_builder = PlanBuilder::new(state, state.clock(), PlanLimits::default());
-    let mut spreads: Vec<Spread<'_>> = Vec::new();
-    for service in state.services() {
-        let requested = only.is_empty() || only.contains(&service.id);
-        let Some(mut spread) = Spread::of(&plan_builder, service).filter(|_| requested) else {
-            continue;
-        };
-        spread
-            .spots
-            .iter_mut()
-            .for_each(|it| it.movable.retain(|task| !with_data.contains(&task.id)));
-        spreads.push(spread);
-    }
-    for spread in &mut spreads {
-        let kept = spread.kept(only);
-        if let (Some(why), true) = (kept, spread.next_move(&plan_builder).is_some()) {
-            found.left.insert(spread.service.id, why);
-        }
-        if kept.is_some() {
+    let mut free: Vec<Spread<'_>> = Vec::new();
+    for service in state.live_services().filter(|it| only.is_empty() || only.contains(&it.id)) {
+        let Some(mut spread) = Spread::of(state, service, with_data) else { continue };
+        if let Some(why) = spread.kept(only) {
+            found.left.extend(spread.next_move(&plan_builder).map(|_| (service.id, why)));
             continue;
         }
         while let Some(step) = spread.next_move(&plan_builder) {
             found.moves.push(spread.take(&mut plan_builder, step));
         }
+        free.push(spread);
     }
-    let mut free: Vec<_> = spreads.into_iter().filter(|s| s.kept(only).is_none()).collect();
     // Terminates, because each step reduces the sum of the squared task counts.
-    while let Some((at, step)) = level(&free, &plan_builder) {
-        found.moves.push(free[at].take(&mut plan_builder, step));
+    while let Some((step, spread)) =
+        free.iter_mut().find_map(|it| Some((it.neutral_move(&plan_builder)?, it)))
+    {
+        found.moves.push(spread.take(&mut plan_builder, step));
     }
     found
 }
 
 /// From which spot to which.
 type SpotMove = (usize, usize);
-
-/// The first move that makes the nodes' numbers of tasks more equal and no service less so.
-fn level(spreads: &[Spread<'_>], plan_builder: &PlanBuilder<'_>) -> Option<(usize, SpotMove)> {
-    spreads
-        .iter()
-        .enumerate()
-        .find_map(|(at, spread)| Some((at, spread.neutral_move(plan_builder)?)))
-}
 
 /// How a service is spread.
 struct Spread<'a> {
@@ -129,13 +108,9 @@ struct Spot<'a> {
 }
 
 impl<'a> Spread<'a> {
-    /// None for jobs, global services, and services that are being removed.
-    fn of(plan_builder: &PlanBuilder<'a>, service: &'a Arc<Service>) -> Option<Spread<'a>> {
-        let is_replicated = matches!(service.spec.mode.kind(), ModeKind::Replicated { .. });
-        if !is_replicated || service.removed.is_some() {
-            return None;
-        }
-        let state: &'a State = plan_builder.state;
+    /// None for jobs and global services.
+    fn of(state: &'a State, service: &'a Service, with_data: &BTreeSet<TaskId>) -> Option<Self> {
+        crate::specs::replicas(&service.spec)?;
         let template: &'a Template = service.templates.get(&service.template)?;
         let requirements = TaskRequirements::of(state, template);
         let mut spots: Vec<Spot<'a>> = state
@@ -144,14 +119,14 @@ impl<'a> Spread<'a> {
             .map(|node| Spot {
                 node,
                 path: path(template, node),
-                count: plan_builder.live(service.id, node.id),
+                count: state.tally(service.id, node.id).live,
                 movable: Vec::new(),
             })
             .collect();
         for task in state.tasks_of(service.id) {
             let runs = task.status.state == TaskState::Running && task.desired == Desired::Running;
             let spot = spots.iter_mut().find(|spot| Some(spot.node.id) == task.node);
-            if let Some(spot) = spot.filter(|_| runs) {
+            if let Some(spot) = spot.filter(|_| runs && !with_data.contains(&task.id)) {
                 spot.movable.push(task);
             }
         }
@@ -161,11 +136,8 @@ impl<'a> Spread<'a> {
 
     /// Why nothing of it may move.
     fn kept(&self, only: &BTreeSet<ServiceId>) -> Option<Left> {
-        let changes = self
-            .service
-            .rollout
-            .as_ref()
-            .is_some_and(|r| matches!(r.state, RolloutState::Running | RolloutState::Paused));
+        let rollout = self.service.rollout.as_ref();
+        let changes = rollout.is_some_and(|it| it.state != RolloutState::Completed);
         let moving = self.spots.iter().flat_map(|spot| &spot.movable).any(|task| task.leaves);
         if changes || moving {
             return Some(Left::Changing);
@@ -192,7 +164,8 @@ impl<'a> Spread<'a> {
         let mut branches: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for at in members {
             let Some(value) = self.spots[*at].path.get(depth) else {
-                return self.between(plan_builder, members, members, |spot| spot.count);
+                let (from, to) = (self.fullest(members)?, self.emptiest(plan_builder, members)?);
+                return (self.spots[from].count >= self.spots[to].count + 2).then_some((from, to));
             };
             branches.entry(value).or_default().push(*at);
         }
@@ -208,18 +181,6 @@ impl<'a> Spread<'a> {
             }
         }
         order.iter().find_map(|members| self.within(plan_builder, members, depth + 1))
-    }
-
-    /// From the fullest to the emptiest, when they differ by two or more in what `of` counts.
-    fn between(
-        &self,
-        plan_builder: &PlanBuilder<'_>,
-        from: &[usize],
-        to: &[usize],
-        of: impl Fn(&Spot<'_>) -> u32,
-    ) -> Option<SpotMove> {
-        let (from, to) = (self.fullest(from)?, self.emptiest(plan_builder, to)?);
-        (of(&self.spots[from]) >= of(&self.spots[to]) + 2).then_some((from, to))
     }
 
     fn fullest(&self, members: &[usize]) -> Option<usize> {
@@ -243,7 +204,12 @@ impl<'a> Spread<'a> {
     /// A move after which the service is spread as well as before and the nodes' numbers of tasks
     /// are more equal.
     fn neutral_move(&self, plan_builder: &PlanBuilder<'_>) -> Option<SpotMove> {
-        let tasks = |at: usize| total(plan_builder, &self.spots[at]);
+        // The tasks on a node once the moves so far are made.
+        let tasks = |at: usize| {
+            let node = self.spots[at].node.id;
+            let going = plan_builder.going.get(&node).copied().unwrap_or(0);
+            plan_builder.used(node).tasks.saturating_sub(going)
+        };
         let mut order: Vec<usize> = (0..self.spots.len()).collect();
         order.sort_by_key(|at| (tasks(*at), *at));
         for from in order.iter().rev().copied().filter(|at| !self.spots[*at].movable.is_empty()) {
@@ -265,15 +231,10 @@ impl<'a> Spread<'a> {
         let task = self.spots[from].movable.pop().expect("only a spot with such a task is left");
         plan_builder.take_room(self.service.id, to_node, &self.requirements.claim, self.template);
         plan_builder.leaves(self.service.id, from_node);
-        plan_builder.gone(from_node);
+        *plan_builder.going.entry(from_node).or_default() += 1;
         let (service, slot) = (self.service.id, task.slot);
         PlannedMove { task: task.id, service, slot, from: from_node, to: to_node }
     }
-}
-
-/// Tasks on the node once the moves so far are made.
-fn total(plan_builder: &PlanBuilder<'_>, spot: &Spot<'_>) -> u32 {
-    plan_builder.used(spot.node.id).tasks.saturating_sub(plan_builder.going(spot.node.id))
 }
 
 #[cfg(test)]

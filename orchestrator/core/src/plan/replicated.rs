@@ -33,7 +33,7 @@ pub(super) fn plan<'a>(
     // After a stop, a removal or a recovery, it goes on with the data that scaling down had kept.
     let mut former = Vec::new();
     if missing as u64 == replicas {
-        former = volumes::slots::resumed(work.plan_builder.state, work.service);
+        former = volumes::slots::resumed(work.state, work.service);
     }
     let free =
         work.cache.unsettled_from(1).filter(|it| !taken.contains(it) && !former.contains(it));
@@ -63,11 +63,11 @@ fn surplus(work: &ServicePlan<'_, '_>, held: &[&SlotView<'_>], number: usize) ->
     let mut ranked: Vec<(bool, u32, Slot)> = Vec::with_capacity(held.len());
     let mut with_data = Vec::new();
     for view in held {
-        if let Some(since) = volumes::data_since(work.plan_builder.state, work.service, view.slot) {
+        if let Some(since) = volumes::data_since(work.state, work.service, view.slot) {
             with_data.push((since, view.slot));
             continue;
         }
-        let serving = view.live().find(|t| work.plan_builder.state.serves(t));
+        let serving = view.live().find(|t| work.state.serves(t));
         // The nth of its node, by slot number: taking the highest first evens the nodes out.
         let nth = serving.and_then(|t| t.node).map_or(0, |node| {
             let count = on_node.entry(node).or_default();

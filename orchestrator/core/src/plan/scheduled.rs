@@ -43,8 +43,7 @@ pub(super) fn wait(work: &mut ServicePlan<'_, '_>, views: &[SlotView<'_>]) {
 
 /// Ends a task of a past run. Its record and its log stay as history while its node does.
 pub(super) fn retire(work: &mut ServicePlan<'_, '_>, task: &Task) {
-    let has_node = task.node.is_some_and(|id| work.plan_builder.state.node(id).is_some());
-    if task.status.state.is_terminal() && !has_node {
+    if task.status.state.is_terminal() && work.state.node_of(task).is_none() {
         work.forget(task);
     } else {
         work.raise(task, Desired::Shutdown);

@@ -89,12 +89,8 @@ impl Branch {
             return None;
         }
         self.open -= 1;
-        let fewest = self
-            .children
-            .values_mut()
-            .filter(|child| child.open > 0)
-            .min_by_key(|child| child.tasks);
-        match fewest {
+        let open = self.children.values_mut().filter(|child| child.open > 0);
+        match open.min_by_key(|child| child.tasks) {
             Some(child) => child.pop(),
             None => self.nodes.pop().map(|Reverse(score)| score),
         }
@@ -202,12 +198,8 @@ impl<'a> Scheduler<'a> {
             self.offer(plan_builder, node, &path(self.template, node));
         }
         if let Some(node) = best {
-            plan_builder.take_room(
-                self.service.id,
-                node.id,
-                &self.requirements.claim,
-                self.template,
-            );
+            let claim = &self.requirements.claim;
+            plan_builder.take_room(self.service.id, node.id, claim, self.template);
             let path = path(self.template, node);
             self.root.count(&path, 1);
             self.offer(plan_builder, node, &path);
@@ -233,11 +225,8 @@ impl<'a> Scheduler<'a> {
         let objection = match plan_builder.state.node(id) {
             None => Some(Objection::NotReady),
             Some(node) => requirements.unsuited(node).or_else(|| {
-                requirements.no_room(
-                    node,
-                    &plan_builder.used(id),
-                    plan_builder.live(service.id, id),
-                )
+                let live = plan_builder.live(service.id, id);
+                requirements.no_room(node, &plan_builder.used(id), live)
             }),
         };
         let claims = TemplateClaims::of(service.id, template);

@@ -35,12 +35,12 @@ pub(super) fn plan<'a>(
     }
     work.settled.retain(|(slot, _)| !work.failover.slots.contains(slot));
     // The plan may be full before these are created.
-    let starting: Vec<Slot> = work.starts().iter().map(|start| start.slot).collect();
+    let starting: Vec<Slot> = work.starts.iter().map(|start| start.slot).collect();
     // Under a disruption budget each slot depends on all others.
     if work.has_budget {
         work.settled.clear();
     }
-    let is_over = work.is_over();
+    let is_over = work.is_over;
     let settled = std::mem::take(&mut work.settled);
     let wake = work.finish();
     if !is_over {
@@ -86,16 +86,11 @@ fn reconcile<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
         ModeKind::ReplicatedJob { at_once, total } => job::replicated(work, views, at_once, total),
         ModeKind::GlobalJob => job::global(work, views),
     }
-    if work.is_over() {
+    if work.is_over {
         return;
     }
-    let kept = work
-        .plan_builder
-        .state
-        .cluster()
-        .and_then(|c| c.spec.orchestration.task_history_retention_limit);
-    let kept = scheduled::history(service).or(kept);
-    let kept = kept.unwrap_or(DEFAULT_TASK_HISTORY);
+    let kept = work.state.cluster().and_then(|c| c.spec.orchestration.task_history_retention_limit);
+    let kept = scheduled::history(service).or(kept).unwrap_or(DEFAULT_TASK_HISTORY);
     for view in views {
         trim(work, view, kept);
     }

@@ -54,7 +54,7 @@ pub(super) fn wanted(task: &Task) -> bool {
 impl<'a> SlotView<'a> {
     /// Wanted and not ended, oldest first: one, or two during a start-first replacement.
     pub(super) fn live(&self) -> impl DoubleEndedIterator<Item = &'a Task> {
-        self.tasks.iter().copied().filter(|t| wanted(t) && !t.status.state.is_terminal())
+        self.tasks.iter().copied().filter(|t| crate::state::is_live(t))
     }
 
     /// The newest task that ended unexpectedly and has not been handled; else one whose restart

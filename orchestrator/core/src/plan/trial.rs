@@ -15,7 +15,6 @@ use super::restart::was_interrupted;
 use super::service::remove;
 use super::service_plan::{ServicePlan, TaskStart};
 use super::slots::{SlotView, is_lost};
-use crate::command::Command;
 
 pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>], replicas: u64) {
     let service = work.service;
@@ -78,11 +77,7 @@ fn withdraw(
         cause: Some(RollbackCause::Failure),
         ..rollout
     };
-    work.plan_builder.push(Command::StepRollout {
-        service: service.id,
-        template: service.template,
-        rollout,
-    });
+    work.step_rollout(rollout);
     true
 }
 
@@ -94,7 +89,7 @@ fn canaries<'a>(
     mut wanted: u64,
 ) {
     let starts_beside: BTreeMap<Slot, bool> =
-        work.starts().iter().map(|start| (start.slot, start.beside.is_some())).collect();
+        work.starts.iter().map(|start| (start.slot, start.beside.is_some())).collect();
     pairs.sort_by_key(|(_, new)| !new.is_held());
     for (old, new) in pairs {
         let slot = new.slot;

@@ -11,7 +11,7 @@ use crate::volumes::operations::is_interruptible;
 
 /// Returns whether the rest of the service's plan must wait until this is written.
 pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) -> bool {
-    let (state, service) = (work.plan_builder.state, work.service);
+    let (state, service) = (work.state, work.service);
     let has_mounts = service.templates.values().any(|it| it.task.mounts().next().is_some());
     if !has_mounts
         || service.removed.is_some()

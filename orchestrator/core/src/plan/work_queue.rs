@@ -28,9 +28,7 @@ pub struct WorkQueue {
     room: bool,
     /// Services with a stop that waits for their disruption budget.
     pub(super) over_budget: BTreeSet<ServiceId>,
-    /// The wake-up time of each service; the earliest request wins.
-    wishes: BTreeMap<ServiceId, Timestamp>,
-    timers: BTreeSet<(Timestamp, ServiceId)>,
+    pub(super) timers: Timers,
     /// When the next node may become silent.
     pub(super) nodes_at: Option<Timestamp>,
     /// A draining task or a node changed.
@@ -47,6 +45,34 @@ pub struct WorkQueue {
     pub(super) leases_at: Option<Timestamp>,
     /// The level last seen. It decides what dependencies hold back.
     level: Option<FeatureLevel>,
+}
+
+/// One wake-up time for each service.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Timers {
+    by_service: BTreeMap<ServiceId, Timestamp>,
+    by_time: BTreeSet<(Timestamp, ServiceId)>,
+}
+
+impl Timers {
+    pub(crate) fn set(&mut self, service: ServiceId, at: Timestamp) {
+        if let Some(old) = self.by_service.insert(service, at) {
+            self.by_time.remove(&(old, service));
+        }
+        self.by_time.insert((at, service));
+    }
+
+    pub(crate) fn first(&self) -> Option<Timestamp> {
+        self.by_time.first().map(|(at, _)| *at)
+    }
+
+    /// Takes the service that has been due for longest.
+    pub(crate) fn pop_due(&mut self, now: Timestamp) -> Option<ServiceId> {
+        self.first().filter(|at| *at <= now)?;
+        let (_, service) = self.by_time.pop_first()?;
+        self.by_service.remove(&service);
+        Some(service)
+    }
 }
 
 impl WorkQueue {
@@ -228,24 +254,9 @@ impl WorkQueue {
         }
     }
 
-    /// Schedules a wake-up for the service.
-    pub(super) fn wake(&mut self, service: ServiceId, at: Timestamp) {
-        if let Some(old) = self.wishes.insert(service, at) {
-            self.timers.remove(&(old, service));
-        }
-        self.timers.insert((at, service));
-    }
-
     /// Marks services dirty whose timer has expired or that may now have capacity.
     pub(super) fn take_due(&mut self, state: &State, now: Timestamp) {
-        while let Some((at, service)) = self.timers.first().copied() {
-            if at > now {
-                break;
-            }
-            self.timers.pop_first();
-            self.wishes.remove(&service);
-            self.services.insert(service);
-        }
+        self.services.extend(std::iter::from_fn(|| self.timers.pop_due(now)));
         if std::mem::take(&mut self.room) {
             self.services.extend(state.services_waiting_for_room());
             // Below level 3 they have no standby that waits for room; two nodes fail over sooner.
@@ -257,7 +268,7 @@ impl WorkQueue {
 
     /// The earliest time at which something is due.
     pub(super) fn next(&self) -> Option<Timestamp> {
-        let timer = self.timers.first().map(|(at, _)| *at);
+        let timer = self.timers.first();
         [timer, self.nodes_at, self.drain_at, self.leases_at].into_iter().flatten().min()
     }
 }

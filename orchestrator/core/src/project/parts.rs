@@ -6,18 +6,19 @@ use std::sync::Arc;
 use model::lifecycle::Desired;
 use model::object::{Audience, AutomationStatus, Node, NodeState, RolloutState, Task};
 use model::routing::{ISSUER_LABEL, IngressSettings, NODE_LABEL, is_ingress_node};
-use model::spec::{ConfigReference, Labels, MTU_OPTION, NetworkSpec, SecretReference};
+use model::spec::{Driver, MTU_OPTION};
 use model::wire::orders::{
     Backend, CanaryOrder, ClusterOrder, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
     PeerOrder, ServiceNetwork, ServiceOrder,
 };
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskState};
 
-use super::expand;
+use super::expand::expand;
 use crate::State;
 use crate::command::ObjectRef;
+use crate::specs::{config_ids, secret_ids};
 use crate::state::overlay_networks;
-use crate::stateful::is_single_replica;
+use crate::stateful::{has_not_ready_peers, is_single_replica};
 use crate::upgrade::Feature;
 use crate::volumes::generations;
 
@@ -104,11 +105,6 @@ pub(super) fn peer(node: &Node) -> PeerOrder {
     }
 }
 
-/// `service.slot.id`, as Docker names a task's container.
-pub(super) fn name(service: &str, task: &Task) -> String {
-    format!("{service}.{}.{}", task.slot.in_name(task.node), task.id)
-}
-
 /// Whether a task needs its networks and files on its node.
 pub(super) fn is_active(task: &Task) -> bool {
     !task.status.state.is_terminal()
@@ -132,6 +128,8 @@ pub(super) fn network(
     members: &Arc<NetworkMembers>,
 ) -> Option<NetworkOrder> {
     let network = state.network(id)?;
+    let mut options = network.spec.options.clone();
+    options.extend(network.spec.container_mtu.map(|mtu| (MTU_OPTION.to_owned(), mtu.to_string())));
     Some(NetworkOrder {
         id,
         name: network.spec.name.clone(),
@@ -141,19 +139,10 @@ pub(super) fn network(
         internal: network.spec.internal,
         attachable: network.spec.attachable,
         encrypted: network.spec.options.contains_key("encrypted"),
-        options: options(&network.spec),
+        options,
         labels: network.spec.labels.clone(),
         members: members.clone(),
     })
-}
-
-/// The network options that are sent to nodes.
-fn options(spec: &NetworkSpec) -> Labels {
-    let mut options = spec.options.clone();
-    if let Some(mtu) = spec.container_mtu {
-        options.insert(MTU_OPTION.to_owned(), mtu.to_string());
-    }
-    options
 }
 
 /// The services that a node on these networks must know: those on them, and all behind the ingress.
@@ -200,8 +189,7 @@ pub(super) fn backend(state: &State, task: &Task) -> Option<Backend> {
 pub(super) fn not_ready(state: &State, task: &Task) -> Option<Backend> {
     let waits = task.status.state == TaskState::Starting || task.status.is_unready();
     let starts = waits && task.desired <= Desired::Running;
-    let labels = &state.service(task.service).filter(|_| starts)?.spec.labels;
-    let requested = labels.get(model::spec::NOT_READY_PEERS_LABEL).is_some_and(|v| v == "true");
+    let requested = starts && has_not_ready_peers(state.service(task.service)?);
     if requested { place(state, task) } else { None }
 }
 
@@ -225,16 +213,14 @@ fn hostname(state: &State, task: &Task) -> Option<String> {
     if spec.hostname.is_empty() {
         return task.status.container.as_ref()?.id.get(..crate::SHORT_ID).map(str::to_owned);
     }
-    let node = task.node.and_then(|id| state.node(id))?;
-    let task_name = name(&service.spec.name, task);
-    let words = expand::TemplateContext { service, task, task_name: &task_name, node };
+    let node = state.node_of(task)?;
     let mut hostname = spec.hostname.clone();
-    expand::expand(&words, &mut hostname);
+    expand(&mut hostname, service, task, node);
     Some(hostname)
 }
 
 pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>> {
-    let service = state.service(id).filter(|s| s.removed.is_none())?;
+    let service = state.live_service(id)?;
     let template = service.templates.get(&service.template)?;
     let dnsrr = service.spec.endpoint_spec.as_ref().is_some_and(|e| e.is_dnsrr());
     let networks = overlay_networks(template)
@@ -261,26 +247,17 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
     let tasks = || tasks_for(Audience::Everyone);
     let backends = tasks().filter_map(|t| Some((t.id, backend(state, t)?))).collect();
     let not_ready = tasks().filter_map(|t| Some((t.id, not_ready(state, t)?))).collect();
+    let ports = service.endpoint.ports.iter().filter(|port| !port.publish_mode.is_host());
     Some(Arc::new(ServiceOrder {
         id,
         name: service.spec.name.clone(),
         stack: template.stack.clone(),
         dnsrr,
         networks,
-        ports: service
-            .endpoint
-            .ports
-            .iter()
-            .filter(|p| !p.publish_mode.is_host())
-            .cloned()
-            .collect(),
+        ports: ports.cloned().collect(),
         backends,
         not_ready,
-        not_ready_peers: service
-            .spec
-            .labels
-            .get(model::spec::NOT_READY_PEERS_LABEL)
-            .is_some_and(|v| v == "true"),
+        not_ready_peers: has_not_ready_peers(service),
         routing: state.routing_labels(&service.spec),
         canary,
         updating: (service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running)
@@ -294,13 +271,9 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
 pub(super) fn files_on(state: &State, node: NodeId) -> (BTreeSet<SecretId>, BTreeSet<ConfigId>) {
     let (mut secrets, mut configs) = (BTreeSet::new(), BTreeSet::new());
     for task in state.tasks_on(node).filter(|t| is_active(t)) {
-        let service = state.service(task.service);
-        let template = service.and_then(|s| s.templates.get(&task.template));
-        let Some(container) = template.and_then(|t| t.task.container_spec.as_ref()) else {
-            continue;
-        };
-        secrets.extend(container.secrets.iter().filter_map(SecretReference::secret));
-        configs.extend(container.configs.iter().filter_map(ConfigReference::config));
+        let Some(template) = state.template_of(task) else { continue };
+        secrets.extend(secret_ids(&template.task));
+        configs.extend(config_ids(&template.task));
     }
     if state.node(node).is_some_and(|node| is_ingress_node(&node.spec.labels)) {
         secrets.extend(state.ingress_secrets().map(|secret| secret.id));
@@ -313,31 +286,22 @@ pub(super) fn secret(state: &State, id: SecretId) -> Option<FileOrder> {
     if let Some(challenge) = state.cluster()?.acme.challenges.get(&id) {
         let spec = crate::released::acme_secrets::of_challenge(challenge);
         let ingress = Some(model::routing::IngressSecret::Challenge);
-        return Some(FileOrder {
-            name: spec.name,
-            data: spec.data,
-            templating: None,
-            ingress,
-            issuer: None,
-        });
+        return Some(FileOrder { ingress, ..file(&spec.name, &spec.data, None) });
     }
     let spec = &state.secret(id)?.spec;
     Some(FileOrder {
-        name: spec.name.clone(),
-        data: spec.data.clone(),
-        templating: spec.templating.as_ref().map(|d| d.name.clone()).filter(|n| !n.is_empty()),
         ingress: state.ingress_use(state.secret(id)?),
         issuer: spec.labels.get(ISSUER_LABEL).cloned(),
+        ..file(&spec.name, &spec.data, spec.templating.as_ref())
     })
 }
 
 pub(super) fn config(state: &State, id: ConfigId) -> Option<FileOrder> {
     let spec = &state.config(id)?.spec;
-    Some(FileOrder {
-        name: spec.name.clone(),
-        data: spec.data.clone(),
-        templating: spec.templating.as_ref().map(|d| d.name.clone()).filter(|n| !n.is_empty()),
-        ingress: None,
-        issuer: None,
-    })
+    Some(file(&spec.name, &spec.data, spec.templating.as_ref()))
+}
+
+fn file(name: &str, data: &str, templating: Option<&Driver>) -> FileOrder {
+    let templating = templating.map(|driver| driver.name.clone()).filter(|it| !it.is_empty());
+    FileOrder { name: name.into(), data: data.into(), templating, ingress: None, issuer: None }
 }

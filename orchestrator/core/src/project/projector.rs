@@ -161,9 +161,10 @@ impl Projector {
         for node in affected {
             let Some(old) = self.nodes.get_mut(&node) else { continue };
             let delta = renew(state, node, old, &touched, &mut parts, &mut self.tables, self.term);
-            if !delta.is_empty() {
-                old.orders.fence = delta.to;
+            if delta.is_empty() {
+                continue;
             }
+            old.orders.fence = delta.to;
             for service in delta.services.set.keys() {
                 self.knows.entry(*service).or_default().insert(node);
             }
@@ -173,9 +174,7 @@ impl Projector {
             for network in &delta.networks.gone {
                 self.is_off(*network, node);
             }
-            if !delta.is_empty() {
-                deltas.insert(node, delta);
-            }
+            deltas.insert(node, delta);
         }
         deltas
     }

@@ -83,12 +83,9 @@ pub(super) fn renew(
     if let Some(change) = &parts.mesh {
         delta.mesh = change.renew(&mut old.mesh);
     }
-    if touched.cluster {
-        let new = parts.cluster(state);
-        if *new != old.cluster {
-            delta.cluster = Some(new.clone());
-            old.cluster = new.clone();
-        }
+    if touched.cluster && *parts.cluster(state) != old.cluster {
+        old.cluster = parts.cluster(state).clone();
+        delta.cluster = Some(old.cluster.clone());
     }
     if touched.nodes.contains(&node) || touched.copies.contains(&node) {
         let new = parts::node(state, known);

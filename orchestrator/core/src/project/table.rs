@@ -52,11 +52,7 @@ impl MemberTable {
         let mut table = MemberTable::default();
         let on_it = state.network_nodes(id).flat_map(|node| state.tasks_on(node));
         let tasks = on_it.filter(|t| addresses(t, id).next().is_some()).map(|t| t.id).collect();
-        let _ = table.update(
-            state,
-            id,
-            &TouchedMembers { itself: true, tasks, nodes: BTreeSet::new() },
-        );
+        table.update(state, id, &TouchedMembers { itself: true, tasks, nodes: BTreeSet::new() });
         table
     }
 
@@ -90,8 +86,17 @@ impl MemberTable {
             let containers = state.network(id).map(|it| it.containers.clone()).unwrap_or_default();
             change.containers = MapDelta::between(&before.containers, &containers);
         }
-        for node in &nodes {
-            self.gateway(state, id, *node, &mut change.gateways);
+        for node in nodes {
+            let known = state.network(id).and_then(|network| network.gateways.get(&node));
+            let now = known.filter(|_| state.has_address_on(id, node)).copied();
+            let had = match now {
+                Some(address) => self.gateway_of.insert(node, address),
+                None => self.gateway_of.remove(&node),
+            };
+            if had != now {
+                change.gateways.gone.extend(had);
+                change.gateways.set.extend(now.map(|address| (address, node)));
+            }
         }
         settle(&mut change.tasks, &before.tasks);
         settle(&mut change.gateways, &before.gateways);
@@ -106,25 +111,6 @@ impl MemberTable {
         let nodes = self.nodes.update(added.copied(), removed.copied());
         Arc::make_mut(&mut self.members).take(&change);
         Some(MemberChanges { before, change: Arc::new(change), nodes })
-    }
-
-    fn gateway(
-        &mut self,
-        state: &State,
-        id: NetworkId,
-        node: NodeId,
-        change: &mut MapDelta<Ipv4Addr, NodeId>,
-    ) {
-        let known = state.network(id).and_then(|network| network.gateways.get(&node));
-        let now = known.filter(|_| state.has_address_on(id, node)).copied();
-        let had = match now {
-            Some(address) => self.gateway_of.insert(node, address),
-            None => self.gateway_of.remove(&node),
-        };
-        if had != now {
-            change.gone.extend(had);
-            change.set.extend(now.map(|address| (address, node)));
-        }
     }
 }
 

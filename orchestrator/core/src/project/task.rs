@@ -6,12 +6,15 @@ use std::sync::Arc;
 use model::ServiceId;
 use model::lifecycle::Desired;
 use model::object::{Node, Service, Task, Template, TemplateVersion};
-use model::spec::{ConfigReference, Driver, Labels, SecretReference, TaskSpec};
+use model::spec::{Labels, TaskSpec};
 use model::wire::orders::{Orders, TaskOrder};
 
-use super::expand;
-use super::parts::{is_active, name};
+use super::expand::{expand, task_name};
+use super::parts::is_active;
 use crate::State;
+use crate::placeholders;
+use crate::specs::{config_ids, secret_ids};
+use crate::upgrade::has_templates;
 
 /// The specs without placeholders, which all tasks of a template share. Valid for one state.
 pub(super) type SharedSpecs = BTreeMap<(ServiceId, TemplateVersion), Arc<TaskSpec>>;
@@ -38,7 +41,7 @@ impl TaskSource {
 
     pub(super) fn order(&self, specs: &mut SharedSpecs) -> TaskOrder {
         let TaskSource { task, service, template, node, has_templates } = self;
-        let name = name(&service.spec.name, task);
+        let name = task_name(service, task);
         let mut labels = Labels::from([
             ("com.docker.swarm.node.id".to_owned(), node.id.to_string()),
             ("com.docker.swarm.service.id".to_owned(), service.id.to_string()),
@@ -57,7 +60,7 @@ impl TaskSource {
             stack: template.stack.clone(),
             template: task.template,
             slot: task.slot,
-            spec: self.spec(&name, specs),
+            spec: self.spec(specs),
             name,
             desired: desired(task),
             // The planner holds a start back by `Ready`; the time is for show.
@@ -75,17 +78,15 @@ impl TaskSource {
         }
     }
 
-    fn spec(&self, task_name: &str, specs: &mut SharedSpecs) -> Arc<TaskSpec> {
+    fn spec(&self, specs: &mut SharedSpecs) -> Arc<TaskSpec> {
         let TaskSource { task, service, template, node, .. } = self;
         if let Some(spec) = specs.get(&(service.id, task.template)) {
             return spec.clone();
         }
         let mut spec = template.task.clone();
         if let Some(container) = &mut spec.container_spec {
-            expand::container(
-                &expand::TemplateContext { service, task, task_name, node },
-                container,
-            );
+            expand(&mut container.hostname, service, task, node);
+            placeholders::in_env_and_mounts(container, |text| expand(text, service, task, node));
         }
         let spec = Arc::new(spec);
         if *spec == template.task {
@@ -126,12 +127,9 @@ impl TaskSource {
 
     /// Whether the task names a network, secret or config that the orders lack.
     pub(super) fn is_lacking_in(&self, orders: &Orders) -> bool {
-        let container = || self.template.task.container_spec.iter();
-        let mut secrets = container().flat_map(|c| &c.secrets).filter_map(SecretReference::secret);
-        let mut configs = container().flat_map(|c| &c.configs).filter_map(ConfigReference::config);
         self.task.attachments.iter().any(|a| !orders.networks.contains_key(&a.network))
-            || secrets.any(|id| !orders.secrets.contains_key(&id))
-            || configs.any(|id| !orders.configs.contains_key(&id))
+            || secret_ids(&self.template.task).any(|id| !orders.secrets.contains_key(&id))
+            || config_ids(&self.template.task).any(|id| !orders.configs.contains_key(&id))
     }
 }
 
@@ -141,14 +139,4 @@ fn desired(task: &Task) -> Desired {
         state if state.is_terminal() => task.desired.max(Desired::Shutdown),
         _ => task.desired,
     }
-}
-
-/// Whether a secret or config of the task is expanded by its agent.
-fn has_templates(state: &State, task: &TaskSpec) -> bool {
-    let Some(container) = &task.container_spec else { return false };
-    let is_template = |driver: Option<&Driver>| driver.is_some_and(|d| !d.name.is_empty());
-    let mut secrets = container.secrets.iter().filter_map(|s| state.secret(s.secret()?));
-    let mut configs = container.configs.iter().filter_map(|c| state.config(c.config()?));
-    secrets.any(|secret| is_template(secret.spec.templating.as_ref()))
-        || configs.any(|config| is_template(config.spec.templating.as_ref()))
 }

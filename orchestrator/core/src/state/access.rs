@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::transaction::Transaction;
 use super::{Map, State};
-use crate::command::{AccessChange, CommandError, Response};
+use crate::command::{AccessChange, CommandError, CommandResult, Response};
 
 /// How long a revoked token or an expired session is kept.
 const ENDED_RETENTION: Millis = Millis::from_secs(7 * 86_400);
@@ -66,21 +66,15 @@ impl State {
     #[must_use]
     pub fn has_stack(&self, name: &str) -> bool {
         let prefix = format!("{name}_");
-        let named = self
-            .index
-            .service_names
-            .range(prefix.clone()..)
-            .take_while(|(it, _)| it.starts_with(&prefix));
+        let following = self.index.service_names.range(prefix.clone()..);
+        let named = following.take_while(|(it, _)| it.starts_with(&prefix));
         self.stack(name).is_some()
             || named.filter_map(|(_, id)| self.service(*id)).any(|it| it.spec.stack() == Some(name))
     }
 }
 
 impl Transaction<'_> {
-    pub(super) fn change_access(
-        &mut self,
-        change: &AccessChange,
-    ) -> Result<Response, CommandError> {
+    pub(super) fn change_access(&mut self, change: &AccessChange) -> CommandResult {
         let (access, now) = (&mut self.state.access, self.now);
         let of_provider = |token: &ApiToken, name: &str| token.provider.as_deref() == Some(name);
         match change {
@@ -95,10 +89,8 @@ impl Transaction<'_> {
                 if old.is_none() {
                     access.revoke(now, |it| of_provider(it, &spec.name));
                 }
-                access.providers.insert(
-                    spec.name.clone(),
-                    Arc::new(IdentityProvider { spec: spec.clone(), mappings }),
-                );
+                let provider = IdentityProvider { spec: spec.clone(), mappings };
+                access.providers.insert(spec.name.clone(), Arc::new(provider));
             }
             AccessChange::RemoveProvider { name } => {
                 access.providers.remove(name);
@@ -138,17 +130,13 @@ impl AccessState {
     }
 
     fn provider_mut(&mut self, name: &str) -> Result<&mut IdentityProvider, CommandError> {
-        let missing =
-            || CommandError::Precondition { message: format!("provider {name} not found") };
+        let missing = || CommandError::precondition(format!("provider {name} not found"));
         self.providers.get_mut(name).map(Arc::make_mut).ok_or_else(missing)
     }
 
     fn digests(&self, test: impl Fn(&ApiToken) -> bool) -> Vec<String> {
-        self.tokens
-            .iter()
-            .filter(|(_, token)| test(token))
-            .map(|(digest, _)| digest.clone())
-            .collect()
+        let matching = self.tokens.iter().filter(|(_, token)| test(token));
+        matching.map(|(digest, _)| digest.clone()).collect()
     }
 
     fn create_token(
@@ -170,8 +158,8 @@ impl AccessState {
             // A mapping may have been removed while the login was in flight.
             let mappings = &self.provider_mut(provider)?.mappings;
             if !token.roles.0.iter().all(|role| mappings.iter().any(|it| it.binding == *role)) {
-                let message = "the roles have just changed; log in again".to_owned();
-                return Err(CommandError::Precondition { message });
+                let message = "the roles have just changed; log in again";
+                return Err(CommandError::precondition(message));
             }
         }
         let end = |it: &ApiToken| {

@@ -1,13 +1,13 @@
 //! The ACME accounts and challenges in the state.
 
 use model::SecretId;
-use model::object::{AcmeAccount, AcmeState, Cluster};
+use model::object::{AcmeAccount, AcmeState};
 use model::routing::IngressSecret;
 
 use super::State;
 use super::released::acme_secrets;
 use super::transaction::Transaction;
-use crate::command::{AcmeChange, CommandError, Response};
+use crate::command::{AcmeChange, CommandResult, Response};
 
 impl State {
     /// The account with this digest of its authority and contact address.
@@ -30,7 +30,7 @@ impl State {
 }
 
 impl Transaction<'_> {
-    pub(super) fn change_acme(&mut self, change: &AcmeChange) -> Result<Response, CommandError> {
+    pub(super) fn change_acme(&mut self, change: &AcmeChange) -> CommandResult {
         // Either may still be a secret: one that a service mounted when the level rose, or a restored one.
         let secret = match change {
             AcmeChange::AddAccount { digest, account } => {
@@ -55,8 +55,6 @@ impl Transaction<'_> {
     }
 
     pub(super) fn edit_acme(&mut self, edit: impl FnOnce(&mut AcmeState)) {
-        let Some(mut cluster) = self.state.cluster().map(|it| Cluster::clone(it)) else { return };
-        edit(&mut cluster.acme);
-        self.put_cluster(cluster);
+        self.edit_cluster(|cluster| edit(&mut cluster.acme));
     }
 }

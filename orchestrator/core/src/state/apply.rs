@@ -12,7 +12,8 @@ use super::State;
 use super::stack::Origin;
 use super::transaction::{Changes, Transaction};
 use crate::command::{
-    AppliedEntry, Batch, Command, CommandError, Entry, KeyedKind, Response, VolumeChange,
+    AppliedEntry, Batch, Command, CommandError, CommandResult, Entry, KeyedKind, Response,
+    VolumeChange,
 };
 
 impl State {
@@ -49,7 +50,7 @@ impl State {
         };
         if self.has_left(level) {
             // The upgrade was finalized while it was in flight; its proposer writes it again.
-            let refusal = CommandError::Outdated { what: "the feature level".to_owned() };
+            let refusal = CommandError::outdated("the feature level");
             return applied(vec![Err(refusal); entry.batch.commands.len()], Vec::new());
         }
         let mut step = Transaction {
@@ -77,7 +78,7 @@ impl State {
 }
 
 impl Transaction<'_> {
-    fn apply_each(&mut self, batch: &Batch) -> Vec<Result<Response, CommandError>> {
+    fn apply_each(&mut self, batch: &Batch) -> Vec<CommandResult> {
         let mut responses = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
             let response = match (command, responses.first()) {
@@ -93,7 +94,7 @@ impl Transaction<'_> {
         &mut self,
         batch: &Batch,
         base: Revision,
-    ) -> Result<Vec<Result<Response, CommandError>>, CommandError> {
+    ) -> Result<Vec<CommandResult>, CommandError> {
         let mut responses = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
             self.not_written_since(command, base)?;
@@ -116,61 +117,17 @@ impl Transaction<'_> {
             Command::StepRollout { service, .. } | Command::RollBack { service, .. } => {
                 (Some(*service), None)
             }
-            Command::Orphan { .. }
-            | Command::NodeStatus { .. }
-            | Command::Bootstrap(_)
-            | Command::RaiseLevel { .. }
-            | Command::JoinNode(_)
-            | Command::FinishRotation { .. }
-            | Command::BeginHistory { .. }
-            | Command::ManagerTrust { .. }
-            | Command::DescribeNode { .. }
-            | Command::CreateService { .. }
-            | Command::UpdateService { .. }
-            | Command::StepService(_)
-            | Command::RecordRuns { .. }
-            | Command::Acme(_)
-            | Command::Notifications(_)
-            | Command::Volumes(_)
-            | Command::RemoveService { .. }
-            | Command::Access(_)
-            | Command::Audit(_)
-            | Command::OneOff(_)
-            | Command::CreateNetwork { .. }
-            | Command::RemoveNetwork { .. }
-            | Command::CreateSecret { .. }
-            | Command::UpdateSecret { .. }
-            | Command::RemoveSecret { .. }
-            | Command::CreateConfig { .. }
-            | Command::UpdateConfig { .. }
-            | Command::RemoveConfig { .. }
-            | Command::UpdateNode { .. }
-            | Command::RemoveNode { .. }
-            | Command::UpdateCluster { .. }
-            | Command::MoveTasks { .. }
-            | Command::ReleaseLease { .. }
-            | Command::RecordStack { .. }
-            | Command::RecordStackData { .. }
-            | Command::RecordServed { .. }
-            | Command::RecordOutcome { .. }
-            | Command::ForgetStack { .. }
-            | Command::ForgetVolume { .. }
-            | Command::UseVolume { .. }
-            | Command::RestoreVolumes { .. }
-            | Command::ReportVolumes { .. }
-            | Command::ReserveAddress { .. }
-            | Command::ReportAttachments { .. }
-            | Command::Report { .. } => (None, None),
+            _ => return Ok(()),
         };
         let service = service.and_then(|id| self.state.service(id)).map(|s| s.meta.version);
         let node = node.and_then(|id| self.state.node(id)).map(|n| n.meta.version);
         if service.into_iter().chain(node).any(|version| version.0 > base.0) {
-            return Err(CommandError::Outdated { what: "a client wrote since".to_owned() });
+            return Err(CommandError::outdated("a client wrote since"));
         }
         Ok(())
     }
 
-    fn command(&mut self, command: &Command) -> Result<Response, CommandError> {
+    fn command(&mut self, command: &Command) -> CommandResult {
         if self.state.cluster.is_none() && !matches!(command, Command::Bootstrap(_)) {
             let message = "this cluster has not been started".to_owned();
             return Err(CommandError::Unavailable { message });

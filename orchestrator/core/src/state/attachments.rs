@@ -11,19 +11,20 @@ use std::sync::Arc;
 
 use model::object::{Network, Reservation};
 use model::wire::attachments::{AttachmentReport, Reserved};
-use model::{Id, NetworkId, NodeId};
+use model::{NetworkId, NodeId};
 
 use super::State;
+use super::read::with_any_id;
 use super::transaction::Transaction;
-use crate::command::{CommandError, ObjectKind, Response};
+use crate::command::{CommandError, CommandResult, ObjectKind, Response};
 use crate::english::few;
+use crate::refusal::found;
 use crate::upgrade::Feature;
 
 impl State {
     /// The networks on which the node has standalone containers.
     pub fn attached_networks(&self, node: NodeId) -> impl Iterator<Item = NetworkId> {
-        let range = (node, NetworkId(Id(0)))..=(node, NetworkId(Id(u128::MAX)));
-        self.index.attached.range(range).map(|(_, network)| *network)
+        self.index.attached.range(with_any_id(node)).map(|(_, network)| *network)
     }
 
     /// Names a network's standalone containers, if it has any.
@@ -47,16 +48,14 @@ impl Transaction<'_> {
         id: NetworkId,
         requested: Option<Ipv4Addr>,
         mac: Option<[u8; 6]>,
-    ) -> Result<Response, CommandError> {
-        if self.state.node(node).is_none() {
-            return Err(CommandError::NotFound { kind: ObjectKind::Node, name: node.to_string() });
-        }
-        let missing = || CommandError::NotFound { kind: ObjectKind::Network, name: id.to_string() };
+    ) -> CommandResult {
+        found(ObjectKind::Node, node, self.state.node(node))?;
+        let missing = || CommandError::not_found(ObjectKind::Network, id);
         let network = self.state.network(id).filter(|it| it.removed.is_none());
         let network = network.ok_or_else(missing)?.clone();
         if !network.spec.attachable || !self.has(Feature::Attachments) {
             let message = format!("network {} not manually attachable", network.spec.name);
-            return Err(CommandError::Precondition { message });
+            return Err(CommandError::precondition(message));
         }
         let full = || CommandError::Precondition {
             message: format!(

@@ -13,9 +13,10 @@ use super::rotation::change_root;
 use super::transaction::Transaction;
 use super::unreachable::is_down;
 use crate::command::{
-    Bootstrap, CommandError, DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, Force, JoinNode, NewUnlockKey,
-    ObjectKind, Response, RootChange, first_node,
+    Bootstrap, CommandError, CommandResult, DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, Force, JoinNode,
+    NewUnlockKey, ObjectKind, Response, RootChange, first_node,
 };
+use crate::refusal::found;
 use crate::upgrade::Feature;
 
 /// The name that the network has, at first, which services with published ports and no network of
@@ -27,18 +28,15 @@ pub const INGRESS: &str = "ingress";
 const INGRESS_SIZE: u8 = 16;
 
 impl Transaction<'_> {
-    pub(super) fn bootstrap(&mut self, start: &Bootstrap) -> Result<Response, CommandError> {
+    pub(super) fn bootstrap(&mut self, start: &Bootstrap) -> CommandResult {
         if self.state.cluster.is_some() {
             let message = "this cluster has been started before".to_owned();
             return Err(CommandError::Unavailable { message });
         }
-        let or_default = |given: &[String]| -> Vec<String> {
-            if given.is_empty() {
-                DEFAULT_POOLS.iter().map(|s| (*s).to_owned()).collect()
-            } else {
-                given.to_vec()
-            }
-        };
+        let mut address_pools = start.address_pools.clone();
+        if address_pools.is_empty() {
+            address_pools.extend(DEFAULT_POOLS.iter().map(ToString::to_string));
+        }
         let subnet_size =
             if start.subnet_size == 0 { DEFAULT_SUBNET_SIZE } else { start.subnet_size };
         let mut spec = start.spec.clone();
@@ -57,7 +55,7 @@ impl Transaction<'_> {
             trust: None,
             rotation: None,
             tokens: start.tokens.clone(),
-            address_pools: or_default(&start.address_pools),
+            address_pools,
             subnet_size,
             data_path_port: start.data_path_port,
             relay_key: start.relay_key.clone(),
@@ -87,20 +85,13 @@ impl Transaction<'_> {
     /// The default prefix length of an ingress network.
     pub(super) fn ingress_size(&self) -> u8 {
         let pools = self.state.cluster.iter().flat_map(|cluster| &cluster.address_pools);
-        let largest = pools
-            .filter_map(|pool| pool.parse::<model::object::Subnet>().ok())
-            .map(|pool| pool.prefix)
-            .min()
-            .unwrap_or(INGRESS_SIZE);
+        let subnets = pools.filter_map(|pool| pool.parse::<model::object::Subnet>().ok());
+        let largest = subnets.map(|pool| pool.prefix).min().unwrap_or(INGRESS_SIZE);
         INGRESS_SIZE.max(largest + 4).min(28)
     }
 
     /// A forced start: `manager` is the only one of which anything is known.
-    pub(super) fn begin_history(
-        &mut self,
-        incarnation: u64,
-        manager: NodeId,
-    ) -> Result<Response, CommandError> {
+    pub(super) fn begin_history(&mut self, incarnation: u64, manager: NodeId) -> CommandResult {
         let Some(cluster) = &self.state.cluster else { return Ok(Response::Done) };
         if cluster.incarnation == incarnation {
             return Ok(Response::Done);
@@ -110,19 +101,15 @@ impl Transaction<'_> {
         cluster.seed ^= incarnation;
         cluster.incarnation = incarnation;
         self.put_cluster(cluster);
-        let others = self.state.nodes().filter(|node| {
-            node.spec.role == Role::Manager
-                && node.id != manager
-                && node.status.state == NodeState::Ready
-        });
-        for id in others.map(|node| node.id).collect::<Vec<_>>() {
+        let ready = self.state.managers().filter(|node| node.status.state == NodeState::Ready);
+        for id in Vec::from_iter(ready.map(|node| node.id).filter(|id| *id != manager)) {
             // Until its agent connects; so one that is lost can be removed at once.
             self.node_status(id, NodeState::Unknown, "", None)?;
         }
         Ok(Response::Done)
     }
 
-    pub(super) fn join_node(&mut self, join: &JoinNode) -> Result<Response, CommandError> {
+    pub(super) fn join_node(&mut self, join: &JoinNode) -> CommandResult {
         let node = NodeId(self.make_id());
         self.add_node(node, join);
         Ok(Response::Joined { node })
@@ -147,17 +134,14 @@ impl Transaction<'_> {
     }
 
     pub(super) fn known_node(&self, id: NodeId) -> Result<Node, CommandError> {
-        self.state
-            .node(id)
-            .map(|node| (**node).clone())
-            .ok_or_else(|| CommandError::NotFound { kind: ObjectKind::Node, name: id.to_string() })
+        found(ObjectKind::Node, id, self.state.node(id)).cloned()
     }
 
     pub(super) fn describe_node(
         &mut self,
         id: NodeId,
         description: &NodeDescription,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let mut node = self.known_node(id)?;
         if node.description != *description {
             node.description = description.clone();
@@ -183,7 +167,7 @@ impl Transaction<'_> {
         state: NodeState,
         message: &str,
         back_within: Option<Millis>,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let mut node = self.known_node(id)?;
         let absence = back_within.map(|time| Absence { since: self.now, until: self.now + time });
         let since = if node.status.state == state { node.status.since } else { self.now };
@@ -205,18 +189,19 @@ impl Transaction<'_> {
         id: NodeId,
         version: Version,
         spec: &NodeSpec,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let mut node = self.known_node(id)?;
         fresh_enough(ObjectKind::Node, version, node.meta.version)?;
-        if node.spec.role == Role::Manager && spec.role == Role::Worker && self.managers() == 1 {
-            let message = "attempting to demote the last manager of the swarm".to_owned();
-            return Err(CommandError::Precondition { message });
+        let demoted = node.spec.role == Role::Manager && spec.role == Role::Worker;
+        if demoted && self.state.managers().count() == 1 {
+            let message = "attempting to demote the last manager of the swarm";
+            return Err(CommandError::precondition(message));
         }
         let promoted = node.spec.role == Role::Worker && spec.role == Role::Manager;
         if promoted && node.manager_address.is_none() {
             let message =
                 format!("node {id} has not reported an address on which its manager would listen");
-            return Err(CommandError::Precondition { message });
+            return Err(CommandError::precondition(message));
         }
         node.spec = spec.clone();
         if node.spec.role == Role::Worker {
@@ -228,19 +213,11 @@ impl Transaction<'_> {
         Ok(Response::Updated { warnings: Vec::new() })
     }
 
-    fn managers(&self) -> usize {
-        self.state.managers().count()
-    }
-
-    pub(super) fn remove_node(
-        &mut self,
-        id: NodeId,
-        force: Force,
-    ) -> Result<Response, CommandError> {
+    pub(super) fn remove_node(&mut self, id: NodeId, force: Force) -> CommandResult {
         let node = self.known_node(id)?;
         // A permanently lost manager cannot be demoted first. It loses its Raft vote because its
         // node is gone.
-        let lost = self.managers() > 1
+        let lost = self.state.managers().count() > 1
             && match node.status.state {
                 NodeState::Down => true,
                 NodeState::Unknown => self.has(Feature::NodeRecovery),
@@ -251,11 +228,11 @@ impl Transaction<'_> {
                 "node {id} is a cluster manager and is a member of the raft cluster. It must be \
                  demoted to worker before removal"
             );
-            return Err(CommandError::Precondition { message });
+            return Err(CommandError::precondition(message));
         }
         if node.status.state == NodeState::Ready && force == Force::No {
             let message = format!("node {id} is not down and can't be removed");
-            return Err(CommandError::Precondition { message });
+            return Err(CommandError::precondition(message));
         }
         self.drop_node(&node);
         let tasks: Vec<_> = self.state.tasks_on(id).cloned().collect();
@@ -268,11 +245,10 @@ impl Transaction<'_> {
             for attachment in std::mem::take(&mut task.attachments) {
                 self.give_back(attachment.network, attachment.address);
             }
-            if task.desired == Desired::Remove {
-                self.put_task(task.clone());
-                self.drop_task(task.id);
-            } else {
-                self.put_task(task);
+            let (task_id, desired) = (task.id, task.desired);
+            self.put_task(task);
+            if desired == Desired::Remove {
+                self.drop_task(task_id);
             }
         }
         self.drop_reservations(id);
@@ -290,7 +266,7 @@ impl Transaction<'_> {
         manager_token: Option<&str>,
         unlock_key: Option<&NewUnlockKey>,
         root: Option<&RootChange>,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let Some(cluster) = &self.state.cluster else { return Ok(Response::Done) };
         let mut cluster = (**cluster).clone();
         fresh_enough(ObjectKind::Cluster, version, cluster.meta.version)?;

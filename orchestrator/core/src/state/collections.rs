@@ -90,12 +90,12 @@ macro_rules! plain_kinds {
                 }
                 self.state.index.$put(&new);
                 let object = ObjectRef::$kind(new.id);
-                self.changes.note(object, kind(old.is_some()), &new.spec.name, None);
+                self.changes.note(object, kind(old.is_some()), &new.spec.name);
             }
 
             pub(super) fn $drop(&mut self, old: &object::$kind) {
                 let object = ObjectRef::$kind(old.id);
-                self.changes.note(object, ChangeKind::Removed, &old.spec.name, None);
+                self.changes.note(object, ChangeKind::Removed, &old.spec.name);
                 self.state.index.$drop(old);
                 self.state.$all.remove(&old.id);
             }

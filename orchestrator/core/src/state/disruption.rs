@@ -10,12 +10,13 @@ use model::disruption::DisruptionBudget;
 use model::object::{Node, Service, Slot, Task};
 use model::reason::Reason;
 use model::spec::{Availability, ModeKind};
-use model::{Desired, Id, ServiceId, TaskId};
+use model::{Desired, TaskId};
 
 use super::State;
 use super::node_filter::TaskRequirements;
+use super::read::with_any_id;
 use super::transaction::Transaction;
-use crate::command::{CommandError, Response};
+use crate::command::{CommandError, CommandResult, Response};
 use crate::upgrade::Feature;
 
 /// Identifies services that are counted together.
@@ -43,8 +44,7 @@ impl State {
     #[must_use]
     pub fn budget_group<'a>(&'a self, service: &'a Service) -> Vec<&'a Service> {
         let Some(group) = BudgetGroup::of(service) else { return vec![service] };
-        let range = (group.clone(), ServiceId(Id(0)))..=(group, ServiceId(Id(u128::MAX)));
-        let keys = self.index.budget_groups.range(range);
+        let keys = self.index.budget_groups.range(with_any_id(group));
         keys.filter_map(|key| self.service(key.1)).map(Arc::as_ref).collect()
     }
 
@@ -100,23 +100,16 @@ impl State {
             node.spec.availability == Availability::Drain || requirements.still_suits(node)
         };
         let members = self.tasks_of(service.id).filter(|task| {
-            !task.status.state.is_terminal()
-                || task.node.and_then(|id| self.node(id)).is_some_and(may_return)
+            !task.status.state.is_terminal() || self.node_of(task).is_some_and(may_return)
         });
         members.map(|task| task.slot).collect::<BTreeSet<Slot>>().len() as u64
     }
 }
 
 impl Transaction<'_> {
-    pub(super) fn check_disruption_budget(&self, id: TaskId) -> Result<Response, CommandError> {
-        match self
-            .state
-            .task(id)
-            .and_then(|task| self.state.budget_objection(task, &BTreeSet::new()))
-        {
-            Some(_) => {
-                Err(CommandError::Outdated { what: format!("the disruption budget of task {id}") })
-            }
+    pub(super) fn check_disruption_budget(&self, id: TaskId) -> CommandResult {
+        match self.state.task(id).and_then(|it| self.state.budget_objection(it, &BTreeSet::new())) {
+            Some(_) => Err(CommandError::outdated(format!("the disruption budget of task {id}"))),
             None => Ok(Response::Done),
         }
     }

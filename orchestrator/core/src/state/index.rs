@@ -11,7 +11,7 @@ use imbl::OrdSet;
 use model::lifecycle::Desired;
 use model::object::{Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion};
 use model::routing::{IngressSecret, is_routed};
-use model::spec::{ModeKind, Protocol, Role};
+use model::spec::{ModeKind, Protocol, Role, TaskSpec};
 use model::{Id, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
 
 use super::collections::NameIndex;
@@ -19,6 +19,7 @@ use super::disruption::BudgetGroup;
 use super::volumes::VolumeIndex;
 use super::{Map, State, TaskCounts};
 use crate::command::ObjectRef;
+use crate::specs::{config_ids, secret_ids};
 
 type Set<T> = OrdSet<T>;
 
@@ -200,16 +201,12 @@ fn container_key(task: &Task) -> Option<u64> {
 fn count<K: Ord + Clone>(map: &mut Map<K, u32>, key: K, up: bool) {
     let now = map.get(&key).copied().unwrap_or(0);
     let next = if up { now + 1 } else { now.saturating_sub(1) };
-    if next == 0 {
-        map.remove(&key);
-    } else {
-        map.insert(key, next);
-    }
+    keep(map, key, next, next > 0);
 }
 
-fn keep<K: Ord + Clone>(map: &mut Map<K, Arc<Task>>, key: K, task: &Arc<Task>, up: bool) {
+pub(super) fn keep<K: Ord + Clone, V: Clone>(map: &mut Map<K, V>, key: K, value: V, up: bool) {
     if up {
-        map.insert(key, task.clone());
+        map.insert(key, value);
     } else {
         map.remove(&key);
     }
@@ -234,11 +231,9 @@ impl Index {
             index.service(service, true);
         }
         for task in state.tasks.values() {
-            let template = state
-                .services
-                .get(&task.service)
-                .and_then(|s| s.templates.get(&task.template).cloned());
-            index.task(task, template.as_deref(), true);
+            let service = state.services.get(&task.service);
+            let template = service.and_then(|it| it.templates.get(&task.template));
+            index.task(task, template.map(Arc::as_ref), true);
         }
         for network in state.networks.values() {
             index.network(network, true);
@@ -272,18 +267,10 @@ impl Index {
             mark(&mut self.removed_services, (service.spec.name.clone(), service.id), up);
             return;
         }
-        if up {
-            self.service_names.insert(service.spec.name.clone(), service.id);
-        } else {
-            self.service_names.remove(&service.spec.name);
-        }
+        keep(&mut self.service_names, service.spec.name.clone(), service.id, up);
         for port in service.endpoint.ports.iter().filter(|p| !p.publish_mode.is_host()) {
             let key = (port.protocol.effective(), port.published_port);
-            if up {
-                self.ports.insert(key, service.id);
-            } else {
-                self.ports.remove(&key);
-            }
+            keep(&mut self.ports, key, service.id, up);
         }
         let is_global = matches!(service.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob);
         mark(&mut self.global, service.id, up && is_global);
@@ -293,7 +280,7 @@ impl Index {
             mark(&mut self.budget_groups, (group, service.id), up);
         }
         self.volumes.service(service, up);
-        for object in references(service) {
+        for object in references(service.task()) {
             mark(&mut self.users, (object, service.id), up);
         }
         for dependency in &service.spec.depends_on {
@@ -318,11 +305,7 @@ impl Index {
         }
         let key = (task.service, task.job_iteration);
         let counts = self.task_counts.get(&key).copied().unwrap_or_default().replace(old, new);
-        if counts == TaskCounts::default() {
-            self.task_counts.remove(&key);
-        } else {
-            self.task_counts.insert(key, counts);
-        }
+        keep(&mut self.task_counts, key, counts, counts != TaskCounts::default());
     }
 
     /// Replaces a task with its next version. Most are reports, which change no count.
@@ -350,9 +333,10 @@ impl Index {
     }
 
     fn locate(&mut self, task: &Arc<Task>, up: bool) {
-        keep(&mut self.slots, (task.service, task.slot, task.meta.version.0, task.id), task, up);
+        let key = (task.service, task.slot, task.meta.version.0, task.id);
+        keep(&mut self.slots, key, task.clone(), up);
         if let Some(node) = task.node {
-            keep(&mut self.on_node, (node, task.id), task, up);
+            keep(&mut self.on_node, (node, task.id), task.clone(), up);
         }
     }
 
@@ -392,11 +376,8 @@ impl Index {
             if has_node {
                 self.nodes_by_load.insert((used.tasks, node));
             }
-            if used == NodeUse::default() {
-                self.node_use.remove(&node);
-            } else {
-                self.node_use.insert(node, Arc::new(used));
-            }
+            let is_used = used != NodeUse::default();
+            keep(&mut self.node_use, node, Arc::new(used), is_used);
         }
         if holds_addresses(task) {
             for attachment in &task.attachments {
@@ -416,11 +397,7 @@ impl Index {
         let mut tally = self.tallies.get(&key).copied().unwrap_or_default();
         let field = if live { &mut tally.live } else { &mut tally.failed };
         *field = if up { *field + 1 } else { field.saturating_sub(1) };
-        if tally == Tally::default() {
-            self.tallies.remove(&key);
-        } else {
-            self.tallies.insert(key, tally);
-        }
+        keep(&mut self.tallies, key, tally, tally != Tally::default());
     }
 
     pub(super) fn network(&mut self, network: &Network, up: bool) {
@@ -432,38 +409,20 @@ impl Index {
             mark(&mut self.attached, (reservation.node, network.id), up);
         }
         mark(&mut self.ingress_networks, network.id, up && network.spec.ingress);
-        if up {
-            self.network_names.insert(network.spec.name.clone(), network.id);
-        } else {
-            self.network_names.remove(&network.spec.name);
-        }
+        keep(&mut self.network_names, network.spec.name.clone(), network.id, up);
     }
 
     pub(super) fn ingress_secret(&mut self, secret: &Secret, up: bool) {
-        mark(
-            &mut self.ingress_secrets,
-            secret.id,
-            up && IngressSecret::of(&secret.spec.labels).is_some(),
-        );
+        let is_labelled = IngressSecret::of(&secret.spec.labels).is_some();
+        mark(&mut self.ingress_secrets, secret.id, up && is_labelled);
     }
 }
 
-/// The networks, secrets and configs that a service's current template names.
-fn references(service: &Service) -> Vec<ObjectRef> {
-    let mut objects = Vec::new();
-    let Some(template) = service.templates.get(&service.template) else { return objects };
-    for network in &template.task.networks {
-        objects.extend(network.network().map(ObjectRef::Network));
-    }
-    if let Some(container) = &template.task.container_spec {
-        for secret in &container.secrets {
-            objects.extend(secret.secret().map(ObjectRef::Secret));
-        }
-        for config in &container.configs {
-            objects.extend(config.config().map(ObjectRef::Config));
-        }
-    }
-    objects
+/// The networks, secrets and configs that a task's spec names.
+pub(crate) fn references(task: &TaskSpec) -> impl Iterator<Item = ObjectRef> {
+    let networks = task.networks.iter().filter_map(|it| it.network()).map(ObjectRef::Network);
+    let secrets = secret_ids(task).map(ObjectRef::Secret);
+    networks.chain(secrets).chain(config_ids(task).map(ObjectRef::Config))
 }
 
 #[cfg(test)]

@@ -3,10 +3,6 @@
 //! Changes are found by comparing maps, which share what has not changed. So the comparison costs
 //! only the changes, and no write can forget to note one.
 
-use std::collections::BTreeMap;
-
-use model::object::Channel;
-
 use super::digest::changes;
 use super::{Digester, Map, State};
 use crate::command::{ChangeKind, KeyedChange};
@@ -41,7 +37,11 @@ macro_rules! keyed {
                         && !std::sync::Arc::ptr_eq(old, new)
                     {
                         let [old, new] = [old, new].map(|it| &it.notifications.channels);
-                        found.extend(changed_channels(old, new));
+                        let added = new.keys().filter(|name| !old.contains_key(*name));
+                        for name in old.keys().chain(added) {
+                            let key = ObjectKey::Channel(name.clone());
+                            found.extend(change(key, old.get(name), new.get(name)));
+                        }
                     }
                     found
                 }
@@ -77,16 +77,6 @@ fn changed<K: Ord, V: PartialEq, T>(
     }
     changes(old, new)
         .filter_map(|(at, old, new)| change(variant(key(at, new.or(old)?)), old, new))
-        .collect()
-}
-
-fn changed_channels(
-    old: &BTreeMap<String, Channel>,
-    new: &BTreeMap<String, Channel>,
-) -> Vec<KeyedChange> {
-    let names = old.keys().chain(new.keys().filter(|name| !old.contains_key(*name)));
-    names
-        .filter_map(|it| change(ObjectKey::Channel(it.clone()), old.get(it), new.get(it)))
         .collect()
 }
 

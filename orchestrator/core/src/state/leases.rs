@@ -10,7 +10,7 @@ use model::{Desired, Millis, TaskId, TaskState};
 
 use super::State;
 use super::transaction::Transaction;
-use crate::command::{CommandError, Response};
+use crate::command::{CommandResult, Response};
 use crate::upgrade::Feature;
 
 impl State {
@@ -72,11 +72,7 @@ impl Transaction<'_> {
     }
 
     /// Does nothing if the lease has another holder, or can still be renewed.
-    pub(super) fn release_lease(
-        &mut self,
-        name: &str,
-        holder: TaskId,
-    ) -> Result<Response, CommandError> {
+    pub(super) fn release_lease(&mut self, name: &str, holder: TaskId) -> CommandResult {
         let is_holder = self.state.lease(name).is_some_and(|lease| lease.holder == holder);
         if is_holder && self.state.unfinished_task(holder).is_none() {
             self.state.leases.remove(name);

@@ -1,5 +1,6 @@
 //! The cluster's feature level, and the entries that are written at it.
 
+use model::object::Revision;
 use model::{FeatureLevel, Timestamp};
 
 use super::State;
@@ -33,6 +34,11 @@ impl State {
     pub fn entry(&self, at: Timestamp, mut batch: Batch) -> Entry {
         self.rewrite_for_level(&mut batch);
         Entry { at, by: None, level: Some(self.level), batch }
+    }
+
+    /// Applies the batch as the next entry, to try it on a copy of the state.
+    pub(crate) fn apply_next(&mut self, at: Timestamp, batch: Batch) -> AppliedEntry {
+        self.apply(Revision(self.revision.0 + 1), &self.entry(at, batch))
     }
 }
 

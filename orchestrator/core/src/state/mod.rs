@@ -61,8 +61,10 @@ pub use task_counts::TaskCounts;
 pub use cluster::INGRESS;
 pub(crate) use cluster::fresh_enough;
 use index::Index;
-pub(crate) use index::{NodesByLoad, generic};
-pub(crate) use service::overlay_networks;
+pub(crate) use index::{NodesByLoad, generic, references};
+pub(crate) use service::{overlay_networks, template_for};
+pub(crate) use task::is_live;
+pub(crate) use volumes::blank_volume;
 
 pub(crate) type Map<K, V> = OrdMap<K, V>;
 

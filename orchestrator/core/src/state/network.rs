@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use model::object::{Config, Network, Secret, Subnet, Version};
-use model::spec::{ConfigSpec, NetworkSpec, SecretSpec};
+use model::spec::{ConfigSpec, Driver, NetworkSpec, SecretSpec};
 use model::{ConfigId, NetworkId, NodeId, SecretId};
 
 use super::State;
@@ -12,7 +12,8 @@ use super::cluster::fresh_enough;
 use super::pool::AddressPool;
 use super::transaction::Transaction;
 use crate::check;
-use crate::command::{CommandError, ObjectKind, ObjectRef, Response};
+use crate::command::{CommandError, CommandResult, ObjectKind, ObjectRef, Response};
+use crate::refusal::found;
 
 /// The first VXLAN identifier we allocate: above those of Docker's swarm mode, so that both can run
 /// on the same hosts during a migration.
@@ -54,7 +55,7 @@ impl State {
 }
 
 impl Transaction<'_> {
-    pub(super) fn create_network(&mut self, spec: &NetworkSpec) -> Result<Response, CommandError> {
+    pub(super) fn create_network(&mut self, spec: &NetworkSpec) -> CommandResult {
         let spec = check::logged::network(self.state, spec)?;
         let size = self.state.cluster.as_ref().map_or(24, |c| c.subnet_size);
         let size = if spec.ingress { self.ingress_size() } else { size };
@@ -69,10 +70,7 @@ impl Transaction<'_> {
     ) -> Result<NetworkId, CommandError> {
         let given = spec.ipam.as_ref().and_then(|ipam| ipam.config.first());
         let subnet = match given.filter(|c| !c.subnet.is_empty()) {
-            Some(config) => config
-                .subnet
-                .parse::<Subnet>()
-                .map_err(|wrong| CommandError::Invalid { problems: vec![wrong.to_string()] })?,
+            Some(config) => config.subnet.parse::<Subnet>().map_err(CommandError::invalid)?,
             None => self.take_subnet(prefix).ok_or_else(|| CommandError::Precondition {
                 message: "could not find an available, non-overlapping IPv4 address pool among \
                           the defaults to assign to the network"
@@ -117,15 +115,15 @@ impl Transaction<'_> {
         }
     }
 
-    pub(super) fn remove_network(&mut self, id: NetworkId) -> Result<Response, CommandError> {
-        let missing = || CommandError::NotFound { kind: ObjectKind::Network, name: id.to_string() };
+    pub(super) fn remove_network(&mut self, id: NetworkId) -> CommandResult {
+        let missing = || CommandError::not_found(ObjectKind::Network, id);
         let network = self.state.network(id).filter(|n| n.removed.is_none()).ok_or_else(missing)?;
         if let Some(user) = self.state.users_of(ObjectRef::Network(id)).next() {
             if network.spec.ingress {
                 let message = format!(
                     "ingress network cannot be removed because service {user} depends on it"
                 );
-                return Err(CommandError::Precondition { message });
+                return Err(CommandError::precondition(message));
             }
             let message = format!("network {id} is in use by service {user}");
             return Err(CommandError::InUse { message });
@@ -191,14 +189,8 @@ impl Transaction<'_> {
 
     /// The node is gone permanently: its gateway addresses are free.
     pub(super) fn drop_gateways(&mut self, node: NodeId) {
-        let of_node: Vec<_> = self
-            .state
-            .networks
-            .values()
-            .filter(|n| n.gateways.contains_key(&node))
-            .cloned()
-            .collect();
-        for network in of_node {
+        let of_node = self.state.networks().filter(|it| it.gateways.contains_key(&node));
+        for network in Vec::from_iter(of_node.cloned()) {
             let mut network = (*network).clone();
             if let Some(address) = network.gateways.remove(&node) {
                 self.give_back(network.id, address);
@@ -207,7 +199,7 @@ impl Transaction<'_> {
         }
     }
 
-    pub(super) fn create_secret(&mut self, spec: &SecretSpec) -> Result<Response, CommandError> {
+    pub(super) fn create_secret(&mut self, spec: &SecretSpec) -> CommandResult {
         check::logged::unique(self.state.secret_named(&spec.name), ObjectKind::Secret, &spec.name)?;
         let id = SecretId(self.make_id());
         self.put_secret(Secret { id, meta: self.fresh(), spec: Arc::new(spec.clone()) });
@@ -219,32 +211,25 @@ impl Transaction<'_> {
         id: SecretId,
         version: Version,
         spec: &SecretSpec,
-    ) -> Result<Response, CommandError> {
-        let missing = || CommandError::NotFound { kind: ObjectKind::Secret, name: id.to_string() };
-        let mut secret = (**self.state.secret(id).ok_or_else(missing)?).clone();
+    ) -> CommandResult {
+        let mut secret = found(ObjectKind::Secret, id, self.state.secret(id))?.clone();
         fresh_enough(ObjectKind::Secret, version, secret.meta.version)?;
-        let mut new = (*secret.spec).clone();
-        only_labels(
-            (&spec.name, &spec.data),
-            (&new.name, &new.data),
-            spec.templating.is_none() || spec.templating == new.templating,
-        )?;
-        new.labels = spec.labels.clone();
-        secret.spec = Arc::new(new);
+        let [new, old] = [spec, &*secret.spec].map(|it| (&*it.name, &*it.data, &it.templating));
+        only_labels(new, old)?;
+        Arc::make_mut(&mut secret.spec).labels.clone_from(&spec.labels);
         self.written(&mut secret.meta);
         self.put_secret(secret);
         Ok(Response::Updated { warnings: Vec::new() })
     }
 
-    pub(super) fn remove_secret(&mut self, id: SecretId) -> Result<Response, CommandError> {
-        let missing = || CommandError::NotFound { kind: ObjectKind::Secret, name: id.to_string() };
-        let secret = self.state.secret(id).ok_or_else(missing)?.clone();
+    pub(super) fn remove_secret(&mut self, id: SecretId) -> CommandResult {
+        let secret = found(ObjectKind::Secret, id, self.state.secret(id))?.clone();
         self.unused(ObjectRef::Secret(id), &secret.spec.name)?;
         self.drop_secret(&secret);
         Ok(Response::Done)
     }
 
-    pub(super) fn create_config(&mut self, spec: &ConfigSpec) -> Result<Response, CommandError> {
+    pub(super) fn create_config(&mut self, spec: &ConfigSpec) -> CommandResult {
         check::logged::unique(self.state.config_named(&spec.name), ObjectKind::Config, &spec.name)?;
         let id = ConfigId(self.make_id());
         self.put_config(Config { id, meta: self.fresh(), spec: Arc::new(spec.clone()) });
@@ -256,26 +241,19 @@ impl Transaction<'_> {
         id: ConfigId,
         version: Version,
         spec: &ConfigSpec,
-    ) -> Result<Response, CommandError> {
-        let missing = || CommandError::NotFound { kind: ObjectKind::Config, name: id.to_string() };
-        let mut config = (**self.state.config(id).ok_or_else(missing)?).clone();
+    ) -> CommandResult {
+        let mut config = found(ObjectKind::Config, id, self.state.config(id))?.clone();
         fresh_enough(ObjectKind::Config, version, config.meta.version)?;
-        let mut new = (*config.spec).clone();
-        only_labels(
-            (&spec.name, &spec.data),
-            (&new.name, &new.data),
-            spec.templating.is_none() || spec.templating == new.templating,
-        )?;
-        new.labels = spec.labels.clone();
-        config.spec = Arc::new(new);
+        let [new, old] = [spec, &*config.spec].map(|it| (&*it.name, &*it.data, &it.templating));
+        only_labels(new, old)?;
+        Arc::make_mut(&mut config.spec).labels.clone_from(&spec.labels);
         self.written(&mut config.meta);
         self.put_config(config);
         Ok(Response::Updated { warnings: Vec::new() })
     }
 
-    pub(super) fn remove_config(&mut self, id: ConfigId) -> Result<Response, CommandError> {
-        let missing = || CommandError::NotFound { kind: ObjectKind::Config, name: id.to_string() };
-        let config = self.state.config(id).ok_or_else(missing)?.clone();
+    pub(super) fn remove_config(&mut self, id: ConfigId) -> CommandResult {
+        let config = found(ObjectKind::Config, id, self.state.config(id))?.clone();
         self.unused(ObjectRef::Config(id), &config.spec.name)?;
         self.drop_config(&config);
         Ok(Response::Done)
@@ -283,12 +261,8 @@ impl Transaction<'_> {
 
     /// Refuses to remove an object that a service uses, naming every user as Docker does.
     fn unused(&self, object: ObjectRef, name: &str) -> Result<(), CommandError> {
-        let users: Vec<&str> = self
-            .state
-            .users_of(object)
-            .filter_map(|id| self.state.service(id))
-            .map(|s| s.spec.name.as_str())
-            .collect();
+        let users = self.state.users_of(object).filter_map(|id| self.state.service(id));
+        let users: Vec<&str> = users.map(|it| it.spec.name.as_str()).collect();
         if users.is_empty() {
             return Ok(());
         }
@@ -302,13 +276,13 @@ impl Transaction<'_> {
 
 /// Docker's rule: an update may repeat name and data, and change labels.
 fn only_labels(
-    (name, data): (&str, &str),
-    (old_name, old_data): (&str, &str),
-    same_templating: bool,
+    (name, data, templating): (&str, &str, &Option<Driver>),
+    (old_name, old_data, old_templating): (&str, &str, &Option<Driver>),
 ) -> Result<(), CommandError> {
     let same = |new: &str, old: &str| new.is_empty() || new == old;
-    if same(name, old_name) && same(data, old_data) && same_templating {
+    if same(name, old_name) && same(data, old_data) && [&None, old_templating].contains(&templating)
+    {
         return Ok(());
     }
-    Err(CommandError::Invalid { problems: vec!["only updates to Labels are allowed".to_owned()] })
+    Err(CommandError::invalid("only updates to Labels are allowed"))
 }

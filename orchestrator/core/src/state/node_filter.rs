@@ -6,8 +6,6 @@
 
 pub mod devices;
 
-use std::collections::BTreeMap;
-
 use model::FeatureLevel;
 use model::object::{Node, Template};
 use model::reason::Objection;
@@ -42,7 +40,6 @@ impl TaskRequirements {
     pub fn of(state: &State, template: &Template) -> TaskRequirements {
         let claim = Claim::of(template);
         let placement = template.task.placement.as_ref();
-        let mounts = template.task.container_spec.iter().flat_map(|c| &c.mounts);
         let driver = |m: &model::spec::Mount| {
             let name = m.volume_options.as_ref()?.driver_config.as_ref()?.name.clone();
             (!name.is_empty() && name != "local").then_some(name)
@@ -56,7 +53,7 @@ impl TaskRequirements {
                 .unwrap_or_default(),
             platforms: placement.map(|p| p.platforms.clone()).unwrap_or_default(),
             max_replicas: placement.map_or(0, |p| p.max_replicas),
-            volume_drivers: mounts.filter_map(driver).collect(),
+            volume_drivers: template.task.mounts().filter_map(driver).collect(),
             device_requests: devices::requests(template).to_vec(),
             agent_level: crate::upgrade::agent_level(state, &template.task, &template.host_ports),
             key: mesh.map(|mesh| mesh.order.generation),
@@ -100,13 +97,9 @@ impl TaskRequirements {
         if node.description.conditions.engine_down || node.description.conditions.disk_full {
             return Some(Objection::NotReady);
         }
-        let has = |driver: &String| {
-            let known = node.description.engine.plugins.get("Volume");
-            // `name:tag` and `name` are the same plugin.
-            known.is_some_and(|k| {
-                k.iter().any(|p| p == driver || p.split(':').next() == Some(driver))
-            })
-        };
+        let plugins = || node.description.engine.plugins.get("Volume").into_iter().flatten();
+        // `name:tag` and `name` are the same plugin.
+        let has = |name: &String| plugins().any(|p| p == name || p.split(':').next() == Some(name));
         if !self.volume_drivers.iter().all(has) {
             return Some(Objection::Plugin);
         }
@@ -134,22 +127,13 @@ impl TaskRequirements {
             return Some(objection);
         }
         let has = &node.description.resources;
-        let total: BTreeMap<String, i64> = if self.claim.generic.is_empty() {
-            BTreeMap::new()
-        } else {
-            has.generic_resources.iter().filter_map(generic).fold(
-                BTreeMap::new(),
-                |mut sum, (kind, number)| {
-                    *sum.entry(kind).or_default() += number;
-                    sum
-                },
-            )
-        };
         let fits =
             |requested: i64, taken: i64, total: i64| requested == 0 || requested + taken <= total;
         let generic_fits = self.claim.generic.iter().all(|(kind, requested)| {
             let taken = used.generic.get(kind).copied().unwrap_or(0);
-            fits(*requested, taken, total.get(kind).copied().unwrap_or(0))
+            let offered = has.generic_resources.iter().filter_map(generic);
+            let total = offered.filter(|it| it.0 == *kind).map(|(_, number)| number).sum();
+            fits(*requested, taken, total)
         });
         if !fits(self.claim.nano_cpus, used.nano_cpus, has.nano_cpus)
             || !fits(self.claim.memory_bytes, used.memory_bytes, has.memory_bytes)

@@ -1,7 +1,7 @@
 //! Notification channels and their queues in the state.
 
 use model::Timestamp;
-use model::object::{Channel, Cluster, Notice, NoticeStatus, Notifications};
+use model::object::{Channel, Notice, NoticeStatus, Notifications};
 
 use super::State;
 use super::transaction::Transaction;
@@ -19,10 +19,8 @@ impl State {
 
 impl Transaction<'_> {
     pub(super) fn change_notifications(&mut self, change: &NotificationChange) -> Response {
-        if let Some(mut cluster) = self.state.cluster().map(|it| Cluster::clone(it)) {
-            apply(&mut cluster.notifications, change, self.now);
-            self.put_cluster(cluster);
-        }
+        let now = self.now;
+        self.edit_cluster(|cluster| apply(&mut cluster.notifications, change, now));
         Response::Done
     }
 }
@@ -60,17 +58,9 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
                     open.insert(notice.key.clone(), notice.clone());
                 }
             }
-            for notice in ended
-                .iter()
-                .filter_map(|key| open.remove(key))
-                .filter(|it| it.status == NoticeStatus::Firing)
-            {
-                let end = Notice {
-                    status: NoticeStatus::Resolved,
-                    remedy: String::new(),
-                    at: now,
-                    ..notice
-                };
+            let ended = ended.iter().filter_map(|key| open.remove(key));
+            for mut end in ended.filter(|it| it.status == NoticeStatus::Firing) {
+                (end.status, end.remedy, end.at) = (NoticeStatus::Resolved, String::new(), now);
                 channels.values_mut().for_each(|channel| enqueue(channel, &end));
             }
         }

@@ -7,16 +7,13 @@ use model::spec::ServiceSpec;
 use model::{Desired, ServiceId, TaskState};
 
 use super::transaction::Transaction;
-use crate::command::{CommandError, ObjectKind, OneOffChange, Response};
+use crate::command::{CommandError, CommandResult, ObjectKind, OneOffChange, Response};
 
 /// What a name of 63 characters has left beside `-run-` and eight of an id.
 const MAX_PREFIX: usize = 50;
 
 impl Transaction<'_> {
-    pub(super) fn change_one_off(
-        &mut self,
-        change: &OneOffChange,
-    ) -> Result<Response, CommandError> {
+    pub(super) fn change_one_off(&mut self, change: &OneOffChange) -> CommandResult {
         match change {
             OneOffChange::Create { origin, spec, registry_auth } => {
                 self.create_one_off(origin, spec, registry_auth.clone())
@@ -31,7 +28,7 @@ impl Transaction<'_> {
         origin: &OneOffOrigin,
         spec: &ServiceSpec,
         registry_auth: Option<String>,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let prefix: String = origin.service.chars().take(MAX_PREFIX).collect();
         let name = format!("{prefix}-run-{}", &self.make_id().to_string()[..8]);
         let spec = ServiceSpec { name, ..spec.clone() };
@@ -50,16 +47,15 @@ impl Transaction<'_> {
     }
 
     /// Nothing else orders the task of a one-off command to run, and this does so only once.
-    fn renew_one_off(&mut self, id: ServiceId, starts: bool) -> Result<Response, CommandError> {
-        let missing = || CommandError::NotFound { kind: ObjectKind::Service, name: id.to_string() };
-        let job = self.state.service(id).filter(|job| job.removed.is_none());
-        let mut job = Service::clone(job.ok_or_else(missing)?);
+    fn renew_one_off(&mut self, id: ServiceId, starts: bool) -> CommandResult {
+        let missing = || CommandError::not_found(ObjectKind::Service, id);
+        let mut job = Service::clone(self.state.existing_service(id)?);
         let one_off = job.one_off.as_mut().ok_or_else(missing)?;
         if starts && !one_off.is_started {
             let ready = self.state.tasks_of(id).find(|task| task.status.state == TaskState::Ready);
             let Some(task) = ready.map(|task| task.id) else {
-                let message = "the command's container is not ready to start".to_owned();
-                return Err(CommandError::Precondition { message });
+                let message = "the command's container is not ready to start";
+                return Err(CommandError::precondition(message));
             };
             self.set_desired(task, Desired::Running)?;
             one_off.is_started = true;

@@ -47,11 +47,9 @@ impl Transaction<'_> {
     }
 
     pub(super) fn set_outcome(&mut self, stack: &str, number: u64, outcome: DeployOutcome) {
-        let Some(mut history) = self.state.stack(stack).cloned() else { return };
-        let revisions = &mut Arc::make_mut(&mut history).revisions;
-        if let Some(revision) = revisions.iter_mut().find(|it| it.number == number) {
+        let Some(history) = self.state.stacks.get_mut(stack).map(Arc::make_mut) else { return };
+        if let Some(revision) = history.revisions.iter_mut().find(|it| it.number == number) {
             Arc::make_mut(revision).outcome = Some(outcome);
         }
-        self.state.stacks.insert(stack.to_owned(), history);
     }
 }

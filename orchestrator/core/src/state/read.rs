@@ -1,18 +1,19 @@
 //! Queries on the state: objects by id, name or id prefix, and their relations.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use model::object::{
-    Cluster, Network, Node, Revision, Service, Slot, StackHistory, Task, Template,
+    Cluster, Network, Node, NodeState, Revision, Service, Slot, StackHistory, Task, Template,
 };
 use model::spec::Protocol;
 use model::wire::session::TaskReport;
-use model::{Id, NetworkId, NodeId, ServiceId, TaskId, TaskState, Timestamp};
+use model::{Desired, Id, NetworkId, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
 use super::index::{self, NodeUse, NodesByLoad, Tally};
 use super::pool::AddressPool;
 use super::{Map, State, TaskCounts};
-use crate::command::ObjectRef;
+use crate::command::{CommandError, ObjectKind, ObjectRef};
 
 /// The result of resolving a user-supplied name or id.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -65,6 +66,10 @@ impl State {
         self.index.managers.iter().filter_map(|id| self.nodes.get(id))
     }
 
+    pub(crate) fn ready_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes().filter(|node| node.status.state == NodeState::Ready)
+    }
+
     /// The position of the last entry applied.
     #[must_use]
     pub fn revision(&self) -> Revision {
@@ -94,6 +99,11 @@ fn beginning_with(text: &str) -> Option<(Id, Id)> {
     Some((first, last))
 }
 
+/// The keys of an index that pair `first` with any id.
+pub(super) fn with_any_id<K: Clone, I: From<Id>>(first: K) -> RangeInclusive<(K, I)> {
+    (first.clone(), Id(0).into())..=(first, Id(u128::MAX).into())
+}
+
 /// By full id, else by name, else by the beginning of the id.
 pub(super) fn find<'a, I, T>(
     map: &'a Map<I, Arc<T>>,
@@ -108,9 +118,8 @@ where
     if let Some(object) = exact.filter(|o| shown(o)) {
         return Lookup::One(object);
     }
-    match named() {
-        found @ (Lookup::One(_) | Lookup::Several) => return found,
-        Lookup::None => {}
+    if let found @ (Lookup::One(_) | Lookup::Several) = named() {
+        return found;
     }
     let Some((first, last)) = beginning_with(text) else { return Lookup::None };
     let range = map.range(I::from(first)..=I::from(last));
@@ -145,6 +154,27 @@ impl State {
     pub fn find_network(&self, text: &str) -> Lookup<'_, Network> {
         let named = || Lookup::of(self.network_named(text).into_iter());
         find(&self.networks, text, named, |n| n.removed.is_none())
+    }
+
+    /// The services that are not being removed.
+    pub fn live_services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.services().filter(|service| service.removed.is_none())
+    }
+
+    /// The service, unless it is being removed.
+    #[must_use]
+    pub fn live_service(&self, id: ServiceId) -> Option<&Arc<Service>> {
+        self.service(id).filter(|service| service.removed.is_none())
+    }
+
+    /// The same for a service that a command names.
+    pub(crate) fn existing_service(&self, id: ServiceId) -> Result<&Arc<Service>, CommandError> {
+        self.live_service(id).ok_or_else(|| CommandError::not_found(ObjectKind::Service, id))
+    }
+
+    /// The networks that are not being removed.
+    pub fn live_networks(&self) -> impl Iterator<Item = &Arc<Network>> {
+        self.networks().filter(|network| network.removed.is_none())
     }
 
     /// The service of this name that is not being removed.
@@ -183,6 +213,26 @@ impl State {
         self.index.slots.range(first..=last).map(|(_, task)| task)
     }
 
+    /// Those of them that are not told to stop, whether or not they have ended.
+    pub fn wanted_tasks(&self, service: ServiceId) -> impl Iterator<Item = &Task> {
+        self.tasks_of(service).map(Arc::as_ref).filter(|task| task.desired <= Desired::Running)
+    }
+
+    /// The service's task that has failed or was rejected last.
+    pub(crate) fn last_failure(&self, service: ServiceId) -> Option<&Arc<Task>> {
+        let has_failed = |state| matches!(state, TaskState::Failed | TaskState::Rejected);
+        let failed = self.tasks_of(service).filter(|task| has_failed(task.status.state));
+        failed.max_by_key(|task| task.status.since)
+    }
+
+    pub(crate) fn node_of(&self, task: &Task) -> Option<&Arc<Node>> {
+        self.node(task.node?)
+    }
+
+    pub(crate) fn template_of(&self, task: &Task) -> Option<&Arc<Template>> {
+        self.service(task.service)?.templates.get(&task.template)
+    }
+
     /// The tasks of one slot, oldest first.
     pub fn tasks_in(&self, service: ServiceId, slot: Slot) -> impl Iterator<Item = &Arc<Task>> {
         let first = (service, slot, 0, TaskId(Id(0)));
@@ -192,8 +242,7 @@ impl State {
 
     /// The tasks that have this node, also ended ones, by id.
     pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
-        let range = (node, TaskId(Id(0)))..=(node, TaskId(Id(u128::MAX)));
-        self.index.on_node.range(range).map(|(_, task)| task)
+        self.index.on_node.range(with_any_id(node)).map(|(_, task)| task)
     }
 
     /// The tasks whose container's id begins with `id`.
@@ -232,8 +281,7 @@ impl State {
 
     /// A service's wanted tasks without a node.
     pub fn unplaced(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
-        let range = (service, TaskId(Id(0)))..=(service, TaskId(Id(u128::MAX)));
-        self.index.unplaced.range(range).filter_map(|key| self.tasks.get(&key.1))
+        self.index.unplaced.range(with_any_id(service)).filter_map(|key| self.tasks.get(&key.1))
     }
 
     /// The services that have a wanted task without a node.
@@ -280,12 +328,6 @@ impl State {
         self.index.tallies.get(&(service, node)).copied().unwrap_or_default()
     }
 
-    /// The nodes with tasks of a service, and how many.
-    pub fn tallies(&self, service: ServiceId) -> impl Iterator<Item = (NodeId, Tally)> {
-        let range = (service, NodeId(Id(0)))..=(service, NodeId(Id(u128::MAX)));
-        self.index.tallies.range(range).map(|((_, node), tally)| (*node, *tally))
-    }
-
     /// The service that publishes this port on every node.
     #[must_use]
     pub fn port_user(&self, port: (Protocol, u16)) -> Option<ServiceId> {
@@ -300,43 +342,30 @@ impl State {
     /// Whether all secrets and configs of a template exist. Those of a service's earlier templates
     /// can be removed while tasks still have them, as in Docker.
     pub fn has_files_of(&self, template: &Template) -> bool {
-        template.task.container_spec.as_ref().is_none_or(|container| {
-            container.secrets.iter().all(|s| s.secret().and_then(|id| self.secret(id)).is_some())
-                && container
-                    .configs
-                    .iter()
-                    .all(|c| c.config().and_then(|id| self.config(id)).is_some())
-        })
+        let Some(container) = &template.task.container_spec else { return true };
+        let mut secrets = container.secrets.iter().map(|it| self.secret(it.secret()?));
+        let mut configs = container.configs.iter().map(|it| self.config(it.config()?));
+        secrets.all(|it| it.is_some()) && configs.all(|it| it.is_some())
     }
 
     /// The services whose spec names this network, secret or config.
     pub fn users_of(&self, object: ObjectRef) -> impl Iterator<Item = ServiceId> {
-        let range = (object, ServiceId(Id(0)))..=(object, ServiceId(Id(u128::MAX)));
-        self.index.users.range(range).map(|(_, service)| *service)
+        self.index.users.range(with_any_id(object)).map(|(_, service)| *service)
     }
 
     /// The services that depend on the service of this name.
     pub fn dependents(&self, name: &str) -> impl Iterator<Item = ServiceId> {
-        let range =
-            (name.to_owned(), ServiceId(Id(0)))..=(name.to_owned(), ServiceId(Id(u128::MAX)));
-        let found: Vec<ServiceId> =
-            self.index.dependents.range(range).map(|(_, service)| *service).collect();
-        found.into_iter()
+        self.index.dependents.range(with_any_id(name.to_owned())).map(|(_, service)| *service)
     }
 
     /// The services of this name that are being removed.
     pub fn removed_services(&self, name: &str) -> impl Iterator<Item = ServiceId> {
-        let range =
-            (name.to_owned(), ServiceId(Id(0)))..=(name.to_owned(), ServiceId(Id(u128::MAX)));
-        let found: Vec<ServiceId> =
-            self.index.removed_services.range(range).map(|(_, service)| *service).collect();
-        found.into_iter()
+        self.index.removed_services.range(with_any_id(name.to_owned())).map(|(_, service)| *service)
     }
 
     /// The nodes where a task holds an address of the network.
     pub fn network_nodes(&self, network: NetworkId) -> impl Iterator<Item = NodeId> {
-        let range = (network, NodeId(Id(0)))..=(network, NodeId(Id(u128::MAX)));
-        self.index.network_users.range(range).map(|((_, node), _)| *node)
+        self.index.network_users.range(with_any_id(network)).map(|((_, node), _)| *node)
     }
 
     /// Whether a task of the node holds an address of the network: its gateway there is in use.
@@ -347,8 +376,8 @@ impl State {
     /// The nodes that have a gateway address of the network and no task there any more.
     pub(super) fn idle_gateways(&self, network: NetworkId) -> Vec<NodeId> {
         let Some(known) = self.network(network) else { return Vec::new() };
-        let used = |node: &NodeId| self.index.network_users.contains_key(&(network, *node));
-        known.gateways.keys().filter(|node| !used(node)).copied().collect()
+        let nodes = known.gateways.keys().copied();
+        nodes.filter(|node| !self.has_address_on(network, *node)).collect()
     }
 
     /// The number of allocatable addresses, including those of idle gateways.

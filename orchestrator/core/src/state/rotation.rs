@@ -14,7 +14,7 @@ use model::spec::Role;
 
 use super::State;
 use super::transaction::Transaction;
-use crate::command::{CommandError, Response, RootChange};
+use crate::command::{CommandError, CommandResult, Response, RootChange};
 
 /// The node reports the required trust.
 fn is_of(reported: Option<&NodeTrust>, wanted: &NodeTrust) -> bool {
@@ -26,12 +26,8 @@ fn is_of(reported: Option<&NodeTrust>, wanted: &NodeTrust) -> bool {
 /// The node is of the new authority: its agent is and, on a manager, the orchestrator's process
 /// is, too, which takes a new certificate into use a moment later.
 fn has_followed(node: &Node, wanted: &NodeTrust) -> bool {
-    let agent = is_of(node.description.trust.as_ref(), wanted);
-    agent
-        && match node.spec.role {
-            Role::Worker => true,
-            Role::Manager => is_of(node.manager_trust.as_ref(), wanted),
-        }
+    is_of(node.description.trust.as_ref(), wanted)
+        && (node.spec.role == Role::Worker || is_of(node.manager_trust.as_ref(), wanted))
 }
 
 impl State {
@@ -66,9 +62,8 @@ pub(super) fn change_root(cluster: &mut Cluster, change: &RootChange) {
 
 impl Transaction<'_> {
     /// Ends the rotation towards `wanted`.
-    pub(super) fn finish_rotation(&mut self, wanted: &NodeTrust) -> Result<Response, CommandError> {
-        let outdated =
-            || CommandError::Outdated { what: "the rotation of the authority".to_owned() };
+    pub(super) fn finish_rotation(&mut self, wanted: &NodeTrust) -> CommandResult {
+        let outdated = || CommandError::outdated("the rotation of the authority");
         let rotation = self.state.finished_rotation().cloned().ok_or_else(outdated)?;
         let Some(cluster) = self.state.cluster().filter(|_| rotation.wanted == *wanted) else {
             return Err(outdated());
@@ -84,11 +79,7 @@ impl Transaction<'_> {
     }
 
     /// Notes which certificate a manager's process uses.
-    pub(super) fn manager_trust(
-        &mut self,
-        id: model::NodeId,
-        trust: &NodeTrust,
-    ) -> Result<Response, CommandError> {
+    pub(super) fn manager_trust(&mut self, id: model::NodeId, trust: &NodeTrust) -> CommandResult {
         let mut node = self.known_node(id)?;
         if node.spec.role == Role::Manager && node.manager_trust.as_ref() != Some(trust) {
             node.manager_trust = Some(trust.clone());

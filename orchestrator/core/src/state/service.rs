@@ -4,21 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::automation::{AUTOSCALE, AutomationSettings};
-use model::lifecycle::Desired;
 use model::object::{
     AutomationState, AutomationStatus, DeployOutcome, JobStatus, MANUAL_ROLLBACK, RollbackCause,
     Rollout, RolloutKind, RolloutState, RunRecord, Service, ServiceEndpoint, SpecOutcomes,
     SupersededSpec, Template, TemplateVersion, Trial, Version,
 };
-use model::spec::{ModeKind, PortConfig, ServiceSpec};
+use model::spec::{PortConfig, ServiceSpec};
 use model::{FeatureLevel, NetworkId, ServiceId};
 
 use super::cluster::fresh_enough;
 use super::transaction::Transaction;
 use super::{State, released};
 use crate::command::{
-    CommandError, ObjectKind, RegistryAuth, Response, ServiceChange, ServiceStep,
+    CommandError, CommandResult, ObjectKind, RegistryAuth, Response, ServiceChange, ServiceStep,
 };
+use crate::specs::{is_job, replicas};
 use crate::upgrade::Feature;
 
 /// The range of automatically assigned published ports, as in Docker.
@@ -42,7 +42,7 @@ impl Transaction<'_> {
         &mut self,
         spec: &ServiceSpec,
         registry_auth: Option<String>,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let mut spec = self.stored_spec(spec, None)?;
         let id = ServiceId(self.make_id());
         if spec.name.is_empty() {
@@ -50,7 +50,7 @@ impl Transaction<'_> {
             spec.name = format!("service-{}", &id.to_string()[..8]);
         }
         let version = TemplateVersion(self.revision.0);
-        let template = template_of(self.state, &spec);
+        let template = template_for(self.state, &spec);
         let endpoint =
             self.or_undo(|step| step.endpoint(&spec, &template, &ServiceEndpoint::default()))?;
         let job = is_job(&spec).then_some(JobStatus { iteration: 0, last_execution: self.now });
@@ -81,35 +81,31 @@ impl Transaction<'_> {
         version: Version,
         change: &ServiceChange,
         registry_auth: &RegistryAuth,
-    ) -> Result<Response, CommandError> {
-        let missing = || CommandError::NotFound { kind: ObjectKind::Service, name: id.to_string() };
-        let old = self.state.service(id).filter(|s| s.removed.is_none()).cloned();
-        let old = old.ok_or_else(missing)?;
+    ) -> CommandResult {
+        let old = self.state.existing_service(id)?.clone();
         fresh_enough(ObjectKind::Service, version, old.meta.version)?;
         let mut service = (*old).clone();
         if let RegistryAuth::Set(auth) = registry_auth {
             service.registry_auth = Some(auth.clone());
         }
         let mut outcome = DeployOutcome::Pending;
-        let (spec, change) = match change {
+        let (spec, change): (&ServiceSpec, _) = match change {
             ServiceChange::Judged { spec, status, replaced, rollback } => {
                 outcome = *replaced;
                 let status = status.as_deref().cloned();
                 match rollback {
-                    Some(cause) => (&**spec, SpecChange::Rollback(*cause, MANUAL_ROLLBACK, status)),
-                    None => (&**spec, SpecChange::Update(status)),
+                    Some(cause) => (spec, SpecChange::Rollback(*cause, MANUAL_ROLLBACK, status)),
+                    None => (spec, SpecChange::Update(status)),
                 }
             }
-            ServiceChange::Spec(spec) => {
-                (&**spec, SpecChange::Update(old.automation.status.clone()))
-            }
+            ServiceChange::Spec(spec) => (spec, SpecChange::Update(old.automation.status.clone())),
             ServiceChange::SpecAndStatus { spec, status } => {
-                (&**spec, SpecChange::Update(status.as_deref().cloned()))
+                (spec, SpecChange::Update(status.as_deref().cloned()))
             }
             ServiceChange::Rollback => {
                 let Some(previous) = old.previous_spec.as_deref() else {
                     let message = format!("service {id} does not have a previous spec");
-                    return Err(CommandError::Invalid { problems: vec![message] });
+                    return Err(CommandError::invalid(message));
                 };
                 let status = old.automation.previous.clone();
                 (previous, SpecChange::Rollback(RollbackCause::Requested, MANUAL_ROLLBACK, status))
@@ -121,20 +117,12 @@ impl Transaction<'_> {
         Ok(Response::Updated { warnings: Vec::new() })
     }
 
-    pub(super) fn step_service(&mut self, step: &ServiceStep) -> Result<Response, CommandError> {
-        let service = self.state.service(step.service).filter(|s| s.removed.is_none());
-        let service = service.ok_or_else(|| CommandError::NotFound {
-            kind: ObjectKind::Service,
-            name: step.service.to_string(),
-        })?;
+    pub(super) fn step_service(&mut self, step: &ServiceStep) -> CommandResult {
+        let service = self.state.existing_service(step.service)?;
         fresh_enough(ObjectKind::Service, step.version, service.meta.version)?;
         let (spec, status) = step.outcome(service);
-        self.change_spec(
-            (**service).clone(),
-            spec,
-            SpecChange::Step(status),
-            DeployOutcome::Pending,
-        )?;
+        let change = SpecChange::Step(status);
+        self.change_spec(Service::clone(service), spec, change, DeployOutcome::Pending)?;
         Ok(Response::Done)
     }
 
@@ -144,9 +132,9 @@ impl Transaction<'_> {
         id: ServiceId,
         version: Version,
         runs: Option<Box<RunRecord>>,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let service = self.state.service(id).filter(|s| s.meta.version == version);
-        let outdated = || CommandError::Outdated { what: format!("service {id}") };
+        let outdated = || CommandError::outdated(format!("service {id}"));
         let mut service = Service::clone(service.ok_or_else(outdated)?);
         service.automation.runs = runs;
         self.put_service(service);
@@ -170,7 +158,7 @@ impl Transaction<'_> {
         outcome: DeployOutcome,
     ) -> Result<(), CommandError> {
         let was_on_trial = Trial::of(&service).is_some();
-        let template = template_of(self.state, &spec);
+        let template = template_for(self.state, &spec);
         let old_endpoint = service.endpoint.clone();
         service.endpoint = self.or_undo(|step| step.endpoint(&spec, &template, &old_endpoint))?;
         for (network, address) in &old_endpoint.vips {
@@ -241,10 +229,7 @@ impl Transaction<'_> {
             job.last_execution = self.now;
         }
         let outdated = service.templates.len() > 1
-            && self
-                .state
-                .tasks_of(service.id)
-                .any(|task| task.desired <= Desired::Running && task.template != service.template);
+            && self.state.wanted_tasks(service.id).any(|task| task.template != service.template);
         service.rollout = (outdated && service.job.is_none()).then(|| Rollout {
             kind: if rollback.is_some() { RolloutKind::Rollback } else { RolloutKind::Update },
             state: RolloutState::Running,
@@ -310,7 +295,7 @@ impl Transaction<'_> {
 
     fn exhausted(&self, network: NetworkId) -> CommandError {
         let name = self.state.network(network).map_or("", |n| &n.spec.name);
-        CommandError::Precondition { message: format!("network {name} has no free address") }
+        CommandError::precondition(format!("network {name} has no free address"))
     }
 
     /// Assigns an unspecified published port: the previous one, else the next free one.
@@ -321,12 +306,7 @@ impl Transaction<'_> {
         old: &ServiceEndpoint,
     ) -> Result<u16, CommandError> {
         let protocol = port.protocol.effective();
-        let free = |step: &Self, number: u16| {
-            !step.state.index.ports.contains_key(&(protocol, number))
-                && !taken
-                    .iter()
-                    .any(|p| p.published_port == number && p.protocol.effective() == protocol)
-        };
+        let taken_keys = || taken.iter().map(|it| (it.protocol.effective(), it.published_port));
         let had = old.ports.iter().find(|p| {
             p.target_port == port.target_port
                 && p.protocol.effective() == protocol
@@ -341,17 +321,16 @@ impl Transaction<'_> {
         for _ in 0..span {
             let number = AUTO_PORTS.start() + self.state.cursors.port % span;
             self.state.cursors.port = (self.state.cursors.port + 1) % span;
-            if free(self, number) {
+            let key = (protocol, number);
+            if self.state.port_user(key).is_none() && taken_keys().all(|it| it != key) {
                 return Ok(number);
             }
         }
-        Err(CommandError::Precondition { message: "no published port is free".to_owned() })
+        Err(CommandError::precondition("no published port is free"))
     }
 
-    pub(super) fn remove_service(&mut self, id: ServiceId) -> Result<Response, CommandError> {
-        let missing = || CommandError::NotFound { kind: ObjectKind::Service, name: id.to_string() };
-        let service = self.state.service(id).filter(|s| s.removed.is_none()).ok_or_else(missing)?;
-        let mut service = (**service).clone();
+    pub(super) fn remove_service(&mut self, id: ServiceId) -> CommandResult {
+        let mut service = Service::clone(self.state.existing_service(id)?);
         self.remember_all_volumes(&service);
         service.removed = Some(self.now);
         self.written(&mut service.meta);
@@ -361,11 +340,8 @@ impl Transaction<'_> {
     }
 
     fn wanting(&self, id: ServiceId, template: TemplateVersion) -> Result<Service, CommandError> {
-        self.state
-            .service(id)
-            .filter(|s| s.removed.is_none() && s.template == template)
-            .map(|s| (**s).clone())
-            .ok_or_else(|| CommandError::Outdated { what: format!("service {id}") })
+        let service = self.state.live_service(id).filter(|it| it.template == template);
+        Ok(Service::clone(service.ok_or_else(|| CommandError::outdated(format!("service {id}")))?))
     }
 
     pub(super) fn step_rollout(
@@ -373,11 +349,11 @@ impl Transaction<'_> {
         id: ServiceId,
         template: TemplateVersion,
         rollout: &Rollout,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let mut service = self.wanting(id, template)?;
         let same = service.rollout.as_ref().is_some_and(|r| r.started_at == rollout.started_at);
         if !same {
-            return Err(CommandError::Outdated { what: format!("the change of service {id}") });
+            return Err(CommandError::outdated(format!("the change of service {id}")));
         }
         service.rollout = Some(rollout.clone());
         released::status::derive_cause(&mut service, self.level);
@@ -390,12 +366,10 @@ impl Transaction<'_> {
         id: ServiceId,
         template: TemplateVersion,
         message: &str,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let service = self.wanting(id, template)?;
         let Some(previous) = service.previous_spec.clone() else {
-            return Err(CommandError::Outdated {
-                what: format!("service {id} has no previous spec"),
-            });
+            return Err(CommandError::outdated(format!("service {id} has no previous spec")));
         };
         let spec = self.stored_spec(&previous, Some(&service))?;
         let status = service.automation.previous.clone();
@@ -415,7 +389,7 @@ impl State {
         if spec.endpoint_spec.as_ref().is_some_and(|endpoint| endpoint.is_dnsrr()) {
             return Vec::new();
         }
-        let mut networks = overlay_networks(&template_of(self, spec));
+        let mut networks = overlay_networks(&template_for(self, spec));
         networks.retain(|network| !has.vips.contains_key(network));
         networks
     }
@@ -459,27 +433,14 @@ fn is_automatic(old: &Service, spec: &ServiceSpec, status: Option<&AutomationSta
 
 /// Remembers what clients have read at the version that a step is about to replace.
 fn supersede(service: &mut Service) {
-    let replicas = match service.spec.mode.kind() {
-        ModeKind::Replicated { replicas } => Some(replicas),
-        ModeKind::Global | ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob => None,
-    };
+    let replicas = replicas(&service.spec);
     let force_update = service.spec.task_template.force_update;
     let known = &mut service.automation.superseded;
-    if known
-        .last()
-        .is_none_or(|last| (last.replicas, last.force_update) != (replicas, force_update))
-    {
+    if known.last().map(|it| (it.replicas, it.force_update)) != Some((replicas, force_update)) {
         known.push(SupersededSpec { since: service.meta.version, replicas, force_update });
     }
     if known.len() > MAX_SUPERSEDED {
         known.remove(0);
-    }
-}
-
-pub(super) fn is_job(spec: &ServiceSpec) -> bool {
-    match spec.mode.kind() {
-        ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob => true,
-        ModeKind::Replicated { .. } | ModeKind::Global => false,
     }
 }
 
@@ -496,7 +457,7 @@ pub(crate) fn overlay_networks(template: &Template) -> Vec<NetworkId> {
     networks
 }
 
-fn template_of(state: &State, spec: &ServiceSpec) -> Template {
+pub(crate) fn template_for(state: &State, spec: &ServiceSpec) -> Template {
     Template::of(spec, state.ingress_network().map(|network| network.id))
 }
 

@@ -16,7 +16,7 @@ use model::object::{
 
 use super::State;
 use super::transaction::Transaction;
-use crate::command::{CommandError, Response};
+use crate::command::{CommandError, CommandResult, Response};
 use crate::upgrade::Feature;
 
 /// Revisions kept of one stack. As many as one wants to read through; k8s keeps 10.
@@ -81,7 +81,7 @@ impl Transaction<'_> {
         number: u64,
         (restored, rollback_to): (Option<Origin>, Option<u64>),
         request: &StackRequest,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let first = self.state.stack(name).is_none();
         let (next, has_outcomes) =
             (self.state.next_stack_revision(name), self.has(Feature::Outcomes));
@@ -96,7 +96,7 @@ impl Transaction<'_> {
         }
         let follows = number == next || (has_outcomes && restored.is_some() && number > next);
         if !first && !follows {
-            return Err(CommandError::Outdated { what: format!("the revisions of stack {name}") });
+            return Err(CommandError::outdated(format!("the revisions of stack {name}")));
         }
         if let Some(pending) =
             self.state.stack(name).and_then(|it| it.pending()).map(|it| it.number)
@@ -162,22 +162,16 @@ impl Transaction<'_> {
         Response::Done
     }
 
-    pub(super) fn forget_stack(&mut self, name: &str) -> Result<Response, CommandError> {
+    pub(super) fn forget_stack(&mut self, name: &str) -> CommandResult {
         self.state.stacks.remove(name);
         Ok(Response::Done)
     }
 
     /// Prunes the oldest removed stacks beyond the limit.
     fn drop_old_histories(&mut self) {
-        let services = self.state.services().filter(|s| s.removed.is_none());
-        let there: BTreeSet<&str> = services.filter_map(|s| s.spec.stack()).collect();
-        let mut gone: Vec<_> = self
-            .state
-            .stacks
-            .values()
-            .filter(|s| !there.contains(s.name.as_str()))
-            .map(|s| (s.newest().map(|r| r.at), s.name.clone()))
-            .collect();
+        let there = BTreeSet::from_iter(self.state.live_services().filter_map(|s| s.spec.stack()));
+        let gone = self.state.stacks().filter(|it| !there.contains(it.name.as_str()));
+        let mut gone = Vec::from_iter(gone.map(|it| (it.newest().map(|r| r.at), it.name.clone())));
         gone.sort();
         let surplus = gone.len().saturating_sub(MAX_REMOVED_STACKS);
         for (_, name) in &gone[..surplus] {

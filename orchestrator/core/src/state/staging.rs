@@ -23,8 +23,7 @@ impl State {
     }
 
     pub(crate) fn claim_of(&self, task: &Task) -> Claim {
-        let template = self.service(task.service).and_then(|it| it.templates.get(&task.template));
-        template.map(|template| Claim::of(template)).unwrap_or_default()
+        self.template_of(task).map(|template| Claim::of(template)).unwrap_or_default()
     }
 
     /// The node's usage, and the service's live tasks there, that count against placing the task.

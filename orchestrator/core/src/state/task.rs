@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::lifecycle::{Desired, Owner};
-use model::object::{Attachment, Drain, NodeState, Slot, Task, TaskStatus, Template};
+use model::object::{Attachment, Drain, Slot, Task, TaskStatus, Template};
 use model::reason::Reason;
 use model::wire::session::TaskReport;
 use model::{NodeId, TaskId, TaskState, legacy_status};
@@ -11,17 +11,21 @@ use model::{NodeId, TaskId, TaskState, legacy_status};
 use super::node_filter::TaskRequirements;
 use super::service::overlay_networks;
 use super::transaction::Transaction;
-use crate::command::{CommandError, CreateTask, Response};
+use crate::command::{CommandError, CommandResult, CreateTask, Response};
 use crate::upgrade::Feature;
 
 fn outdated<T>(what: String) -> Result<T, CommandError> {
     Err(CommandError::Outdated { what })
 }
 
+/// The task is not told to stop, and has not ended.
+pub(crate) fn is_live(task: &Task) -> bool {
+    task.desired <= Desired::Running && !task.status.state.is_terminal()
+}
+
 impl Transaction<'_> {
-    pub(super) fn create_task(&mut self, new: &CreateTask) -> Result<Response, CommandError> {
-        let service = self.state.service(new.service).cloned();
-        let Some(service) = service.filter(|s| s.removed.is_none()) else {
+    pub(super) fn create_task(&mut self, new: &CreateTask) -> CommandResult {
+        let Some(service) = self.state.live_service(new.service).cloned() else {
             return outdated(format!("service {}", new.service));
         };
         let Some(template) = service.templates.get(&new.template).cloned() else {
@@ -30,9 +34,8 @@ impl Transaction<'_> {
         if service.iteration() != new.job_iteration {
             return outdated(format!("the run of job {}", new.service));
         }
-        let wanted = |t: &Arc<Task>| t.desired <= Desired::Running && !t.status.state.is_terminal();
-        let others = self.state.tasks_in(new.service, new.slot).filter(|t| wanted(t));
-        if others.map(|t| t.id).any(|id| Some(id) != new.beside) {
+        let is_in_the_way = |it: &Arc<Task>| is_live(it) && Some(it.id) != new.beside;
+        if self.state.tasks_in(new.service, new.slot).any(is_in_the_way) {
             return outdated(format!("slot {:?} of service {}", new.slot, new.service));
         }
         let id = TaskId(self.make_id());
@@ -67,16 +70,13 @@ impl Transaction<'_> {
         Ok(Response::Created { id: id.0, warnings: Vec::new() })
     }
 
-    pub(super) fn assign(&mut self, id: TaskId, node: NodeId) -> Result<Response, CommandError> {
-        let task = self.state.task(id).filter(|t| {
-            t.node.is_none() && t.desired <= Desired::Running && !t.status.state.is_terminal()
-        });
-        let Some(task) = task.cloned() else { return outdated(format!("task {id}")) };
-        let service = self.state.service(task.service);
-        let Some(template) = service.and_then(|s| s.templates.get(&task.template)).cloned() else {
+    pub(super) fn assign(&mut self, id: TaskId, node: NodeId) -> CommandResult {
+        let task = self.state.task(id).filter(|it| it.node.is_none() && is_live(it));
+        let Some(task) = task else { return outdated(format!("task {id}")) };
+        let Some(template) = self.state.template_of(task).cloned() else {
             return outdated(format!("service {}", task.service));
         };
-        let mut task = (*task).clone();
+        let mut task = Task::clone(task);
         self.give_node(&mut task, node, &template)?;
         self.put_task(task);
         Ok(Response::Done)
@@ -111,10 +111,8 @@ impl Transaction<'_> {
             return outdated(format!("node {id}: {objection}"));
         }
         for network in overlay_networks(template) {
-            let given = self
-                .ensure_gateway(network, id)
-                .and_then(|()| self.take_address(network, Some(id)));
-            let Some(address) = given else {
+            let gateway = self.ensure_gateway(network, id);
+            let Some(address) = gateway.and_then(|()| self.take_address(network, Some(id))) else {
                 return outdated(format!("network {network} has no free address"));
             };
             task.attachments.push(Attachment { network, address });
@@ -131,18 +129,12 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    pub(super) fn set_desired(
-        &mut self,
-        id: TaskId,
-        desired: Desired,
-    ) -> Result<Response, CommandError> {
-        let Some(task) = self.state.task(id).cloned() else {
-            return outdated(format!("task {id}"));
-        };
+    pub(super) fn set_desired(&mut self, id: TaskId, desired: Desired) -> CommandResult {
+        let Some(task) = self.state.task(id) else { return outdated(format!("task {id}")) };
         if desired <= task.desired {
             return Ok(Response::Done);
         }
-        let mut task = (*task).clone();
+        let mut task = Task::clone(task);
         task.desired = desired;
         match desired {
             Desired::Ready | Desired::Running => {
@@ -167,8 +159,7 @@ impl Transaction<'_> {
             task.status.state = TaskState::Shutdown;
             task.status.since = self.now;
         }
-        let nobody_has_it = task.node.is_none_or(|node| self.state.node(node).is_none());
-        let forget = desired == Desired::Remove && nobody_has_it;
+        let forget = desired == Desired::Remove && self.state.node_of(&task).is_none();
         self.put_task(task);
         if forget {
             self.drop_task(id);
@@ -176,11 +167,7 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    pub(super) fn set_waiting(
-        &mut self,
-        id: TaskId,
-        waiting: Option<&Reason>,
-    ) -> Result<Response, CommandError> {
+    pub(super) fn set_waiting(&mut self, id: TaskId, waiting: Option<&Reason>) -> CommandResult {
         let Some(task) = self.state.task(id) else { return outdated(format!("task {id}")) };
         if task.waiting.as_ref() != waiting {
             let mut task = (**task).clone();
@@ -190,24 +177,20 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    pub(super) fn orphan(&mut self, id: TaskId) -> Result<Response, CommandError> {
-        let Some(task) = self.state.task(id).cloned() else {
-            return outdated(format!("task {id}"));
-        };
-        let down = task.node.and_then(|node| self.state.node(node)).is_none_or(|node| {
-            matches!(node.status.state, NodeState::Down | NodeState::Disconnected)
-        });
+    pub(super) fn orphan(&mut self, id: TaskId) -> CommandResult {
+        let Some(task) = self.state.task(id) else { return outdated(format!("task {id}")) };
+        let down = self.state.is_out_of_reach(task);
         if !down || !task.status.state.may_become(TaskState::Orphaned, Owner::Planner) {
             return outdated(format!("task {id} is not lost"));
         }
-        let mut task = (*task).clone();
+        let mut task = Task::clone(task);
         task.status.orphan(self.now, "its node is lost");
         self.put_task(task);
         Ok(Response::Done)
     }
 
     /// Marks those that run; others have moved, or will be placed again anyway.
-    pub(super) fn move_tasks(&mut self, tasks: &[TaskId]) -> Result<Response, CommandError> {
+    pub(super) fn move_tasks(&mut self, tasks: &[TaskId]) -> CommandResult {
         for id in tasks {
             let Some(task) = self.state.task(*id) else { continue };
             let runs = task.status.state == TaskState::Running && task.desired == Desired::Running;
@@ -220,23 +203,16 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    pub(super) fn delete_task(&mut self, id: TaskId) -> Result<Response, CommandError> {
+    pub(super) fn delete_task(&mut self, id: TaskId) -> CommandResult {
         let Some(task) = self.state.task(id) else { return Ok(Response::Done) };
-        let reachable = task.node.and_then(|node| self.state.node(node)).is_some_and(|node| {
-            !matches!(node.status.state, NodeState::Down | NodeState::Disconnected)
-        });
-        if reachable || !task.status.state.is_terminal() {
+        if !self.state.is_out_of_reach(task) || !task.status.state.is_terminal() {
             return outdated(format!("task {id} may still hold a container"));
         }
         self.drop_task(id);
         Ok(Response::Done)
     }
 
-    pub(super) fn report(
-        &mut self,
-        node: NodeId,
-        statuses: &[TaskReport],
-    ) -> Result<Response, CommandError> {
+    pub(super) fn report(&mut self, node: NodeId, statuses: &[TaskReport]) -> CommandResult {
         for status in statuses {
             let task = self.state.task(status.task).filter(|t| t.node == Some(node)).cloned();
             if let Some(task) = task {

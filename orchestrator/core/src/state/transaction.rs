@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::object::{
-    AutomationStatus, Cluster, Meta, Network, Node, Revision, Service, Task, Template, Version,
+    AutomationStatus, Cluster, Meta, Network, Node, Revision, Service, Task, Version,
 };
-use model::spec::{ModeKind, ServiceSpec};
+use model::spec::ServiceSpec;
 use model::{FeatureLevel, Id, NetworkId, ServiceId, TaskId, Timestamp};
 
 use super::State;
 use super::index::holds_addresses;
 use crate::command::{ChangeKind, ObjectChange, ObjectRef, TaskChange};
+use crate::specs::replicas;
 
 /// One entry being applied.
 pub(super) struct Transaction<'a> {
@@ -35,14 +36,14 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn note(
-        &mut self,
-        object: ObjectRef,
-        kind: ChangeKind,
-        name: &str,
-        task: Option<TaskChange>,
-    ) {
-        self.add(ObjectChange { object, kind, name: name.to_owned(), task, is_scaling: false });
+    pub(super) fn note(&mut self, object: ObjectRef, kind: ChangeKind, name: &str) {
+        let name = name.to_owned();
+        self.add(ObjectChange { object, kind, name, task: None, is_scaling: false });
+    }
+
+    fn note_task(&mut self, id: TaskId, kind: ChangeKind, change: TaskChange) {
+        let (object, task) = (ObjectRef::Task(id), Some(change));
+        self.add(ObjectChange { object, kind, name: String::new(), task, is_scaling: false });
     }
 
     fn note_service(&mut self, old: Option<&Service>, new: &Service) {
@@ -111,14 +112,21 @@ impl Transaction<'_> {
 
     pub(super) fn put_cluster(&mut self, cluster: Cluster) {
         let kind = kind(self.state.cluster.is_some());
-        self.changes.note(ObjectRef::Cluster, kind, "", None);
+        self.changes.note(ObjectRef::Cluster, kind, "");
         self.state.cluster = Some(Arc::new(cluster));
+    }
+
+    /// Does nothing before the cluster has been started.
+    pub(super) fn edit_cluster(&mut self, edit: impl FnOnce(&mut Cluster)) {
+        let Some(mut cluster) = self.state.cluster.as_deref().cloned() else { return };
+        edit(&mut cluster);
+        self.put_cluster(cluster);
     }
 
     pub(super) fn put_node(&mut self, node: Node) {
         let known = self.state.nodes.contains_key(&node.id);
         let name = &node.description.hostname;
-        self.changes.note(ObjectRef::Node(node.id), kind(known), name, None);
+        self.changes.note(ObjectRef::Node(node.id), kind(known), name);
         self.state.index.node(&node, true);
         self.state.nodes.insert(node.id, Arc::new(node));
     }
@@ -129,13 +137,13 @@ impl Transaction<'_> {
             let (before, after) = (Some(task.clone()), Some(task.clone()));
             let mut change = TaskChange { before, after, ..place(task) };
             change.networks.clear();
-            self.changes.note(ObjectRef::Task(task.id), ChangeKind::Updated, "", Some(change));
+            self.changes.note_task(task.id, ChangeKind::Updated, change);
         }
     }
 
     pub(super) fn drop_node(&mut self, node: &Node) {
         let name = &node.description.hostname;
-        self.changes.note(ObjectRef::Node(node.id), ChangeKind::Removed, name, None);
+        self.changes.note(ObjectRef::Node(node.id), ChangeKind::Removed, name);
         self.state.index.node(node, false);
         self.state.nodes.remove(&node.id);
     }
@@ -161,7 +169,7 @@ impl Transaction<'_> {
             self.give_back(*network, *address);
         }
         let name = &service.spec.name;
-        self.changes.note(ObjectRef::Service(service.id), ChangeKind::Removed, name, None);
+        self.changes.note(ObjectRef::Service(service.id), ChangeKind::Removed, name);
         self.state.index.service(service, false);
         self.state.services.remove(&service.id);
         self.state.drop_one_off_claims(service);
@@ -195,7 +203,7 @@ impl Transaction<'_> {
             }
         }
         let task = Arc::new(task);
-        let template = self.template_of(&task);
+        let template = self.state.template_of(&task).cloned();
         if let Some(duration) = template.as_ref().and_then(|it| model::lease::of(&it.task)) {
             self.acquire_lease(&task, duration);
         }
@@ -204,20 +212,18 @@ impl Transaction<'_> {
             None => self.state.index.task(&task, template.as_deref(), true),
         }
         (place.before, place.after) = (old.clone(), Some(task.clone()));
-        self.changes.note(ObjectRef::Task(task.id), kind(old.is_some()), "", Some(place));
+        self.changes.note_task(task.id, kind(old.is_some()), place);
         self.state.tasks.insert(task.id, task.clone());
         self.state.track_volumes(old.as_deref(), &task, template.as_deref());
-        if let Some(old) = old {
-            for attachment in &old.attachments {
-                self.drop_network_if_unused(attachment.network);
-            }
+        for attachment in old.iter().flat_map(|old| &old.attachments) {
+            self.drop_network_if_unused(attachment.network);
         }
     }
 
     /// Ends the record of a task, and of the template that only it still had.
     pub(super) fn drop_task(&mut self, id: TaskId) {
         let Some(task) = self.state.tasks.get(&id).cloned() else { return };
-        let template = self.template_of(&task);
+        let template = self.state.template_of(&task).cloned();
         self.state.index.task(&task, template.as_deref(), false);
         if holds_addresses(&task) {
             for attachment in &task.attachments {
@@ -225,7 +231,7 @@ impl Transaction<'_> {
             }
         }
         let place = TaskChange { before: Some(task.clone()), ..place(&task) };
-        self.changes.note(ObjectRef::Task(id), ChangeKind::Removed, "", Some(place));
+        self.changes.note_task(id, ChangeKind::Removed, place);
         self.state.tasks.remove(&id);
         for attachment in &task.attachments {
             self.drop_network_if_unused(attachment.network);
@@ -242,10 +248,6 @@ impl Transaction<'_> {
         self.drop_service_if_empty(task.service);
     }
 
-    fn template_of(&self, task: &Task) -> Option<Arc<Template>> {
-        self.state.services.get(&task.service)?.templates.get(&task.template).cloned()
-    }
-
     pub(super) fn put_network(&mut self, network: Network) {
         let old = self.state.networks.get(&network.id).cloned();
         if let Some(old) = &old {
@@ -253,7 +255,7 @@ impl Transaction<'_> {
         }
         self.state.index.network(&network, true);
         let object = ObjectRef::Network(network.id);
-        self.changes.note(object, kind(old.is_some()), &network.spec.name, None);
+        self.changes.note(object, kind(old.is_some()), &network.spec.name);
         self.state.networks.insert(network.id, Arc::new(network));
     }
 
@@ -268,7 +270,7 @@ impl Transaction<'_> {
             return;
         }
         let name = &network.spec.name;
-        self.changes.note(ObjectRef::Network(id), ChangeKind::Removed, name, None);
+        self.changes.note(ObjectRef::Network(id), ChangeKind::Removed, name);
         self.forget_encrypted(id);
         self.state.index.network(&network, false);
         self.state.networks.remove(&id);
@@ -277,7 +279,6 @@ impl Transaction<'_> {
 }
 
 fn is_scaling(old: &Service, new: &Service) -> bool {
-    let is_replicated = |it: &Service| matches!(it.spec.mode.kind(), ModeKind::Replicated { .. });
     let scaled = || Service {
         meta: new.meta,
         spec: Arc::new(ServiceSpec { mode: new.spec.mode.clone(), ..(*old.spec).clone() }),
@@ -292,8 +293,7 @@ fn is_scaling(old: &Service, new: &Service) -> bool {
     };
     old.spec.mode != new.spec.mode
         && trial(old) == trial(new)
-        && is_replicated(old)
-        && is_replicated(new)
+        && replicas(&old.spec).and(replicas(&new.spec)).is_some()
         && scaled() == *new
 }
 

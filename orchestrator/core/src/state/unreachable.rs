@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use model::ServiceId;
 use model::object::{NodeState, Slot, Task};
-use model::{Id, ServiceId, TaskId};
 
 use super::State;
+use super::read::with_any_id;
 
 pub(super) fn is_down(state: NodeState) -> bool {
     matches!(state, NodeState::Down | NodeState::Disconnected)
@@ -17,6 +18,11 @@ impl State {
     pub fn is_unreachable(&self, task: &Task) -> bool {
         !task.status.state.is_terminal()
             && task.node.is_some_and(|node| self.index.down_nodes.contains(&node))
+    }
+
+    /// No agent can be told about the task: it has no node, or that is down.
+    pub(crate) fn is_out_of_reach(&self, task: &Task) -> bool {
+        self.node_of(task).is_none_or(|node| is_down(node.status.state))
     }
 
     /// Nothing waits for such a task: a global service or job has no slot on a node that is down.
@@ -33,8 +39,7 @@ impl State {
 
     /// The service's [unreachable](Self::is_unreachable) tasks.
     pub fn unreachable_tasks(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
-        let range = (service, TaskId(Id(0)))..=(service, TaskId(Id(u128::MAX)));
-        self.index.unreachable.range(range).filter_map(|key| self.tasks.get(&key.1))
+        self.index.unreachable.range(with_any_id(service)).filter_map(|key| self.tasks.get(&key.1))
     }
 
     /// The service of each unreachable task.

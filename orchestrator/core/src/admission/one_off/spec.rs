@@ -61,19 +61,7 @@ pub(super) fn expanded(task: &TaskSpec, service: &Service, slot: Option<u64>) ->
     };
     let mut task = task.clone();
     if let Some(container) = &mut task.container_spec {
-        container.env.iter_mut().for_each(fill);
-        for mount in &mut container.mounts {
-            fill(&mut mount.source);
-            fill(&mut mount.target);
-            if let Some(options) = &mut mount.volume_options {
-                options.labels.values_mut().for_each(fill);
-                options
-                    .driver_config
-                    .iter_mut()
-                    .flat_map(|it| it.options.values_mut())
-                    .for_each(fill);
-            }
-        }
+        placeholders::in_env_and_mounts(container, fill);
     }
     task
 }

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::dry_run::DryRun;
 use super::stack_of;
 use crate::command::ObjectKind;
+use crate::specs::creates_source;
 use crate::upgrade::Feature;
 use crate::{State, upgrade};
 
@@ -105,7 +106,7 @@ impl DryRun {
         if is_settled || used.copy == CopyPolicy::Upload {
             self.problems.push(format!("{subject} cannot be copied to the nodes: {why}"));
         } else {
-            let otherwise = if creates(mount) { ", or an empty directory" } else { "" };
+            let otherwise = if creates_source(mount) { ", or an empty directory" } else { "" };
             self.warnings.push(format!(
                 "{subject} is not copied, so tasks get their node's {}{otherwise}: {why}",
                 mount.source
@@ -119,7 +120,8 @@ impl DryRun {
         let uses = sources.iter().flat_map(|source| &source.mounts);
         let known: BTreeSet<_> = uses.map(|used| (&used.service, &used.target)).collect();
         for service in services {
-            for mount in service.task_template.mounts().filter(|it| it.read_only && creates(it)) {
+            let mounts = service.task_template.mounts();
+            for mount in mounts.filter(|it| it.read_only && creates_source(it)) {
                 if !known.contains(&(&service.name, &mount.target))
                     && has_copy(&self.state, &service.name, &mount.target)
                 {
@@ -140,15 +142,11 @@ fn find_mount<'a>(services: &'a mut [ServiceSpec], used: &BindUse) -> Option<&'a
     mounts.iter_mut().find(|mount| mount.r#type == "bind" && mount.target == used.target)
 }
 
-fn creates(mount: &Mount) -> bool {
-    mount.bind_options.as_ref().is_some_and(|options| options.create_mountpoint)
-}
-
 /// A service does not change because it has filled the directory that was created for it.
 fn keep_creating(state: &State, service: &str, mount: &mut Mount) {
     let Some(old) = state.service_named(service) else { return };
     let is_same = |old: &Mount| (&old.source, &old.target) == (&mount.source, &mount.target);
-    if old.spec.task_template.mounts().any(|old| is_same(old) && creates(old)) {
+    if old.spec.task_template.mounts().any(|old| is_same(old) && creates_source(old)) {
         let options = mount.bind_options.get_or_insert_default();
         (options.create_mountpoint, options.if_new) = (true, true);
     }
@@ -227,8 +225,7 @@ fn reason_for_host_path(
         let contains_source = is_below(&mount.source, &it.source) && is_below(&it.source, project);
         !it.read_only && (contains_source || is_below(&it.source, &mount.source))
     };
-    let mut others =
-        state.services().filter(|it| it.removed.is_none() && it.spec.name != used.service);
+    let mut others = state.live_services().filter(|it| it.spec.name != used.service);
     if let Some(writer) = others.find(|it| it.spec.task_template.mounts().any(writes)) {
         return Some(format!("service {} writes to it", writer.spec.name));
     }
@@ -238,9 +235,8 @@ fn reason_for_host_path(
 
 /// Whether the service has such a mount, unless nodes have only ever rejected it.
 fn runs_with(state: &State, service: &Service, is_same: &dyn Fn(&Mount) -> bool) -> bool {
-    let has_it = |task: &Task| {
-        service.templates.get(&task.template).is_some_and(|it| it.task.mounts().any(is_same))
-    };
+    let has_it =
+        |task: &Task| state.template_of(task).is_some_and(|it| it.task.mounts().any(is_same));
     let tasks = || state.tasks_of(service.id).filter(|task| has_it(task));
     service.spec.task_template.mounts().any(is_same)
         && (tasks().all(|task| task.status.state != TaskState::Rejected)

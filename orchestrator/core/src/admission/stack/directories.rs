@@ -23,6 +23,7 @@ use super::{DeployOptions, services_of};
 use crate::State;
 use crate::command::Command;
 use crate::english::few;
+use crate::specs::creates_source;
 use crate::stack_data::{self, is_absent_on_client, is_all_data, project_of, writes_directory};
 use crate::upgrade::{Feature, remaining_steps};
 use crate::volumes::operations::hostname;
@@ -86,12 +87,8 @@ impl DryRun {
         for (relative, has_content) in displaced(&data, project, &mounts) {
             let Some(known) = data.directories.get_mut(&relative) else { continue };
             let new = project.absolute(&relative);
-            self.keep_or_follow(
-                &before.stack,
-                (&relative, known),
-                (new, has_content),
-                &options.comparisons,
-            );
+            let (stack, comparisons) = (&before.stack, &options.comparisons);
+            self.keep_or_follow(stack, (&relative, known), (new, has_content), comparisons);
         }
         let placed = self.record_new(&mut data, project, &mounts);
         if !options.accepts_data_loss {
@@ -308,7 +305,7 @@ impl DryRun {
         // Each path, and whether all of it is known to be data.
         let mut had: BTreeMap<String, bool> = running
             .filter(|it| writes_directory(it))
-            .map(|it| (project.absolute(&it.source), creates(it)))
+            .map(|it| (project.absolute(&it.source), creates_source(it)))
             .collect();
         for known in before.directories.values() {
             if services.is_empty() || had.contains_key(&known.path) {
@@ -316,10 +313,8 @@ impl DryRun {
             }
         }
         let requested = || {
-            request
-                .services
-                .iter()
-                .flat_map(|spec| std::iter::repeat(spec).zip(spec.task_template.mounts()))
+            let specs = request.services.iter();
+            specs.flat_map(|spec| std::iter::repeat(spec).zip(spec.task_template.mounts()))
         };
         let is_used = |path: &str| {
             let by_record = |it: &RelativeMount<'_>| {
@@ -339,7 +334,7 @@ impl DryRun {
                 }
                 None => is_absent_on_client(mount),
             };
-            let lost = left.iter().filter(|(_, is_data)| **is_data || creates(mount));
+            let lost = left.iter().filter(|(_, is_data)| **is_data || creates_source(mount));
             let lost = Vec::from_iter(lost.map(|(path, _)| path.as_str()));
             if is_new && !lost.is_empty() && !had.contains_key(&project.absolute(&mount.source)) {
                 self.problems.push(format!(
@@ -385,7 +380,7 @@ fn displaced(
         if let Some((by, path)) = place_of(data, relative)
             && path != project.absolute(relative)
         {
-            *found.entry(by.clone()).or_default() |= !mount.read_only && !creates(mount);
+            *found.entry(by.clone()).or_default() |= !mount.read_only && !creates_source(mount);
         }
     }
     found
@@ -433,10 +428,6 @@ fn holders(state: &State, stack: &str, path: &str) -> BTreeSet<NodeId> {
 
 fn or_all(state: &State, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     if nodes.is_empty() { state.nodes().map(|it| it.id).collect() } else { nodes }
-}
-
-fn creates(mount: &Mount) -> bool {
-    mount.bind_options.as_ref().is_some_and(|it| it.create_mountpoint)
 }
 
 fn require_existing(mount: &mut Mount) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{StackAction, StackChange, StackRequest};
-use model::object::{DeployOutcome, Revision, RollbackCause};
+use model::object::{DeployOutcome, RollbackCause};
 use model::spec::{ConfigSpec, Labels, SecretSpec, ServiceSpec};
 
 use super::{DeployOptions, Prune, stack_of};
@@ -61,20 +61,6 @@ impl DryRun {
             warnings: Vec::new(),
             problems: Vec::new(),
         }
-    }
-
-    /// Fails with all problems found so far, one a line.
-    pub(super) fn verdict(&self) -> Result<(), Refusal> {
-        if self.problems.is_empty() {
-            Ok(())
-        } else {
-            Err(Refusal::Invalid(self.problems.join("\n")))
-        }
-    }
-
-    /// The state after what has been tried so far.
-    pub(super) fn state(&self) -> &State {
-        &self.state
     }
 
     /// Notes that the last change is about a version of this secret or config.
@@ -178,7 +164,7 @@ impl DryRun {
     /// Removes the services that match `which`, except running migrations.
     fn prune_services(&mut self, which: impl Fn(&ServiceSpec) -> bool) {
         let mut kept = BTreeSet::new();
-        for service in self.state.services().filter(|s| s.removed.is_none() && which(&s.spec)) {
+        for service in self.state.live_services().filter(|s| which(&s.spec)) {
             if let Some(warning) = prune_objection(&self.state, service) {
                 self.warnings.push(warning);
                 kept.insert(service.spec.name.clone());
@@ -190,7 +176,7 @@ impl DryRun {
     /// Removes the services that match `which`.
     pub(super) fn remove_services(&mut self, which: impl Fn(&ServiceSpec) -> bool) {
         let state = self.state.clone();
-        for service in state.services().filter(|s| s.removed.is_none() && which(&s.spec)) {
+        for service in state.live_services().filter(|s| which(&s.spec)) {
             let command = Command::RemoveService { id: service.id };
             self.try_one(StackAction::Remove, ObjectKind::Service, &service.spec.name, command);
             self.identify(service.id);
@@ -246,13 +232,8 @@ impl DryRun {
                 if !is_unchanged {
                     self.commands.push(command);
                 }
-                self.changes.push(StackChange {
-                    action: if is_unchanged { StackAction::Keep } else { action },
-                    kind: kind.name().to_owned(),
-                    name: name.to_owned(),
-                    fields,
-                    ..StackChange::default()
-                });
+                let action = if is_unchanged { StackAction::Keep } else { action };
+                self.note(action, kind.name(), name).fields = fields;
             }
             Err(Refusal::Command(CommandError::Invalid { problems })) => {
                 self.problems.extend(problems.into_iter().map(named));
@@ -270,9 +251,7 @@ impl DryRun {
         let notes = admit_command(&self.state, command, source, self.context)?;
         if !notes.is_unchanged {
             let batch = Batch { commands: vec![command.clone()], base: None };
-            let entry = self.state.entry(self.state.clock(), batch);
-            let next = Revision(self.state.revision().0 + 1);
-            self.state.apply(next, &entry).responses.pop().transpose()?;
+            self.state.apply_next(self.state.clock(), batch).responses.pop().transpose()?;
         }
         Ok(notes)
     }
@@ -285,25 +264,19 @@ impl DryRun {
     }
 
     pub(super) fn keep(&mut self, kind: ObjectKind, name: &str, id: impl ToString) {
-        self.changes.push(StackChange {
-            action: StackAction::Keep,
-            kind: kind.name().to_owned(),
-            name: name.to_owned(),
-            id: id.to_string(),
-            ..StackChange::default()
-        });
+        self.note(StackAction::Keep, kind.name(), name).id = id.to_string();
+    }
+
+    /// Adds a change to the plan that the client is shown.
+    pub(super) fn note(&mut self, action: StackAction, kind: &str, name: &str) -> &mut StackChange {
+        let (kind, name) = (kind.to_owned(), name.to_owned());
+        self.changes.push_mut(StackChange { action, kind, name, ..StackChange::default() })
     }
 
     /// Writes the id of an existing object into the last change.
     pub(super) fn identify(&mut self, id: impl ToString) {
         if let Some(change) = self.changes.last_mut() {
             change.id = id.to_string();
-        }
-    }
-
-    pub(super) fn changed(&mut self, place: &str, fields: Vec<String>) {
-        if let Some(change) = self.changes.last_mut() {
-            change.fields = fields.into_iter().map(|f| format!("{place}.{f}")).collect();
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::admission::files::{FileSpec, Stored};
 impl DryRun {
     /// Reconciles a secret or config with the spec, or records why it cannot.
     pub(super) fn file<S: FileSpec>(&mut self, spec: &S) {
-        let Some(old) = S::named(self.state(), spec.name()) else {
+        let Some(old) = S::named(&self.state, spec.name()) else {
             return self.create_file(spec);
         };
         let fields = fields(old.spec.labels(), spec.labels());
@@ -33,7 +33,9 @@ impl DryRun {
         let command = spec.clone().update(old.id, old.version);
         self.try_one(StackAction::Update, S::KIND, spec.name(), command);
         self.identify(old.id);
-        self.changed("Labels", fields);
+        if let Some(change) = self.changes.last_mut() {
+            change.fields = fields.iter().map(|field| format!("Labels.{field}")).collect();
+        }
     }
 
     pub(super) fn remove_file<S: FileSpec>(&mut self, old: &Stored<S>) {
@@ -43,7 +45,7 @@ impl DryRun {
 
     /// Removes those that match `which`.
     pub(super) fn remove_files<S: FileSpec>(&mut self, which: impl Fn(&S) -> bool) {
-        let found: Vec<Stored<S>> = S::all(self.state()).filter(|old| which(&old.spec)).collect();
+        let found: Vec<Stored<S>> = S::all(&self.state).filter(|old| which(&old.spec)).collect();
         found.iter().for_each(|old| self.remove_file(old));
     }
 }

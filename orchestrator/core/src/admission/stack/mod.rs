@@ -38,7 +38,8 @@ pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
 pub use versions::ChangedFiles;
 
 use super::{Admitted, Context, Logins, Refusal, Source, label_routes};
-use crate::command::{Batch, CommandError, Response};
+use crate::command::{Batch, CommandResult, Response};
+use crate::refusal::refuse_any;
 use crate::upgrade::Feature;
 use crate::{State, outcomes, stack_data};
 use dry_run::DryRun;
@@ -100,7 +101,7 @@ pub fn deploy(
     let mut run = DryRun::new(state, Source::Stack, context);
     run.limit_source(&mut request);
     run.fill_kept(name, &mut request);
-    run.verdict()?;
+    refuse_any(&run.problems)?;
     let mut data = run.place_directories(&before, &project, &mut request, options);
     let taken = run.claim_directories((&before, &mut data), &project, &written);
     run.claim_volumes(&mut data, &project, &request);
@@ -110,8 +111,8 @@ pub fn deploy(
     run.note_copies(copies);
     // A service that was refused defines nothing, which would add false problems.
     if run.problems.is_empty() {
-        let routers = label_routes::of_stack(state, run.state());
-        let changes = route_changes::of_deploy(state, run.state(), name, &request);
+        let routers = label_routes::of_stack(state, &run.state);
+        let changes = route_changes::of_deploy(state, &run.state, name, &request);
         run.problems = [routers.problems, changes.problems].concat();
         run.warnings.extend([routers.warnings, changes.warnings].concat());
     }
@@ -174,7 +175,7 @@ pub fn remove(state: &State, name: &str, context: Context) -> Result<StackPlan, 
 }
 
 fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> {
-    run.verdict()?;
+    refuse_any(&run.problems)?;
     let (revision, is_final) = (run.revision(name), run.first.is_empty());
     let mut commands = if is_final { run.commands } else { run.first };
     outcomes::add_verdict(state, name, &mut commands, run.context.now);
@@ -195,7 +196,7 @@ fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> 
 }
 
 /// Writes the ids of what was created into the changes that the responses belong to.
-pub fn write_ids(changes: &mut [StackChange], responses: &[Result<Response, CommandError>]) {
+pub fn write_ids(changes: &mut [StackChange], responses: &[CommandResult]) {
     let done = changes.iter_mut().filter(|change| change.action != StackAction::Keep);
     for (change, response) in done.zip(responses) {
         if let Ok(Response::Created { id, .. }) = response {
@@ -207,8 +208,7 @@ pub fn write_ids(changes: &mut [StackChange], responses: &[Result<Response, Comm
 /// The services with the stack's label.
 #[must_use]
 pub fn services_of<'a>(state: &'a State, stack: &str) -> Vec<&'a Arc<Service>> {
-    let services = state.services().filter(|s| s.removed.is_none());
-    services.filter(|s| stack_of(&s.spec.labels) == Some(stack)).collect()
+    state.live_services().filter(|it| it.spec.stack() == Some(stack)).collect()
 }
 
 /// The refusal of a request about a stack that does not exist.
@@ -220,10 +220,7 @@ pub fn no_such_stack(name: &str) -> Refusal {
 /// As in the docker CLI, the stack's name prefixes every object's name.
 fn check_name(name: &str) -> Result<(), Refusal> {
     let legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    let good = !name.is_empty()
-        && name.chars().all(legal)
-        && name.starts_with(|c: char| c.is_ascii_alphanumeric());
-    if good {
+    if name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(legal) {
         return Ok(());
     }
     Err(Refusal::Invalid(format!(

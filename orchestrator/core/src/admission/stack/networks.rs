@@ -50,7 +50,7 @@ impl DryRun {
 
     pub(super) fn remove_networks(&mut self, which: impl Fn(&NetworkSpec) -> bool) {
         let state = self.state.clone();
-        let networks = state.networks().filter(|n| n.removed.is_none() && !n.spec.ingress);
+        let networks = state.live_networks().filter(|n| !n.spec.ingress);
         for network in networks.filter(|n| which(&n.spec)) {
             let command = Command::RemoveNetwork { id: network.id };
             self.try_one(StackAction::Remove, ObjectKind::Network, &network.spec.name, command);

@@ -12,7 +12,7 @@ use model::object::{DeployOutcome, Service};
 
 use super::dry_run::DryRun;
 use super::services_of;
-use crate::command::{Command, RegistryAuth, ServiceChange};
+use crate::command::{Command, ServiceChange};
 use crate::one_shot::{is_one_shot, is_under_way};
 use crate::{State, outcomes};
 
@@ -46,8 +46,7 @@ impl DryRun {
                 && outcomes::of_service(&self.state, &service, now) != DeployOutcome::Served;
             let (id, version) = (service.id, service.meta.version);
             if is_unwanted && service.last_served_spec().is_some() {
-                let (change, registry_auth) = (ServiceChange::Rollback, RegistryAuth::Keep);
-                self.try_silently(Command::UpdateService { id, version, change, registry_auth });
+                self.try_silently(Command::update_service(&service, ServiceChange::Rollback));
             }
             let what = if self.state.service(id).is_some_and(|it| it.meta.version != version) {
                 "returns to the version that last completed; the rollback does not wait for it"

@@ -9,7 +9,7 @@ use model::spec::{PortConfig, ServiceSpec};
 
 use super::dry_run::DryRun;
 use crate::admission::{Source, UpdateOptions};
-use crate::command::{Command, RegistryAuth, ServiceChange};
+use crate::command::{Command, ServiceChange};
 
 /// The ports that a spec publishes on every node.
 fn published(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
@@ -45,8 +45,8 @@ impl DryRun {
         left: &[&ServiceSpec],
     ) -> Option<(Service, PortConfig)> {
         published(spec).find_map(|port| {
-            let user = self.state().port_user((port.protocol.effective(), port.published_port))?;
-            let user = self.state().service(user)?;
+            let user = self.state.port_user((port.protocol.effective(), port.published_port))?;
+            let user = self.state.service(user)?;
             let next = left.iter().find(|other| other.name == user.spec.name)?;
             let keeps = published(next).any(|kept| is_same(kept, port));
             (user.spec.name != spec.name && !keeps).then(|| (Service::clone(user), port.clone()))
@@ -63,12 +63,7 @@ impl DryRun {
         if spec == *user.spec {
             return false;
         }
-        let mut command = Command::UpdateService {
-            id: user.id,
-            version: user.meta.version,
-            change: ServiceChange::Spec(Box::new(spec)),
-            registry_auth: RegistryAuth::Keep,
-        };
+        let mut command = Command::update_service(user, ServiceChange::Spec(Box::new(spec)));
         let is_done = self.apply(&mut command, Source::Client(UpdateOptions::default())).is_ok();
         if is_done {
             self.first.push(command);

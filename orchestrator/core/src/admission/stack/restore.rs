@@ -3,7 +3,7 @@
 use model::access::{GrantsUpdate, StackGrants};
 use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange, StackRequest};
 use model::automation::Schedule;
-use model::spec::{Availability, ConfigSpec, ModeKind, SecretSpec};
+use model::spec::{Availability, ConfigSpec, SecretSpec};
 
 use super::dry_run::DryRun;
 use crate::State;
@@ -11,7 +11,10 @@ use crate::admission::{Admitted, Context, Refusal, Source};
 use crate::command::{
     AccessChange, AcmeChange, Batch, Command, NotificationChange, ObjectKind, VolumeChange,
 };
+use crate::english::counted;
+use crate::refusal::refuse_any;
 use crate::released::acme_secrets;
+use crate::specs::is_job;
 use crate::upgrade::Feature;
 
 /// The approximate size of the commands in one log entry: half of the limit.
@@ -98,7 +101,7 @@ pub fn restore(
     let preliminary = volumes.len();
     run.commands.splice(0..0, volumes.clone());
     run.commands.extend(volumes);
-    run.verdict()?;
+    refuse_any(&run.problems)?;
     let commands = run.commands.len();
     let chunks = chunks(run.commands);
     let base = (chunks.len() == 1).then_some(state.revision());
@@ -117,7 +120,7 @@ fn secrets(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
     for spec in &backup.secrets {
         match acme_secrets::account_in(spec) {
             Some((digest, account))
-                if run.state().has(Feature::TypedStatus) && !is_mounted(&spec.name) =>
+                if run.state.has(Feature::TypedStatus) && !is_mounted(&spec.name) =>
             {
                 accounts.push(Command::Acme(Box::new(AcmeChange::AddAccount { digest, account })));
             }
@@ -149,12 +152,7 @@ fn channels(run: &mut DryRun, state: &State, backup: &Backup, mode: RestoreMode)
             continue;
         }
         run.commands.push(Command::Notifications(Box::new(change)));
-        run.changes.push(StackChange {
-            action,
-            kind: "channel".to_owned(),
-            name: name.clone(),
-            ..StackChange::default()
-        });
+        run.note(action, "channel", name);
     }
 }
 
@@ -166,21 +164,15 @@ fn access(run: &mut DryRun, state: &State, backup: &Backup) {
         let name = &provider.spec.name;
         changes.push(("provider", name, AccessChange::SetProvider(provider.spec.clone())));
         for mapping in provider.mappings.iter().cloned() {
-            changes.push((
-                "mapping",
-                name,
-                AccessChange::AddMapping { provider: name.clone(), mapping },
-            ));
+            let change = AccessChange::AddMapping { provider: name.clone(), mapping };
+            changes.push(("mapping", name, change));
         }
     }
     for StackGrants { stack, grants } in
         backup.grants.iter().filter(|_| state.grants().next().is_none())
     {
-        let update = GrantsUpdate {
-            stack: stack.clone(),
-            add: grants.iter().cloned().collect(),
-            remove: Vec::new(),
-        };
+        let add = grants.iter().cloned().collect();
+        let update = GrantsUpdate { stack: stack.clone(), add, remove: Vec::new() };
         changes.push(("grants", stack, AccessChange::UpdateGrants(update)));
     }
     for (kind, name, change) in changes {
@@ -190,8 +182,7 @@ fn access(run: &mut DryRun, state: &State, backup: &Backup) {
             continue;
         }
         run.commands.push(command);
-        let (action, kind, name) = (StackAction::Create, kind.to_owned(), name.clone());
-        run.changes.push(StackChange { action, kind, name, ..StackChange::default() });
+        run.note(StackAction::Create, kind, name);
     }
 }
 
@@ -204,18 +195,12 @@ fn repositories(run: &mut DryRun, state: &State, backup: &Backup) {
             continue;
         }
         run.commands.push(change.into());
-        run.changes.push(StackChange {
-            action: StackAction::Create,
-            kind: "repository".to_owned(),
-            name,
-            ..StackChange::default()
-        });
+        run.note(StackAction::Create, "repository", &name);
     }
 }
 
 fn service(run: &mut DryRun, saved: &BackupService, jobs: Jobs) {
     let mut spec = saved.spec.clone();
-    let is_job = matches!(spec.mode.kind(), ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob);
     if Schedule::is_set(&spec) {
         // The replicas of a swarm-cronjob service are those of its last run, and would start another.
         if Schedule::runs_to_completion(&spec)
@@ -224,10 +209,10 @@ fn service(run: &mut DryRun, saved: &BackupService, jobs: Jobs) {
             mode.replicas = Some(0);
         }
         // A higher count than the stored one would start a run.
-        if let Some(old) = run.state().service_named(&spec.name) {
+        if let Some(old) = run.state.service_named(&spec.name) {
             spec.task_template.force_update = old.spec.task_template.force_update;
         }
-    } else if is_job && jobs == Jobs::Leave {
+    } else if is_job(&spec) && jobs == Jobs::Leave {
         return run.warnings.push(format!(
             "job {} is left out, because it would run again (swarmctl restore --jobs)",
             spec.name
@@ -256,16 +241,16 @@ fn chunks(commands: Vec<Command>) -> Vec<Vec<Command>> {
 
 /// Summarizes the objects that clients have created; `None` if there are none.
 fn content(state: &State) -> Option<String> {
-    let networks = state.networks().filter(|n| n.removed.is_none() && !n.spec.ingress);
+    let networks = state.live_networks().filter(|n| !n.spec.ingress);
     let found: Vec<String> = [
-        (state.services().filter(|s| s.removed.is_none()).count(), "service"),
+        (state.live_services().count(), "service"),
         (networks.count(), "network"),
         (state.secrets().len(), "secret"),
         (state.configs().len(), "config"),
     ]
     .into_iter()
     .filter(|(number, _)| *number > 0)
-    .map(|(number, word)| format!("{number} {word}{}", if number == 1 { "" } else { "s" }))
+    .map(|(number, word)| counted(number as u64, word))
     .collect();
     (!found.is_empty()).then(|| found.join(", "))
 }
@@ -273,7 +258,7 @@ fn content(state: &State) -> Option<String> {
 /// Hosts of the same name get their labels and availability back.
 fn hosts(run: &mut DryRun, backup: &Backup) {
     for wanted in &backup.nodes {
-        let found = run.state().find_node(&wanted.hostname).one().cloned();
+        let found = run.state.find_node(&wanted.hostname).one().cloned();
         let Some(node) = found else {
             if !wanted.labels.is_empty() || wanted.availability != Availability::Active {
                 let labels: Vec<String> =
@@ -300,7 +285,7 @@ fn hosts(run: &mut DryRun, backup: &Backup) {
 }
 
 fn settings(run: &mut DryRun, backup: &Backup) {
-    let Some(cluster) = run.state().cluster().cloned() else { return };
+    let Some(cluster) = run.state.cluster().cloned() else { return };
     let mut spec = backup.spec.clone();
     // Enabling autolock generates a key, which an operator would have to receive.
     if spec.encryption_config.auto_lock_managers
@@ -338,12 +323,12 @@ fn stack_data(run: &mut DryRun, state: &State, backup: &Backup) {
 }
 
 fn histories(run: &mut DryRun, backup: &Backup, mode: RestoreMode) {
-    for name in run.state().stacks().map(|s| s.name.clone()).collect::<Vec<_>>() {
+    for name in run.state.stacks().map(|s| s.name.clone()).collect::<Vec<_>>() {
         if mode != RestoreMode::Resume || backup.stacks.iter().any(|it| it.name == name) {
             run.commands.push(Command::ForgetStack { name });
         }
     }
-    let has_outcomes = run.state().has(Feature::Outcomes);
+    let has_outcomes = run.state.has(Feature::Outcomes);
     for stack in &backup.stacks {
         // Below level 3 the numbers must have no gap.
         let mut unbroken = stack

@@ -16,15 +16,11 @@ const CHUNK_SIZE: usize = 100;
 
 /// The commands that restore the places. Names that this cluster has used keep theirs, which are newer.
 pub(super) fn commands(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
-    let state = run.state().clone();
+    let state = run.state.clone();
     let is_known =
         |saved: &Volume| state.volumes_named(&saved.name).any(|it| it.last_written.is_some());
-    let volumes: Vec<Volume> = backup
-        .volumes
-        .iter()
-        .filter(|it| !is_known(it) && !is_alias(backup, &it.name))
-        .cloned()
-        .collect();
+    let mut volumes = backup.volumes.clone();
+    volumes.retain(|it| !is_known(it) && !is_alias(backup, &it.name));
     if !volumes.is_empty() && !has_records(&state) {
         let steps = crate::upgrade::remaining_steps(&state);
         run.warnings.push(format!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use model::Timestamp;
 use model::api::{Moment, StackRevisionSummary};
-use model::object::{DeployOutcome, RolloutKind, StackHistory, StackRevision};
+use model::object::{DeployOutcome, Rollout, RolloutKind, StackHistory, StackRevision};
 use model::spec::ServiceSpec;
 
 use crate::admission::Refusal;
@@ -41,12 +41,8 @@ pub fn revision_of<'a>(
         let ranges = history.revisions.chunk_by(|a, b| a.number + 1 == b.number);
         let ranges = ranges.filter_map(|range| Some((range.first()?.number, range.last()?.number)));
         let kept: Vec<String> = ranges.map(|(from, to)| format!("{from} to {to}")).collect();
-        let message = format!(
-            "stack {} has no revision {number}: {} are kept",
-            history.name,
-            kept.join(" and ")
-        );
-        Refusal::NotFound(message)
+        let (name, kept) = (&history.name, kept.join(" and "));
+        Refusal::NotFound(format!("stack {name} has no revision {number}: {kept} are kept"))
     })
 }
 
@@ -83,15 +79,10 @@ pub fn last_served<'a>(
 
 /// Whether one of its services was updated by itself since, as by `docker service update`, without success.
 fn has_unserved_update(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
-    revision.request.services.iter().filter_map(|spec| state.service_named(&spec.name)).any(
-        |service| {
-            service
-                .rollout
-                .as_ref()
-                .is_some_and(|it| it.kind == RolloutKind::Update && it.started_at > revision.at)
-                && outcomes::of_service(state, service, now) != DeployOutcome::Served
-        },
-    )
+    let services = revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
+    let is_later = |it: &Rollout| it.kind == RolloutKind::Update && it.started_at > revision.at;
+    let mut updated = services.filter(|it| it.rollout.as_ref().is_some_and(is_later));
+    updated.any(|it| outcomes::of_service(state, it, now) != DeployOutcome::Served)
 }
 
 /// Each revision with the services that it added, changed and removed.

@@ -6,7 +6,7 @@ use model::routing::Route;
 
 use super::services_of;
 use crate::State;
-use crate::admission::label_routes::RouterFindings;
+use crate::check::Findings;
 
 /// A route and the name of its service.
 type Owned = (Route, String);
@@ -16,12 +16,12 @@ pub(super) fn of_deploy(
     after: &State,
     stack: &str,
     request: &StackRequest,
-) -> RouterFindings {
+) -> Findings {
     let (old, new) = (routes_of(before, stack), routes_of(after, stack));
     let has = |routes: &[Owned], route: &Route, service: &str| {
         routes.iter().any(|(other, owner)| other.rule == route.rule && owner == service)
     };
-    let mut found = RouterFindings::default();
+    let mut found = Findings::default();
     for (route, owner) in &old {
         let summary = &route.summary;
         let same: Vec<&Owned> = new.iter().filter(|(other, _)| other.rule == route.rule).collect();

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use model::api::StackRequest;
 use model::object::{StackData, StackDirectory};
-use model::spec::{Project, ServiceSpec};
+use model::spec::{Mount, Project, ServiceSpec};
 
 use super::directories::contains;
 use super::dry_run::DryRun;
@@ -57,10 +57,7 @@ impl DryRun {
         let others = if relative.is_empty() { Vec::new() } else { others.collect() };
         for (name, own) in after.directories.iter_mut().filter(|it| relative.contains(it.0)) {
             let path = own.path.clone();
-            if path.contains(".Service.")
-                || path.contains(".Task.ID")
-                || path.contains(".Task.Name")
-            {
+            if [".Service.", ".Task.ID", ".Task.Name"].iter().any(|it| path.contains(it)) {
                 continue;
             }
             let overlapping = |path: &str| -> Vec<(&str, &StackDirectory)> {
@@ -135,10 +132,8 @@ pub(super) fn spelled_out(
 ) -> BTreeSet<String> {
     let mut found = &data.volumes & &project.named_volumes;
     for spec in &request.services {
-        let absolute = spec
-            .task_template
-            .mounts()
-            .filter(|it| project.relative_source(&spec.name, it).is_none());
+        let mounts = spec.task_template.mounts();
+        let absolute = mounts.filter(|it| project.relative_source(&spec.name, it).is_none());
         let recorded =
             absolute.filter(|mount| data.directories.values().any(|it| it.path == mount.source));
         found.extend(recorded.map(|it| it.source.clone()));
@@ -148,14 +143,8 @@ pub(super) fn spelled_out(
 
 /// The stacks with a service that writes to the path.
 fn writers_of<'a>(state: &'a State, path: &str) -> BTreeSet<&'a str> {
-    let services = state.services().filter(|it| it.removed.is_none());
-    let writers = services.filter(|service| {
-        service
-            .spec
-            .task_template
-            .mounts()
-            .any(|it| !it.read_only && Path::new(&it.source) == Path::new(path))
-    });
+    let writes = |it: &Mount| !it.read_only && Path::new(&it.source) == Path::new(path);
+    let writers = state.live_services().filter(|it| it.spec.task_template.mounts().any(writes));
     writers.filter_map(|it| it.spec.stack()).collect()
 }
 

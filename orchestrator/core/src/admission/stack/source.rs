@@ -44,7 +44,7 @@ impl DryRun {
     }
 
     fn content<S: FileSpec>(&self, stack: &str, name: &str) -> Option<String> {
-        let versions = versions_of::<S>(self.state(), stack, name);
+        let versions = versions_of::<S>(&self.state, stack, name);
         versions.first().map(|in_use| in_use.spec.data().to_owned())
     }
 

@@ -17,7 +17,7 @@ use super::dry_run::DryRun;
 use crate::admission::files::{FileSpec, Stored};
 use crate::admission::versions::{plain_name, stack_of, versions_of};
 use crate::command::{ObjectKind, ObjectRef};
-use crate::state::State;
+use crate::state::{State, references};
 
 /// Bytes of copied files that are kept for the earlier revisions of a stack. Twenty versions of the
 /// largest would not fit into a backup.
@@ -29,7 +29,7 @@ struct Needed(BTreeMap<ObjectRef, String>);
 impl Needed {
     fn by(state: &State, stack: &str) -> Needed {
         let mut needed = Needed(BTreeMap::new());
-        let services: Vec<_> = state.services().filter(|s| s.removed.is_none()).collect();
+        let services: Vec<_> = state.live_services().collect();
         for service in &services {
             let name = &service.spec.name;
             needed
@@ -74,16 +74,7 @@ impl Needed {
     }
 
     fn task(&mut self, task: &TaskSpec, why: &str) {
-        for network in task.networks.iter().filter_map(|network| network.network()) {
-            self.add(ObjectRef::Network(network), why);
-        }
-        let Some(container) = &task.container_spec else { return };
-        for secret in container.secrets.iter().filter_map(|secret| secret.secret()) {
-            self.add(ObjectRef::Secret(secret), why);
-        }
-        for config in container.configs.iter().filter_map(|config| config.config()) {
-            self.add(ObjectRef::Config(config), why);
-        }
+        references(task).for_each(|object| self.add(object, why));
     }
 }
 
@@ -106,7 +97,7 @@ fn surplus_copies<'a>(state: &'a State, stack: &str) -> BTreeSet<&'a str> {
 impl DryRun {
     /// `request` has the names of the versions that are used.
     pub(super) fn remove_unused(&mut self, stack: &str, request: &StackRequest, prune: Prune) {
-        let needed = Needed::by(self.state(), stack);
+        let needed = Needed::by(&self.state, stack);
         self.remove_old_versions(stack, &request.secrets, &needed);
         self.remove_old_versions(stack, &request.configs, &needed);
         self.remove_unmounted_copies(stack, &request.secrets, &needed);
@@ -121,7 +112,7 @@ impl DryRun {
     fn remove_old_versions<S: FileSpec>(&mut self, stack: &str, used: &[S], needed: &Needed) {
         for used in used {
             let name = plain_name(used);
-            for old in versions_of::<S>(self.state(), stack, name) {
+            for old in versions_of::<S>(&self.state, stack, name) {
                 let stays = [name, used.name()].contains(&old.spec.name());
                 if !stays && !needed.0.contains_key(&old.object) {
                     self.remove_file(&old);
@@ -133,27 +124,23 @@ impl DryRun {
 
     /// Nobody has declared these secrets, so nobody has to prune them.
     fn remove_unmounted_copies(&mut self, stack: &str, used: &[SecretSpec], needed: &Needed) {
-        let named: BTreeSet<&str> = used.iter().map(plain_name).collect();
-        let is_gone = |old: &Stored<SecretSpec>| {
-            old.spec.is_archive()
-                && stack_of(&old.spec.labels) == Some(stack)
-                && !named.contains(plain_name(&*old.spec))
-                && !needed.0.contains_key(&old.object)
-        };
-        let gone: Vec<_> = SecretSpec::all(self.state()).filter(is_gone).collect();
-        for old in gone {
-            self.remove_file(&old);
-            self.note_version_of(plain_name(&*old.spec));
+        for old in self.dropped_files(stack, used) {
+            if old.spec.is_archive() && !needed.0.contains_key(&old.object) {
+                self.remove_file(&old);
+                self.note_version_of(plain_name(&*old.spec));
+            }
         }
     }
 
-    fn prune_files<S: FileSpec>(&mut self, stack: &str, used: &[S], needed: &Needed) {
+    /// The stack's secrets or configs of which no version is used.
+    fn dropped_files<S: FileSpec>(&self, stack: &str, used: &[S]) -> Vec<Stored<S>> {
         let named: BTreeSet<&str> = used.iter().map(plain_name).collect();
-        let is_gone = |old: &Stored<S>| {
-            stack_of(old.spec.labels()) == Some(stack) && !named.contains(plain_name(&*old.spec))
-        };
-        let gone: Vec<Stored<S>> = S::all(self.state()).filter(is_gone).collect();
-        for old in gone {
+        let own = S::all(&self.state).filter(|old| stack_of(old.spec.labels()) == Some(stack));
+        own.filter(|old| !named.contains(plain_name(&*old.spec))).collect()
+    }
+
+    fn prune_files<S: FileSpec>(&mut self, stack: &str, used: &[S], needed: &Needed) {
+        for old in self.dropped_files(stack, used) {
             match needed.0.get(&old.object) {
                 Some(why) => self.stays(S::KIND, old.spec.name(), why),
                 None => self.remove_file(&old),
@@ -163,14 +150,10 @@ impl DryRun {
 
     fn prune_networks(&mut self, stack: &str, request: &StackRequest, needed: &Needed) {
         let named: BTreeSet<&str> = request.networks.iter().map(|n| n.name.as_str()).collect();
-        let state = self.state().clone();
-        let networks = state.networks().filter(|network| {
-            network.removed.is_none()
-                && stack_of(&network.spec.labels) == Some(stack)
-                && !named.contains(network.spec.name.as_str())
-        });
+        let state = self.state.clone();
+        let own = state.live_networks().filter(|it| stack_of(&it.spec.labels) == Some(stack));
         let mut unused = BTreeSet::new();
-        for network in networks {
+        for network in own.filter(|it| !named.contains(it.spec.name.as_str())) {
             match needed.0.get(&ObjectRef::Network(network.id)) {
                 Some(why) => self.stays(ObjectKind::Network, &network.spec.name, why),
                 None => {

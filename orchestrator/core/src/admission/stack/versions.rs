@@ -65,11 +65,11 @@ impl DryRun {
     /// Finds or creates the version that has the content of `spec`.
     fn version<S: FileSpec>(&mut self, stack: &str, spec: &S, changed: ChangedFiles) -> S {
         let name = plain_name(spec).to_owned();
-        let named = S::named(self.state(), &name);
+        let named = S::named(&self.state, &name);
         // `site-2` of the files may have the name of a version of `site`.
         let is_taken = named.as_ref().is_some_and(|named| plain_name(&*named.spec) != name);
         let first = named.filter(|_| !is_taken);
-        let versions = versions_of::<S>(self.state(), stack, &name);
+        let versions = versions_of::<S>(&self.state, stack, &name);
         let is_foreign =
             first.as_ref().is_some_and(|first| stack_of(first.spec.labels()) != Some(stack));
         if is_foreign || (versions.is_empty() && !is_taken) {
@@ -144,7 +144,7 @@ impl DryRun {
     /// A name that is not used by any version or referenced by any revision.
     fn next_name<S: FileSpec>(&self, stack: &str, name: &str, versions: &[Stored<S>]) -> String {
         let known = versions.iter().map(|old| number(name, &*old.spec)).max().unwrap_or(1);
-        let history = self.state().stack(stack);
+        let history = self.state.stack(stack);
         let revisions = history.into_iter().flat_map(|history| &history.revisions);
         let named = revisions.flat_map(|revision| {
             let request = &revision.request;
@@ -156,15 +156,11 @@ impl DryRun {
         loop {
             next += 1;
             let end = format!("-{next}");
-            let candidate = format!("{}{end}", shortened(name, MAX_NAME_LENGTH - end.len()));
-            if S::named(self.state(), &candidate).is_none() {
+            let stem = &name[..name.floor_char_boundary(MAX_NAME_LENGTH - end.len())];
+            let candidate = format!("{stem}{end}");
+            if S::named(&self.state, &candidate).is_none() {
                 return candidate;
             }
         }
     }
-}
-
-fn shortened(name: &str, max: usize) -> &str {
-    let end = name.char_indices().map(|(at, _)| at).take_while(|at| *at <= max).last();
-    if name.len() <= max { name } else { &name[..end.unwrap_or(0)] }
 }

@@ -7,7 +7,7 @@ use model::api::{ClusterHealth, ClusterProblem};
 use model::object::{
     DeployOutcome, Notice, NoticeStatus, RolloutState, RunProblemKind, Service, StackRevision,
 };
-use model::{Millis, TaskState, Timestamp};
+use model::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{State, outcomes};
@@ -73,7 +73,7 @@ fn failures(state: &State, now: Timestamp) -> Vec<Notice> {
             }
         }
     }
-    for service in state.services().filter(|it| it.removed.is_none()) {
+    for service in state.live_services() {
         let name = &service.spec.name;
         if let Some(rollout) = service.rollout.as_ref().filter(|it| it.started_at >= since)
             && (rollout.undid_itself || rollout.state == RolloutState::Paused)
@@ -100,11 +100,9 @@ fn failed_deploy(
     now: Timestamp,
 ) -> Option<String> {
     let may_recover = now.since(revision.at) < RECOVERY;
-    let what = match if may_recover {
-        revision.outcome
-    } else {
-        outcomes::of_revision(state, revision, now)
-    }? {
+    let outcome =
+        if may_recover { revision.outcome } else { outcomes::of_revision(state, revision, now) };
+    let what = match outcome? {
         DeployOutcome::Failed => "failed",
         DeployOutcome::RolledBack => "was rolled back",
         DeployOutcome::Pending | DeployOutcome::Served | DeployOutcome::Superseded => return None,
@@ -120,9 +118,7 @@ pub(crate) fn last_error<'a>(
     state: &State,
     services: impl IntoIterator<Item = &'a Arc<Service>>,
 ) -> String {
-    let tasks = services.into_iter().flat_map(|service| state.tasks_of(service.id));
-    let failed =
-        tasks.filter(|it| matches!(it.status.state, TaskState::Failed | TaskState::Rejected));
+    let failed = services.into_iter().filter_map(|service| state.last_failure(service.id));
     let last = failed.max_by_key(|it| it.status.since);
     last.map(|it| format!(" Last error: {}.", it.status.error.trim())).unwrap_or_default()
 }

@@ -1,16 +1,17 @@
 //! The writes that pause, resume, promote, abort and roll back an update.
 
 use model::object::{
-    AutomationStatus, MANUAL_ROLLBACK, RollbackCause, Rollout, RolloutKind, RolloutState, Service,
-    Trial, TrialEnd, status_label,
+    AutomationStatus, MANUAL_ROLLBACK, RollbackCause, RolloutKind, RolloutState, Service, Trial,
+    TrialEnd, status_label,
 };
 use model::spec::ServiceSpec;
 use model::{Desired, Timestamp};
 
-use super::admission::{admit_update, skip_trial, template_of, unpromoted};
+use super::admission::{admit_update, skip_trial, unpromoted};
 use super::{canaries, unready};
 use crate::automation::{self, admit, service_change};
-use crate::command::{Batch, Command, CommandError, RegistryAuth, ServiceChange, StepAction};
+use crate::command::{Batch, Command, CommandError, ServiceChange, StepAction};
+use crate::state::template_for;
 use crate::{State, check, outcomes};
 
 /// What an operator does to an update.
@@ -38,26 +39,19 @@ pub fn act(
         (None, _) => vec![ordinary(state, service, action, now)?],
         (Some(trial), RolloutAction::Pause | RolloutAction::Resume) => {
             let paused = action == RolloutAction::Pause;
-            let message = format!(
-                "{} its trial at {}%",
-                if paused { "paused" } else { "resumed" },
-                trial.percent
-            );
+            let verb = if paused { "paused" } else { "resumed" };
+            let message = format!("{verb} its trial at {}%", trial.percent);
             vec![step(service, Trial { paused, ..trial }, message, now)]
         }
         (Some(trial), RolloutAction::Promote) => {
-            if service
-                .settings
-                .canary
-                .as_ref()
-                .is_some_and(|s| s.blue_green && unready(state, service, &trial, s) > 0)
-            {
+            let blue_green = service.settings.canary.as_ref().filter(|it| it.blue_green);
+            if blue_green.is_some_and(|s| unready(state, service, &trial, s) > 0) {
                 return Err(refusal(service, "cannot switch before all its new tasks are ready"));
             }
             promote(state, service, &trial, BY_OPERATOR, now)
         }
         (Some(trial), RolloutAction::Abort) => {
-            vec![update(service, abort(state, service, &trial, BY_OPERATOR, now)?)]
+            vec![Command::update_service(service, abort(state, service, &trial, BY_OPERATOR, now)?)]
         }
     };
     Ok(Batch { commands, base: Some(state.revision()) })
@@ -70,30 +64,27 @@ fn ordinary(
     now: Timestamp,
 ) -> Result<Command, CommandError> {
     let rollout = service.rollout.clone().filter(|r| r.state != RolloutState::Completed);
-    let rollout = rollout.ok_or_else(|| refusal(service, "has no update in progress"))?;
+    let mut rollout = rollout.ok_or_else(|| refusal(service, "has no update in progress"))?;
     let is_update = rollout.kind == RolloutKind::Update;
-    let rollout = match action {
+    match action {
         RolloutAction::Promote => return Err(refusal(service, "has no version on trial")),
         RolloutAction::Abort if !is_update => {
             return Err(refusal(service, "is rolling back already"));
         }
-        RolloutAction::Abort => return Ok(update(service, rollback(state, service, now)?)),
-        RolloutAction::Pause if rollout.state == RolloutState::Running => Rollout {
-            state: RolloutState::Paused,
-            message: "paused by an operator".to_owned(),
-            ..rollout
-        },
+        RolloutAction::Abort => {
+            return Ok(Command::update_service(service, rollback(state, service, now)?));
+        }
+        RolloutAction::Pause if rollout.state == RolloutState::Running => {
+            rollout.state = RolloutState::Paused;
+            "paused by an operator".clone_into(&mut rollout.message);
+        }
         RolloutAction::Resume if rollout.state == RolloutState::Paused => {
             let message = if is_update { "update in progress" } else { MANUAL_ROLLBACK };
-            Rollout {
-                state: RolloutState::Running,
-                message: message.to_owned(),
-                failures: 0,
-                ..rollout
-            }
+            (rollout.state, rollout.failures) = (RolloutState::Running, 0);
+            message.clone_into(&mut rollout.message);
         }
-        RolloutAction::Pause | RolloutAction::Resume => rollout,
-    };
+        RolloutAction::Pause | RolloutAction::Resume => {}
+    }
     Ok(Command::StepRollout { service: service.id, template: service.template, rollout })
 }
 
@@ -117,7 +108,7 @@ pub fn rollback(
 }
 
 fn limits_traffic(state: &State, service: &Service, status: &AutomationStatus) -> bool {
-    let mut wanted = state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running);
+    let mut wanted = state.wanted_tasks(service.id);
     let end = status.trial_end.as_ref();
     status.trial.is_some()
         || end.is_some_and(|end| wanted.any(|task| end.withdrawn.contains(&task.template)))
@@ -144,12 +135,6 @@ fn to_previous(
         skip_trial(state, &spec, admitted.status, service, now)
     };
     Ok(service_change(service, spec, status))
-}
-
-/// Unlike a step it makes a concurrent update stale, which would bring the aborted version back.
-pub(super) fn update(service: &Service, change: ServiceChange) -> Command {
-    let (id, version) = (service.id, service.meta.version);
-    Command::UpdateService { id, version, change, registry_auth: RegistryAuth::Keep }
 }
 
 /// Stores the next state of a trial that goes on.
@@ -187,7 +172,7 @@ pub(super) fn abort(
 ) -> Result<ServiceChange, CommandError> {
     let stable = trial.stable(service).and_then(|version| service.templates.get(&version));
     let previous = service.previous_spec.as_ref().filter(|spec| match stable {
-        Some(stable) => stable.makes_the_same(&template_of(state, spec)),
+        Some(stable) => stable.makes_the_same(&template_for(state, spec)),
         None => AutomationStatus::previous(service).trial.is_none(),
     });
     let mut spec = ServiceSpec::clone(previous.unwrap_or(&service.spec));
@@ -217,5 +202,5 @@ fn ended(service: &Service, aborted: bool) -> TrialEnd {
 }
 
 fn refusal(service: &Service, why: &str) -> CommandError {
-    CommandError::Precondition { message: format!("service {} {why}", service.spec.name) }
+    CommandError::precondition(format!("service {} {why}", service.spec.name))
 }

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use model::Timestamp;
 use model::automation::Canary;
-use model::object::{
-    Audience, AutomationStatus, Service, Template, TemplateVersion, Trial, TrialEnd,
-};
+use model::object::{Audience, AutomationStatus, Service, TemplateVersion, Trial, TrialEnd};
 use model::spec::ServiceSpec;
-use model::{Desired, Timestamp};
 
-use crate::automation::replicas;
 use crate::command::CommandError;
+use crate::specs::replicas;
+use crate::state::template_for;
 use crate::upgrade::Feature;
 use crate::{State, check};
 
@@ -29,7 +28,7 @@ pub fn admit_update(
     let Some(settings) = Canary::of(spec).filter(|_| state.has(Feature::Automation)) else {
         return Ok(skip_trial(state, spec, admitted, old, now));
     };
-    let template = template_of(state, &check::service(state, spec, Some(old))?.spec);
+    let template = template_for(state, &check::service(state, spec, Some(old))?.spec);
     let is_same = |version: &TemplateVersion| {
         old.templates.get(version).is_some_and(|known| known.makes_the_same(&template))
     };
@@ -40,7 +39,7 @@ pub fn admit_update(
     {
         return Ok(skip_trial(state, spec, admitted, old, now));
     }
-    let invalid = |problem: &str| Err(CommandError::Invalid { problems: vec![problem.to_owned()] });
+    let invalid = |problem: &str| Err(CommandError::invalid(problem));
     if is_stopped {
         return invalid(
             "a new version is on trial; promote or abort it (swarmctl rollout) before scaling to 0",
@@ -80,7 +79,7 @@ pub(crate) fn skip_trial(
     if !withdrawn.is_empty()
         && let Ok(checked) = check::service(state, spec, Some(old))
     {
-        let template = template_of(state, &checked.spec);
+        let template = template_for(state, &checked.spec);
         withdrawn.retain(|version| !old.templates[version].makes_the_same(&template));
     }
     if before.trial.is_some() || !withdrawn.is_empty() {
@@ -105,16 +104,12 @@ pub(super) fn unpromoted(service: &Service, status: &AutomationStatus) -> Vec<Te
     versions.filter(|version| status.audience(service, *version) != Audience::Everyone).collect()
 }
 
-pub(super) fn template_of(state: &State, spec: &ServiceSpec) -> Template {
-    Template::of(spec, state.ingress_network().map(|network| network.id))
-}
-
 /// Empty if no task has run, so that there is nothing to compare with.
 fn baseline(state: &State, old: &Service, status: &AutomationStatus) -> Vec<TemplateVersion> {
     if replicas(&old.spec) == Some(0) || !state.tasks_of(old.id).any(|task| task.has_run()) {
         return Vec::new();
     }
-    let wanted = state.tasks_of(old.id).filter(|task| task.desired <= Desired::Running);
+    let wanted = state.wanted_tasks(old.id);
     let mut others: BTreeSet<TemplateVersion> = wanted.map(|task| task.template).collect();
     others.retain(|v| *v != old.template && status.audience(old, *v) == Audience::Everyone);
     others.into_iter().chain([old.template]).collect()

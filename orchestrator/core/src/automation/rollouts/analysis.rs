@@ -38,11 +38,8 @@ impl Comparison {
         }
         let old = p95(&self.old);
         let limit = old + (old * settings.latency_margin).max(LATENCY_NOISE);
-        let slow = self
-            .new
-            .latency
-            .iter()
-            .filter(|(bucket, _)| RequestStats::upper_bound(**bucket) > limit);
+        let buckets = self.new.latency.iter();
+        let slow = buckets.filter(|(bucket, _)| RequestStats::upper_bound(**bucket) > limit);
         self.test(slow.map(|(_, count)| *count as f64).sum(), 0.05)
     }
 

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use model::automation::Canary;
 use model::object::{Service, TemplateVersion, Trial};
-use model::wire::traffic::NodeTraffic;
-use model::{Millis, NodeId, ServiceId, Timestamp};
+use model::{Millis, ServiceId, Timestamp};
 
-use super::actions::{abort, promote, step, update};
+use super::actions::{abort, promote, step};
 use super::analysis::{Comparison, Finding};
 use super::{canaries, unready};
 use crate::State;
@@ -54,7 +53,8 @@ impl Controller for Trials {
     }
 
     fn inquire(&mut self, state: &State, _: Timestamp) -> Inquiry {
-        Inquiry { traffic: Self::query(state), ..Inquiry::default() }
+        let services = cases(state).map(|case| case.service.id).collect();
+        Inquiry { traffic: TrafficQuery::new(state, services), ..Inquiry::default() }
     }
 
     fn decide(
@@ -64,28 +64,7 @@ impl Controller for Trials {
         findings: Findings,
         now: Timestamp,
     ) -> Vec<Batch> {
-        self.observe(state, &inquiry.traffic, findings.traffic, now)
-    }
-}
-
-impl Trials {
-    /// The pause between two rounds.
-    pub const INTERVAL: Millis = Millis::from_secs(2);
-
-    /// The traffic that it needs to know.
-    fn query(state: &State) -> TrafficQuery {
-        TrafficQuery::new(state, cases(state).map(|case| case.service.id).collect())
-    }
-
-    /// Takes the responses of one round, and returns an atomic batch for each change.
-    fn observe(
-        &mut self,
-        state: &State,
-        query: &TrafficQuery,
-        responses: Vec<(NodeId, NodeTraffic)>,
-        now: Timestamp,
-    ) -> Vec<Batch> {
-        let traffic = self.meter.read(query, responses, now);
+        let traffic = self.meter.read(&inquiry.traffic, findings.traffic, now);
         let mut before = std::mem::take(&mut self.windows);
         let mut batches = Vec::new();
         for case in cases(state) {
@@ -100,6 +79,11 @@ impl Trials {
         }
         batches
     }
+}
+
+impl Trials {
+    /// The pause between two rounds.
+    pub const INTERVAL: Millis = Millis::from_secs(2);
 
     /// The state of the service's trial, in sentences; none without a trial.
     #[must_use]
@@ -116,23 +100,13 @@ impl Trials {
         } else if case.trial.passed {
             format!("It has passed and waits for `swarmctl rollout promote {name}`.")
         } else {
-            format!(
-                "This step waits {}.",
-                case.obstacle(window).as_deref().unwrap_or("to be recorded")
-            )
+            let obstacle = case.obstacle(window);
+            format!("This step waits {}.", obstacle.as_deref().unwrap_or("to be recorded"))
         };
-        vec![
-            format!(
-                "A new version is on trial with {}% of the requests{}.",
-                case.trial.percent,
-                header.unwrap_or_default()
-            ),
-            format!(
-                "Lately {}.",
-                window.earlier.clone().unwrap_or_else(|| window.comparison.show())
-            ),
-            outlook,
-        ]
+        let (percent, header) = (case.trial.percent, header.unwrap_or_default());
+        let figures = window.earlier.clone().unwrap_or_else(|| window.comparison.show());
+        let share = format!("A new version is on trial with {percent}% of the requests{header}.");
+        vec![share, format!("Lately {figures}."), outlook]
     }
 }
 
@@ -163,7 +137,7 @@ impl<'a> Case<'a> {
         for (id, stats) in counted.iter().flat_map(|counted| &counted.tasks) {
             let Some(task) = self.state.task(*id) else { continue };
             // Requests fail when a node is lost, which says nothing about either version.
-            let node = task.node.and_then(|id| self.state.node(id));
+            let node = self.state.node_of(task);
             if node.is_none_or(|node| {
                 !node.status.takes_orders() || traffic.missing.contains(&node.id)
             }) {
@@ -183,7 +157,9 @@ impl<'a> Case<'a> {
         if let Some(why) = self.fault(&window.comparison) {
             *window = Window::default();
             return match abort(state, service, trial, &why, now) {
-                Ok(change) => Some(vec![update(service, change)]),
+                // Unlike a step it makes a concurrent update stale, which would bring the
+                // aborted version back.
+                Ok(change) => Some(vec![Command::update_service(service, change)]),
                 Err(_) if trial.paused && trial.percent == 0 => None,
                 Err(error) => go_on(
                     Trial { percent: 0, paused: true, passed: false, ..trial.clone() },

@@ -13,7 +13,6 @@ pub use admission::admit_update;
 pub(crate) use admission::skip_trial;
 pub use controller::Trials;
 
-use model::Desired;
 use model::automation::Canary;
 use model::object::{Service, Task, Trial};
 
@@ -25,16 +24,14 @@ fn canaries<'a>(
     service: &'a Service,
     trial: &'a Trial,
 ) -> impl Iterator<Item = &'a Task> {
-    let tasks = state.tasks_of(service.id).map(AsRef::as_ref);
-    tasks.filter(|t: &&Task| {
-        t.desired <= Desired::Running
-            && !trial.baseline.contains(&t.template)
-            && service.is_current(t.template)
-    })
+    let new = state.wanted_tasks(service.id).filter(|task| service.is_current(task.template));
+    new.filter(|task| !trial.baseline.contains(&task.template))
 }
 
 /// How many of the trial's tasks do not serve yet.
 fn unready(state: &State, service: &Service, trial: &Trial, settings: &Canary) -> u64 {
     let serving = canaries(state, service, trial).filter(|task| state.serves(task)).count();
-    settings.tasks(super::replicas(&service.spec).unwrap_or(0)).saturating_sub(serving as u64)
+    settings
+        .tasks(crate::specs::replicas(&service.spec).unwrap_or(0))
+        .saturating_sub(serving as u64)
 }

@@ -7,7 +7,8 @@ use model::spec::ServiceMode;
 use model::wire::agent_call::NodeUsage;
 
 use super::*;
-use crate::automation::{Autoscaler, replicas};
+use crate::automation::Autoscaler;
+use crate::specs::replicas;
 
 fn file(labels: &str) -> ServiceSpec {
     let spec = r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"},

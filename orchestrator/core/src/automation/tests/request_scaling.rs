@@ -4,7 +4,8 @@ use model::automation::AUTOSCALE_MIN;
 use model::wire::traffic::NodeTraffic;
 
 use super::*;
-use crate::automation::{Autoscaler, replicas, wake};
+use crate::automation::{Autoscaler, wake};
+use crate::specs::replicas;
 
 pub(super) fn count(world: &TestCluster) -> u64 {
     replicas(&service(world).spec).expect("replicated")

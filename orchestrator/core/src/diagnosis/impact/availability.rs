@@ -112,7 +112,7 @@ pub(super) fn held(view: ServiceView<'_>, tasks: &[&Task]) -> Option<Impact> {
             hostname(view.state, task.node?),
             counted(required, "available member"),
         );
-        let remedy = disruption::BudgetWait::among(view.state, &[task])?.remedy;
+        let remedy = disruption::problem(view.state, &[task])?.remedy;
         Some(view.impact(ImpactKind::HeldByBudget, summary, &remedy))
     })
 }

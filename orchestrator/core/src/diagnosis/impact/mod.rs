@@ -20,8 +20,8 @@ pub use drain::of_drain;
 pub(super) use drain::sentences as drain_sentences;
 pub(crate) use only_copies::{describe as only_copies_on, restore_commands};
 
-use crate::State;
 use crate::plan::forecast;
+use crate::state::{State, is_live};
 use crate::stateful::holds_data_or_identity;
 
 /// The objects that a change writes.
@@ -46,11 +46,7 @@ impl Scope {
             changes.iter().filter(|it| it.kind == "service" && it.action != StackAction::Keep);
         let services = changed
             .filter_map(|it| before.service_named(&it.name).or(after.service_named(&it.name)));
-        Scope {
-            nodes: BTreeSet::new(),
-            services: services.map(|service| service.id).collect(),
-            followed,
-        }
+        Scope { nodes: BTreeSet::new(), services: services.map(|it| it.id).collect(), followed }
     }
 }
 
@@ -63,8 +59,7 @@ struct ServiceView<'a> {
 
 impl<'a> ServiceView<'a> {
     fn of(state: &'a State, id: ServiceId) -> Option<Self> {
-        let service = state.service(id).filter(|service| service.removed.is_none())?;
-        Some(ServiceView { state, service })
+        Some(ServiceView { state, service: state.live_service(id)? })
     }
 
     /// Its tasks that are meant to run, by slot and then by age.
@@ -90,10 +85,6 @@ impl<'a> ServiceView<'a> {
     fn impact(self, kind: ImpactKind, summary: String, remedy: &str) -> Impact {
         Impact::new(kind, &self.service.spec.name, summary, remedy)
     }
-}
-
-fn is_live(task: &Task) -> bool {
-    task.desired <= model::Desired::Running && !task.status.state.is_terminal()
 }
 
 fn hostname(state: &State, node: NodeId) -> &str {

@@ -51,11 +51,8 @@ pub fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
         problem(outage, format!("{host} does not reach {peers} through WireGuard."), remedy())
     });
     let blocked = names(&report.blocked).map(|peers| {
-        problem(
-            Warning,
-            format!("A port of WireGuard is closed between {host} and {peers}."),
-            remedy(),
-        )
+        let summary = format!("A port of WireGuard is closed between {host} and {peers}.");
+        problem(Warning, summary, remedy())
     });
     unreachable.into_iter().chain(blocked).collect()
 }
@@ -66,9 +63,7 @@ pub(super) fn of_cluster(state: &State, now: Timestamp) -> impl Iterator<Item = 
 
 /// Networks that had the option before the upgrade.
 fn unencrypted(state: &State) -> impl Iterator<Item = ClusterProblem> {
-    let clear = state
-        .networks()
-        .filter(|network| network.removed.is_none() && state.lacks_encryption(network));
+    let clear = state.live_networks().filter(|network| state.lacks_encryption(network));
     clear.map(|network| {
         let first = if !state.has(Feature::Encryption) {
             "Finish the upgrade, then run"
@@ -77,14 +72,10 @@ fn unencrypted(state: &State) -> impl Iterator<Item = ClusterProblem> {
         } else {
             "Run"
         };
-        problem(
-            Warning,
-            format!(
-                "The network {} asks for encryption, but travels in the clear.",
-                network.spec.name
-            ),
-            format!("{first} `swarmctl network encryption enable --requested`."),
-        )
+        let name = &network.spec.name;
+        let summary = format!("The network {name} asks for encryption, but travels in the clear.");
+        let remedy = format!("{first} `swarmctl network encryption enable --requested`.");
+        problem(Warning, summary, remedy)
     })
 }
 

@@ -11,13 +11,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use model::api::{ClusterHealth, ClusterProblem, ClusterStatus, IngressRoute, Moment, Share};
-use model::object::{Channel, NodeState};
+use model::object::{Channel, NodeState, Task};
 use model::spec::Role;
-use model::{Millis, Timestamp};
+use model::{Millis, TaskState, Timestamp};
 
 use super::describe;
 use super::managers::Members;
-use crate::state;
+use crate::State;
 
 /// Problems that one response lists.
 const MAX_PROBLEMS: usize = 50;
@@ -27,7 +27,7 @@ const CA_NOTICE: Millis = Millis::from_secs(30 * 86_400);
 
 /// Assesses the cluster, visiting every task. `ca_expiry` is the end of its authority's certificate.
 pub fn assess(
-    state: &state::State,
+    state: &State,
     members: &Members,
     routes: &[IngressRoute],
     ca_expiry: Option<Timestamp>,
@@ -55,7 +55,7 @@ pub fn assess(
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
     let shared = crate::stack_data::shared_unknowingly(state);
-    for service in state.services().filter(|it| it.removed.is_none() && it.one_off.is_none()) {
+    for service in state.live_services().filter(|it| it.one_off.is_none()) {
         let tasks = describe::service_status(state, service);
         let mut found = service::problems(state, service, now);
         // What has run to completion is not missing.
@@ -124,20 +124,18 @@ fn quorum(Share { good, all }: Share) -> Option<ClusterProblem> {
 }
 
 fn authority(expiry: Option<Timestamp>, now: Timestamp) -> Option<ClusterProblem> {
-    let expiry = expiry?;
-    (expiry.since(now) <= CA_NOTICE).then(|| {
-        problem(
-            ClusterHealth::Warning,
-            format!(
-                "The cluster's certificate authority expires at {}.",
-                Moment(expiry).for_people()
-            ),
-            "Replace it: `swarmctl ca --rotate`.",
-        )
-    })
+    let at = Moment(expiry.filter(|at| at.since(now) <= CA_NOTICE)?).for_people();
+    let summary = format!("The cluster's certificate authority expires at {at}.");
+    Some(problem(ClusterHealth::Warning, summary, "Replace it: `swarmctl ca --rotate`."))
 }
 
 /// A problem that does not name its object yet.
 fn problem(severity: ClusterHealth, summary: String, remedy: impl Into<String>) -> ClusterProblem {
     ClusterProblem { severity, summary, remedy: remedy.into(), ..ClusterProblem::default() }
+}
+
+/// A rejected task never had a container, so it has no log.
+pub(super) fn with_log(problem: ClusterProblem, failed: Option<&Task>) -> ClusterProblem {
+    let failed = failed.filter(|task| task.status.state != TaskState::Rejected);
+    ClusterProblem { task_id: failed.map(|task| task.id.to_string()), ..problem }
 }

@@ -69,19 +69,13 @@ pub(super) fn problems(
             // Their descriptions include the remedy.
             LogTrouble::LeftBehind | LogTrouble::Foreign | LogTrouble::Outdated => "",
         };
-        found.push(problem(
-            Warning,
-            format!("{host}: {}.", managers::trouble(members, node.id)),
-            remedy,
-        ));
+        let summary = format!("{host}: {}.", managers::trouble(members, node.id));
+        found.push(problem(Warning, summary, remedy));
     }
     let tasks = state.node_use(node.id).tasks;
     if node.spec.availability == Availability::Drain && tasks > 0 {
-        found.push(problem(
-            Changing,
-            format!("{host} is draining: {} left.", counted(tasks.into(), "task")),
-            "",
-        ));
+        let summary = format!("{host} is draining: {} left.", counted(tasks.into(), "task"));
+        found.push(problem(Changing, summary, ""));
     }
     found
 }
@@ -102,19 +96,13 @@ fn away(state: &State, node: &Node, now: Timestamp) -> Option<ClusterProblem> {
         NodeState::Unknown => {
             problem(Warning, format!("{host} has joined, but has not connected yet."), check)
         }
-        NodeState::Disconnected => problem(
-            Warning,
-            format!("{host} has left the cluster."),
-            match impact::only_copies_on(state, node.id) {
-                Some(data) => {
-                    format!(
-                        "Let it join again, or remove it: {}.",
-                        removal(state, node, Some(data))
-                    )
-                }
-                None => format!("Remove it: {}.", removal(state, node, None)),
-            },
-        ),
+        NodeState::Disconnected => {
+            let data = impact::only_copies_on(state, node.id);
+            let choice =
+                if data.is_some() { "Let it join again, or remove it" } else { "Remove it" };
+            let remedy = format!("{choice}: {}.", removal(state, node, data));
+            problem(Warning, format!("{host} has left the cluster."), remedy)
+        }
         NodeState::Down => problem(
             // A drained node is probably down on purpose.
             if node.spec.availability == Availability::Drain { Warning } else { Critical },

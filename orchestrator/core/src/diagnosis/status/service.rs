@@ -8,9 +8,8 @@ use model::reason::{Objection, Reason};
 use model::storage::VolumeName;
 use model::{Millis, TaskState, Timestamp};
 
-use super::{problem, remedy};
-use crate::diagnosis::disruption::BudgetWait;
-use crate::diagnosis::{describe, exclusive, explain, ports};
+use super::{problem, remedy, with_log};
+use crate::diagnosis::{describe, disruption, exclusive, explain, ports};
 use crate::english::{capital, counted, duration, few};
 use crate::one_shot::is_one_shot;
 use crate::progress::{Convergence, judge, warnings};
@@ -37,6 +36,7 @@ struct Cause<'a> {
 pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<ClusterProblem> {
     let name = &service.spec.name;
     let progress = judge(state, service, now);
+    let tasks = || state.wanted_tasks(service.id);
     let mut found = Vec::from_iter(failed_update(state, service, &progress, now));
     if let Some(of_runs) = crate::diagnosis::runs::problem(state, service) {
         if service.current_run().is_none() {
@@ -54,9 +54,9 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let (count, verb) = match service.job {
             Some(_) => (progress.done, "completed"),
             None => {
-                let is_probed = live(state, service).any(|task| task.status.not_ready().is_some());
+                let is_probed = tasks().any(|task| task.status.not_ready().is_some());
                 let verb = if is_probed { "ready" } else { "running" };
-                (live(state, service).filter(|task| is_serving(task)).count() as u64, verb)
+                (tasks().filter(|task| is_serving(task)).count() as u64, verb)
             }
         };
         let global = state.unreachable_tasks(service.id).filter(|t| state.is_unreachable_global(t));
@@ -80,19 +80,16 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
             None => "starting",
         };
         let (done, wanted) = (progress.done.min(progress.wanted), counted(progress.wanted, "task"));
-        let probe = live(state, service).find_map(|task| task.status.not_ready());
-        let port = progress
-            .waiting
-            .iter()
-            .find_map(|task| task.status.container.as_ref()?.port_status.as_ref()?.problem());
+        let probe = tasks().find_map(|task| task.status.not_ready());
+        let mut containers = progress.waiting.iter().filter_map(|it| it.status.container.as_ref());
+        let port = containers.find_map(|it| it.port_status.as_ref()?.problem());
         let probe = probe.or(port.as_deref());
         let probe = probe.map(|why| format!(" Not ready yet: {why}.")).unwrap_or_default();
         let summary = format!("{name} is {doing}: {done} of {wanted} done.{probe}");
         found.push(problem(Changing, summary, ""));
     }
     found.extend(crate::diagnosis::dependencies::problem(state, service));
-    let wait = BudgetWait::among(state, &progress.waiting);
-    found.extend(wait.map(|wait| problem(wait.severity, wait.summary, wait.remedy)));
+    found.extend(disruption::problem(state, &progress.waiting));
     let conflicts = volumes::conflicts(state, service).into_iter();
     let backups = crate::volumes::operations::describe::service_problems(state, service, now);
     found.extend(
@@ -136,21 +133,11 @@ pub(super) fn shared_data(
 /// A database's backup may wait for an anonymous volume that its image turns out not to have.
 fn without_backup(state: &State, service: &Service) -> Option<ClusterProblem> {
     service.settings.backup.as_ref().filter(|it| it.mounts.is_empty())?;
-    live(state, service).find(|task| task.status.state == TaskState::Running)?;
+    state.wanted_tasks(service.id).find(|task| task.status.state == TaskState::Running)?;
     let summary =
         format!("{} is not backed up: no volume with its data is known.", service.spec.name);
     let remedy = "Upgrade its node if that is older than the managers. Otherwise its image has no VOLUME: save the data with `swarmctl cp`, and mount a named volume.";
     Some(problem(Warning, summary, remedy))
-}
-
-fn live<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
-    state.tasks_of(service.id).map(AsRef::as_ref).filter(|task| task.desired <= Desired::Running)
-}
-
-/// A rejected task never had a container, so it has no log.
-fn with_log(problem: ClusterProblem, failed: Option<&Task>) -> ClusterProblem {
-    let failed = failed.filter(|task| task.status.state != TaskState::Rejected);
-    ClusterProblem { task_id: failed.map(|task| task.id.to_string()), ..problem }
 }
 
 fn failed_update(
@@ -200,7 +187,8 @@ fn is_failing(task: &Task, now: Timestamp) -> bool {
 
 /// The slot that has failed most often.
 fn failing<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Cause<'a>> {
-    let current = live(state, service).filter(|task| task.job_iteration == service.iteration());
+    let current =
+        state.wanted_tasks(service.id).filter(|task| task.job_iteration == service.iteration());
     let task =
         current.filter(|task| is_failing(task, now)).max_by_key(|task| task.restarts.in_a_row)?;
     let has_ended = |t: &&Task| {
@@ -274,7 +262,7 @@ fn unreachable<'a>(
 
 /// A task that is no longer ready, or has not become ready for long.
 fn not_ready<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Cause<'a>> {
-    live(state, service).find_map(|task| {
+    state.wanted_tasks(service.id).find_map(|task| {
         let is_slow = now.since(task.status.since) > SLOW_START;
         let why = task.status.not_ready().filter(|_| task.status.is_unready() || is_slow)?;
         // A closed port has a remedy of its own.

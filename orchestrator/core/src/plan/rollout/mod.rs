@@ -156,8 +156,7 @@ fn limit(parallelism: u64) -> u64 {
 /// The slot is a node's, and the node is paused: it keeps its task and gets no other.
 fn is_paused(work: &ServicePlan<'_, '_>, view: &SlotView<'_>) -> bool {
     let Slot::Node(node) = view.slot else { return false };
-    let node = work.plan_builder.state.node(node);
-    node.is_some_and(|n| n.spec.availability == Availability::Pause)
+    work.state.node(node).is_some_and(|n| n.spec.availability == Availability::Pause)
 }
 
 struct RolloutEngine {
@@ -204,14 +203,14 @@ impl RolloutEngine {
             None => slots.div_ceil(EVICTED_SHARE).max(1),
         };
         let template = service.templates.get(&service.template);
-        let requirements = template.map(|t| TaskRequirements::of(work.plan_builder.state, t));
+        let requirements = template.map(|t| TaskRequirements::of(work.state, t));
         let good: BTreeSet<TemplateVersion> =
             service.templates.keys().copied().filter(|v| service.is_current(*v)).collect();
         let changes = rollout.is_some_and(|r| r.state != RolloutState::Completed);
         let misplaced = requirements.as_ref().filter(|_| changes && good.len() > 1);
         let misplaced =
             misplaced.map(|r| misplaced_tasks(work, views, r, &good)).unwrap_or_default();
-        let state = work.plan_builder.state;
+        let state = work.state;
         let incomplete = service.templates.iter().filter(|(_, t)| !state.has_files_of(t));
         RolloutEngine {
             runs: rollout.is_some_and(|r| r.state == RolloutState::Running),
@@ -271,8 +270,7 @@ impl RolloutEngine {
                 new = None;
             }
         }
-        let state = work.plan_builder.state;
-        let serving = |t: Option<&Task>| t.is_some_and(|t| state.serves(t));
+        let serving = |t: Option<&Task>| t.is_some_and(|t| work.state.serves(t));
         let ended = view.ended();
         let subject = new.or(old).or(ended);
         let outdated = self.runs && subject.is_some_and(|t| self.is_outdated(t));
@@ -321,8 +319,7 @@ impl RolloutEngine {
 
     /// The task is a running migration, or serves one.
     fn spares(&self, work: &ServicePlan<'_, '_>, task: &Task) -> bool {
-        (work.is_migration && is_under_way(task))
-            || (self.is_migrating && work.plan_builder.state.serves(task))
+        (work.is_migration && is_under_way(task)) || (self.is_migrating && work.state.serves(task))
     }
 
     fn progress(&self) -> [u64; 3] {
@@ -345,8 +342,7 @@ impl RolloutEngine {
         if task.leaves {
             return true;
         }
-        let node = task.node.and_then(|id| work.plan_builder.state.node(id));
-        match (&self.requirements, node) {
+        match (&self.requirements, work.state.node_of(task)) {
             (Some(requirements), Some(node)) if self.is_good(task) => {
                 !requirements.still_suits(node)
             }
@@ -385,7 +381,7 @@ impl RolloutEngine {
         let waits = matches!(newest.waiting, Some(Reason::Dependency { .. }));
         let on_its_way =
             newest.node.is_some() && !waits && newest.status.state != TaskState::Running;
-        let on_its_way = on_its_way && !work.plan_builder.state.is_unreachable(newest);
+        let on_its_way = on_its_way && !work.state.is_unreachable(newest);
         if first_try && is_replacement && on_its_way {
             self.away += 1;
         }
@@ -394,8 +390,8 @@ impl RolloutEngine {
         }
         let replaced = case.view.is_replaced(self.current);
         let since = newest.status.running_since;
-        let running = work.plan_builder.state.serves(newest);
-        let now = work.plan_builder.now;
+        let running = work.state.serves(newest);
+        let now = work.now;
         match since.filter(|_| running) {
             None => {
                 self.watched += 1;
@@ -439,14 +435,9 @@ fn misplaced_tasks(
     requirements: &TaskRequirements,
     good: &BTreeSet<TemplateVersion>,
 ) -> BTreeSet<TaskId> {
-    let state = work.plan_builder.state;
-    let older = views
-        .iter()
-        .flat_map(|view| &view.tasks)
-        .filter(|task| task.template != work.service.template && good.contains(&task.template));
-    let misplaced = older.filter(|task| {
-        let node = task.node.and_then(|id| state.node(id));
-        node.is_some_and(|node| !requirements.still_suits(node))
-    });
-    misplaced.map(|task| task.id).collect()
+    let tasks = views.iter().flat_map(|view| &view.tasks);
+    let older = tasks.filter(|t| t.template != work.service.template && good.contains(&t.template));
+    let is_misplaced =
+        |task: &Task| work.state.node_of(task).is_some_and(|it| !requirements.still_suits(it));
+    older.filter(|task| is_misplaced(task)).map(|task| task.id).collect()
 }

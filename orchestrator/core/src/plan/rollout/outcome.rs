@@ -23,9 +23,8 @@ impl RolloutEngine {
     /// Counts a new task that failed within its monitor time.
     pub(super) fn note_failure(&mut self, work: &ServicePlan<'_, '_>, task: &Task) {
         let Some(rollout) = &work.service.rollout else { return };
-        let young = task.status.running_since.is_none_or(|since| {
-            work.plan_builder.now.since(since) <= self.config.effective_monitor()
-        });
+        let monitor = self.config.effective_monitor();
+        let young = task.status.running_since.is_none_or(|since| work.now.since(since) <= monitor);
         // A migration that rolled back would complete as its old version. Its restarts decide.
         let counted = self.runs
             && !work.is_migration
@@ -51,26 +50,21 @@ impl RolloutEngine {
             return RolloutDecision::On;
         };
         let mut course = RolloutDecision::On;
-        let (service, template) = (work.service, self.current);
+        let word = if rollout.kind == RolloutKind::Update { "update" } else { "rollback" };
         let mut next = rollout.clone();
         next.failures += u32::try_from(self.failed.len()).unwrap_or(u32::MAX);
         // Level 1 does not store it.
         next.undid_itself |= rollout.cause == Some(RollbackCause::Failure)
-            && work.plan_builder.state.has(Feature::FailedRollbacks);
+            && work.state.has(Feature::FailedRollbacks);
         let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
         let failed = self.failed.last().filter(|_| ratio > self.config.max_failure_ratio);
         if let Some(task) = failed.filter(|_| self.config.failure_action != "continue") {
-            let word = match rollout.kind {
-                RolloutKind::Update => "update",
-                RolloutKind::Rollback => "rollback",
-            };
             let why = format!("due to failure or early termination of task {task}");
             let back = self.config.failure_action == "rollback"
                 && rollout.kind == RolloutKind::Update
                 && can_go_back(work);
             if back {
-                let message = format!("{word} rolled back {why}");
-                work.roll_back(message);
+                work.roll_back(format!("{word} rolled back {why}"));
                 return RolloutDecision::Back;
             }
             course = RolloutDecision::Pause;
@@ -79,18 +73,11 @@ impl RolloutEngine {
         } else if self.left == 0 && self.watched == 0 && self.failed.is_empty() && !work.is_cut() {
             failover::stop_outdated_global(work);
             next.state = RolloutState::Completed;
-            next.ended_at = Some(work.plan_builder.now);
-            next.message = match rollout.kind {
-                RolloutKind::Update => "update completed".to_owned(),
-                RolloutKind::Rollback => "rollback completed".to_owned(),
-            };
+            next.ended_at = Some(work.now);
+            next.message = format!("{word} completed");
         }
         if next != *rollout {
-            work.plan_builder.push(Command::StepRollout {
-                service: service.id,
-                template,
-                rollout: next,
-            });
+            work.step_rollout(next);
         }
         // In the same batch, so that each is counted once even if its successor is not written.
         for &task in &self.failed {
@@ -104,7 +91,7 @@ impl RolloutEngine {
 /// Whether the previous spec would still be accepted: objects that it references may be gone by
 /// now, and its networks may have no address left. If so, the addresses that it needs are taken.
 fn can_go_back(work: &mut ServicePlan<'_, '_>) -> bool {
-    let (state, service) = (work.plan_builder.state, work.service);
+    let (state, service) = (work.state, work.service);
     let previous = service.previous_spec.as_ref();
     // A version that was superseded during its trial must not get all requests.
     let previous = previous.filter(|_| AutomationStatus::previous(service).trial.is_none());

@@ -52,24 +52,20 @@ impl RolloutEngine {
             if retry && is_lost(ended) {
                 // It did not fail; its node was lost.
                 (start.restarts, start.not_before) = (ended.passed_on(), ended.not_before);
-            } else if retry {
+            } else if retry && let Some(old) = case.old {
                 match work.verdict(ended, template) {
                     RestartDecision::Again { restarts, not_before, prepare } => {
                         (start.restarts, start.not_before) = (restarts, not_before);
                         start.prepare = prepare;
                     }
                     RestartDecision::Exhausted { attempts } => {
-                        if let Some(old) = case.old {
-                            work.tend(case.view, old);
-                        }
+                        work.tend(case.view, old);
                         work.wait(ended, Reason::RestartsExhausted { attempts });
                         return;
                     }
                     // It completed, and holds the slot.
                     RestartDecision::Finished => {
-                        if let Some(old) = case.old {
-                            work.stop_within_budget(old);
-                        }
+                        work.stop_within_budget(old);
                         return;
                     }
                 }
@@ -82,7 +78,7 @@ impl RolloutEngine {
             return;
         };
         // Nothing can start beside a task that holds a lease.
-        let is_holder = work.plan_builder.state.lease_held_by(old).is_some();
+        let is_holder = work.state.lease_held_by(old).is_some();
         let serves = old.status.state == TaskState::Running && !is_holder;
         let starts_first = self.starts_first(work, old) && serves;
         let may_stage = self.may_stage(work, case, old);
@@ -112,7 +108,7 @@ impl RolloutEngine {
         case: &RolloutSlot<'_, '_>,
         old: &Task,
     ) -> bool {
-        let state = work.plan_builder.state;
+        let state = work.state;
         // A container holds its devices from its creation on, so two cannot share them.
         let template = work.service.templates.get(&self.template_for(old));
         let reserved = template.and_then(|it| it.task.resources.as_ref()?.reservations.as_ref());
@@ -142,7 +138,7 @@ impl RolloutEngine {
         match (case.old, case.new) {
             (Some(old), Some(new)) if new.is_staged => {
                 work.tend(case.view, new);
-                if let Some(due) = new.not_before.filter(|at| *at > work.plan_builder.now) {
+                if let Some(due) = new.not_before.filter(|at| *at > work.now) {
                     work.wake_at(due);
                 } else if self.runs && new.status.state == TaskState::Ready {
                     work.stop_within_budget(old);
@@ -153,7 +149,7 @@ impl RolloutEngine {
                 work.stop_within_budget(old);
             }
             (Some(old), Some(new)) => {
-                if work.plan_builder.state.serves(new) {
+                if work.state.serves(new) {
                     work.stop_within_budget(old);
                 } else {
                     work.tend(case.view, new);

@@ -13,7 +13,7 @@ impl ServicePlan<'_, '_> {
     /// Stops a task that is to be replaced or evicted. False if it has to run on for now.
     pub(in crate::plan) fn stop_within_budget(&mut self, task: &Task) -> bool {
         if self.has_budget {
-            let (state, stopped) = (self.plan_builder.state, &self.plan_builder.stopped);
+            let (state, stopped) = (self.state, &self.plan_builder.stopped);
             // A plan only uses the budget up, so one refusal holds for its further stops.
             let known =
                 self.budget_objection.clone().filter(|_| state.is_disruption(task, stopped));

@@ -6,7 +6,7 @@ mod placement;
 use std::collections::BTreeMap;
 
 use model::lifecycle::Desired;
-use model::object::{Restarts, Service, Slot, Task, TemplateVersion};
+use model::object::{Restarts, Rollout, Service, Slot, Task, TemplateVersion};
 use model::reason::Reason;
 use model::{TaskId, TaskState, Timestamp};
 
@@ -14,11 +14,12 @@ use super::builder::PlanBuilder;
 use super::failover::Failover;
 use super::gate::Gate;
 use super::restart::{self, Prepare, RestartDecision};
+use super::scheduler::Scheduler;
 use super::slot_cache::{Settled, SlotCache};
 use super::slots::{SlotView, is_lost, wanted};
 use crate::command::Command;
 use crate::node_filter::TaskRequirements;
-use crate::{dependencies, one_shot};
+use crate::{State, dependencies, one_shot};
 pub(super) use disruption::clear_budget_waits;
 
 /// Whether a task is prepared while the one beside it serves, and starts when that has stopped.
@@ -82,6 +83,8 @@ struct UnplacedTask<'a> {
 /// The plan of one service being written.
 pub(super) struct ServicePlan<'d, 'a> {
     pub(super) plan_builder: &'d mut PlanBuilder<'a>,
+    pub(super) state: &'a State,
+    pub(super) now: Timestamp,
     pub(super) service: &'a Service,
     /// The settled slots, which this plan skips.
     pub(super) cache: &'d SlotCache,
@@ -96,7 +99,9 @@ pub(super) struct ServicePlan<'d, 'a> {
     /// Batches that were complete when this service's turn came.
     batches_before: usize,
     wake: Option<Timestamp>,
-    starts: Vec<TaskStart<'a>>,
+    /// The tasks that this plan creates so far.
+    pub(super) starts: Vec<TaskStart<'a>>,
+    schedulers: BTreeMap<TemplateVersion, Scheduler<'a>>,
     unplaced: Vec<UnplacedTask<'a>>,
     /// During a trial, the task of the other version in a slot. It never gives way to a new task.
     pub(super) companions: BTreeMap<Slot, TaskId>,
@@ -106,7 +111,7 @@ pub(super) struct ServicePlan<'d, 'a> {
     pub(super) has_budget: bool,
     budget_objection: Option<Reason>,
     /// The service gets another spec by this plan: the rest is planned once that is written.
-    over: bool,
+    pub(super) is_over: bool,
 }
 
 impl<'d, 'a> ServicePlan<'d, 'a> {
@@ -123,6 +128,8 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             batches_before: plan_builder.batches(),
             has_budget: plan_builder.state.disruption_budget(service).is_some(),
             budget_objection: None,
+            state: plan_builder.state,
+            now: plan_builder.now,
             plan_builder,
             service,
             cache,
@@ -130,10 +137,11 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             failover: Failover::default(),
             wake: None,
             starts: Vec::new(),
+            schedulers: BTreeMap::new(),
             unplaced: Vec::new(),
             companions: BTreeMap::new(),
             retained: None,
-            over: false,
+            is_over: false,
         }
     }
 
@@ -141,14 +149,14 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
     pub(super) fn template_for_new_slot(&self) -> TemplateVersion {
         let can_start = |version: &TemplateVersion| {
             let template = self.service.templates.get(version);
-            template.is_some_and(|template| self.plan_builder.state.has_files_of(template))
+            template.is_some_and(|template| self.state.has_files_of(template))
         };
         self.stable.filter(can_start).unwrap_or(self.service.template)
     }
 
     /// Requests a wake-up at this time.
     pub(super) fn wake_at(&mut self, at: Timestamp) {
-        if at > self.plan_builder.now {
+        if at > self.now {
             self.wake = Some(self.wake.map_or(at, |known| known.min(at)));
         }
     }
@@ -180,12 +188,10 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
 
     /// Drops the record of an ended task: its container first, if its node is reachable.
     pub(super) fn forget(&mut self, task: &Task) {
-        use model::object::NodeState::{Disconnected, Down};
         if self.retained == Some(task.id) {
             return;
         }
-        let node = task.node.and_then(|id| self.plan_builder.state.node(id));
-        if node.is_none_or(|n| matches!(n.status.state, Down | Disconnected)) {
+        if self.state.is_out_of_reach(task) {
             self.plan_builder.push(Command::DeleteTask { task: task.id });
         } else {
             self.raise(task, Desired::Remove);
@@ -194,11 +200,6 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
 
     pub(super) fn start(&mut self, start: TaskStart<'a>) {
         self.starts.push(start);
-    }
-
-    /// The tasks that this plan creates so far.
-    pub(super) fn starts(&self) -> &[TaskStart<'a>] {
-        &self.starts
     }
 
     /// Reconciles a live task that stays: starts it when nothing blocks it, and queues it for
@@ -222,7 +223,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         // The one before it may have begun to run only after this one was created.
         let restarts = Restarts { has_run: view.has_run_before(task), ..task.restarts };
         let leaving = view.is_leaving();
-        let state = self.plan_builder.state;
+        let state = self.state;
         let is_early = task.is_staged
             && state.predecessors(task.service, task.slot, Some(task.id)).next().is_some();
         match self.gate.closed(task.template, task.not_before, restarts, leaving || is_early) {
@@ -240,7 +241,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
 
     /// Schedules a wake-up for a task that is not due yet. An unassigned task is not placed before then.
     fn back_off(&mut self, not_before: Option<Timestamp>, before: Restarts) -> Option<Reason> {
-        let until = not_before.filter(|at| *at > self.plan_builder.now)?;
+        let until = not_before.filter(|at| *at > self.now)?;
         self.wake_at(until);
         Some(Reason::BackOff { until, failures: before.in_a_row })
     }
@@ -252,29 +253,25 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         ended: &'a Task,
         template: TemplateVersion,
     ) {
+        let next = || TaskStart {
+            follows: Some(ended),
+            had_place: true,
+            old_stopping: view.is_leaving(),
+            ..TaskStart::fresh(view.slot, template)
+        };
         if is_lost(ended) {
             self.start(TaskStart {
-                follows: Some(ended),
                 restarts: ended.passed_on(),
                 // It may have been in back-off, which a lost node does not shorten.
                 not_before: ended.not_before,
-                had_place: true,
-                old_stopping: view.is_leaving(),
-                ..TaskStart::fresh(view.slot, template)
+                ..next()
             });
             return;
         }
         match self.verdict(ended, template) {
             RestartDecision::Again { restarts, not_before, prepare } => {
-                self.start(TaskStart {
-                    follows: Some(ended),
-                    restarts: Restarts { has_run: view.has_run_before(ended), ..restarts },
-                    not_before,
-                    prepare,
-                    had_place: true,
-                    old_stopping: view.is_leaving(),
-                    ..TaskStart::fresh(view.slot, template)
-                });
+                let restarts = Restarts { has_run: view.has_run_before(ended), ..restarts };
+                self.start(TaskStart { restarts, not_before, prepare, ..next() });
             }
             RestartDecision::Exhausted { attempts } => {
                 self.wait(ended, Reason::RestartsExhausted { attempts });
@@ -288,10 +285,10 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         let Some(template) = self.service.templates.get(&template) else {
             return RestartDecision::Finished;
         };
-        let slot = self.plan_builder.state.tasks_in(self.service.id, ended.slot);
+        let slot = self.state.tasks_in(self.service.id, ended.slot);
         let before = slot.take_while(|t| t.id != ended.id).last().map(AsRef::as_ref);
         let is_job = self.service.job.is_some();
-        let (state, now) = (self.plan_builder.state, self.plan_builder.now);
+        let (state, now) = (self.state, self.now);
         match restart::verdict(ended, before, &template.task, is_job, now) {
             RestartDecision::Again { .. }
                 if self.is_migration
@@ -305,12 +302,8 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
 
     /// The task's node no longer suits it.
     pub(super) fn must_leave(&self, task: &Task) -> bool {
-        let node = task.node.and_then(|id| self.plan_builder.state.node(id));
-        let (Some(node), Some(template)) = (node, self.service.templates.get(&task.template))
-        else {
-            return false;
-        };
-        !TaskRequirements::of(self.plan_builder.state, template).still_suits(node)
+        let both = self.state.node_of(task).zip(self.service.templates.get(&task.template));
+        both.is_some_and(|(node, it)| !TaskRequirements::of(self.state, it).still_suits(node))
     }
 
     /// Restores the service's previous spec. Later commands in the same batch would get the batch
@@ -318,16 +311,16 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
     pub(super) fn roll_back(&mut self, message: String) {
         let (service, template) = (self.service.id, self.service.template);
         self.plan_builder.push(Command::RollBack { service, template, message });
-        self.over = true;
+        self.is_over = true;
+    }
+
+    pub(super) fn step_rollout(&mut self, rollout: Rollout) {
+        let (service, template) = (self.service.id, self.service.template);
+        self.plan_builder.push(Command::StepRollout { service, template, rollout });
     }
 
     /// Some of the service's commands are in another batch, which may be rejected separately.
     pub(super) fn is_cut(&self) -> bool {
         self.plan_builder.batches() > self.batches_before
-    }
-
-    /// Nothing more is to be written for this service now.
-    pub(super) fn is_over(&self) -> bool {
-        self.over
     }
 }

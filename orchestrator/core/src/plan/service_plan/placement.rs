@@ -11,41 +11,32 @@ use super::{ServicePlan, Staging, TaskStart, UnplacedTask};
 use crate::command::{Command, CreateTask};
 use crate::plan::restart::{self, Prepare};
 use crate::plan::scheduler::Scheduler;
-use crate::plan::{failover, former, volumes};
+use crate::plan::{failover, volumes};
 use crate::upgrade::Feature;
 
 impl<'a> ServicePlan<'_, 'a> {
     /// Places all pending tasks and adds their commands. Returns the next wake-up time.
     pub(in crate::plan) fn finish(mut self) -> Option<Timestamp> {
-        if self.over {
+        if self.is_over {
             return self.wake;
         }
-        let mut places: Vec<(TemplateVersion, Scheduler<'a>)> = Vec::new();
         // A slot that gave its place up gets one before a slot that never had any: an update waits
         // for it, and would forever.
         let (back, first): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.unplaced).into_iter().partition(|it| it.had_place);
         let (anew, fresh): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.starts).into_iter().partition(|start| start.had_place);
-        self.assign(&mut places, back);
-        self.create_all(&mut places, anew);
-        self.assign(&mut places, first);
-        self.create_all(&mut places, fresh);
+        self.assign(back);
+        self.create_all(anew);
+        self.assign(first);
+        self.create_all(fresh);
         self.wake
     }
 
-    fn assign(
-        &mut self,
-        places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
-        unplaced: Vec<UnplacedTask<'a>>,
-    ) {
+    fn assign(&mut self, unplaced: Vec<UnplacedTask<'a>>) {
         for UnplacedTask { task, old, .. } in unplaced {
-            let shared = if task.is_staged {
-                self.predecessors(task.slot, Some(task.id))
-            } else {
-                Vec::new()
-            };
-            match self.place(places, task.slot, task.template, &shared) {
+            let shared = task.is_staged.then(|| self.predecessors(task.slot, Some(task.id)));
+            match self.place(task.slot, task.template, &shared.unwrap_or_default()) {
                 Some(Ok(node)) => {
                     volumes::claim(self.plan_builder, self.service, task.template, task.slot, node);
                     self.plan_builder.push(Command::Assign { task: task.id, node });
@@ -62,11 +53,7 @@ impl<'a> ServicePlan<'_, 'a> {
         }
     }
 
-    fn create_all(
-        &mut self,
-        places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
-        starts: Vec<TaskStart<'a>>,
-    ) {
+    fn create_all(&mut self, starts: Vec<TaskStart<'a>>) {
         for mut start in starts {
             if self.plan_builder.is_full() {
                 self.plan_builder.services.insert(self.service.id);
@@ -76,7 +63,7 @@ impl<'a> ServicePlan<'_, 'a> {
             let place = match (start.prepare, back_off) {
                 (Prepare::InTime, Some(reason)) => Some(Err(reason)),
                 (_, back_off) => self
-                    .place_new(places, &mut start)
+                    .place_new(&mut start)
                     .map(|place| place.map_err(|reason| back_off.unwrap_or(reason))),
             };
             if let Some(place) = place {
@@ -88,24 +75,19 @@ impl<'a> ServicePlan<'_, 'a> {
 
     /// The tasks whose room a staged task may share.
     fn predecessors(&self, slot: Slot, task: Option<TaskId>) -> Vec<&'a Task> {
-        let state = self.plan_builder.state;
-        state.predecessors(self.service.id, slot, task).map(|task| &**task).collect()
+        self.state.predecessors(self.service.id, slot, task).map(|task| &**task).collect()
     }
 
     /// Places a new task, and settles whether it is staged.
-    fn place_new(
-        &mut self,
-        places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
-        start: &mut TaskStart<'a>,
-    ) -> Option<Result<NodeId, Reason>> {
+    fn place_new(&mut self, start: &mut TaskStart<'a>) -> Option<Result<NodeId, Reason>> {
         if start.staging != Staging::Always {
-            let place = self.place(places, start.slot, start.template, &[])?;
+            let place = self.place(start.slot, start.template, &[])?;
             if start.staging == Staging::Never || !place.as_ref().is_err_and(would_make_room) {
                 return Some(place);
             }
         }
         let shared = self.predecessors(start.slot, None);
-        let place = self.place(places, start.slot, start.template, &shared)?;
+        let place = self.place(start.slot, start.template, &shared)?;
         if place.is_ok() {
             start.staging = Staging::Always;
         }
@@ -115,14 +97,13 @@ impl<'a> ServicePlan<'_, 'a> {
     /// A node for a task that may have the room of the `shared` ones.
     fn place(
         &mut self,
-        places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
         slot: Slot,
         version: TemplateVersion,
         shared: &[&Task],
     ) -> Option<Result<NodeId, Reason>> {
         let service = self.service;
         let template: &'a Template = service.templates.get(&version)?;
-        let state = self.plan_builder.state;
+        let state = self.state;
         if let Some(reason) = state.slot_hold(service, template, slot) {
             return Some(Err(reason));
         }
@@ -133,17 +114,16 @@ impl<'a> ServicePlan<'_, 'a> {
             );
         }
         let place = self.plan_builder.without(shared, |plan_builder| {
+            let mut placement = volumes::SlotPlacement { plan_builder, service, template, slot };
             if let Slot::Node(node) = slot {
-                return Scheduler::only(plan_builder, service, template, node);
+                return placement.on(node);
             }
-            if let Some(place) = former::place(plan_builder, service, template, slot) {
+            if let Some(place) = placement.former_node() {
                 return place;
             }
-            let at = places.iter().position(|(v, _)| *v == version).unwrap_or_else(|| {
-                places.push((version, Scheduler::open(plan_builder, service, template)));
-                places.len() - 1
-            });
-            let place = places[at].1.next(plan_builder, &refused);
+            let open = || Scheduler::open(plan_builder, service, template);
+            let scheduler = self.schedulers.entry(version).or_insert_with(open);
+            let place = scheduler.next(plan_builder, &refused);
             match (place, shared.iter().find_map(|task| task.node)) {
                 // The scheduler forgets a node that had no room for an earlier task.
                 (Err(reason), Some(node)) => {
@@ -162,7 +142,7 @@ impl<'a> ServicePlan<'_, 'a> {
 
     /// How often each node could not prepare a task of this slot and template, as far as is on record.
     fn refusals(&self, slot: Slot, version: TemplateVersion) -> BTreeMap<NodeId, u32> {
-        let tasks = self.plan_builder.state.tasks_in(self.service.id, slot);
+        let tasks = self.state.tasks_in(self.service.id, slot);
         let refused = tasks.filter(|t| t.template == version && restart::never_started(t));
         let mut nodes = BTreeMap::new();
         for node in refused.filter_map(|t| t.node) {
@@ -176,7 +156,7 @@ impl<'a> ServicePlan<'_, 'a> {
             self.raise(ended, Desired::Shutdown);
         }
         let (mut beside, mut old_stopping) = (start.beside, start.old_stopping);
-        let is_standby = start.is_standby && self.plan_builder.state.has(Feature::Standbys);
+        let is_standby = start.is_standby && self.state.has(Feature::Standbys);
         if let Some(old) = beside.take_if(|_| start.is_standby && !is_standby) {
             if place.is_err() {
                 return;
@@ -192,13 +172,11 @@ impl<'a> ServicePlan<'_, 'a> {
             (beside, old_stopping) = (None, true);
         }
         let is_staged = start.staging == Staging::Always && beside.is_some();
-        let held_back = self.gate.closed(
-            start.template,
-            start.not_before,
-            start.restarts,
-            old_stopping || is_staged,
-        );
-        let desired = if held_back.is_some() { Desired::Ready } else { Desired::Running };
+        let must_wait = old_stopping || is_staged;
+        let held_back =
+            self.gate.closed(start.template, start.not_before, start.restarts, must_wait);
+        let desired =
+            if held_back.is_some() || is_standby { Desired::Ready } else { Desired::Running };
         let (node, waiting) = match place {
             Ok(node) => (Some(node), held_back),
             Err(reason) => (None, Some(reason)),
@@ -207,18 +185,15 @@ impl<'a> ServicePlan<'_, 'a> {
             volumes::claim(self.plan_builder, self.service, start.template, start.slot, node);
         }
         self.plan_builder.push(Command::CreateTask(Box::new(CreateTask {
-            service: self.service.id,
-            slot: start.slot,
             template: start.template,
-            job_iteration: self.service.iteration(),
             node,
-            desired: if is_standby { Desired::Ready } else { desired },
             is_standby,
             is_staged,
             not_before: start.not_before,
             restarts: start.restarts,
             waiting,
             beside: beside.map(|task| task.id).or(self.companions.get(&start.slot).copied()),
+            ..CreateTask::new(self.service, start.slot, desired)
         })));
     }
 
@@ -237,17 +212,6 @@ fn would_make_room(reason: &Reason) -> bool {
             matches!(objection, Objection::Resources | Objection::HostPort | Objection::MaxReplicas)
         }),
         Reason::NoAddress { .. } => true,
-        Reason::BackOff { .. }
-        | Reason::RestartsExhausted { .. }
-        | Reason::DisruptionBudget { .. }
-        | Reason::VolumeOperation { .. }
-        | Reason::SupersededVolume { .. }
-        | Reason::OldTaskStopping
-        | Reason::UpdateInProgress
-        | Reason::UpdatePaused
-        | Reason::Dependency { .. }
-        | Reason::NodeSilent { .. }
-        | Reason::Draining { .. }
-        | Reason::StartLimit { .. } => false,
+        _ => false,
     }
 }

@@ -3,14 +3,11 @@
 use model::FeatureLevel;
 use model::object::{Node, RolloutState};
 
-use crate::command::{CommandError, Response};
+use crate::command::{CommandResult, Response};
 use crate::state::transaction::Transaction;
 
 impl Transaction<'_> {
-    pub(in crate::state) fn raise_level(
-        &mut self,
-        to: FeatureLevel,
-    ) -> Result<Response, CommandError> {
+    pub(in crate::state) fn raise_level(&mut self, to: FeatureLevel) -> CommandResult {
         if to <= self.state.level {
             return Ok(Response::Done);
         }
@@ -26,9 +23,8 @@ impl Transaction<'_> {
             self.migrate_outcomes();
             self.state.migrate_volumes();
         }
-        if let Some(cluster) = self.state.cluster.clone() {
-            self.put_cluster((*cluster).clone());
-        }
+        // Notes the new level as a change of the cluster.
+        self.edit_cluster(|_| {});
         Ok(Response::Done)
     }
 

@@ -10,24 +10,17 @@
 use std::collections::BTreeSet;
 
 use model::object::{Service, Slot, Task, Template};
-use model::spec::Mount;
 use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
 use crate::State;
+use crate::specs::creates_source;
 use crate::volumes::{created_for, created_names, local_volumes, mounts};
-
-/// Host directories that are created if missing.
-fn created_on_demand(template: &Template) -> impl Iterator<Item = &str> {
-    let container = template.task.container_spec.as_ref();
-    let mounts = container.into_iter().flat_map(|c| &c.mounts);
-    let wanted = |m: &&Mount| m.bind_options.as_ref().is_some_and(|b| b.create_mountpoint);
-    mounts.filter(wanted).map(|mount| mount.source.as_str())
-}
 
 /// Whatever of the template may be on one node only.
 fn data_of(template: &Template) -> BTreeSet<&str> {
-    local_volumes(template).chain(created_on_demand(template)).collect()
+    let created = template.task.mounts().filter(|it| creates_source(it));
+    local_volumes(template).chain(created.map(|it| it.source.as_str())).collect()
 }
 
 /// The local volumes that the task's container had.

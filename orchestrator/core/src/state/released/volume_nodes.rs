@@ -91,7 +91,7 @@ impl State {
         let before = self.clone();
         let Some(cluster) = &mut self.cluster else { return };
         let remembered = std::mem::take(&mut Arc::make_mut(cluster).volumes);
-        for service in before.services().filter(|service| service.removed.is_none()) {
+        for service in before.live_services() {
             let mut slots = BTreeSet::new();
             if service.templates.values().any(|it| it.task.mounts().next().is_some()) {
                 slots.extend(before.tasks_of(service.id).map(|task| task.slot));

@@ -9,7 +9,7 @@ use model::object::{NodeState, Service, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
-use crate::command::{CommandError, Response};
+use crate::command::{CommandError, CommandResult, Response};
 use crate::state::State;
 use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
@@ -196,7 +196,7 @@ impl Transaction<'_> {
         &mut self,
         name: &VolumeName,
         node: NodeId,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let before = self.state.clone();
         let copy = before.volume(name, node);
         let copy = copy.ok_or_else(|| CommandError::Outdated { what: name.to_string() })?;

@@ -56,13 +56,8 @@ impl State {
     }
 
     fn last_install(&self, copy: &Volume) -> Option<&Arc<Operation>> {
-        self.operations()
-            .filter(|it| {
-                it.may_have_installed
-                    && it.spec.node == copy.node
-                    && it.spec.volumes.contains(&copy.name)
-            })
-            .last()
+        let there = self.operations().filter(|it| it.spec.node == copy.node);
+        there.filter(|it| it.may_have_installed && it.spec.volumes.contains(&copy.name)).last()
     }
 
     /// The operation that the task has to stop for.
@@ -114,13 +109,10 @@ impl State {
         let names = volumes::names(service, template, slot, self.node(node).map(AsRef::as_ref));
         names.into_iter().find_map(|name| {
             let mut holds = self.holds().filter(|it| it.spec.nodes().any(|held| held == node));
-            match holds.find(|it| it.spec.volumes.contains(&name)) {
-                Some(hold) => Some(Reason::VolumeOperation { number: hold.number }),
-                None => self
-                    .volume(&name, node)?
-                    .superseded
-                    .then_some(Reason::SupersededVolume { name }),
+            if let Some(hold) = holds.find(|it| it.spec.volumes.contains(&name)) {
+                return Some(Reason::VolumeOperation { number: hold.number });
             }
+            self.volume(&name, node)?.superseded.then_some(Reason::SupersededVolume { name })
         })
     }
 

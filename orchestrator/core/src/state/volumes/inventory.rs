@@ -12,7 +12,7 @@ use model::wire::inventory::{Inventory, VolumeReport};
 
 use super::FIRST_KEY;
 use super::generations::is_stopped;
-use crate::command::{Command, CommandError, Force, Response};
+use crate::command::{Command, CommandResult, Force, Response};
 use crate::state::State;
 use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
@@ -75,17 +75,9 @@ impl State {
             && generations.is_empty()
             && status.is_some_and(|it| it.scan == inventory.scan && it.engine_id == *engine_id);
         let is_complete = volumes.len().max(generations.len()) < MAX_CHANGES;
-        let changes = Inventory {
-            scan: inventory.scan,
-            engine_id: inventory.engine_id.clone(),
-            volumes,
-            generations,
-        };
-        (!is_known).then_some(Command::ReportVolumes {
-            node,
-            changes: Box::new(changes),
-            is_complete,
-        })
+        let (scan, engine_id) = (inventory.scan, inventory.engine_id.clone());
+        let changes = Box::new(Inventory { scan, engine_id, volumes, generations });
+        (!is_known).then_some(Command::ReportVolumes { node, changes, is_complete })
     }
 
     /// A spool directory may run empty. That of a database has then lost its disk.
@@ -285,7 +277,7 @@ impl Transaction<'_> {
         id: NodeId,
         changes: &Inventory,
         is_complete: bool,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let mut node = self.known_node(id)?;
         let (before, scan) = (node.inventory.clone(), self.state.volume_scan());
         let is_answer = before.as_ref().is_none_or(|it| it.scan < scan.number);
@@ -381,18 +373,13 @@ impl Transaction<'_> {
         &mut self,
         name: &VolumeName,
         node: NodeId,
-    ) -> Result<Response, CommandError> {
+    ) -> CommandResult {
         let Some(old) = self.state.volume(name, node).cloned() else { return Ok(Response::Done) };
         if self.state.node(node).is_some() {
-            let claims = Vec::new();
+            let mut volume = Volume { forgotten: true, claims: Vec::new(), ..Volume::clone(&old) };
             // No report would ever say that such a copy has been deleted.
-            let superseded = old.superseded && old.content != VolumeContent::Unknown;
-            self.state.put_volume(Volume {
-                forgotten: true,
-                superseded,
-                claims,
-                ..Volume::clone(&old)
-            });
+            volume.superseded &= old.content != VolumeContent::Unknown;
+            self.state.put_volume(volume);
             self.replan_node(node);
         } else {
             self.state.give_up(&old);
@@ -401,10 +388,7 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    pub(in crate::state) fn restore_volumes(
-        &mut self,
-        volumes: &[Volume],
-    ) -> Result<Response, CommandError> {
+    pub(in crate::state) fn restore_volumes(&mut self, volumes: &[Volume]) -> CommandResult {
         for saved in volumes {
             let mut volume = Volume { was_stopped: false, ..saved.clone() };
             if !self.state.has(Feature::Generations) {

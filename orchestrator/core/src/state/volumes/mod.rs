@@ -21,7 +21,8 @@ use model::storage::VolumeName;
 use model::wire::inventory::InventoryOrder;
 use model::{Id, NodeId, ServiceId};
 
-use super::index::mark;
+use super::index::{keep, mark};
+use super::read::with_any_id;
 use super::{Map, State};
 use crate::volumes::{has_records, mounts};
 
@@ -67,12 +68,29 @@ impl VolumeIndex {
             if name.is_directory() && mount.is_scanned() {
                 mark(&mut self.scanned, (name.clone(), service.id), up);
             }
-            if up {
-                self.services.insert((name, service.id), mount.writes);
-            } else {
-                self.services.remove(&(name, service.id));
-            }
+            keep(&mut self.services, (name, service.id), mount.writes, up);
         }
+    }
+}
+
+/// A record that says nothing yet.
+pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
+    Volume {
+        name: name.clone(),
+        node: node.id,
+        hostname: node.description.hostname.clone(),
+        engine_id: node.inventory.as_ref().map(|it| it.engine_id.clone()).unwrap_or_default(),
+        content: VolumeContent::Unknown,
+        last_used: None,
+        last_written: None,
+        modified: None,
+        copied_at: None,
+        forgotten: false,
+        superseded: false,
+        claims: Vec::new(),
+        generation: None,
+        lacks: None,
+        was_stopped: false,
     }
 }
 
@@ -93,8 +111,7 @@ impl State {
         &'a self,
         name: &VolumeName,
     ) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
-        let range = (name.clone(), NodeId(Id(0)))..=(name.clone(), NodeId(Id(u128::MAX)));
-        self.volumes.range(range).map(|(_, volume)| volume)
+        self.volumes.range(with_any_id(name.clone())).map(|(_, volume)| volume)
     }
 
     /// The copies of the directories around this one and inside of it.
@@ -138,15 +155,14 @@ impl State {
 
     /// The replicated services and jobs that mount a name, and whether each can write to it.
     pub(crate) fn services_mounting(&self, name: &VolumeName) -> Vec<(&Service, bool)> {
-        let range = (name.clone(), ServiceId(Id(0)))..=(name.clone(), ServiceId(Id(u128::MAX)));
-        let found = self.index.volumes.services.range(range);
+        let found = self.index.volumes.services.range(with_any_id(name.clone()));
         found.filter_map(|(key, writes)| Some((&**self.service(key.1)?, *writes))).collect()
     }
 
     /// Whether nodes report this name if they have it.
     fn is_scanned(&self, name: &VolumeName) -> bool {
-        let range = (name.clone(), ServiceId(Id(0)))..=(name.clone(), ServiceId(Id(u128::MAX)));
-        !name.is_directory() || self.index.volumes.scanned.range(range).next().is_some()
+        !name.is_directory()
+            || self.index.volumes.scanned.range(with_any_id(name.clone())).next().is_some()
     }
 
     pub(crate) fn volume_scan(&self) -> VolumeScan {
@@ -174,24 +190,7 @@ impl State {
 
     /// The node's record of this name, or a blank one.
     pub(super) fn volume_or_new(&self, name: &VolumeName, node: &Node) -> Volume {
-        let blank = || Volume {
-            name: name.clone(),
-            node: node.id,
-            hostname: node.description.hostname.clone(),
-            engine_id: node.inventory.as_ref().map(|it| it.engine_id.clone()).unwrap_or_default(),
-            content: VolumeContent::Unknown,
-            last_used: None,
-            last_written: None,
-            modified: None,
-            copied_at: None,
-            forgotten: false,
-            superseded: false,
-            claims: Vec::new(),
-            generation: None,
-            lacks: None,
-            was_stopped: false,
-        };
-        self.volume(name, node.id).map_or_else(blank, |known| Volume::clone(known))
+        self.volume(name, node.id).map_or_else(|| blank_volume(name, node), |it| Volume::clone(it))
     }
 
     /// Stores a record, or drops it if it says nothing any more.

@@ -12,7 +12,7 @@ use model::object::{
     RestoredSnapshot, Service, SnapshotState, Task, Volume, VolumeClaim, VolumeContent,
 };
 
-use crate::command::{CommandError, Response, StepResult, VolumeChange};
+use crate::command::{CommandError, CommandResult, Response, StepResult, VolumeChange};
 use crate::state::State;
 use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
@@ -130,14 +130,11 @@ impl State {
 }
 
 fn outdated(number: u64) -> CommandError {
-    CommandError::Outdated { what: format!("operation {number}") }
+    CommandError::outdated(format!("operation {number}"))
 }
 
 impl Transaction<'_> {
-    pub(in crate::state) fn change_volumes(
-        &mut self,
-        change: &VolumeChange,
-    ) -> Result<Response, CommandError> {
+    pub(in crate::state) fn change_volumes(&mut self, change: &VolumeChange) -> CommandResult {
         match change {
             VolumeChange::SetRepository(spec) => self.set_repository(spec),
             VolumeChange::RemoveRepository(name) => drop(self.state.repositories.remove(name)),
@@ -170,10 +167,8 @@ impl Transaction<'_> {
             self.state.repository(&spec.name).filter(|it| it.spec.access.url == spec.access.url);
         let (created_at, records) =
             old.map_or((self.now, Vec::new()), |it| (it.created_at, it.records.clone()));
-        self.state.repositories.insert(
-            spec.name.clone(),
-            Arc::new(Repository { spec: spec.clone(), created_at, records }),
-        );
+        let repository = Repository { spec: spec.clone(), created_at, records };
+        self.state.repositories.insert(spec.name.clone(), Arc::new(repository));
     }
 
     /// Begins the operation that reports on a change of this entry.
@@ -305,12 +300,8 @@ impl Transaction<'_> {
             spec.source.into_iter().for_each(|node| self.replan_node(node));
         }
         for name in &spec.volumes {
-            if let Some(copy) = self
-                .state
-                .volume(name, spec.node)
-                .filter(|it| self.state.is_abandoned_copy(it))
-                .cloned()
-            {
+            let copy = self.state.volume(name, spec.node);
+            if let Some(copy) = copy.filter(|it| self.state.is_abandoned_copy(it)).cloned() {
                 self.state.mark_superseded(&copy);
             }
         }
