@@ -1,9 +1,7 @@
 //! Records a request in the access log when its response ends or its client leaves.
 
 use std::net::IpAddr;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::{Instant, SystemTime};
 
 use agent_core::http::AccessLog;
@@ -12,10 +10,9 @@ use http::header::USER_AGENT;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName};
 use http_body_util::BodyExt as _;
-use hyper::body::{Body, Frame, SizeHint};
+use hyper::body::Frame;
 use model::api::AccessLogEntry;
 use model::{Millis, Timestamp};
-use transport::client::{BoxError, HttpBody};
 
 use crate::body::Reply;
 use crate::exchange::Exchange;
@@ -64,7 +61,11 @@ impl AccessRecord {
 
     pub fn finish_after(mut self: Box<Self>, response: Reply) -> Reply {
         self.entry.status = response.status().as_u16();
-        response.map(|body| RecordedBody { body, record: self }.boxed())
+        response.map(|body| body.inspect_frame(move |frame| self.count(frame)).boxed())
+    }
+
+    fn count(&mut self, frame: &Frame<Bytes>) {
+        self.entry.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
     }
 }
 
@@ -73,35 +74,6 @@ impl Drop for AccessRecord {
         self.entry.time = Timestamp::from(SystemTime::now()).into();
         self.entry.duration_ms = Millis::from(self.began.elapsed()).0;
         self.shared.access_log.lock().push(std::mem::take(&mut self.entry));
-    }
-}
-
-struct RecordedBody {
-    body: HttpBody,
-    record: Box<AccessRecord>,
-}
-
-impl Body for RecordedBody {
-    type Data = Bytes;
-    type Error = BoxError;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        if let Some(Ok(frame)) = &frame {
-            self.record.entry.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
-        }
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }
 

@@ -31,6 +31,10 @@ pub(crate) fn reply(status: StatusCode, message: &str) -> Reply {
     response(status, "text/plain; charset=utf-8", format!("{status}: {message}\n"))
 }
 
+pub(crate) fn unavailable(why: &str) -> Reply {
+    reply(StatusCode::SERVICE_UNAVAILABLE, why)
+}
+
 fn too_large() -> Reply {
     reply(StatusCode::PAYLOAD_TOO_LARGE, "the request body exceeds the route's limit")
 }

@@ -1,21 +1,18 @@
 //! Replaces the body of an error response by a page of another service.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use http::header::{
     AUTHORIZATION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, IF_MATCH, IF_MODIFIED_SINCE,
     IF_NONE_MATCH, IF_UNMODIFIED_SINCE, RANGE, RETRY_AFTER, WWW_AUTHENTICATE,
 };
 use http::{Method, Version};
+use model::Millis;
 use model::routing::ErrorPages;
-use model::{Millis, ServiceId};
 use transport::client::encoded;
 
 use crate::body::{Reply, RequestBody, guarded};
 use crate::exchange::Exchange;
 use crate::headers::remove_hop_by_hop;
-use crate::service::{SendOptions, Service};
+use crate::service::{SendOptions, Services};
 
 /// The client already waits for an error.
 const TIMEOUT: Millis = Millis::from_secs(5);
@@ -24,7 +21,7 @@ const TIMEOUT: Millis = Millis::from_secs(5);
 pub(crate) async fn replace(
     pages: &ErrorPages,
     exchange: &Exchange,
-    services: &BTreeMap<ServiceId, Arc<Service>>,
+    services: &Services,
     error: Reply,
 ) -> Reply {
     let (status, (service, port)) = (error.status(), pages.target);

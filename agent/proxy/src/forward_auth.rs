@@ -1,20 +1,17 @@
 //! Asks another server whether a request may pass, the way Traefik does.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, EXPECT, HOST, SET_COOKIE};
 use http::{HeaderValue, Method, Request, StatusCode, Version};
-use model::ServiceId;
 use model::routing::{AuthServer, ForwardAuth};
 use transport::client::{self, BoxError, error_chain, full};
 
 use crate::body::{Reply, RequestBody, reply};
 use crate::exchange::Exchange;
 use crate::forwarding::FORWARDED_HOST;
-use crate::headers::{is_forwarding_header, remove_hop_by_hop, remove_where, value};
-use crate::service::{SendOptions, Service};
+use crate::headers::{is_forwarding_header, remove_hop_by_hop, remove_named, remove_where, value};
+use crate::service::{SendOptions, Services};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -22,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) async fn check(
     auth: &ForwardAuth,
     exchange: &mut Exchange,
-    services: &BTreeMap<ServiceId, Arc<Service>>,
+    services: &Services,
 ) -> Result<(), Reply> {
     remove_where(&mut exchange.head.headers, |name| {
         // The server needs the client's credentials even if it replaces them.
@@ -73,7 +70,7 @@ fn is_replaced(auth: &ForwardAuth, name: &str) -> bool {
 async fn ask(
     auth: &ForwardAuth,
     exchange: &Exchange,
-    services: &BTreeMap<ServiceId, Arc<Service>>,
+    services: &Services,
 ) -> Result<Reply, BoxError> {
     let mut head = exchange.head.clone();
     // The server judges the host that was routed, whatever a proxy before us has passed on.
@@ -81,13 +78,7 @@ async fn ask(
     head.headers.extend(host.map(|host| (FORWARDED_HOST, host)));
     if !auth.request_headers.is_empty() {
         let is_listed = |name: &str| auth.request_headers.iter().any(|header| header == name);
-        let unlisted = head
-            .headers
-            .keys()
-            .filter(|name| !is_listed(name.as_str()) && !is_forwarding_header(name.as_str()));
-        for name in unlisted.cloned().collect::<Vec<_>>() {
-            head.headers.remove(name);
-        }
+        remove_named(&mut head.headers, |name| !is_listed(name) && !is_forwarding_header(name));
     }
     head.headers.insert("x-forwarded-method", value(head.method.as_str()));
     head.headers.insert("x-forwarded-uri", value(&head.uri.to_string()));
@@ -104,12 +95,8 @@ async fn ask(
         AuthServer::Service(id, port) => {
             head.headers.extend(auth.url.authority().map(|host| (HOST, value(host.as_str()))));
             head.uri = auth.url.path_and_query().cloned().map(Into::into).unwrap_or_default();
-            let options = SendOptions::to(port);
-            let sent = services
-                .get(&id)
-                .ok_or("no such service")?
-                .send(&head, RequestBody::default(), options)
-                .await;
+            let service = services.get(&id).ok_or("no such service")?;
+            let sent = service.send(&head, RequestBody::default(), SendOptions::to(port)).await;
             let (response, in_flight) = sent.map_err(|refusal| refusal.status().to_string())?;
             (response, Some(in_flight))
         }

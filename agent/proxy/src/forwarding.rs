@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use model::routing::{IngressSettings, Route};
 use tokio::sync::oneshot;
 
-use crate::headers::{is_forwarding_header, remove_where, tokens, value};
+use crate::headers::{is_forwarding_header, remove_named, remove_where, tokens, value};
 
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 pub(crate) const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -27,14 +27,31 @@ pub(crate) struct Downstream {
     /// `None` if a load balancer has named nobody in the PROXY protocol.
     pub peer: Option<IpAddr>,
     /// `peer`, formatted once for all requests.
-    pub peer_header: HeaderValue,
+    peer_header: HeaderValue,
     pub is_tls: bool,
     /// The host that it named in the TLS handshake has no certificate of its own.
     pub has_unknown_sni: bool,
     /// Set if a container has connected to a service's name. All its requests take this route.
     pub internal: Option<Box<Route>>,
     pub requests: AtomicU64,
-    pub _alive: oneshot::Sender<()>,
+    _alive: oneshot::Sender<()>,
+}
+
+impl Downstream {
+    /// A plain connection from outside, and the signal that nothing uses it any more.
+    pub fn new(peer: Option<IpAddr>) -> (Downstream, oneshot::Receiver<()>) {
+        let (_alive, ended) = oneshot::channel();
+        let downstream = Downstream {
+            peer,
+            peer_header: value(&name_of(peer)),
+            is_tls: false,
+            has_unknown_sni: false,
+            internal: None,
+            requests: AtomicU64::new(0),
+            _alive,
+        };
+        (downstream, ended)
+    }
 }
 
 /// Who sent a request, and how.
@@ -71,12 +88,9 @@ pub(crate) fn identify(
         }
         origin.is_secure |= tokens(headers, FORWARDED_PROTO).next_back() == Some("https");
         // A proxy that does not know these spellings has passed on its client's.
-        let spoofed = headers.keys().filter(|name| {
-            name.as_str().contains('_') && is_forwarding_header(&name.as_str().replace('_', "-"))
+        remove_named(headers, |name| {
+            name.contains('_') && is_forwarding_header(&name.replace('_', "-"))
         });
-        for name in spoofed.cloned().collect::<Vec<_>>() {
-            headers.remove(name);
-        }
     } else {
         remove_where(headers, is_forwarding_header);
     }

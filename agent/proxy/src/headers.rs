@@ -27,9 +27,12 @@ pub(crate) fn tokens(
 
 /// Many servers read `_` in a name as `-`, so the name is tested that way.
 pub(crate) fn remove_where(headers: &mut HeaderMap, test: impl Fn(&str) -> bool) {
-    let matches = |name: &str| test(name) || name.contains('_') && test(&name.replace('_', "-"));
-    let names: Vec<HeaderName> =
-        headers.keys().filter(|name| matches(name.as_str())).cloned().collect();
+    remove_named(headers, |name| test(name) || name.contains('_') && test(&name.replace('_', "-")));
+}
+
+/// Tests each name only as it is spelled.
+pub(crate) fn remove_named(headers: &mut HeaderMap, test: impl Fn(&str) -> bool) {
+    let names = Vec::from_iter(headers.keys().filter(|name| test(name.as_str())).cloned());
     for name in names {
         headers.remove(name);
     }

@@ -1,22 +1,20 @@
 //! Applies a route's middlewares to a request, and to its response.
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use agent_core::http::RateLimiter;
 use http::header::{HOST, LOCATION, RETRY_AFTER, SET_COOKIE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use model::Timestamp;
 use model::routing::{Middleware, RateLimit, Route};
-use model::{ServiceId, Timestamp};
 use parking_lot::Mutex;
 
 use crate::basic_auth::PasswordChecker;
 use crate::body::{Reply, reply};
 use crate::exchange::Exchange;
 use crate::headers::{remove_where, value};
-use crate::service::Service;
+use crate::service::Services;
 use crate::{compression, cors, error_pages, forward_auth};
 
 /// The state of middlewares; it outlives changes of the routes.
@@ -33,7 +31,7 @@ impl Middlewares {
         &self,
         route: &Route,
         exchange: &mut Exchange,
-        services: &BTreeMap<ServiceId, Arc<Service>>,
+        services: &Services,
         https_port: u16,
         now: Timestamp,
     ) -> Result<(), Reply> {
@@ -50,12 +48,8 @@ impl Middlewares {
                 }
                 Middleware::Redirect { pattern, replacement, permanent } => {
                     let host = exchange.head.headers.get(HOST).and_then(|host| host.to_str().ok());
-                    let url = format!(
-                        "{}://{}{}",
-                        exchange.scheme(),
-                        host.unwrap_or(&exchange.host),
-                        exchange.head.uri
-                    );
+                    let host = host.unwrap_or(&exchange.host);
+                    let url = format!("{}://{host}{}", exchange.scheme(), exchange.head.uri);
                     let new = pattern.0.replace_all(&url, replacement);
                     if new != url {
                         return Err(redirect(exchange, &new, *permanent));
@@ -87,15 +81,12 @@ impl Middlewares {
                     remove_where(&mut exchange.head.headers, is_set);
                     set_headers(&mut exchange.head.headers, headers)
                 }
-                Middleware::Allow(networks)
-                    if !exchange
-                        .client
-                        .is_some_and(|it| networks.iter().any(|net| net.contains(&it))) =>
-                {
-                    return Err(reply(
-                        StatusCode::FORBIDDEN,
-                        "the client's address is not allowed",
-                    ));
+                Middleware::Allow(networks) => {
+                    let is_allowed =
+                        |client: &IpAddr| networks.iter().any(|it| it.contains(client));
+                    let refusal =
+                        || reply(StatusCode::FORBIDDEN, "the client's address is not allowed");
+                    exchange.client.filter(is_allowed).ok_or_else(refusal)?;
                 }
                 Middleware::RateLimit(limit) => {
                     self.throttle((route, position), limit, exchange, now)?
@@ -109,14 +100,10 @@ impl Middlewares {
                 Middleware::Trace => {
                     let (trace, span) =
                         (rand::random::<u128>().max(1), rand::random::<u64>().max(1));
-                    exchange
-                        .head
-                        .headers
-                        .entry("traceparent")
-                        .or_insert(value(&format!("00-{trace:032x}-{span:016x}-01")));
+                    let parent = value(&format!("00-{trace:032x}-{span:016x}-01"));
+                    exchange.head.headers.entry("traceparent").or_insert(parent);
                 }
                 Middleware::RedirectToHttps { .. }
-                | Middleware::Allow(_)
                 | Middleware::MaxBody(_)
                 | Middleware::ResponseHeaders(_)
                 | Middleware::ErrorPages(_) => {}
@@ -140,14 +127,8 @@ impl Middlewares {
             // One customer has a whole /64.
             Some(IpAddr::V6(address)) => address.to_bits() >> 64 << 64,
         });
-        let key = self.hasher.hash_one((
-            route.owner,
-            &route.name,
-            position,
-            limit.requests,
-            limit.period.0,
-            client,
-        ));
+        let rule = (route.owner, &route.name, position, limit.requests, limit.period.0);
+        let key = self.hasher.hash_one((rule, client));
         self.limiter.lock().admit(key, limit, now).map_err(|wait| {
             let mut response = reply(StatusCode::TOO_MANY_REQUESTS, "the rate limit is exceeded");
             response.headers_mut().insert(RETRY_AFTER, wait.0.div_ceil(1_000).into());
@@ -179,7 +160,7 @@ pub(crate) fn body_limit(route: &Route) -> u64 {
 pub(crate) async fn on_response(
     route: &Route,
     mut exchange: Exchange,
-    services: &BTreeMap<ServiceId, Arc<Service>>,
+    services: &Services,
     mut response: Reply,
 ) -> Reply {
     for (position, middleware) in route.middlewares.iter().enumerate().rev() {

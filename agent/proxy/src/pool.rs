@@ -113,11 +113,8 @@ impl Pool {
                 Sender::Http2(sender) if Arc::strong_count(sender) > MAX_STREAMS => continue,
                 Sender::Http2(sender) if sender.is_ready() => {
                     *used = now;
-                    return Some(Pooled {
-                        sender: Sender::Http2(sender.clone()),
-                        opened: *opened,
-                        used: now,
-                    });
+                    let sender = Sender::Http2(sender.clone());
+                    return Some(Pooled { sender, opened: *opened, used: now });
                 }
                 Sender::Http1(_) | Sender::Http2(_) => {}
             }
@@ -222,12 +219,8 @@ impl Lease {
                 *request.version_mut() = Version::HTTP_2;
                 let mut sender = http2::SendRequest::clone(sender);
                 // Streams outlive the task that drives their connection.
-                self.pool
-                    .lost
-                    .run_until_cancelled(sender.try_send_request(request))
-                    .await
-                    .ok_or(None)?
-                    .map_err(unsent)
+                let sent = self.pool.lost.run_until_cancelled(sender.try_send_request(request));
+                sent.await.ok_or(None)?.map_err(unsent)
             }
         }
     }

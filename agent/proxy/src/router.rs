@@ -11,26 +11,26 @@ use http::{HeaderValue, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use model::TaskId;
 use model::routing::{IngressSettings, Resolution, Route, RouteTable};
 use model::spec::Labels;
-use model::{ServiceId, TaskId};
 use transport::client::{BoxError, full};
 
 use crate::access_log::AccessRecord;
-use crate::body::{Reply, RequestBody, guarded, reply};
+use crate::body::{Reply, RequestBody, guarded, reply, unavailable};
 use crate::event_stream;
 use crate::exchange::Exchange;
 use crate::forwarding::{Downstream, REQUEST_ID, name_of};
 use crate::headers::remove_hop_by_hop;
 use crate::middleware::{self, Middlewares};
-use crate::service::{InFlight, SendOptions, Service};
+use crate::service::{InFlight, SendOptions, Service, Services};
 use crate::shared::Shared;
 use crate::sticky;
 
 /// One version of the routes. A request keeps the one that it began with.
 pub(crate) struct Router {
     pub shared: Arc<Shared>,
-    pub services: BTreeMap<ServiceId, Arc<Service>>,
+    pub services: Services,
     pub settings: IngressSettings,
     /// The node is drained, so load balancers should leave it out.
     pub is_draining: bool,
@@ -189,13 +189,8 @@ impl Router {
         }
         let turn = self.turns[found.start].fetch_add(1, Relaxed);
         let among = |counts: &dyn Fn(&Route) -> bool| {
-            by_weight(
-                &routes
-                    .iter()
-                    .map(|route| if counts(route) { weight(route) } else { 0 })
-                    .collect::<Vec<_>>(),
-                turn,
-            )
+            let weights = routes.iter().map(|route| if counts(route) { weight(route) } else { 0 });
+            by_weight(&Vec::from_iter(weights), turn)
         };
         let chosen = among(&|route| self.service(route).is_none_or(|service| service.has_tasks()))
             .or_else(|| among(&|_| true));
@@ -220,10 +215,7 @@ impl Router {
         downstream: Arc<Downstream>,
     ) -> Result<Reply, Reply> {
         if !route.errors.is_empty() {
-            return Err(reply(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the route is invalid; see `swarmctl ingress ls`",
-            ));
+            return Err(unavailable("the route is invalid; see `swarmctl ingress ls`"));
         }
         // Traefik refuses it, so its services have never had to cope with it.
         if route.is_traefik && exchange.had_invalid_escape {
@@ -232,15 +224,8 @@ impl Router {
         if route.is_sni_strict && downstream.has_unknown_sni {
             return Err(reply(StatusCode::MISDIRECTED_REQUEST, "no certificate for this host"));
         }
-        self.middlewares
-            .on_request(
-                route,
-                exchange,
-                &self.services,
-                self.settings.https_port,
-                self.shared.now(),
-            )
-            .await?;
+        let (https_port, now) = (self.settings.https_port, self.shared.now());
+        self.middlewares.on_request(route, exchange, &self.services, https_port, now).await?;
         let Some((service, (_, port))) = self.service(route).zip(route.target) else {
             let is_noop = route.is_traefik && route.target.is_none();
             let status = if is_noop { StatusCode::IM_A_TEAPOT } else { StatusCode::NOT_FOUND };
@@ -263,19 +248,13 @@ impl Router {
         let task = in_flight.lease.pool.backend.task;
         exchange.task = Some(task);
         if let Some(sticky) = route.sticky.as_ref().filter(|_| options.sticky != Some(task)) {
-            response.headers_mut().append(
-                SET_COOKIE,
-                sticky::cookie(sticky, &service.name, task, exchange.is_secure),
-            );
+            let cookie = sticky::cookie(sticky, &service.name, task, exchange.is_secure);
+            response.headers_mut().append(SET_COOKIE, cookie);
         }
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let unasked = || reply(StatusCode::BAD_GATEWAY, "the task switched protocols unasked");
-            return Ok(tunnel(
-                exchange.upgrade.take().ok_or_else(unasked)?.1,
-                response,
-                in_flight,
-                downstream,
-            ));
+            let (_, client) = exchange.upgrade.take().ok_or_else(unasked)?;
+            return Ok(tunnel(client, response, in_flight, downstream));
         }
         remove_hop_by_hop(response.headers_mut());
         if event_stream::can_reconnect(&exchange.head.method, response.headers()) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use agent_core::http::HttpConfig;
@@ -30,11 +30,10 @@ use tokio_util::sync::CancellationToken;
 use transport::Connection;
 use transport::client::full;
 
-use crate::body::{PendingReply, Reply, RequestBody, reply};
+use crate::body::{PendingReply, Reply, RequestBody, reply, unavailable};
 use crate::certificates::{ALPN_ACME, Certificates, fallback};
 use crate::client_stream::ClientStream;
-use crate::forwarding::{Downstream, name_of};
-use crate::headers::value;
+use crate::forwarding::Downstream;
 use crate::router::Router;
 use crate::shared::{Dialer, ProxyMetrics, Shared};
 use crate::{access_log, http2, limits, proxy_protocol};
@@ -104,13 +103,9 @@ impl Proxy {
 
     #[must_use]
     pub fn traffic(&self) -> NodeTraffic {
-        let services = self
-            .router
-            .load()
-            .services
-            .iter()
-            .map(|(id, service)| (*id, service.traffic()))
-            .collect();
+        let router = self.router.load();
+        let services =
+            router.services.iter().map(|(id, service)| (*id, service.traffic())).collect();
         NodeTraffic { epoch: self.epoch, services }
     }
 
@@ -147,30 +142,14 @@ impl Proxy {
             let Ok(Some(accepted)) = header.await else { return };
             (stream, peer) = accepted;
         }
-        let mut has_unknown_sni = false;
+        let (mut downstream, ended) = Downstream::new(peer);
         if is_tls {
-            let Ok(Some(secured)) =
-                timeout(HANDSHAKE_TIMEOUT, Box::pin(self.handshake(stream))).await
-            else {
-                return;
-            };
-            (stream, has_unknown_sni) = secured;
+            let handshake = timeout(HANDSHAKE_TIMEOUT, Box::pin(self.handshake(stream)));
+            let Ok(Some(secured)) = handshake.await else { return };
+            (stream, downstream.has_unknown_sni) = secured;
+            downstream.is_tls = true;
         }
-        let peer_header = value(&name_of(peer));
-        let (_alive, ended) = oneshot::channel();
-        self.serve_http(
-            stream,
-            Arc::new(Downstream {
-                peer,
-                peer_header,
-                is_tls,
-                has_unknown_sni,
-                internal: None,
-                requests: AtomicU64::new(0),
-                _alive,
-            }),
-        )
-        .await;
+        self.serve_http(stream, Arc::new(downstream)).await;
         let _ = ended.await;
     }
 
@@ -189,16 +168,8 @@ impl Proxy {
         });
         let _ = timeout(HANDSHAKE_TIMEOUT, known).await;
         let Some(route) = route else { return };
-        let (_alive, ended) = oneshot::channel();
-        let downstream = Downstream {
-            peer: Some(peer),
-            peer_header: value(&name_of(Some(peer))),
-            is_tls: false,
-            has_unknown_sni: false,
-            internal: Some(Box::new(route)),
-            requests: AtomicU64::new(0),
-            _alive,
-        };
+        let (mut downstream, ended) = Downstream::new(Some(peer));
+        downstream.internal = Some(Box::new(route));
         self.serve_http(stream, Arc::new(downstream)).await;
         let _ = ended.await;
     }
@@ -293,9 +264,7 @@ impl Proxy {
     fn own_response(&self, head: &Parts, router: &Router) -> Option<Reply> {
         match head.uri.path() {
             "*" if head.method == Method::OPTIONS => Some(Reply::new(full(""))),
-            HEALTH_PATH if router.is_draining => {
-                Some(reply(StatusCode::SERVICE_UNAVAILABLE, "the node is drained"))
-            }
+            HEALTH_PATH if router.is_draining => Some(unavailable("the node is drained")),
             HEALTH_PATH => Some(reply(StatusCode::OK, "the node accepts requests")),
             path => {
                 let token = path.strip_prefix("/.well-known/acme-challenge/")?;

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use crate::body::{Reply, RequestBody, Upload, reply};
+use crate::body::{Reply, RequestBody, Upload, reply, unavailable};
 use crate::continuation::Continuation;
 use crate::event_stream;
 use crate::headers::value;
@@ -32,6 +32,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const MAX_PAUSE: Duration = Duration::from_millis(400);
 /// Tasks that are tried without a pause.
 const MAX_ROUND: usize = 8;
+
+pub(crate) type Services = BTreeMap<ServiceId, Arc<Service>>;
 
 pub(crate) struct Service {
     pub name: String,
@@ -115,12 +117,10 @@ struct Waiter<'a>(&'a Service);
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.state.lock();
+        let Service { state, shared, id, .. } = self.0;
+        let mut state = state.lock();
         state.waiting -= 1;
-        self.0
-            .shared
-            .awaited
-            .send_if_modified(|awaited| state.waiting == 0 && awaited.remove(&self.0.id));
+        shared.awaited.send_if_modified(|awaited| state.waiting == 0 && awaited.remove(id));
     }
 }
 
@@ -207,14 +207,12 @@ impl Service {
         let continuation = body.upload().and_then(|upload| upload.continuation.clone());
         let can_retry = head.method.is_idempotent() && body.upload().is_none();
         let (mut tried, mut retries, mut pause, mut waiter) = (Vec::new(), 0, FIRST_PAUSE, None);
-        let no_task =
-            || reply(StatusCode::SERVICE_UNAVAILABLE, "no task of the service accepts requests");
         loop {
             let changed = self.changed.notified();
             let Some(pool) = self.choose(preference, &tried, options)? else {
                 let is_extended = self.state.lock().balancer.service().extends_hold;
                 let Some(left) = hold.remaining(began.elapsed().into(), is_extended) else {
-                    return Err(no_task());
+                    return Err(unavailable("no task of the service accepts requests"));
                 };
                 waiter = waiter.or_else(|| self.wait_for_first_task());
                 let _ = timeout(pause.min(Duration::from_millis(left.0)), changed).await;
@@ -265,10 +263,7 @@ impl Service {
         state.requests += 1;
         let HttpService { upstream, canary_header, .. } = state.balancer.service();
         if others >= upstream.max_requests.into() {
-            return Err(reply(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the service has too many requests in progress",
-            ));
+            return Err(unavailable("the service has too many requests in progress"));
         }
         let hold = Hold::new(upstream.hold);
         let has_header = canary_header
@@ -294,9 +289,7 @@ impl Service {
                 Ok(Some(state.pools.entry((task, port, h2c)).or_insert_with(new).clone()))
             }
             Choice::Exhausted => Ok(None),
-            Choice::CircuitOpen => {
-                Err(reply(StatusCode::SERVICE_UNAVAILABLE, "the service's circuit breaker is open"))
-            }
+            Choice::CircuitOpen => Err(unavailable("the service's circuit breaker is open")),
         }
     }
 
@@ -359,13 +352,11 @@ impl Service {
             return Err(AttemptError::Final(response));
         }
         attempt.outcome = AttemptOutcome::Failure;
-        let late = || {
-            reply(
-                StatusCode::GATEWAY_TIMEOUT,
-                "the task did not respond within the route's timeout",
-            )
-        };
-        Err(if timed_out { AttemptError::Final(late()) } else { AttemptError::Broken })
+        if !timed_out {
+            return Err(AttemptError::Broken);
+        }
+        let why = "the task did not respond within the route's timeout";
+        Err(AttemptError::Final(reply(StatusCode::GATEWAY_TIMEOUT, why)))
     }
 }
 
@@ -376,9 +367,7 @@ async fn unless_stalled<T>(
     upload: Option<&Upload>,
 ) -> Option<T> {
     let mut response = pin!(response);
-    let Some(limit) = limit.map(|limit| Duration::from_millis(limit.0)) else {
-        return Some(response.await);
-    };
+    let Some(limit) = limit.map(Duration::from) else { return Some(response.await) };
     let Some(upload) = upload else { return timeout(limit, response).await.ok() };
     let (mut bytes, mut since) = (0, Instant::now());
     while since.elapsed() < limit {
