@@ -1,91 +1,27 @@
 //! Tries the routed ports of this host's containers: the I/O side of [`agent_core::probes::ports`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
-use agent_core::net::LocalContainer;
-use agent_core::net::routes::dial;
 use agent_core::probes::ProbeOutcome;
-use agent_core::probes::ports::{PortChecker, PortQuery, PortScan, listener};
-use agent_core::worker::Worker;
-use model::TaskId;
+use agent_core::probes::ports::{PortChecker, PortScan, listener};
 use model::object::PortStatus;
-use model::wire::orders::Orders;
-use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
-use tokio_util::task::AbortOnDropHandle;
 
+use super::Reporter;
 use super::connect::Target;
-use crate::dataplane::kernel::netns::Threads;
 
 /// The kernel answers at once, unless the backlog is full or the container drops the packet.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A loop for each container with a port that has not accepted yet.
-#[derive(Default)]
-pub(super) struct PortLoops(BTreeMap<TaskId, PortLoop>);
-
-struct PortLoop {
-    query: PortQuery,
-    status: watch::Receiver<Option<PortStatus>>,
-    _running: AbortOnDropHandle<()>,
-}
-
-impl PortLoops {
-    pub(super) fn report(&self, worker: &mut Worker) {
-        for (task, checking) in &self.0 {
-            let status: Option<PortStatus> = checking.status.borrow().clone();
-            if let Some(status) = status {
-                worker.ports_checked(*task, &checking.query, status);
-            }
-        }
-    }
-
-    pub(super) fn reconcile(
-        &mut self,
-        worker: &Worker,
-        orders: &Orders,
-        local: &BTreeMap<String, LocalContainer>,
-        threads: &Threads,
-        changed: &Arc<Notify>,
-    ) {
-        let mut before = std::mem::take(&mut self.0);
-        for (task, container, record) in worker.ports_to_check() {
-            let start = || {
-                let container = local.get(container)?.clone();
-                // Only the address that the ingress uses counts.
-                let way = dial(orders.tasks.get(&task)?, orders, std::slice::from_ref(&container));
-                let addresses = Vec::from_iter(way.map(|way| way.address));
-                let target = Target { container, addresses, threads: threads.clone() };
-                let checker = PortChecker::new(&record.query, record.status.as_ref());
-                let (sender, status) = watch::channel(None);
-                let running = tokio::spawn(run(
-                    checker,
-                    record.query.is_passive,
-                    target,
-                    sender,
-                    changed.clone(),
-                ));
-                let _running = AbortOnDropHandle::new(running);
-                Some(PortLoop { query: record.query.clone(), status, _running })
-            };
-            let checking =
-                before.remove(&task).filter(|it| it.query == record.query).or_else(start);
-            self.0.extend(checking.map(|checking| (task, checking)));
-        }
-    }
-}
-
-async fn run(
+pub(super) async fn run(
     mut checker: PortChecker,
     is_passive: bool,
     target: Target,
-    status: watch::Sender<Option<PortStatus>>,
-    changed: Arc<Notify>,
+    reporter: Reporter<Option<PortStatus>>,
 ) {
     while !checker.pending().is_empty() {
         let began = Instant::now();
@@ -96,11 +32,10 @@ async fn run(
             scan(&target, ports).await
         };
         let found = checker.finish(attempt);
-        if found.is_some() && *status.borrow() != found {
-            status.send_replace(found);
-            changed.notify_one();
+        if found.is_some() {
+            reporter.report(&found);
         }
-        sleep_until(began + Duration::from_millis(checker.pause().0)).await;
+        sleep_until(began + Duration::from(checker.pause())).await;
     }
 }
 
