@@ -116,12 +116,8 @@ impl Inventory {
                 Endpoint { network, address, container, is_running, is_task, is_dangling },
             ))
         };
-        listed["NetworkSettings"]["Networks"]
-            .as_object()
-            .into_iter()
-            .flatten()
-            .filter_map(endpoint)
-            .collect()
+        let networks = listed["NetworkSettings"]["Networks"].as_object();
+        networks.into_iter().flatten().filter_map(endpoint).collect()
     }
 
     /// The network on which the engine would start an endpoint.

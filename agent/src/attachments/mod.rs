@@ -168,10 +168,8 @@ impl Attachments {
         let mac = standalone_mac(order.subnet, address, request.mac);
         self.write_gate_file().await?;
         let ids = self.net.ensure_networks(vec![order]).await;
-        let id = ids
-            .map_err(|it| AttachError::unavailable(it.message))?
-            .remove(&network)
-            .unwrap_or_default();
+        let mut ids = ids.map_err(|it| AttachError::unavailable(it.message))?;
+        let id = ids.remove(&network).unwrap_or_default();
         let half = self.engine.get(&format!("/networks/{id}"), TIMEOUT).await?;
         let name = half["Name"].as_str().unwrap_or(&id).to_owned();
         Ok(Attachment { guard, name, id, address, mac })

@@ -44,13 +44,9 @@ impl Attachments {
         let _ = self.orders.clone().wait_for(Option::is_some).await;
         let (sender, events) = watch::channel(());
         let watching = async {
-            let mut backoff = BACKOFF;
+            let (mut orders, mut backoff) = (self.orders.clone(), BACKOFF);
             loop {
-                let _ = self
-                    .orders
-                    .clone()
-                    .wait_for(|it| it.as_deref().is_some_and(has_attachable))
-                    .await;
+                let _ = orders.wait_for(|it| it.as_deref().is_some_and(has_attachable)).await;
                 let _ = self.watch_engine(&sender).await;
                 backoff.pause().await;
             }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::net::LocalContainer;
-use agent_core::net::overlay::bridge_name;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
 use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
@@ -20,10 +19,10 @@ use tokio::time::timeout;
 
 use super::connection::{Connector, Request};
 use super::debounce::Debouncer;
-use super::engine_networks::{self, EngineNetworks};
+use super::engine_networks::EngineNetworks;
 use super::process::query;
 use super::protocol::{FromDataPlane, ToDataPlane};
-use super::{DataPlaneConfig, Desired, NetError, Networking, update};
+use super::{DataPlaneConfig, Desired, NetError, Networking, ask, update};
 use crate::config::LogFormat;
 use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
@@ -35,6 +34,7 @@ const CLEAR_TIMEOUT: Duration = Duration::from_secs(30);
 const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(2);
 /// Requests that wait for their turn.
 const MAX_REQUESTS: usize = 64;
+const NO_ANSWER: &str = "the data plane does not answer";
 
 /// How to start the process.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ pub struct DataPlaneProgram {
 /// Controls the engine's networks and the data plane process, which keeps running when this is dropped.
 #[derive(Debug)]
 pub struct DataPlaneClient {
-    engine: UnixEndpoint,
+    engine: EngineNetworks,
     config: watch::Sender<Option<DataPlaneConfig>>,
     desired: Arc<Debouncer>,
     requests: mpsc::Sender<Request>,
@@ -83,51 +83,37 @@ impl DataPlaneClient {
         let desired = Arc::new(Debouncer::default());
         let (requests, requests_there) = mpsc::channel(MAX_REQUESTS);
         let (ensures, ensures_there) = mpsc::channel(MAX_REQUESTS);
-        let (applied_there, applied) = watch::channel(Revision::default());
-        let (closed_there, closed_ports) = watch::channel(Vec::new());
-        let (silent_there, silent) = watch::channel(BTreeSet::new());
-        let (awaited_there, awaited) = watch::channel(BTreeSet::new());
-        let (mesh_there, mesh) = watch::channel(None);
         let connector = Connector {
             program: program.clone(),
             config: config_there,
             desired: desired.subscribe(),
             requests: requests_there,
-            applied: applied_there,
-            closed_ports: closed_there,
-            silent: silent_there,
-            awaited: awaited_there,
-            mesh: mesh_there,
+            applied: watch::Sender::default(),
+            closed_ports: watch::Sender::default(),
+            silent: watch::Sender::default(),
+            awaited: watch::Sender::default(),
+            mesh: watch::Sender::default(),
         };
-        tokio::spawn(connector.run());
-        let owner = program.socket.display().to_string();
+        let engine = EngineNetworks::new(engine, program.socket.display().to_string());
         // A network that is needed again must not be handed out while it is being removed.
         let turns = Arc::new(Semaphore::new(1));
-        tokio::spawn(make_networks(
-            EngineNetworks::new(engine.clone(), owner.clone()),
-            requests.clone(),
-            ensures_there,
-            turns.clone(),
-        ));
-        tokio::spawn(engine_networks::remove_unordered(
-            engine.clone(),
-            owner,
-            desired.subscribe(),
-            turns,
-        ));
-        DataPlaneClient {
+        tokio::spawn(make_networks(engine.clone(), requests.clone(), ensures_there, turns.clone()));
+        tokio::spawn(engine.clone().remove_unordered(desired.subscribe(), turns));
+        let client = DataPlaneClient {
             engine,
             config,
             desired,
             requests,
             ensures,
-            applied,
-            closed_ports,
-            silent,
-            awaited,
-            mesh,
+            applied: connector.applied.subscribe(),
+            closed_ports: connector.closed_ports.subscribe(),
+            silent: connector.silent.subscribe(),
+            awaited: connector.awaited.subscribe(),
+            mesh: connector.mesh.subscribe(),
             program,
-        }
+        };
+        tokio::spawn(connector.run());
+        client
     }
 
     /// Starts the process, or finds the one that runs. Another configuration replaces it.
@@ -140,16 +126,8 @@ impl DataPlaneClient {
     /// # Errors
     /// Describes what could not be removed, and why.
     pub async fn clear(&self) -> Result<(), String> {
-        let (done, cleared) = oneshot::channel();
-        let requested = async {
-            // If the send fails, waiting for the reply fails too.
-            let _ = self.requests.send(Request::Clear { done }).await;
-            cleared.await
-        };
-        match timeout(CLEAR_TIMEOUT, requested).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) | Err(_) => Err("the data plane does not answer".to_owned()),
-        }
+        let cleared = timeout(CLEAR_TIMEOUT, ask(&self.requests, |done| Request::Clear { done }));
+        cleared.await.ok().flatten().ok_or(NO_ANSWER)?
     }
 }
 
@@ -176,10 +154,7 @@ impl Networking for DataPlaneClient {
             if self.config.borrow().is_none() {
                 return Err(not_running);
             }
-            let (done, made) = oneshot::channel();
-            if self.ensures.send(EnsureNetworks { networks, done }).await.is_err() {
-                return Err(not_running);
-            }
+            let made = ask(&self.ensures, |done| EnsureNetworks { networks, done });
             made.await.unwrap_or(Err(not_running))
         })
     }
@@ -249,8 +224,7 @@ impl Networking for DataPlaneClient {
             if self.config.borrow().is_none() {
                 return Ok(());
             }
-            let owner = self.program.socket.display().to_string();
-            let left = engine_networks::remove_others(&self.engine, &owner, |_| false).await;
+            let left = self.engine.remove_others(|_| false).await;
             let cleared = self.clear().await;
             self.config.send_replace(None);
             self.desired.clear();
@@ -297,16 +271,10 @@ async fn make_network(
 ) -> Result<String, NetError> {
     let refused = |message| NetError { network: order.name.clone(), message, unanswered: false };
     let unanswered = |message| NetError { unanswered: true, ..refused(message) };
-    let (done, made) = oneshot::channel();
-    let requested = async {
-        let _ = data_plane.send(Request::Ensure { network: Box::new(order.clone()), done }).await;
-        made.await
-    };
-    let mtu = match timeout(ENSURE_TIMEOUT, requested).await {
-        Ok(Ok(outcome)) => outcome.map_err(refused)?,
-        Ok(Err(_)) | Err(_) => return Err(unanswered("the data plane does not answer".to_owned())),
-    };
-    engine.ensure(order, &bridge_name(order.id), mtu).await.map_err(|error| match error {
+    let made = ask(data_plane, |done| Request::Ensure { network: Box::new(order.clone()), done });
+    let made = timeout(ENSURE_TIMEOUT, made).await.ok().flatten();
+    let mtu = made.ok_or_else(|| unanswered(NO_ANSWER.to_owned()))?.map_err(refused)?;
+    engine.ensure(order, mtu).await.map_err(|error| match error {
         EngineError::Refused { message, .. } => refused(message),
         unknown => unanswered(unknown.to_string()),
     })

@@ -1,6 +1,7 @@
 //! The agent's connection to the data plane: starts the process, reconnects, replaces a different build.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -18,8 +19,8 @@ use tracing::{debug, error, info, warn};
 use transport::backoff::Backoff;
 
 use super::client::DataPlaneProgram;
-use super::process::{TakeOver, build};
-use super::protocol::{FramedSocket, FromDataPlane, ToDataPlane, closed_ports, news};
+use super::process::build;
+use super::protocol::{FramedSocket, FromDataPlane, PortError, ToDataPlane, closed_ports, news};
 use super::{DataPlaneConfig, Desired, update};
 use crate::config::LOG_FORMAT;
 
@@ -150,33 +151,21 @@ impl Connector {
                             let _ = done.send(outcome);
                         }
                     }
-                    Some(report) => self.report(report),
+                    Some(FromDataPlane::Applied(revision)) => update(&self.applied, revision),
+                    Some(FromDataPlane::Awaited(services)) => update(&self.awaited, services),
+                    Some(FromDataPlane::Mesh(report)) => update(&self.mesh, report),
+                    Some(FromDataPlane::Silent(peers)) => update(&self.silent, peers),
+                    Some(FromDataPlane::PortErrors(errors)) => {
+                        for PortError { port, service, message } in &errors {
+                            let port = port.map(|port| port.to_string()).unwrap_or_default();
+                            warn!(port, service, message, "cannot open a published port");
+                        }
+                        update(&self.closed_ports, closed_ports(&errors));
+                    }
+                    // The others answer the first frame of a connection.
+                    Some(_) => {}
                 },
             }
-        }
-    }
-
-    fn report(&self, report: FromDataPlane) {
-        match report {
-            FromDataPlane::Applied(revision) => update(&self.applied, revision),
-            FromDataPlane::Awaited(services) => update(&self.awaited, services),
-            FromDataPlane::Mesh(report) => update(&self.mesh, report),
-            FromDataPlane::Silent(peers) => update(&self.silent, peers),
-            FromDataPlane::PortErrors(errors) => {
-                for error in &errors {
-                    let port = error.port.map(|port| port.to_string()).unwrap_or_default();
-                    let (service, message) = (&error.service, &error.message);
-                    warn!(port, service, message, "cannot open a published port");
-                }
-                update(&self.closed_ports, closed_ports(&errors));
-            }
-            FromDataPlane::Hello { .. }
-            | FromDataPlane::Measured(_)
-            | FromDataPlane::Traffic(_)
-            | FromDataPlane::AccessLog(_)
-            | FromDataPlane::Gap
-            | FromDataPlane::Ensured { .. }
-            | FromDataPlane::Cleared { .. } => {}
         }
     }
 }
@@ -191,11 +180,11 @@ async fn attach(
         Ok((connection, build)) if build == mine => return Ok(connection),
         Ok((_, build)) => {
             info!(old = build, new = mine, "replacing the data plane");
-            spawn(config, program, TakeOver::IfThere)?;
+            spawn(config, program, &["--take-over"])?;
         }
         Err(error) => {
             debug!(%error, "no data plane is running");
-            spawn(config, program, TakeOver::No)?;
+            spawn(config, program, &[])?;
         }
     }
     for _ in 0..CONNECT_ATTEMPTS {
@@ -218,25 +207,14 @@ async fn hello(program: &DataPlaneProgram) -> io::Result<(FramedSocket<FromDataP
     }
 }
 
-fn spawn(
-    config: &DataPlaneConfig,
-    program: &DataPlaneProgram,
-    take_over: TakeOver,
-) -> io::Result<()> {
+fn spawn(config: &DataPlaneConfig, program: &DataPlaneProgram, flags: &[&str]) -> io::Result<()> {
     let config = serde_json::to_string(config).map_err(io::Error::other)?;
-    let mut command = match program.launcher.split_first() {
-        None => Command::new(&program.path),
-        Some((launcher, arguments)) => {
-            let mut command = Command::new(launcher);
-            command.args(arguments).arg(&program.path);
-            command
-        }
-    };
+    let mut words = Vec::from_iter(program.launcher.iter().map(OsStr::new));
+    words.push(program.path.as_os_str());
+    let mut command = Command::new(words[0]);
+    command.args(&words[1..]);
     command.arg("dataplane").arg("--socket").arg(&program.socket).args(["--config", &config]);
-    if take_over == TakeOver::IfThere {
-        command.arg("--take-over");
-    }
-    command.env(LOG_FORMAT, program.log_format.name());
+    command.args(flags).env(LOG_FORMAT, program.log_format.name());
     // In its own process group, so that a terminal's signal to the agent does not reach the data plane.
     let mut child = command.stdin(Stdio::null()).process_group(0).spawn()?;
     std::thread::Builder::new().name("dataplane-wait".into()).spawn(move || {

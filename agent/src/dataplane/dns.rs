@@ -12,11 +12,12 @@ use std::time::{Duration, SystemTime};
 
 use agent_core::net::local::NetnsClient;
 use agent_core::net::message::{self, MAX_TCP, Query, QueryError, ResponseCode};
-use agent_core::net::names::{self, NameLookup, NameTable, VipSupport};
+use agent_core::net::names::{NameLookup, NameTable, VipSupport};
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT};
 use arc_swap::ArcSwap;
 use model::wire::orders::Orders;
 use parking_lot::Mutex;
+use rand::seq::SliceRandom as _;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -55,7 +56,9 @@ const BACKLOG: i32 = 64;
 pub struct DnsContext {
     names: ArcSwap<NameTable>,
     forwards: Semaphore,
-    host: HostServers,
+    resolv_conf: PathBuf,
+    /// When that file was changed, and its servers.
+    host_servers: Mutex<(Option<SystemTime>, Vec<SocketAddr>)>,
 }
 
 /// The two sockets of one namespace, opened inside it.
@@ -75,7 +78,7 @@ pub struct DnsServer {
 }
 
 /// The client behind a namespace's sockets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct DnsClient {
     pub netns_client: NetnsClient,
     pub vips: VipSupport,
@@ -90,7 +93,8 @@ impl DnsContext {
         DnsContext {
             names: ArcSwap::from_pointee(NameTable::default()),
             forwards: Semaphore::new(MAX_HOST_FORWARDS),
-            host: HostServers { path: resolv_conf, read: Mutex::default() },
+            resolv_conf,
+            host_servers: Mutex::default(),
         }
     }
 
@@ -109,7 +113,7 @@ impl DnsContext {
         let name = query.internet_name()?;
         let (kind, answer) = match self.names.load().find(&who.netns_client, who.vips, name) {
             NameLookup::Addresses(mut addresses) => {
-                names::shuffle(&mut addresses, rand::random());
+                addresses.shuffle(&mut rand::rng());
                 ("cluster", query.answer_addresses(&addresses, limit))
             }
             NameLookup::Pointer(name) => ("cluster", query.answer_pointer(&name, limit)),
@@ -149,10 +153,22 @@ impl DnsContext {
         query_in_turn(&servers, query, bytes, over).await
     }
 
+    /// The servers of the host's own resolver, read again when the file changes.
+    fn host_servers(&self) -> Vec<SocketAddr> {
+        let changed = std::fs::metadata(&self.resolv_conf).and_then(|m| m.modified()).ok();
+        let (known, servers) = &mut *self.host_servers.lock();
+        if changed.is_none() || *known != changed {
+            let text = std::fs::read_to_string(&self.resolv_conf).unwrap_or_default();
+            *servers = ResolverSettings::read(&text).servers;
+            *known = changed;
+        }
+        servers.clone()
+    }
+
     /// The upstream servers of the client's container.
     fn servers(&self, netns_client: &NetnsClient) -> Vec<SocketAddr> {
         let mut servers: Vec<SocketAddr> = if netns_client.nameservers.is_empty() {
-            self.host.servers()
+            self.host_servers()
         } else {
             netns_client.nameservers.iter().map(|ip| SocketAddr::new(*ip, dns::PORT)).collect()
         };
@@ -215,15 +231,13 @@ enum Over {
 /// When the loopback link is not up yet or the port is in use.
 pub fn open() -> io::Result<DnsSockets> {
     let address: SocketAddr = (DNS_ADDRESS, DNS_PORT).into();
-    let udp = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
+    let udp = std::net::UdpSocket::bind(address)?;
     udp.set_nonblocking(true)?;
-    udp.bind(&address.into())?;
-    let tcp = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
-    tcp.set_nonblocking(true)?;
+    let tcp = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), Some(Protocol::TCP))?;
     tcp.set_reuse_address(true)?;
     tcp.bind(&address.into())?;
     tcp.listen(BACKLOG)?;
-    Ok(DnsSockets { udp: udp.into(), tcp: tcp.into() })
+    Ok(DnsSockets { udp, tcp: tcp.into() })
 }
 
 impl DnsServer {
@@ -248,9 +262,7 @@ impl DnsServer {
 
     /// The container's networks or servers changed.
     pub fn set(&self, who: DnsClient) {
-        if **self.who.load() != who {
-            self.who.store(Arc::new(who));
-        }
+        self.who.store(Arc::new(who));
     }
 
     /// Duplicates of the two sockets, for handover to another process.
@@ -318,8 +330,7 @@ async fn serve_tcp(
     who: Arc<ArcSwap<DnsClient>>,
 ) {
     let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
+    while let Ok(place) = places.clone().acquire_owned().await {
         let (stream, _) = transport::accept("DNS", || listener.accept()).await;
         let (directory, who) = (directory.clone(), who.clone());
         tokio::spawn(async move {
@@ -336,9 +347,7 @@ async fn serve_connection(
     who: &ArcSwap<DnsClient>,
 ) -> io::Result<()> {
     loop {
-        let Ok(bytes) = timeout(IDLE_TIMEOUT, read_message(&mut stream)).await? else {
-            return Ok(());
-        };
+        let bytes = timeout(IDLE_TIMEOUT, read_message(&mut stream)).await??;
         let answer = match Query::read(&bytes) {
             Err(QueryError::Silent) => return Ok(()),
             Err(QueryError::Code { id, code }) => message::refuse(id, code),
@@ -351,26 +360,6 @@ async fn serve_connection(
             }
         };
         timeout(IDLE_TIMEOUT, write_message(&mut stream, &answer)).await??;
-    }
-}
-
-/// The servers of the host's own resolver, read again when the file changes.
-#[derive(Debug)]
-struct HostServers {
-    path: PathBuf,
-    read: Mutex<(Option<SystemTime>, Vec<SocketAddr>)>,
-}
-
-impl HostServers {
-    fn servers(&self) -> Vec<SocketAddr> {
-        let changed = std::fs::metadata(&self.path).and_then(|m| m.modified()).ok();
-        let (known, servers) = &mut *self.read.lock();
-        if changed.is_none() || *known != changed {
-            let text = std::fs::read_to_string(&self.path).unwrap_or_default();
-            *servers = ResolverSettings::read(&text).servers;
-            *known = changed;
-        }
-        servers.clone()
     }
 }
 

@@ -23,14 +23,6 @@ pub struct EngineResolver {
     pub netns: Netns,
 }
 
-impl PartialEq for EngineResolver {
-    fn eq(&self, other: &EngineResolver) -> bool {
-        self.netns.id() == other.netns.id()
-    }
-}
-
-impl Eq for EngineResolver {}
-
 impl EngineResolver {
     pub(super) async fn query_udp(&self, question: &[u8]) -> io::Result<Vec<u8>> {
         let socket = UdpSocket::from_std(self.open(Type::DGRAM).await?.into())?;

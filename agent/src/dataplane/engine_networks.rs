@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agent_core::net::overlay::bridge_name;
 use http::Method;
 use model::NetworkId;
 use model::object::Revision;
@@ -104,9 +105,10 @@ pub fn fits(network: &Value, filters: &str) -> bool {
 }
 
 /// The create body of the engine's half.
-fn body(order: &NetworkOrder, name: &str, bridge: &str, mtu: u32) -> Value {
+fn body(order: &NetworkOrder, name: &str, owner: &str, mtu: u32) -> Value {
     let mut labels = order.labels.clone();
     labels.insert(LABEL.to_owned(), order.id.to_string());
+    labels.insert(OWNER.to_owned(), owner.to_owned());
     json!({
         "Name": name,
         // Without it, engines before 25 accept a name twice, and then start no container on either network.
@@ -120,7 +122,7 @@ fn body(order: &NetworkOrder, name: &str, bridge: &str, mtu: u32) -> Value {
              "IPRange": format!("{}/32", order.gateway)},
         ]},
         "Options": {
-            "com.docker.network.bridge.name": bridge,
+            "com.docker.network.bridge.name": bridge_name(order.id),
             "com.docker.network.driver.mtu": mtu.to_string(),
         },
     })
@@ -137,8 +139,8 @@ pub async fn halves(engine: &UnixEndpoint) -> EngineResult<BTreeMap<NetworkId, V
     Ok(list.into_iter().filter_map(|n| Some((label(&n)?, n))).collect())
 }
 
-/// Creates engine networks, one at a time.
-#[derive(Debug)]
+/// The engine networks of one owner. Only one clone may create them, one at a time.
+#[derive(Clone, Debug)]
 pub struct EngineNetworks {
     engine: UnixEndpoint,
     owner: String,
@@ -157,21 +159,15 @@ impl EngineNetworks {
     ///
     /// # Errors
     /// See [`EngineError`]; safe to retry.
-    pub async fn ensure(
-        &mut self,
-        order: &NetworkOrder,
-        bridge: &str,
-        mtu: u32,
-    ) -> EngineResult<String> {
+    pub async fn ensure(&mut self, order: &NetworkOrder, mtu: u32) -> EngineResult<String> {
         let all = self.engine.get("/networks", DEADLINE).await?;
         let all = all.as_array().map_or(&[][..], Vec::as_slice);
         if let Some(half) = all.iter().find(|network| label(network) == Some(order.id)) {
             self.unanswered.remove(&order.id);
             let id = id_of(half);
-            let gateway = half.pointer("/IPAM/Config/0/Gateway").and_then(Value::as_str);
-            let subnet = half.pointer("/IPAM/Config/0/Subnet").and_then(Value::as_str);
-            let same = gateway == Some(order.gateway.to_string().as_str())
-                && subnet == Some(order.subnet.to_string().as_str());
+            let range = &half["IPAM"]["Config"][0];
+            let same = range["Gateway"] == json!(order.gateway)
+                && range["Subnet"] == json!(order.subnet.to_string());
             let is_ambiguous = all.iter().filter(|other| other["Name"] == half["Name"]).count() > 1;
             if same && !is_ambiguous {
                 return Ok(id);
@@ -187,8 +183,7 @@ impl EngineNetworks {
         let id = order.id.to_string();
         // The name may belong to a removed network that is still in use, or to a local one.
         for name in [order.name.clone(), format!("{}-{}", order.name, &id[..8])] {
-            let mut body = body(order, &name, bridge, mtu);
-            body["Labels"][OWNER] = json!(self.owner);
+            let body = body(order, &name, &self.owner, mtu);
             match self.engine.json(Method::POST, "/networks/create", Some(&body), DEADLINE).await {
                 Ok(created) => {
                     self.unanswered.remove(&order.id);
@@ -210,6 +205,57 @@ impl EngineNetworks {
         Err(last.unwrap_or_else(|| EngineError::Silent(String::from("no name was tried"))))
     }
 
+    /// Removes every unused engine network of the owner that is not in `wanted`. Returns how many are left.
+    ///
+    /// # Errors
+    /// The engine is unreachable.
+    pub async fn remove_others(&self, wanted: impl Fn(NetworkId) -> bool) -> EngineResult<usize> {
+        let mut left = 0;
+        for (network, half) in halves(&self.engine).await? {
+            if !wanted(network)
+                && is_own(&half, &self.owner)
+                && let Err(error) = remove(&self.engine, &id_of(&half)).await
+            {
+                // A container that is being removed still holds it; there is a next time.
+                tracing::debug!(%network, %error, "cannot remove the engine's network yet");
+                left += 1;
+            }
+        }
+        Ok(left)
+    }
+
+    /// Removes halves of networks that no order names, as soon as no container is on them.
+    pub async fn remove_unordered(
+        self,
+        mut desired: watch::Receiver<Desired>,
+        turns: Arc<Semaphore>,
+    ) {
+        let mut known: Option<BTreeSet<NetworkId>> = None;
+        let mut left = 0;
+        loop {
+            let turn = turns.acquire().await;
+            let now = desired.borrow_and_update().orders.clone();
+            let wanted: BTreeSet<NetworkId> = now.networks.keys().copied().collect();
+            let ordered = now.fence.revision != Revision::default();
+            if ordered && (left > 0 || known.as_ref() != Some(&wanted)) {
+                left =
+                    self.remove_others(|id| wanted.contains(&id)).await.unwrap_or_else(|error| {
+                        tracing::debug!(%error, "cannot list the engine's networks");
+                        1
+                    });
+                known = Some(wanted);
+            }
+            drop(turn);
+            let pause = if left > 0 { IN_USE_INTERVAL } else { IDLE_INTERVAL };
+            match tokio::time::timeout(pause, desired.changed()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => return,
+                // One may have been created manually, or a container may have been removed.
+                Err(_) => known = None,
+            }
+        }
+    }
+
     fn may_be_making(&self, network: NetworkId) -> bool {
         self.unanswered.get(&network).is_some_and(|at| at.elapsed() < PENDING_CREATE_WINDOW)
     }
@@ -226,63 +272,6 @@ fn id_of(network: &Value) -> String {
 pub async fn remove(engine: &UnixEndpoint, id: &str) -> EngineResult<()> {
     let path = format!("/networks/{id}");
     if_found(engine.call(Method::DELETE, &path, None, DEADLINE).await).map(drop)
-}
-
-/// Removes every unused engine network of `owner` that is not in `wanted`. Returns how many are left.
-///
-/// # Errors
-/// The engine is unreachable.
-pub async fn remove_others(
-    engine: &UnixEndpoint,
-    owner: &str,
-    wanted: impl Fn(NetworkId) -> bool,
-) -> EngineResult<usize> {
-    let mut left = 0;
-    for (network, half) in halves(engine).await? {
-        if !wanted(network)
-            && is_own(&half, owner)
-            && let Err(error) = remove(engine, &id_of(&half)).await
-        {
-            // A container that is being removed still holds it; there is a next time.
-            tracing::debug!(%network, %error, "cannot remove the engine's network yet");
-            left += 1;
-        }
-    }
-    Ok(left)
-}
-
-/// Removes halves of networks that no order names, as soon as no container is on them.
-pub async fn remove_unordered(
-    engine: UnixEndpoint,
-    owner: String,
-    mut desired: watch::Receiver<Desired>,
-    turns: Arc<Semaphore>,
-) {
-    let mut known: Option<BTreeSet<NetworkId>> = None;
-    let mut left = 0;
-    loop {
-        let turn = turns.acquire().await;
-        let now = desired.borrow_and_update().orders.clone();
-        let wanted: BTreeSet<NetworkId> = now.networks.keys().copied().collect();
-        let ordered = now.fence.revision != Revision::default();
-        if ordered && (left > 0 || known.as_ref() != Some(&wanted)) {
-            left = remove_others(&engine, &owner, |id| wanted.contains(&id)).await.unwrap_or_else(
-                |error| {
-                    tracing::debug!(%error, "cannot list the engine's networks");
-                    1
-                },
-            );
-            known = Some(wanted);
-        }
-        drop(turn);
-        let pause = if left > 0 { IN_USE_INTERVAL } else { IDLE_INTERVAL };
-        match tokio::time::timeout(pause, desired.changed()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(_)) => return,
-            // One may have been created manually, or a container may have been removed.
-            Err(_) => known = None,
-        }
-    }
 }
 
 #[cfg(test)]

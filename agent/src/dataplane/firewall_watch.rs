@@ -102,7 +102,7 @@ impl FirewallWatch {
         while self.changes.try_recv().is_ok() {}
         let has_mesh = self.has_mesh;
         let outcome = tokio::task::spawn_blocking(move || {
-            if has_mesh && let Err(error) = admit_mesh() {
+            if has_mesh && let Err(error) = edit(IptablesFamily::V4, firewall::admit_mesh) {
                 debug!(%error, "this host's firewall may drop what WireGuard has decrypted");
             }
             let legacy =
@@ -145,22 +145,17 @@ impl FirewallWatch {
     pub async fn clear(&mut self) -> Result<(), KernelError> {
         self.firewalld.clear().await;
         let cleared = tokio::task::spawn_blocking(|| {
-            for family in [IptablesFamily::V4, IptablesFamily::V6] {
-                if let Some(script) =
-                    iptables::saved(family)?.as_deref().and_then(firewall::removal)
-                {
-                    iptables::change(family, &script)?;
-                }
-            }
-            Ok(())
+            edit(IptablesFamily::V4, firewall::removal)?;
+            edit(IptablesFamily::V6, firewall::removal)
         });
         cleared.await.unwrap_or(Ok(()))
     }
 }
 
-fn admit_mesh() -> Result<(), KernelError> {
-    let script = iptables::saved(IptablesFamily::V4)?.as_deref().and_then(firewall::admit_mesh);
-    script.map_or(Ok(()), |script| iptables::change(IptablesFamily::V4, &script))
+/// Runs the script that `plan` makes of the present rules, if any.
+fn edit(family: IptablesFamily, plan: fn(&str) -> Option<String>) -> Result<(), KernelError> {
+    let script = iptables::saved(family)?.as_deref().and_then(plan);
+    script.map_or(Ok(()), |script| iptables::change(family, &script))
 }
 
 /// Returns whether `DOCKER-USER` has rules.
@@ -221,18 +216,14 @@ impl SeenTransaction {
         };
 
         // In all of these the first attribute names the table.
-        let is_ours = body
-            .get(4..)
-            .and_then(|it| find(it, 1))
-            .is_some_and(|name| name.starts_with(TABLE.as_bytes()));
+        let table = body.get(4..).and_then(|it| find(it, 1));
+        let is_ours = table.is_some_and(|name| name.starts_with(TABLE.as_bytes()));
         match i32::from(kind & 0xff) {
             NFT_MSG_NEWRULE => self.adds |= is_ours,
             NFT_MSG_DELTABLE | NFT_MSG_DELRULE | NFT_MSG_DELSETELEM => self.deletes |= is_ours,
             NFT_MSG_NEWGEN => {
-                return matches!(
-                    std::mem::take(self),
-                    SeenTransaction { deletes: true, adds: false }
-                );
+                let ended = std::mem::take(self);
+                return ended.deletes && !ended.adds;
             }
             _ => {}
         }

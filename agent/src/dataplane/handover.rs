@@ -37,14 +37,8 @@ pub fn send(stream: &mut UnixStream, sockets: &[(SocketKind, OwnedFd)]) -> io::R
         let files: Vec<RawFd> = chunk.iter().map(|(_, fd)| fd.as_raw_fd()).collect();
         let rights = [ControlMessage::ScmRights(&files)];
         let control = if files.is_empty() { &rights[..0] } else { &rights[..] };
-        sendmsg::<()>(
-            stream.as_raw_fd(),
-            &[IoSlice::new(&length)],
-            control,
-            MsgFlags::empty(),
-            None,
-        )
-        .map_err(io::Error::from)?;
+        let parts = [IoSlice::new(&length)];
+        sendmsg::<()>(stream.as_raw_fd(), &parts, control, MsgFlags::empty(), None)?;
         stream.write_all(&text)?;
     }
     Ok(())
@@ -80,10 +74,9 @@ fn receive_files(stream: &UnixStream) -> io::Result<(u32, Vec<OwnedFd>)> {
     let mut control = nix::cmsg_space!([RawFd; CHUNK]);
     let mut parts = [IoSliceMut::new(&mut length)];
     let flags = MsgFlags::MSG_CMSG_CLOEXEC | MsgFlags::MSG_WAITALL;
-    let message = recvmsg::<()>(stream.as_raw_fd(), &mut parts, Some(&mut control), flags)
-        .map_err(io::Error::from)?;
+    let message = recvmsg::<()>(stream.as_raw_fd(), &mut parts, Some(&mut control), flags)?;
     let mut files = Vec::new();
-    for part in message.cmsgs().map_err(io::Error::from)? {
+    for part in message.cmsgs()? {
         if let ControlMessageOwned::ScmRights(list) = part {
             // SAFETY: the kernel has just created these descriptors, and nothing else owns them.
             files.extend(list.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));

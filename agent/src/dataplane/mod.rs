@@ -45,6 +45,7 @@ use model::wire::traffic::NodeTraffic;
 use model::{NetworkId, NodeId, ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch::{Receiver, Sender};
+use tokio::sync::{mpsc, oneshot};
 
 /// Overlay, discovery, balancing and ingress of this host. Every verb may be repeated.
 pub trait Networking: Send + Sync + 'static {
@@ -182,6 +183,16 @@ impl Desired {
         }
         follows
     }
+}
+
+/// Sends a request to a task, and waits for its reply. `None` if the task has dropped it or ended.
+async fn ask<R, T>(
+    task: &mpsc::Sender<R>,
+    request: impl FnOnce(oneshot::Sender<T>) -> R,
+) -> Option<T> {
+    let (done, reply) = oneshot::channel();
+    task.send(request(done)).await.ok()?;
+    reply.await.ok()
 }
 
 /// Wakes those who watch only when the value is another one.

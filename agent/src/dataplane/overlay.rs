@@ -140,12 +140,8 @@ impl Overlay {
             segment.published.extend(standalone.iter().filter(|a| subnet.contains(**a)));
         }
         let inside = orders.peers.keys().filter_map(|id| Some(orders.mesh.get(id)?.address.into()));
-        let peers: BTreeSet<IpAddr> = orders
-            .peers
-            .values()
-            .filter_map(|peer| peer.address.parse().ok())
-            .chain(inside)
-            .collect();
+        let outside = orders.peers.values().filter_map(|peer| peer.address.parse().ok());
+        let peers: BTreeSet<IpAddr> = outside.chain(inside).collect();
         let mesh_chains = mesh::rules::chains(orders, underlay.port);
         let published = &routes::published(orders) | &self.http_ports;
         let text = rules::host(&segments, &peers, underlay.port, &published)
@@ -162,9 +158,7 @@ impl Overlay {
         let is_loaded = text == self.host_rules;
         if !is_loaded && orders.enforces(orders.networks.keys().copied()) {
             // A new tunnel would accept clear packets.
-            return Err(KernelError::Rules {
-                message: "encrypted networks need the host's rules".into(),
-            });
+            return Err(KernelError::refused("nft", "encrypted networks need the host's rules"));
         }
         if is_loaded && std::mem::take(&mut self.has_old_policy) {
             self.links.retire_old_policy().await?;
@@ -188,7 +182,7 @@ impl Overlay {
             }
         };
         let (mut later, first): (Vec<KernelChange>, Vec<KernelChange>) =
-            steps.into_iter().partition(is_removal);
+            steps.into_iter().partition(KernelChange::removes_entry);
         if !is_loaded {
             // Without marks containers need the routes that the kernel created.
             later.retain(|step| !matches!(step, KernelChange::DeleteRoute { .. }));
@@ -263,10 +257,8 @@ impl Overlay {
         let kernel = self.links.read().await?;
         let id = overlay::link_id(network.id);
         let one = kernel.into_iter().filter(|(found, _)| *found == id).collect();
-        let steps: Vec<KernelChange> = overlay::diff(&[segment], &one, &underlay)
-            .into_iter()
-            .filter(|step| !is_removal(step))
-            .collect();
+        let mut steps = overlay::diff(&[segment], &one, &underlay);
+        steps.retain(|step| !step.removes_entry());
         self.links.perform(&steps).await?;
         self.segments = None;
         Ok(mtu)
@@ -292,9 +284,7 @@ impl Overlay {
         if let Some(chains) = chains.filter(|_| self.owned_rules.is_none()) {
             self.links.ensure_mesh_unreachable().await?;
             let table = OwnedTable::load(mesh::rules::TABLE, chains).await;
-            self.owned_rules = Some(
-                table.map_err(|source| KernelError::Io { what: "running nft".into(), source })?,
-            );
+            self.owned_rules = Some(table.map_err(|source| KernelError::running("nft", source))?);
         }
         Ok(())
     }
@@ -320,27 +310,6 @@ pub fn port(orders: &Orders) -> u16 {
     match orders.cluster.data_path_port {
         0 => DATA_PATH_PORT,
         port => port,
-    }
-}
-
-/// Changes that must wait until no traffic uses the old route.
-fn is_removal(step: &KernelChange) -> bool {
-    match step {
-        KernelChange::DeleteRoute { .. }
-        | KernelChange::DeleteTunnel { .. }
-        | KernelChange::DeleteForward { .. }
-        | KernelChange::DeleteNeighbour { .. }
-        | KernelChange::DeleteFlood { .. } => true,
-        KernelChange::AddBridge { .. }
-        | KernelChange::SetBridge { .. }
-        | KernelChange::AddAddress { .. }
-        | KernelChange::AddRoute { .. }
-        | KernelChange::AddVxlan { .. }
-        | KernelChange::SetSource { .. }
-        | KernelChange::Enslave { .. }
-        | KernelChange::DeleteLink { .. }
-        | KernelChange::SetRemote { .. }
-        | KernelChange::AddFlood { .. } => false,
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use agent_core::net::probe::{Probe, ProbeResult, Probes};
+use agent_core::net::probe::{Probe, Probes};
 use model::NodeId;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::{debug, info, warn};
 
-use super::{Desired, overlay};
+use super::{Desired, overlay, update};
 
 /// The interval between checks for due probes.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an answer may take; it comes from the kernel of the other host.
-const TIMEOUT_FACTOR: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The EtherType of replies (`ETH_P_ARP`).
 const ARP: u16 = 0x0806;
 /// Octets of an ARP packet for IPv4, rounded up.
@@ -42,11 +42,7 @@ pub async fn run(
         match ask(own, port, &questions).await {
             Ok(answered) => {
                 for question in &questions {
-                    let came = answered.contains(&question.node);
-                    probes.judge(
-                        question.node,
-                        if came { ProbeResult::Came } else { ProbeResult::Missing },
-                    );
+                    probes.judge(question.node, answered.contains(&question.node));
                 }
             }
             Err(error) => debug!(%error, "the tunnels cannot be probed"),
@@ -56,21 +52,17 @@ pub async fn run(
             Some(peer) => format!("{} ({})", peer.hostname, peer.address),
             None => node.to_string(),
         };
-        silent.send_if_modified(|old| {
-            for node in now.difference(old) {
-                let peer = name(node);
-                warn!(
-                    peer,
-                    port, "no answer through the tunnel: open this port, UDP, in both directions"
-                );
-            }
-            for node in old.difference(&now) {
-                info!(peer = name(node), "the tunnel answers again");
-            }
-            let changed = *old != now;
-            *old = now;
-            changed
-        });
+        let old = silent.borrow().clone();
+        for peer in now.difference(&old).map(name) {
+            warn!(
+                peer,
+                port, "no answer through the tunnel: open this port, UDP, in both directions"
+            );
+        }
+        for peer in old.difference(&now).map(name) {
+            info!(peer, "the tunnel answers again");
+        }
+        update(&silent, now);
     }
 }
 
@@ -93,15 +85,13 @@ pub async fn ask(own: IpAddr, port: u16, questions: &[Probe]) -> io::Result<BTre
         }
     }
     let questions = questions.to_vec();
-    tokio::task::spawn_blocking(move || listen(answers, &questions))
-        .await
-        .map_err(io::Error::other)?
+    tokio::task::spawn_blocking(move || listen(answers, &questions)).await?
 }
 
 /// The nodes that reply in time.
 fn listen(mut answers: Socket, questions: &[Probe]) -> io::Result<BTreeSet<NodeId>> {
     let mut answered = BTreeSet::new();
-    let end = Instant::now() + TIMEOUT_FACTOR;
+    let end = Instant::now() + TIMEOUT;
     let mut packet = [0; MAX_OCTETS];
     while answered.len() < questions.len() {
         let left = end.saturating_duration_since(Instant::now());

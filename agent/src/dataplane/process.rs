@@ -9,12 +9,14 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _, select_all};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::WatchStream;
 use tracing::{debug, info};
 
 use super::DataPlaneConfig;
@@ -22,6 +24,7 @@ use super::handover::{self, SocketKind};
 use super::ingress::{IngressShared, offload, udp};
 use super::protocol::{FramedSocket, FromDataPlane, ToDataPlane};
 use super::reconcile::{Reconciler, ReconcilerHandle, ReconcilerRequest};
+use crate::metrics::data_plane_page;
 
 /// How long connections may continue in the old process after a handover.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -42,17 +45,6 @@ pub struct DataPlaneArguments {
     pub take_over: bool,
 }
 
-/// The entry point of `agent dataplane`.
-///
-/// # Errors
-/// The configuration is invalid, or [`run`] fails.
-pub async fn main(arguments: DataPlaneArguments) -> io::Result<()> {
-    let config: DataPlaneConfig =
-        serde_json::from_str(&arguments.config).map_err(io::Error::other)?;
-    let take_over = if arguments.take_over { TakeOver::IfThere } else { TakeOver::No };
-    run(config, &arguments.socket, take_over).await
-}
-
 /// Which program with which configuration: another one has to take over.
 pub(super) fn build(program: &Path, config: &DataPlaneConfig) -> String {
     let file = match std::fs::metadata(program) {
@@ -64,18 +56,14 @@ pub(super) fn build(program: &Path, config: &DataPlaneConfig) -> String {
 
 /// Runs the data plane as this process, until it is stopped or has handed over.
 ///
-/// `take_over`: the sockets of a process that is still listening there are taken first.
-///
 /// # Errors
-/// When the Unix socket or the kernel's sockets are not to be had.
-pub async fn run(config: DataPlaneConfig, socket: &Path, take_over: TakeOver) -> io::Result<()> {
-    let handed = match take_over {
-        TakeOver::No => Vec::new(),
-        TakeOver::IfThere => take_sockets(socket).await.unwrap_or_else(|error| {
-            info!(%error, "no sockets taken over");
-            Vec::new()
-        }),
-    };
+/// The configuration is invalid, or the Unix socket or the kernel's sockets are not to be had.
+pub async fn main(arguments: DataPlaneArguments) -> io::Result<()> {
+    let config = serde_json::from_str(&arguments.config).map_err(io::Error::other)?;
+    let socket = arguments.socket.as_path();
+    let handed = if arguments.take_over { take_sockets(socket).await } else { Ok(Vec::new()) };
+    let handed =
+        handed.inspect_err(|error| info!(%error, "no sockets taken over")).unwrap_or_default();
     let build = build(Path::new("/proc/self/exe"), &config);
     let reconciler = Reconciler::start(config, handed)?;
     crate::disk::remove_socket(socket)?;
@@ -86,43 +74,29 @@ pub async fn run(config: DataPlaneConfig, socket: &Path, take_over: TakeOver) ->
     std::fs::set_permissions(socket, std::fs::Permissions::from_mode(0o600))?;
     let (stop, mut stopped) = mpsc::channel(1);
     info!(socket = %socket.display(), "data plane ready");
-    loop {
-        tokio::select! {
-            (stream, _) = transport::accept("data plane", || listener.accept()) => {
-                let (reconciler, stop, build) = (reconciler.clone(), stop.clone(), build.clone());
-                tokio::spawn(async move {
-                    match serve(&reconciler, build, stream).await {
-                        Ok(Ended::Gone) => debug!("an agent disconnected"),
-                        Ok(Ended::Stop) => {
-                            let _ = stop.send(None).await;
-                        }
-                        Ok(Ended::HandedOver(shared)) => {
-                            let _ = stop.send(Some(shared)).await;
-                        }
-                        Err(error) => debug!(%error, "lost the connection to an agent"),
-                    }
-                });
+    let ended = loop {
+        let (stream, _) = tokio::select! {
+            accepted = transport::accept("data plane", || listener.accept()) => accepted,
+            Some(ended) = stopped.recv() => break ended,
+        };
+        let (reconciler, stop, build) = (reconciler.clone(), stop.clone(), build.clone());
+        tokio::spawn(async move {
+            match serve(&reconciler, build, stream).await {
+                Ok(Ended::Gone) => debug!("an agent disconnected"),
+                Ok(ended) => _ = stop.send(ended).await,
+                Err(error) => debug!(%error, "lost the connection to an agent"),
             }
-            ended = stopped.recv() => {
-                drop(listener);
-                if let Some(Some(shared)) = ended {
-                    drain(&shared).await;
-                    // The successor takes WireGuard's devices once it has orders.
-                    let _ = timeout(DRAIN_TIMEOUT, reconciler.mesh.clone().wait_for(|_| false)).await;
-                } else {
-                    let _ = std::fs::remove_file(socket);
-                }
-                return Ok(());
-            }
-        }
+        });
+    };
+    drop(listener);
+    if let Ended::HandedOver = ended {
+        drain(&reconciler.ingress).await;
+        // The successor takes WireGuard's devices once it has orders.
+        let _ = timeout(DRAIN_TIMEOUT, reconciler.mesh.clone().wait_for(|_| false)).await;
+    } else {
+        let _ = std::fs::remove_file(socket);
     }
-}
-
-/// Whether a new process asks an old one for its sockets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TakeOver {
-    No,
-    IfThere,
+    Ok(())
 }
 
 async fn drain(shared: &IngressShared) {
@@ -140,7 +114,7 @@ async fn drain(shared: &IngressShared) {
 enum Ended {
     Gone,
     Stop,
-    HandedOver(Arc<IngressShared>),
+    HandedOver,
 }
 
 async fn serve(
@@ -149,125 +123,97 @@ async fn serve(
     stream: UnixStream,
 ) -> io::Result<Ended> {
     let mut connection = FramedSocket::new(stream);
-    match connection.receive().await? {
-        Some(ToDataPlane::HandOver) => return hand_over(reconciler, connection).await,
-        Some(ToDataPlane::Measure) => {
-            let offloaded = offload::open_connections(&reconciler.ingress).await;
-            let page =
-                crate::metrics::data_plane_page(reconciler.ingress.http.metrics(), offloaded);
-            connection.send(&FromDataPlane::Measured(page)).await?;
-            return Ok(Ended::Gone);
+    let ingress = &reconciler.ingress;
+    let Some(first) = connection.receive().await? else { return Ok(Ended::Gone) };
+    let answer = match first {
+        ToDataPlane::HandOver => {
+            let sockets =
+                reconciler.request(ReconcilerRequest::HandOver).await.map_err(io::Error::other)?;
+            let mut stream = connection.into_blocking()?;
+            spawn_blocking(move || handover::send(&mut stream, &sockets)).await??;
+            return Ok(Ended::HandedOver);
         }
-        Some(ToDataPlane::Traffic) => {
-            connection.send(&FromDataPlane::Traffic(reconciler.ingress.http.traffic())).await?;
-            return Ok(Ended::Gone);
+        ToDataPlane::Measure => {
+            let offloaded = offload::open_connections(ingress).await;
+            FromDataPlane::Measured(data_plane_page(ingress.http.metrics(), offloaded))
         }
-        Some(ToDataPlane::AccessLog(query)) => {
-            let proxy = reconciler.ingress.http.clone();
-            let found = tokio::task::spawn_blocking(move || proxy.access_log(&query)).await?;
-            connection.send(&FromDataPlane::AccessLog(found)).await?;
-            return Ok(Ended::Gone);
+        ToDataPlane::Traffic => FromDataPlane::Traffic(ingress.http.traffic()),
+        ToDataPlane::AccessLog(query) => {
+            let proxy = ingress.http.clone();
+            FromDataPlane::AccessLog(spawn_blocking(move || proxy.access_log(&query)).await?)
         }
-        Some(ToDataPlane::Drain(task)) => {
+        ToDataPlane::Drain(task) => {
             tokio::select! {
-                () = reconciler.ingress.drained(task) => {}
+                () = ingress.drained(task) => {}
                 _ = connection.receive() => {}
             }
             return Ok(Ended::Gone);
         }
-        Some(_) => {}
-        None => return Ok(Ended::Gone),
-    }
-    connection.send(&FromDataPlane::Hello { build }).await?;
-    let (answers, mut answered) = mpsc::unbounded_channel::<FromDataPlane>();
-    let ReconcilerHandle { mut applied, mut port_errors, mut silent, mut mesh, .. } =
-        reconciler.clone();
-    let mut awaited = reconciler.ingress.http.awaited();
-    awaited.mark_changed();
-    applied.mark_changed();
-    port_errors.mark_changed();
-    silent.mark_changed();
-    mesh.mark_changed();
-    loop {
-        let answer = tokio::select! {
-                    frame = connection.receive() => match frame? {
-                        None => return Ok(Ended::Gone),
-                        Some(ToDataPlane::Stop) => return Ok(Ended::Stop),
-                        Some(
-                            ToDataPlane::Watch
-                            | ToDataPlane::HandOver
-                            | ToDataPlane::Measure
-                            | ToDataPlane::Traffic
-        | ToDataPlane::AccessLog(_)
-                            | ToDataPlane::Drain(_),
-                        ) => continue,
-                        Some(ToDataPlane::Snapshot(orders)) => {
-                            reconciler.desired.send_modify(|desired| desired.orders = Arc::new(*orders));
-                            continue;
-                        }
-                        Some(ToDataPlane::Delta(delta)) => {
-                            if reconciler.desired.send_if_modified(|desired| desired.follow(*delta)) {
-                                continue;
-                            }
-                            FromDataPlane::Gap
-                        }
-                        Some(ToDataPlane::Local(local)) => {
-                            reconciler.desired.send_modify(|desired| desired.local = local);
-                            continue;
-                        }
-                        Some(ToDataPlane::Ensure { number, network }) => {
-                            let (reconciler, answers) = (reconciler.clone(), answers.clone());
-                            tokio::spawn(async move {
-                                let request = |done| ReconcilerRequest::Ensure { network, done };
-                                let outcome = reconciler.request(request).await;
-                                let _ = answers.send(FromDataPlane::Ensured { number, outcome });
-                            });
-                            continue;
-                        }
-                        Some(ToDataPlane::Clear { number }) => {
-                            let (reconciler, answers) = (reconciler.clone(), answers.clone());
-                            tokio::spawn(async move {
-                                let outcome = reconciler.request(ReconcilerRequest::Clear).await;
-                                let _ = answers.send(FromDataPlane::Cleared { number, outcome });
-                            });
-                            continue;
-                        }
-                    },
-                    Some(answer) = answered.recv() => answer,
-                    Ok(()) = applied.changed() => FromDataPlane::Applied(*applied.borrow_and_update()),
-                    Ok(()) = port_errors.changed() => {
-                        FromDataPlane::PortErrors(port_errors.borrow_and_update().clone())
-                    }
-                    Ok(()) = awaited.changed() => {
-                        FromDataPlane::Awaited(awaited.borrow_and_update().clone())
-                    }
-                    Ok(()) = mesh.changed() => FromDataPlane::Mesh(mesh.borrow_and_update().clone()),
-                    Ok(()) = silent.changed() => FromDataPlane::Silent(silent.borrow_and_update().clone()),
-                };
-        connection.send(&answer).await?;
-    }
+        _ => {
+            connection.send(&FromDataPlane::Hello { build }).await?;
+            return follow(reconciler, connection).await;
+        }
+    };
+    connection.send(&answer).await?;
+    Ok(Ended::Gone)
 }
 
-async fn hand_over(
+/// Takes an agent's orders and requests. It gets each report at once, and again after a change.
+async fn follow(
     reconciler: &ReconcilerHandle,
-    connection: FramedSocket<ToDataPlane>,
+    mut connection: FramedSocket<ToDataPlane>,
 ) -> io::Result<Ended> {
-    let handed = reconciler.request(ReconcilerRequest::HandOver).await;
-    let (sockets, shared) = handed.map_err(io::Error::other)?;
-    let mut stream = connection.into_blocking()?;
-    tokio::task::spawn_blocking(move || handover::send(&mut stream, &sockets))
-        .await
-        .map_err(io::Error::other)??;
-    Ok(Ended::HandedOver(shared))
+    let ReconcilerHandle { desired, applied, port_errors, silent, mesh, ingress, .. } =
+        reconciler.clone();
+    let mut reports = select_all([
+        WatchStream::new(applied).map(FromDataPlane::Applied).boxed(),
+        WatchStream::new(port_errors).map(FromDataPlane::PortErrors).boxed(),
+        WatchStream::new(ingress.http.awaited()).map(FromDataPlane::Awaited).boxed(),
+        WatchStream::new(mesh).map(FromDataPlane::Mesh).boxed(),
+        WatchStream::new(silent).map(FromDataPlane::Silent).boxed(),
+    ]);
+    // Tasks, so that a request outlasts its connection.
+    let mut answers = FuturesUnordered::<JoinHandle<FromDataPlane>>::new();
+    loop {
+        tokio::select! {
+            Some(report) = reports.next() => connection.send(&report).await?,
+            Some(answer) = answers.next() => connection.send(&answer?).await?,
+            frame = connection.receive() => match frame? {
+                None => return Ok(Ended::Gone),
+                Some(ToDataPlane::Stop) => return Ok(Ended::Stop),
+                Some(ToDataPlane::Snapshot(all)) => desired.send_modify(|it| it.orders = all.into()),
+                Some(ToDataPlane::Local(local)) => desired.send_modify(|it| it.local = local),
+                Some(ToDataPlane::Delta(delta)) => {
+                    if !desired.send_if_modified(|it| it.follow(*delta)) {
+                        connection.send(&FromDataPlane::Gap).await?;
+                    }
+                }
+                Some(ToDataPlane::Ensure { number, network }) => {
+                    let reconciler = reconciler.clone();
+                    answers.push(tokio::spawn(async move {
+                        let request = |done| ReconcilerRequest::Ensure { network, done };
+                        FromDataPlane::Ensured { number, outcome: reconciler.request(request).await }
+                    }));
+                }
+                Some(ToDataPlane::Clear { number }) => {
+                    let reconciler = reconciler.clone();
+                    answers.push(tokio::spawn(async move {
+                        let outcome = reconciler.request(ReconcilerRequest::Clear).await;
+                        FromDataPlane::Cleared { number, outcome }
+                    }));
+                }
+                // The others count only as the first frame.
+                Some(_) => {}
+            },
+        }
+    }
 }
 
 async fn take_sockets(socket: &Path) -> io::Result<Vec<(SocketKind, OwnedFd)>> {
     let mut connection = FramedSocket::<FromDataPlane>::new(UnixStream::connect(socket).await?);
     connection.send(&ToDataPlane::HandOver).await?;
     let mut stream = connection.into_blocking()?;
-    tokio::task::spawn_blocking(move || handover::receive(&mut stream))
-        .await
-        .map_err(io::Error::other)?
+    spawn_blocking(move || handover::receive(&mut stream)).await?
 }
 
 /// The page of metrics of the process that listens there.

@@ -4,7 +4,7 @@
 //! the difference in an order that drops no traffic: routes to new tasks, then virtual IPs, then
 //! DNS and ingress. Routes to old tasks are removed last.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ use super::netns::{Namespaces, ScanScope};
 use super::overlay::{self, Overlay};
 use super::protocol::PortError;
 use super::watch::{self as wakers, Directories};
-use super::{DataPlaneConfig, Desired, probe, routing_watch, update};
+use super::{DataPlaneConfig, Desired, ask, probe, routing_watch, update};
 
 /// Everything is read from the kernel again this often, whatever seems to be there.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
@@ -63,8 +63,8 @@ pub enum ReconcilerRequest {
     HandOver(oneshot::Sender<Result<HandedOver, String>>),
 }
 
-/// The sockets for the successor, and a way to detect when this process's connections have ended.
-pub type HandedOver = (Vec<(SocketKind, OwnedFd)>, Arc<IngressShared>);
+/// The sockets for the successor.
+pub type HandedOver = Vec<(SocketKind, OwnedFd)>;
 
 /// A handle to the running loop. When the last clone is dropped, the loop ends and leaves the
 /// kernel as it is: containers keep their networks and virtual addresses.
@@ -92,10 +92,7 @@ impl ReconcilerHandle {
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, String>>) -> ReconcilerRequest,
     ) -> Result<T, String> {
-        let (done, result) = oneshot::channel();
-        // If the send fails, waiting for the reply fails too.
-        let _ = self.requests.send(make(done)).await;
-        result.await.unwrap_or_else(|_| Err("the data plane has stopped".to_owned()))
+        ask(&self.requests, make).await.ok_or("the data plane has stopped")?
     }
 }
 
@@ -139,57 +136,22 @@ impl Reconciler {
     ///
     /// # Errors
     /// The netlink socket cannot be opened: not root, or not Linux.
-    pub fn start(
-        config: DataPlaneConfig,
-        handed: Vec<(SocketKind, OwnedFd)>,
-    ) -> io::Result<ReconcilerHandle> {
+    pub fn start(config: DataPlaneConfig, handed: HandedOver) -> io::Result<ReconcilerHandle> {
         let (desired, desired_there) = watch::channel(Desired::default());
         let (requests, requests_there) = mpsc::channel(MAX_REQUESTS);
         let (applied_there, applied) = watch::channel(Revision::default());
         let (errors_there, port_errors) = watch::channel(Vec::new());
         let (silent_there, silent) = watch::channel(BTreeSet::new());
         let (mesh_there, mesh) = watch::channel(None);
-        let reconciler = Reconciler::new(config, handed, applied_there, errors_there, mesh_there)?;
-        let ingress = reconciler.ingress.shared();
-        tokio::spawn(async move {
-            let run = reconciler.run(desired_there, requests_there, silent_there);
-            if let Err(error) = run.await {
-                error!(%error, "the data plane has stopped");
-            }
-        });
-        Ok(ReconcilerHandle { desired, requests, applied, port_errors, silent, ingress, mesh })
-    }
-
-    fn new(
-        config: DataPlaneConfig,
-        handed: Vec<(SocketKind, OwnedFd)>,
-        applied: watch::Sender<Revision>,
-        port_errors: watch::Sender<Vec<PortError>>,
-        mesh: watch::Sender<Option<MeshReport>>,
-    ) -> io::Result<Reconciler> {
         let directory = Arc::new(DnsContext::new(config.resolv_conf.clone()));
-        let mut listeners = BTreeMap::new();
-        let mut dns = BTreeMap::new();
-        for (what, socket) in handed {
-            match what {
-                SocketKind::Door(listener_key) => {
-                    listeners.insert(listener_key, socket);
-                }
-                SocketKind::DnsUdp { .. } | SocketKind::DnsTcp { .. } => {
-                    dns.insert(what, socket);
-                }
-            }
-        }
+        let (listeners, dns) =
+            handed.into_iter().partition(|(what, _)| matches!(what, SocketKind::Door(_)));
         let ingress = Ingress::inheriting(listeners);
-        let namespaces = Namespaces::new(
-            config.netns_directories.clone(),
-            directory.clone(),
-            ingress.shared(),
-            dns,
-        )?;
-        Ok(Reconciler {
-            mesh: Mesh::start(open_links()?, config.mesh_directory(), mesh),
-            overlay: Overlay::new(open_links()?, config.advertise),
+        let directories = config.netns_directories.clone();
+        let namespaces = Namespaces::new(directories, directory.clone(), ingress.shared(), dns)?;
+        let reconciler = Reconciler {
+            mesh: Mesh::start(Links::open()?, config.mesh_directory(), mesh_there),
+            overlay: Overlay::new(Links::open()?, config.advertise),
             config,
             namespaces,
             guard: FirewallWatch::new()?,
@@ -198,13 +160,20 @@ impl Reconciler {
             ingress,
             offload: Offload::default(),
             http_routes: RouteCache::default(),
-            applied,
-            port_errors,
+            applied: applied_there,
+            port_errors: errors_there,
             named: Arc::default(),
             tries: 0,
             resynced: None,
             void: Arc::default(),
-        })
+        };
+        let ingress = reconciler.ingress.shared();
+        tokio::spawn(async move {
+            if let Err(error) = reconciler.run(desired_there, requests_there, silent_there).await {
+                error!(%error, "the data plane has stopped");
+            }
+        });
+        Ok(ReconcilerHandle { desired, requests, applied, port_errors, silent, ingress, mesh })
     }
 
     /// Runs until all handles are dropped.
@@ -325,7 +294,6 @@ impl Reconciler {
     /// One pass. False when something should be tried again.
     async fn pass(&mut self, desired: &Desired, pass: Pass) -> bool {
         let Desired { orders, local } = desired;
-        let mut complete = true;
         // Without the host's address the overlay fails below, and the mesh still has to drop removed nodes.
         let mtu = self.overlay.mesh_mtu(orders).await.unwrap_or(mesh::device_mtu(u32::MAX));
         self.mesh.follow(orders, mtu);
@@ -357,16 +325,9 @@ impl Reconciler {
         self.namespaces.scan(local, which).await;
         let standalone = self.namespaces.standalone(orders);
         self.overlay.http_ports = self.http_routes.follow(orders).into_keys().collect();
-        let later = match self.overlay.apply(orders, &standalone).await {
-            Ok(later) => later,
-            Err(error) => {
-                warn!(%error, "the overlay is not complete");
-                complete = false;
-                Vec::new()
-            }
-        };
-        let has_overlay = complete;
-        complete &= self.namespaces.apply(orders).await;
+        let later = self.overlay.apply(orders, &standalone).await;
+        let later = later.inspect_err(|error| warn!(%error, "the overlay is not complete"));
+        let has_namespaces = self.namespaces.apply(orders).await;
         self.update_names(orders);
         let mut routes = IngressRoutes::new(orders, &self.with_engine_addresses(orders, local));
         let http = self.http_routes.configure(orders, &mut routes);
@@ -377,11 +338,12 @@ impl Reconciler {
         if pass == Pass::Whole {
             self.resynced = ruleset_generation();
         }
+        let Ok(later) = later else { return false };
         let is_pruned = self.overlay.remove(&later).await;
-        if has_overlay && is_pruned {
+        if is_pruned {
             self.mesh.acknowledge(orders);
         }
-        complete && is_pruned
+        has_namespaces && is_pruned
     }
 
     /// Containers have to send smaller packets before their network moves into the mesh. Limits that
@@ -426,9 +388,7 @@ impl Reconciler {
             }
             let Some(path) = container.netns.as_deref() else { continue };
             match self.namespaces.addresses(path) {
-                Some(addresses) => {
-                    container.engine_address = addresses.iter().next().copied();
-                }
+                Some(addresses) => container.engine_address = addresses.first().copied(),
                 None => container.host_network |= self.namespaces.is_own(path),
             }
         }
@@ -438,7 +398,7 @@ impl Reconciler {
     fn hand_over(&mut self) -> io::Result<HandedOver> {
         let mut sockets = self.ingress.hand_over()?;
         sockets.extend(self.namespaces.hand_over()?);
-        Ok((sockets, self.ingress.shared()))
+        Ok(sockets)
     }
 
     /// Takes everything back.
@@ -453,7 +413,7 @@ impl Reconciler {
         self.mesh.clear().await;
         self.guard.clear().await?;
         let removal = ["inet", "ip", "arp"].map(rules::nothing).concat()
-            + &offload::rules::removal()
+            + &rules::removal("ip", offload::rules::TABLE)
             + &mesh::rules::table(None)
             + marks::NO_TRANSLATION;
         match nft::load_here(removal).await {
@@ -462,13 +422,6 @@ impl Reconciler {
             Err(error) => Err(error),
         }
     }
-}
-
-/// Each task needs its own, because a netlink socket takes one dump at a time.
-fn open_links() -> io::Result<Links> {
-    let (connection, handle, _) = rtnetlink::new_connection()?;
-    tokio::spawn(connection);
-    Ok(Links::new(handle))
 }
 
 fn ruleset_generation() -> Option<Generation> {

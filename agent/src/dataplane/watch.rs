@@ -218,12 +218,12 @@ impl KnownLinks {
         };
         match message {
             RouteNetlinkMessage::NewLink(link) => {
-                let (_, name, link) = read_link(link);
+                let (name, link) = read_link(link);
                 let before = is_ours(&name).then(|| self.0.insert(name, link.clone()))?;
                 Some(if before == Some(link) { LinkEvent::Announced } else { LinkEvent::Changed })
             }
             RouteNetlinkMessage::DelLink(link) => {
-                let (_, name, _) = read_link(link);
+                let (name, _) = read_link(link);
                 self.0.remove(&name);
                 is_ours(&name).then_some(LinkEvent::Changed)
             }

@@ -100,11 +100,7 @@ impl RouteCache {
                     && !service.routing.contains_key(&format!("{UPSTREAM_PREFIX}hold")),
                 ends_event_streams: service.updating && !service.routing.contains_key(DRAIN_LABEL),
                 stable: service.serving().filter_map(locate).collect(),
-                canary: canary
-                    .iter()
-                    .flat_map(|canary| &canary.backends)
-                    .filter_map(locate)
-                    .collect(),
+                canary: canary.iter().flat_map(|it| &it.backends).filter_map(locate).collect(),
                 canary_percent: canary.map_or(0, |canary| canary.percent.min(100)),
                 canary_header: canary.and_then(|canary| canary.header.clone()),
             };
@@ -113,12 +109,8 @@ impl RouteCache {
         let settings =
             self.settings.clone().map_or_else(|| IngressSettings::of(&Labels::new()), |it| it.1);
         let is_draining = orders.node.availability == Availability::Drain;
-        HttpConfig {
-            settings,
-            is_draining,
-            table: self.table.clone(),
-            services: services.collect(),
-        }
+        let services = services.collect();
+        HttpConfig { settings, is_draining, table: self.table.clone(), services }
     }
 }
 

@@ -60,9 +60,10 @@ struct NameEntry {
 }
 
 /// Whether the client's namespace translates virtual addresses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum VipSupport {
     Work,
+    #[default]
     Missing,
 }
 
@@ -138,23 +139,18 @@ impl NameTable {
     /// Whether an address is on one of the client's networks.
     #[must_use]
     pub fn is_near(&self, netns_client: &NetnsClient, address: Ipv4Addr) -> bool {
-        let zones = netns_client.networks.iter().filter_map(|id| self.networks.get(id));
-        zones.filter_map(|zone| zone.subnet).any(|subnet| subnet.contains(address))
+        self.zone_of(netns_client, address).is_some()
+    }
+
+    fn zone_of(&self, netns_client: &NetnsClient, address: Ipv4Addr) -> Option<&Arc<Zone>> {
+        let mut zones = netns_client.networks.iter().filter_map(|id| self.networks.get(id));
+        zones.find(|zone| zone.subnet.is_some_and(|subnet| subnet.contains(address)))
     }
 
     fn find_reverse(&self, netns_client: &NetnsClient, address: Ipv4Addr) -> NameLookup {
-        let zone = netns_client
-            .networks
-            .iter()
-            .filter_map(|id| self.networks.get(id))
-            .find(|zone| zone.subnet.is_some_and(|subnet| subnet.contains(address)));
-        match zone {
-            None => NameLookup::Elsewhere,
-            Some(zone) => match zone.reverse.get(&address) {
-                Some(name) => NameLookup::Pointer(format!("{name}.{}", zone.name)),
-                None => NameLookup::Nobody,
-            },
-        }
+        let Some(zone) = self.zone_of(netns_client, address) else { return NameLookup::Elsewhere };
+        let Some(name) = zone.reverse.get(&address) else { return NameLookup::Nobody };
+        NameLookup::Pointer(format!("{name}.{}", zone.name))
     }
 }
 
@@ -162,14 +158,9 @@ impl NameTable {
 fn changed_networks(old: &Orders, new: &Orders) -> BTreeSet<NetworkId> {
     let mut changed = BTreeSet::new();
     for (id, now) in &new.networks {
-        if old.networks.get(id).is_none_or(|was| (&was.name, was.subnet) != (&now.name, now.subnet))
-        {
-            changed.insert(*id);
-        }
-    }
-    for (id, now) in &new.networks {
         let containers = &now.members.containers;
-        if old.networks.get(id).is_some_and(|was| was.members.containers != *containers)
+        let was = old.networks.get(id).map(|it| (&it.name, it.subnet, &it.members.containers));
+        if was != Some((&now.name, now.subnet, containers))
             || containers.values().any(|it| old.peers.get(&it.node) != new.peers.get(&it.node))
         {
             changed.insert(*id);
@@ -242,15 +233,8 @@ fn find_in(
     let is_kept = |address: &&Ipv4Addr| {
         not_ready.is_none() || !zones.iter().any(|zone| zone.unserved.contains(*address))
     };
-    Some(
-        found
-            .iter()
-            .flatten()
-            .filter(is_kept)
-            .chain(not_ready.into_iter().flatten())
-            .copied()
-            .collect(),
-    )
+    let kept = found.iter().flatten().filter(is_kept);
+    Some(kept.chain(not_ready.into_iter().flatten()).copied().collect())
 }
 
 impl Zone {
@@ -360,20 +344,6 @@ fn reverse_address(name: &str) -> Option<Ipv4Addr> {
     let address: Ipv4Addr = name.strip_suffix(".in-addr.arpa")?.parse().ok()?;
     let [a, b, c, d] = address.octets();
     Some(Ipv4Addr::new(d, c, b, a))
-}
-
-/// Puts addresses into an order that depends on `seed` only (Fisher-Yates over SplitMix64).
-pub fn shuffle(addresses: &mut [Ipv4Addr], seed: u64) {
-    let mut state = seed;
-    for last in (1..addresses.len()).rev() {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^= z >> 31;
-        let bound = last as u64 + 1;
-        addresses.swap(last, usize::try_from(z % bound).unwrap_or(0));
-    }
 }
 
 #[cfg(test)]

@@ -176,83 +176,61 @@ pub type ObservedNetworks = BTreeMap<String, ObservedNetwork>;
 /// One change of the kernel. Names are link names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KernelChange {
-    AddBridge {
-        bridge: String,
-        mac: Mac,
-        mtu: u32,
-    },
+    /// The bridge is up at once.
+    AddBridge { bridge: String, mac: Mac, mtu: u32 },
     /// Up, with this MAC and MTU.
-    SetBridge {
-        bridge: String,
-        mac: Mac,
-        mtu: u32,
-    },
-    AddAddress {
-        bridge: String,
-        address: Ipv4Addr,
-        prefix: u8,
-    },
+    SetBridge { bridge: String, mac: Mac, mtu: u32 },
+    /// Without a route to its subnet.
+    AddAddress { bridge: String, address: Ipv4Addr, prefix: u8 },
     /// The host's packets on this route carry `source`.
-    AddRoute {
-        bridge: String,
-        route: OverlayRoute,
-        source: Ipv4Addr,
-    },
-    DeleteRoute {
-        bridge: String,
-        route: OverlayRoute,
-    },
-    AddVxlan {
-        vxlan: String,
-        vni: u32,
-        local: IpAddr,
-        port: u16,
-        mtu: u32,
-        learning: bool,
-    },
+    AddRoute { bridge: String, route: OverlayRoute, source: Ipv4Addr },
+    /// Whoever has made it.
+    DeleteRoute { bridge: String, route: OverlayRoute },
+    /// The tunnel is down until it is enslaved.
+    AddVxlan { vxlan: String, vni: u32, local: IpAddr, port: u16, mtu: u32, learning: bool },
     /// Lets a tunnel begin at another address, and keeps its entries.
-    SetSource {
-        vxlan: String,
-        local: Ipv4Addr,
-    },
+    SetSource { vxlan: String, local: Ipv4Addr },
     /// Makes the tunnel a port of the bridge, up, with suppression of neighbour requests.
-    Enslave {
-        vxlan: String,
-        bridge: String,
-        mtu: u32,
-        learning: bool,
-    },
-    DeleteLink {
-        name: String,
-    },
+    Enslave { vxlan: String, bridge: String, mtu: u32, learning: bool },
+    /// Its addresses, routes and entries go with it.
+    DeleteLink { name: String },
     /// Sends the address to a node: tunnel entry, bridge entry and neighbour.
-    SetRemote {
-        bridge: String,
-        vxlan: String,
-        address: Ipv4Addr,
-        node: IpAddr,
-    },
-    DeleteTunnel {
-        vxlan: String,
-        mac: Mac,
-        node: IpAddr,
-    },
-    DeleteForward {
-        vxlan: String,
-        mac: Mac,
-    },
-    DeleteNeighbour {
-        bridge: String,
-        address: Ipv4Addr,
-    },
-    AddFlood {
-        vxlan: String,
-        node: IpAddr,
-    },
-    DeleteFlood {
-        vxlan: String,
-        node: IpAddr,
-    },
+    SetRemote { bridge: String, vxlan: String, address: Ipv4Addr, node: IpAddr },
+    /// One of [`ObservedNetwork::tunnel`], not the link.
+    DeleteTunnel { vxlan: String, mac: Mac, node: IpAddr },
+    /// One of [`ObservedNetwork::forward`].
+    DeleteForward { vxlan: String, mac: Mac },
+    /// One of [`ObservedNetwork::neighbours`].
+    DeleteNeighbour { bridge: String, address: Ipv4Addr },
+    /// Frames for unknown addresses go to this node too.
+    AddFlood { vxlan: String, node: IpAddr },
+    /// One of [`ObservedNetwork::flood`].
+    DeleteFlood { vxlan: String, node: IpAddr },
+}
+
+impl KernelChange {
+    /// Whether it must wait until no traffic uses the old route.
+    #[must_use]
+    pub fn removes_entry(&self) -> bool {
+        matches!(
+            self,
+            Self::DeleteRoute { .. }
+                | Self::DeleteTunnel { .. }
+                | Self::DeleteForward { .. }
+                | Self::DeleteNeighbour { .. }
+                | Self::DeleteFlood { .. }
+        )
+    }
+
+    /// Whether it leaves the links themselves alone. Such changes do not depend on each other.
+    #[must_use]
+    pub fn is_entry(&self) -> bool {
+        self.removes_entry()
+            || matches!(
+                self,
+                Self::AddRoute { .. } | Self::SetRemote { .. } | Self::AddFlood { .. }
+            )
+    }
 }
 
 /// The part of a network's link names that identifies the network.

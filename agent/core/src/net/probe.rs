@@ -45,19 +45,11 @@ impl Probe {
     #[must_use]
     pub fn datagram(&self) -> Vec<u8> {
         let [_, vni @ ..] = self.vni.to_be_bytes();
-        let mut bytes = vec![0x08, 0, 0, 0];
-        bytes.extend(vni);
-        bytes.push(0);
-        bytes.extend(mac_of(self.to));
-        bytes.extend(mac_of(self.from));
-        bytes.extend(ARP);
-        bytes.extend(ARP_KIND);
-        bytes.extend(REQUEST);
-        bytes.extend(mac_of(self.from));
-        bytes.extend(self.from.octets());
-        bytes.extend(Mac::default());
-        bytes.extend(self.to.octets());
-        bytes
+        let vxlan = [&[0x08, 0, 0, 0][..], &vni, &[0]].concat();
+        let ethernet = [&mac_of(self.to)[..], &mac_of(self.from), &ARP].concat();
+        let sender = [&mac_of(self.from)[..], &self.from.octets()].concat();
+        let target = [&Mac::default()[..], &self.to.octets()].concat();
+        [&vxlan[..], &ethernet, &ARP_KIND, &REQUEST, &sender, &target].concat()
     }
 
     /// Whether an ARP packet, without its Ethernet header, answers this.
@@ -90,50 +82,34 @@ impl Probes {
     pub fn ask(&mut self, orders: &Orders, now: Duration) -> Vec<Probe> {
         let questions = questions(orders);
         self.peers.retain(|node, _| questions.contains_key(node));
-        let mut due: Vec<(Option<Duration>, Probe)> = questions
-            .into_values()
-            .map(|question| (*self.peers.entry(question.node).or_default(), question))
-            .filter(|(peer, _)| {
-                let pause =
-                    if peer.misses > MAX_MISSES { SILENT_PROBE_INTERVAL } else { PROBE_INTERVAL };
-                peer.asked.is_none_or(|asked| now >= asked + pause)
-            })
-            .map(|(peer, question)| (peer.asked, question))
-            .collect();
-        due.sort_by_key(|(asked, question)| (*asked, question.node));
+        let mut due = Vec::from_iter(questions.into_values());
+        due.retain(|question| {
+            let peer = self.peers.entry(question.node).or_default();
+            let pause =
+                if peer.misses > MAX_MISSES { SILENT_PROBE_INTERVAL } else { PROBE_INTERVAL };
+            peer.asked.is_none_or(|asked| now >= asked + pause)
+        });
+        due.sort_by_cached_key(|question| (self.peers[&question.node].asked, question.node));
         due.truncate(MAX_CONCURRENT);
-        for (_, question) in &due {
+        for question in &due {
             self.peers.entry(question.node).or_default().asked = Some(now);
         }
-        due.into_iter().map(|(_, question)| question).collect()
+        due
     }
 
     /// Records the result of a probe.
-    pub fn judge(&mut self, node: NodeId, answer: ProbeResult) {
+    pub fn judge(&mut self, node: NodeId, has_replied: bool) {
         if let Some(peer) = self.peers.get_mut(&node) {
-            peer.misses = match answer {
-                ProbeResult::Came => 0,
-                ProbeResult::Missing => peer.misses.saturating_add(1),
-            };
+            peer.misses = if has_replied { 0 } else { peer.misses.saturating_add(1) };
         }
     }
 
     /// The nodes whose tunnels are closed.
     #[must_use]
     pub fn silent(&self) -> BTreeSet<NodeId> {
-        self.peers
-            .iter()
-            .filter(|(_, peer)| peer.misses >= MAX_MISSES)
-            .map(|(node, _)| *node)
-            .collect()
+        let silent = self.peers.iter().filter(|(_, peer)| peer.misses >= MAX_MISSES);
+        silent.map(|(node, _)| *node).collect()
     }
-}
-
-/// Whether a probe got a reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProbeResult {
-    Came,
-    Missing,
 }
 
 /// One for each live node that has a container on a network that this one is on too.
@@ -214,11 +190,11 @@ mod tests {
             assert_eq!(probes.silent().is_empty(), misses < 3, "{misses} misses");
             assert_eq!(probes.ask(&orders, now).len(), 1);
             assert_eq!(probes.ask(&orders, now + SECOND), [], "asked just now");
-            probes.judge(THERE, ProbeResult::Missing);
+            probes.judge(THERE, false);
             now += SILENT_PROBE_INTERVAL;
         }
         assert_eq!(probes.ask(&orders, now).len(), 1);
-        probes.judge(THERE, ProbeResult::Came);
+        probes.judge(THERE, true);
         assert_eq!(probes.silent(), BTreeSet::new());
     }
 

@@ -77,15 +77,8 @@ impl RelayStatus {
     /// Reads an answer.
     #[must_use]
     pub fn read(octet: u8) -> Option<RelayStatus> {
-        [
-            RelayStatus::Connected,
-            RelayStatus::Refused,
-            RelayStatus::NoTask,
-            RelayStatus::Denied,
-            RelayStatus::Busy,
-        ]
-        .into_iter()
-        .find(|status| *status as u8 == octet)
+        let all = [Self::Connected, Self::Refused, Self::NoTask, Self::Denied, Self::Busy];
+        all.into_iter().find(|status| *status as u8 == octet)
     }
 }
 

@@ -19,6 +19,15 @@ pub enum Transport {
     Udp,
 }
 
+impl Transport {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Transport::Tcp => "tcp",
+            Transport::Udp => "udp",
+        }
+    }
+}
+
 /// A port that this node has open for the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PublishedPort {
@@ -28,11 +37,7 @@ pub struct PublishedPort {
 
 impl std::fmt::Display for PublishedPort {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let name = match self.transport {
-            Transport::Tcp => "tcp",
-            Transport::Udp => "udp",
-        };
-        write!(f, "{}/{name}", self.port)
+        write!(f, "{}/{}", self.port, self.transport.name())
     }
 }
 
@@ -123,10 +128,8 @@ impl IngressRoutes {
     #[must_use]
     pub fn new(orders: &Orders, local: &[LocalContainer]) -> IngressRoutes {
         let local = orders.tasks.values().filter_map(|task| {
-            Some((
-                task.id,
-                LocalBackend { service: task.service, dial: dial(task, orders, local)? },
-            ))
+            let dial = dial(task, orders, local)?;
+            Some((task.id, LocalBackend { service: task.service, dial }))
         });
         let encrypted = orders
             .tasks

@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::forward_probe::MATCH as PROBE;
 use super::marks::{OVERLAY_MARK, PUBLISHED_MARK, TRANSPARENT_MARK};
 use super::overlay::{BRIDGE_PREFIX, Mac, Segment};
-use super::routes::{PublishedPort, Transport};
+use super::routes::PublishedPort;
 
 /// The name of our table, on the host (`inet`) and in a container (`ip`).
 pub const TABLE: &str = "swarmctl";
@@ -31,20 +31,14 @@ pub fn host(
     port: u16,
     published: &BTreeSet<PublishedPort>,
 ) -> String {
-    let mut text = replace("inet");
-    let v4: Vec<String> = peers.iter().filter(|p| p.is_ipv4()).map(ToString::to_string).collect();
-    let v6: Vec<String> = peers.iter().filter(|p| p.is_ipv6()).map(ToString::to_string).collect();
-    let same: Vec<String> =
-        segments.iter().map(|s| format!("\"{0}\" . \"{0}\" : accept", s.bridge)).collect();
-    let internal: Vec<String> =
-        segments.iter().filter(|s| s.internal).map(|s| format!("\"{}\"", s.bridge)).collect();
-    let published: Vec<String> = published
-        .iter()
-        .map(|port| match port.transport {
-            Transport::Tcp => format!("tcp . {}", port.port),
-            Transport::Udp => format!("udp . {}", port.port),
-        })
-        .collect();
+    let mut text = nothing("inet");
+    let v4 = elements(peers.iter().filter(|peer| peer.is_ipv4()));
+    let v6 = elements(peers.iter().filter(|peer| peer.is_ipv6()));
+    let same = elements(segments.iter().map(|s| format!("\"{0}\" . \"{0}\" : accept", s.bridge)));
+    let internal =
+        elements(segments.iter().filter(|s| s.internal).map(|s| format!("\"{}\"", s.bridge)));
+    let published =
+        elements(published.iter().map(|it| format!("{} . {}", it.transport.name(), it.port)));
     // Every forwarded packet passes these chains, so lookups that cannot match are avoided: in an
     // empty set, and of the proxy's socket for a connection that the kernel translates.
     let isolation = if internal.is_empty() {
@@ -55,11 +49,11 @@ pub fn host(
     let _ = write!(
         text,
         "table inet {TABLE} {{\n\
-         \x20 set peers {{\n    type ipv4_addr\n{}  }}\n\
-         \x20 set peers6 {{\n    type ipv6_addr\n{}  }}\n\
-         \x20 map same {{\n    type ifname . ifname : verdict\n{}  }}\n\
-         \x20 set internal {{\n    type ifname\n{}  }}\n\
-         \x20 set published {{\n    type inet_proto . inet_service\n{}  }}\n\
+         \x20 set peers {{\n    type ipv4_addr\n{v4}  }}\n\
+         \x20 set peers6 {{\n    type ipv6_addr\n{v6}  }}\n\
+         \x20 map same {{\n    type ifname . ifname : verdict\n{same}  }}\n\
+         \x20 set internal {{\n    type ifname\n{internal}  }}\n\
+         \x20 set published {{\n    type inet_proto . inet_service\n{published}  }}\n\
          \x20 chain input {{\n\
          \x20   type filter hook input priority -10; policy accept;\n\
          \x20   udp dport {port} ip saddr != @peers drop\n\
@@ -80,11 +74,6 @@ pub fn host(
          \x20 chain pre {{\n\
          \x20   type filter hook prerouting priority -150; policy accept;\n\
          \x20   ct status dnat accept\n",
-        elements(&v4),
-        elements(&v6),
-        elements(&same),
-        elements(&internal),
-        elements(&published),
     );
     for from in [&format!("{BRIDGE_PREFIX}*"), "docker0"] {
         for protocol in ["tcp", "udp"] {
@@ -107,8 +96,8 @@ pub fn host(
 /// the mark, by the address that was translated.
 #[must_use]
 pub fn routing(segments: &[Segment]) -> String {
-    let subnets: Vec<String> = segments.iter().map(|s| s.subnet().to_string()).collect();
-    let own: Vec<String> = segments.iter().map(|s| s.gateway.to_string()).collect();
+    let subnets = elements(segments.iter().map(Segment::subnet));
+    let own = elements(segments.iter().map(|segment| segment.gateway));
     let is_marked = format!("ct mark & {OVERLAY_MARK:#x} == {OVERLAY_MARK:#x}");
     let mark = format!("meta mark set meta mark | {OVERLAY_MARK:#x}");
     format!(
@@ -119,8 +108,8 @@ pub fn routing(segments: &[Segment]) -> String {
          \x20 }}\n\
          }}\n\
          {}table ip {TABLE} {{\n\
-         \x20 set overlays {{\n    type ipv4_addr\n    flags interval\n    auto-merge\n{}  }}\n\
-         \x20 set own {{\n    type ipv4_addr\n{}  }}\n\
+         \x20 set overlays {{\n    type ipv4_addr\n    flags interval\n    auto-merge\n{subnets}  }}\n\
+         \x20 set own {{\n    type ipv4_addr\n{own}  }}\n\
          \x20 chain pre {{\n\
          \x20   type filter hook prerouting priority -150; policy accept;\n\
          \x20   iifname \"{BRIDGE_PREFIX}*\" ct direction original ct mark set ct mark | {OVERLAY_MARK:#x}\n\
@@ -141,10 +130,8 @@ pub fn routing(segments: &[Segment]) -> String {
          \x20   oifname != \"{BRIDGE_PREFIX}*\" {is_marked} masquerade\n\
          \x20 }}\n\
          }}\n",
-        replace("arp"),
-        replace("ip"),
-        elements(&subnets),
-        elements(&own),
+        nothing("arp"),
+        nothing("ip"),
     )
 }
 
@@ -157,7 +144,7 @@ pub fn own_macs(interfaces: &[(String, Mac)]) -> String {
     if interfaces.is_empty() {
         return String::new();
     }
-    let mut text = replace("netdev");
+    let mut text = nothing("netdev");
     let _ = writeln!(text, "table netdev {TABLE} {{");
     for (interface, mac) in interfaces {
         let mac = mac.map(|octet| format!("{octet:02x}")).join(":");
@@ -176,14 +163,17 @@ pub fn own_macs(interfaces: &[(String, Mac)]) -> String {
 /// Removes our table of a family; succeeds where there is none.
 #[must_use]
 pub fn nothing(family: &str) -> String {
-    replace(family)
+    removal(family, TABLE)
 }
 
-fn replace(family: &str) -> String {
-    format!("add table {family} {TABLE}\ndelete table {family} {TABLE}\n")
+/// Removes a table; succeeds where there is none.
+#[must_use]
+pub fn removal(family: &str, table: &str) -> String {
+    format!("add table {family} {table}\ndelete table {family} {table}\n")
 }
 
-fn elements(list: &[String]) -> String {
+fn elements(list: impl Iterator<Item: ToString>) -> String {
+    let list = Vec::from_iter(list.map(|element| element.to_string()));
     if list.is_empty() {
         return String::new();
     }
@@ -193,6 +183,7 @@ fn elements(list: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::routes::Transport;
     use std::collections::BTreeMap;
 
     #[test]

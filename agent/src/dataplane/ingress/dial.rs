@@ -1,7 +1,7 @@
 //! Connects to one task: directly if it is local, otherwise through its node's agent.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use agent_core::net::marks::OVERLAY_MARK;
@@ -13,7 +13,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use model::NodeId;
 use nix::sys::socket::{setsockopt, sockopt};
 use sha2::Sha256;
-use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -43,36 +43,34 @@ pub async fn tcp(
     target: &IngressBackend,
     client: SocketAddr,
 ) -> io::Result<TcpStream> {
-    match target.place {
-        BackendLocation::Here(dial) => {
-            let to = SocketAddr::from((dial.address, target.port));
-            let keep = dial.source == ClientAddress::Client
-                && shared.routes.load().can_keep(client.ip())
-                && !shared.is_plain(target.task);
-            if keep && let IpAddr::V4(from) = client.ip() {
-                match timeout(TRANSPARENT_TIMEOUT, tcp_from(from, to)).await {
-                    Ok(Ok(stream)) => return Ok(stream),
-                    // The task refused the connection; another source address would not help.
-                    Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                        return Err(error);
-                    }
-                    Ok(Err(error)) => {
-                        debug!(%client, %error, "cannot preserve the client's address")
-                    }
-                    Err(_) => debug!(%client, "cannot preserve the client's address: no response"),
-                }
-                let stream = tcp_from_here(to).await?;
-                // It works from here and not from there.
-                shared.use_plain(target.task);
-                return Ok(stream);
-            }
-            tcp_from_here(to).await
-        }
+    let dial = match target.place {
+        BackendLocation::Here(dial) => dial,
         BackendLocation::Node { node, address } => {
-            let identity = shared.identity.load_full();
-            through_relay(shared, &identity, address, &relay_header(node, target, client)).await
+            return through_relay(shared, address, &relay_header(node, target, client)).await;
+        }
+    };
+    let to = SocketAddr::from((dial.address, target.port));
+    let keep = dial.source == ClientAddress::Client
+        && shared.routes.load().can_keep(client.ip())
+        && !shared.plain.has(&target.task);
+    if keep {
+        // The kernel chooses the port: the client's own may still be in use for an earlier connection.
+        match timeout(TRANSPARENT_TIMEOUT, tcp_to_task(Some((client.ip(), 0).into()), to)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            // The task refused the connection; another source address would not help.
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                return Err(error);
+            }
+            Ok(Err(error)) => debug!(%client, %error, "cannot preserve the client's address"),
+            Err(_) => debug!(%client, "cannot preserve the client's address: no response"),
         }
     }
+    let stream = timeout(CONNECT_TIMEOUT, tcp_to_task(None, to)).await??;
+    if keep {
+        // It works from here and not from there.
+        shared.plain.add(target.task);
+    }
+    Ok(stream)
 }
 
 /// Asks `node` for a TCP connection to `target`.
@@ -95,26 +93,23 @@ pub fn signed(identity: &NodeIdentity, header: &RelayHeader) -> Vec<u8> {
 /// Nothing of the client has been sent; another target may be tried.
 pub async fn through_relay(
     shared: &IngressShared,
-    identity: &NodeIdentity,
     address: IpAddr,
     header: &RelayHeader,
 ) -> io::Result<TcpStream> {
-    let outcome = request_relay(shared, identity, address, header).await;
-    if let Err(error) = &outcome
-        && error.kind() == io::ErrorKind::TimedOut
-    {
-        shared.suspect(address);
-    }
-    outcome
+    request_relay(shared, address, header).await.inspect_err(|error| {
+        if error.kind() == io::ErrorKind::TimedOut {
+            shared.suspects.add(address);
+        }
+    })
 }
 
 async fn request_relay(
     shared: &IngressShared,
-    identity: &NodeIdentity,
     address: IpAddr,
     header: &RelayHeader,
 ) -> io::Result<TcpStream> {
-    let (relay, bytes) = ((address, identity.relay_port).into(), signed(identity, header));
+    let identity = shared.identity.load_full();
+    let (relay, bytes) = ((address, identity.relay_port).into(), signed(&identity, header));
     let early = if header.mode == RelayMode::Tcp && header.client == NO_CLIENT {
         shared.fast_open.connect(relay, &bytes).await
     } else {
@@ -141,17 +136,13 @@ async fn request_relay(
 
 /// The authentication code of a header.
 fn sign(key: &[u8], signed: &[u8; SIGNED]) -> [u8; 32] {
-    let mut mac = mac(key);
-    mac.update(signed);
-    mac.finalize().into_bytes().into()
+    mac(key).chain_update(signed).finalize().into_bytes().into()
 }
 
 /// Whether a code is the right one, in constant time.
 #[must_use]
 pub fn is_signed(key: &[u8], signed: &[u8; SIGNED], code: &[u8]) -> bool {
-    let mut mac = mac(key);
-    mac.update(signed);
-    !key.is_empty() && mac.verify_slice(code).is_ok()
+    !key.is_empty() && mac(key).chain_update(signed).verify_slice(code).is_ok()
 }
 
 fn mac(key: &[u8]) -> Hmac<Sha256> {
@@ -168,11 +159,8 @@ pub fn udp(
     port: u16,
     client: SocketAddr,
 ) -> io::Result<Socket> {
-    let from_here = || {
-        let socket = Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
-        socket.set_mark(OVERLAY_MARK).map(|()| socket)
-    };
-    let from_client = |port| transparent(Type::DGRAM, Protocol::UDP, (client.ip(), port).into());
+    let from_here = || task_socket(Type::DGRAM, None);
+    let from_client = |port| task_socket(Type::DGRAM, Some((client.ip(), port).into()));
     let socket = if dial.source == ClientAddress::Client && routes.can_keep(client.ip()) {
         // A wildcard socket of this host may have the client's port, the published one included.
         from_client(client.port()).or_else(|_| from_client(0)).or_else(|error| {
@@ -207,31 +195,22 @@ async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// From the address that this host has on the task's network.
-async fn tcp_from_here(to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
-    SockRef::from(&socket).set_mark(OVERLAY_MARK)?;
-    let stream = timeout(CONNECT_TIMEOUT, socket.connect(to)).await??;
-    prepare(&stream)?;
-    Ok(stream)
-}
-
-async fn tcp_from(from: Ipv4Addr, to: SocketAddr) -> io::Result<TcpStream> {
-    // The kernel chooses the port: the client's own may still be in use for an earlier connection.
-    let socket = transparent(Type::STREAM, Protocol::TCP, (from, 0).into())?;
+async fn tcp_to_task(from: Option<SocketAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = task_socket(Type::STREAM, from)?;
     let stream = TcpSocket::from_std_stream(socket.into()).connect(to).await?;
     prepare(&stream)?;
     Ok(stream)
 }
 
-fn transparent(kind: Type, protocol: Protocol, from: SocketAddr) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::IPV4, kind, Some(protocol))?;
-    socket.set_nonblocking(true)?;
-    socket.set_ip_transparent_v4(true)?;
+/// From a client's address, or else from the one that this host has on the task's network.
+fn task_socket(kind: Type, from: Option<SocketAddr>) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::IPV4, kind.nonblocking(), None)?;
     socket.set_mark(OVERLAY_MARK)?;
+    let Some(from) = from else { return Ok(socket) };
+    socket.set_ip_transparent_v4(true)?;
     if from.port() == 0 {
         // With the destination known the kernel can give the same port for several of them.
-        setsockopt(&socket, sockopt::IpBindAddressNoPort, &true).map_err(io::Error::from)?;
+        setsockopt(&socket, sockopt::IpBindAddressNoPort, &true)?;
     } else {
         socket.set_reuse_address(true)?;
     }

@@ -14,9 +14,7 @@ use tokio::sync::watch;
 pub struct TaskConnections(ArcSwap<BTreeMap<TaskId, watch::Sender<()>>>);
 
 /// Counts as a connection until dropped.
-pub struct ConnectionGuard {
-    _receiver: Option<watch::Receiver<()>>,
-}
+pub type ConnectionGuard = Option<watch::Receiver<()>>;
 
 impl TaskConnections {
     pub(super) fn set_tasks(&self, local: impl Iterator<Item = TaskId>) {
@@ -27,7 +25,7 @@ impl TaskConnections {
     }
 
     pub(super) fn open(&self, task: TaskId) -> ConnectionGuard {
-        ConnectionGuard { _receiver: self.0.load().get(&task).map(watch::Sender::subscribe) }
+        self.0.load().get(&task).map(watch::Sender::subscribe)
     }
 
     /// Returns when the task has no connection.

@@ -4,7 +4,8 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use agent_core::net::routes::{PublishedPort, Transport};
-use socket2::{Domain, Protocol, Socket, Type};
+use serde::{Deserialize, Serialize};
+use socket2::{Domain, Socket, Type};
 
 use super::udp;
 
@@ -12,9 +13,7 @@ use super::udp;
 const BACKLOG: i32 = 4_096;
 
 /// One listening socket.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ListenerKey {
     Published {
         port: PublishedPort,
@@ -32,9 +31,7 @@ impl std::fmt::Display for ListenerKey {
         match self {
             ListenerKey::Published { port, family, address } => {
                 let address = address.map_or_else(|| format!("IP{family:?}"), |it| it.to_string());
-                f.write_str(
-                    &format!("{}/{:?} ({address})", port.port, port.transport).to_lowercase(),
-                )
+                write!(f, "{port} ({})", address.to_lowercase())
             }
             ListenerKey::Relay { address, port } => write!(f, "{port}/tcp (relay on {address})"),
         }
@@ -42,9 +39,7 @@ impl std::fmt::Display for ListenerKey {
 }
 
 /// The version of IP of a socket.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum IpFamily {
     V4,
     V6,
@@ -61,28 +56,6 @@ impl ListenerKey {
         only_on.iter().map(|address| key(family(address), Some(*address))).collect()
     }
 
-    fn address(self) -> SocketAddr {
-        match self {
-            ListenerKey::Published { port, address: Some(address), .. } => {
-                (address, port.port).into()
-            }
-            ListenerKey::Published { port, family: IpFamily::V4, address: None } => {
-                (Ipv4Addr::UNSPECIFIED, port.port).into()
-            }
-            ListenerKey::Published { port, family: IpFamily::V6, address: None } => {
-                (Ipv6Addr::UNSPECIFIED, port.port).into()
-            }
-            ListenerKey::Relay { address, port } => (address, port).into(),
-        }
-    }
-
-    fn transport(self) -> Transport {
-        match self {
-            ListenerKey::Published { port, .. } => port.transport,
-            ListenerKey::Relay { .. } => Transport::Tcp,
-        }
-    }
-
     /// True for the companion of an IPv4 socket.
     pub(super) fn may_be_missing(self) -> bool {
         matches!(self, ListenerKey::Published { family: IpFamily::V6, address: None, .. })
@@ -91,13 +64,18 @@ impl ListenerKey {
 
 /// A socket that listens.
 pub(super) fn listen(listener_key: ListenerKey) -> io::Result<Socket> {
-    let address = listener_key.address();
-    let domain = Domain::for_address(address);
-    let socket = match listener_key.transport() {
-        Transport::Tcp => Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?,
-        Transport::Udp => Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?,
+    let (transport, address) = match listener_key {
+        ListenerKey::Published { port, family, address } => {
+            let any = match family {
+                IpFamily::V4 => Ipv4Addr::UNSPECIFIED.into(),
+                IpFamily::V6 => Ipv6Addr::UNSPECIFIED.into(),
+            };
+            (port.transport, SocketAddr::new(address.unwrap_or(any), port.port))
+        }
+        ListenerKey::Relay { address, port } => (Transport::Tcp, SocketAddr::new(address, port)),
     };
-    socket.set_nonblocking(true)?;
+    let kind = if transport == Transport::Tcp { Type::STREAM } else { Type::DGRAM };
+    let socket = Socket::new(Domain::for_address(address), kind.nonblocking(), None)?;
     if model::wire::mesh::is_inside(address.ip()) {
         // WireGuard's devices may not have the address yet.
         socket.set_freebind_v4(true)?;
@@ -105,7 +83,7 @@ pub(super) fn listen(listener_key: ListenerKey) -> io::Result<Socket> {
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }
-    match listener_key.transport() {
+    match transport {
         Transport::Tcp => {
             socket.set_reuse_address(true)?;
             socket.bind(&address.into())?;

@@ -59,7 +59,7 @@ pub struct Ingress {
     shared: Arc<IngressShared>,
     open: BTreeMap<ListenerKey, Listener>,
     /// Sockets of an earlier process that are to be used instead of new ones.
-    inherited: BTreeMap<ListenerKey, OwnedFd>,
+    inherited: BTreeMap<SocketKind, OwnedFd>,
 }
 
 #[derive(Debug)]
@@ -87,7 +87,9 @@ pub struct IngressShared {
     /// The [`Listener::turn`] of each port whose connections can be offloaded.
     turns: ArcSwap<BTreeMap<u16, Arc<AtomicUsize>>>,
     max: usize,
+    /// Unresponsive nodes, which are tried last.
     suspects: RecentFailures<IpAddr>,
+    /// Tasks towards which the client's address did not work as source.
     plain: RecentFailures<TaskId>,
     fast_open: fast_open::FastOpen,
 }
@@ -109,7 +111,7 @@ impl std::fmt::Debug for NodeIdentity {
 impl Ingress {
     /// Nothing is open yet; these sockets of an earlier process are used instead of new ones.
     #[must_use]
-    pub fn inheriting(inherited: BTreeMap<ListenerKey, OwnedFd>) -> Ingress {
+    pub fn inheriting(inherited: BTreeMap<SocketKind, OwnedFd>) -> Ingress {
         let max = max_connections();
         let shared = Arc::new_cyclic(|shared| IngressShared {
             http: Proxy::new(Box::new(http::TaskDialer(shared.clone()))),
@@ -145,8 +147,6 @@ impl Ingress {
         wanted.insert(ListenerKey::Relay { address: relay.ip(), port: relay.port() });
         let inside = orders.mesh.get(&orders.node.id).map(|own| own.address.into());
         wanted.extend(inside.map(|address| ListenerKey::Relay { address, port: relay.port() }));
-        let services: BTreeMap<PublishedPort, String> =
-            routes.ports.iter().map(|(port, to)| (*port, to.service_name.clone())).collect();
 
         self.shared.identity.store(Arc::new(NodeIdentity {
             node: orders.node.id,
@@ -156,53 +156,34 @@ impl Ingress {
         self.shared.connections.set_tasks(routes.local.keys().copied());
         self.shared.http.configure(http, &orders.secrets);
         if **self.shared.routes.load() != routes {
-            crate::metrics::keep_services(|name| services.values().any(|known| known == name));
+            crate::metrics::keep_services(|name| {
+                routes.ports.values().any(|to| to.service_name == name)
+            });
             self.shared.routes.store(Arc::new(routes));
             self.shared.changed.send_modify(|count| *count += 1);
         }
 
-        let closing: Vec<ListenerKey> = self
-            .open
-            .keys()
-            .filter(|listener_key| !wanted.contains(listener_key))
-            .copied()
-            .collect();
-        for listener_key in closing {
-            self.close(listener_key).await;
-        }
+        self.close_others(&wanted).await;
         // A wildcard listener would conflict with the loopback one.
-        self.inherited.retain(|listener_key, _| wanted.contains(listener_key));
+        self.inherited.retain(|it, _| matches!(it, SocketKind::Door(key) if wanted.contains(key)));
         let mut errors = Vec::new();
         for listener_key in wanted {
             if self.open.get(&listener_key).is_some_and(|open| !open.task.is_finished()) {
                 continue;
             }
-            match self.open_listener(listener_key) {
-                Ok(open) => {
-                    self.open.insert(listener_key, open);
-                }
+            let Err(error) = self.open_listener(listener_key) else { continue };
+            let (port, message) = match listener_key {
                 // No IPv6 on this host: nothing is missing.
-                Err(error) if listener_key.may_be_missing() && is_unsupported(&error) => {}
-                Err(error) => errors.push((listener_key, error)),
-            }
+                _ if listener_key.may_be_missing() && is_unsupported(&error) => continue,
+                ListenerKey::Published { port, .. } => (Some(port), error.to_string()),
+                ListenerKey::Relay { .. } => (None, format!("relay at {relay}: {error}")),
+            };
+            let service = port.map(|port| self.shared.service_at(port)).unwrap_or_default();
+            errors.push(PortError { port, service, message });
         }
         self.inherited.clear();
         self.shared.turns.store(Arc::new(self.offloadable()));
         errors
-            .into_iter()
-            .map(|(listener_key, error)| match listener_key {
-                ListenerKey::Published { port, .. } => PortError {
-                    port: Some(port),
-                    service: services.get(&port).cloned().unwrap_or_default(),
-                    message: error.to_string(),
-                },
-                ListenerKey::Relay { .. } => PortError {
-                    port: None,
-                    service: String::new(),
-                    message: format!("relay at {relay}: {error}"),
-                },
-            })
-            .collect()
     }
 
     /// The TCP ports that this process has open on all IPv4 addresses, without those of HTTP routes.
@@ -250,15 +231,14 @@ impl Ingress {
 
     /// Closes every port. Proxied connections continue.
     pub async fn clear(&mut self) {
-        for listener_key in self.open.keys().copied().collect::<Vec<_>>() {
-            self.close(listener_key).await;
-        }
+        self.close_others(&BTreeSet::new()).await;
         self.shared.routes.store(Arc::new(IngressRoutes::default()));
         self.shared.changed.send_modify(|count| *count += 1);
     }
 
-    async fn close(&mut self, listener_key: ListenerKey) {
-        if let Some(open) = self.open.remove(&listener_key) {
+    async fn close_others(&mut self, kept: &BTreeSet<ListenerKey>) {
+        let closing = Vec::from_iter(self.open.extract_if(.., |key, _| !kept.contains(key)));
+        for (listener_key, open) in closing {
             open.task.abort();
             // The socket is closed when its task has gone, not before.
             let _ = open.task.await;
@@ -266,8 +246,8 @@ impl Ingress {
         }
     }
 
-    fn open_listener(&mut self, listener_key: ListenerKey) -> io::Result<Listener> {
-        let socket = match self.inherited.remove(&listener_key) {
+    fn open_listener(&mut self, listener_key: ListenerKey) -> io::Result<()> {
+        let socket = match self.inherited.remove(&SocketKind::Door(listener_key)) {
             Some(socket) => Socket::from(socket),
             None => listen(listener_key)?,
         };
@@ -294,7 +274,8 @@ impl Ingress {
             }
         };
         info!(port = %listener_key, "port open");
-        Ok(Listener { task, socket: copy, turn, replies })
+        self.open.insert(listener_key, Listener { task, socket: copy, turn, replies });
+        Ok(())
     }
 }
 
@@ -326,26 +307,6 @@ impl IngressShared {
     pub fn service_at(&self, port: PublishedPort) -> String {
         let routes = self.routes.load();
         routes.ports.get(&port).map_or_else(String::new, |port| port.service_name.clone())
-    }
-
-    /// An unresponsive node is tried last for a while.
-    pub fn suspect(&self, node: IpAddr) {
-        self.suspects.add(node);
-    }
-
-    #[must_use]
-    pub fn is_suspect(&self, node: IpAddr) -> bool {
-        self.suspects.has(&node)
-    }
-
-    /// The client's address did not work as source towards this task.
-    pub fn use_plain(&self, task: TaskId) {
-        self.plain.add(task);
-    }
-
-    #[must_use]
-    pub fn is_plain(&self, task: TaskId) -> bool {
-        self.plain.has(&task)
     }
 }
 

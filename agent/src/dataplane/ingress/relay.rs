@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::net::relay::{HEADER, RelayHeader, RelayStatus};
-use agent_core::net::routes::{BackendLocation, Dial, IngressBackend, Transport};
+use agent_core::net::routes::{BackendLocation, IngressBackend, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -19,8 +19,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Takes connections until it is stopped.
 pub async fn serve(shared: Arc<IngressShared>, listener: TcpListener) {
-    loop {
-        let Ok(place) = shared.places.clone().acquire_owned().await else { return };
+    while let Ok(place) = shared.places.clone().acquire_owned().await {
         let (stream, _) = transport::accept("relay", || listener.accept()).await;
         let shared = shared.clone();
         tokio::spawn(async move {
@@ -32,7 +31,7 @@ pub async fn serve(shared: Arc<IngressShared>, listener: TcpListener) {
     }
 }
 
-/// The request in a header and the way to its task, if it is authentic and allowed.
+/// The request in a header and its task, if it is authentic and allowed.
 ///
 /// # Errors
 /// The status to respond with.
@@ -40,7 +39,7 @@ pub fn authorize(
     shared: &IngressShared,
     bytes: &[u8; HEADER],
     from: IpAddr,
-) -> Result<(RelayHeader, Dial), RelayStatus> {
+) -> Result<(RelayHeader, IngressBackend), RelayStatus> {
     let identity = shared.identity.load();
     let header = bytes
         .split_first_chunk()
@@ -50,20 +49,16 @@ pub fn authorize(
     let routes = shared.routes.load();
     let way = routes.relay_to(header.task, (header.mode.transport(), header.port));
     let way = way.filter(|_| routes.admits(header.task, from));
-    Ok((header, way.filter(|_| header.node == identity.node).ok_or(RelayStatus::NoTask)?))
-}
-
-/// The backend that an authorized header names.
-#[must_use]
-pub fn target(header: &RelayHeader, way: Dial) -> IngressBackend {
-    IngressBackend { task: header.task, place: BackendLocation::Here(way), port: header.port }
+    let way = way.filter(|_| header.node == identity.node).ok_or(RelayStatus::NoTask)?;
+    let place = BackendLocation::Here(way);
+    Ok((header, IngressBackend { task: header.task, place, port: header.port }))
 }
 
 async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> {
     dial::prepare(&stream)?;
     let mut bytes = [0; HEADER];
     timeout(HEADER_TIMEOUT, stream.read_exact(&mut bytes)).await??;
-    let (header, way) = match authorize(shared, &bytes, stream.peer_addr()?.ip()) {
+    let (header, target) = match authorize(shared, &bytes, stream.peer_addr()?.ip()) {
         Ok(authorized) => authorized,
         Err(status) => return stream.write_u8(status as u8).await,
     };
@@ -72,7 +67,7 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
         return udp::serve_relayed(shared, &header, stream).await;
     }
     let _guard = shared.connections.open(header.task);
-    match dial::tcp(shared, &target(&header, way), header.client).await {
+    match dial::tcp(shared, &target, header.client).await {
         Ok(task) => {
             stream.write_u8(RelayStatus::Connected as u8).await?;
             pump::both_ways(stream, task).await;

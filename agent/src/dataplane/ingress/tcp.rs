@@ -1,6 +1,6 @@
 //! One published TCP port: accepts connections, picks a task for each, and proxies them.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -32,8 +32,7 @@ pub async fn serve(
     listener: TcpListener,
     turn: Arc<AtomicUsize>,
 ) {
-    loop {
-        let Ok(place) = shared.places.clone().acquire_owned().await else { return };
+    while let Ok(place) = shared.places.clone().acquire_owned().await {
         let (client, address) = transport::accept(port, || listener.accept()).await;
         let (shared, turn) = (shared.clone(), turn.clone());
         tokio::spawn(async move {
@@ -51,25 +50,18 @@ pub async fn serve(
             metrics::TAKEN.add(&[&service], 1);
             let _open = metrics::OpenConnection::of(&service);
             let taken = Instant::now();
-            match find(&shared, port, address, &turn).await {
-                Some((task, _guard)) => {
-                    metrics::CONNECTED.observe(&[&service], taken.elapsed().as_secs_f64());
-                    if dial::prepare(&client).is_ok() {
-                        pump::both_ways(client, task).await;
-                    }
-                }
-                None => {
-                    metrics::FAILED.add(&[&service], 1);
-                    refuse(&client);
-                }
+            let Some((task, _guard)) = find(&shared, port, address, &turn).await else {
+                metrics::FAILED.add(&[&service], 1);
+                // Reset, as if the port were closed.
+                let _ = SockRef::from(&client).set_linger(Some(Duration::ZERO));
+                return;
+            };
+            metrics::CONNECTED.observe(&[&service], taken.elapsed().as_secs_f64());
+            if dial::prepare(&client).is_ok() {
+                pump::both_ways(client, task).await;
             }
         });
     }
-}
-
-/// Reset, as if the port were closed.
-fn refuse(client: &TcpStream) {
-    let _ = SockRef::from(client).set_linger(Some(Duration::ZERO));
 }
 
 async fn find(
@@ -115,16 +107,10 @@ pub(super) fn in_order<'a>(
 ) -> impl Iterator<Item = &'a IngressBackend> {
     let start = if targets.is_empty() { 0 } else { turn % targets.len() };
     let all = targets[start..].iter().chain(&targets[..start]);
-    let is_suspect = move |target: &&IngressBackend| {
-        suspect_node(target).is_some_and(|node| shared.is_suspect(node))
+    let is_suspect = move |target: &&IngressBackend| match target.place {
+        BackendLocation::Here(_) => false,
+        BackendLocation::Node { address, .. } => shared.suspects.has(&address),
     };
     let good = all.clone().filter(move |target| !is_suspect(target));
     good.chain(all.filter(is_suspect)).take(MAX_TARGETS)
-}
-
-fn suspect_node(target: &IngressBackend) -> Option<IpAddr> {
-    match target.place {
-        BackendLocation::Here(_) => None,
-        BackendLocation::Node { address, .. } => Some(address),
-    }
 }

@@ -40,8 +40,7 @@ pub fn is_off() -> bool {
 
 fn switch_on() -> Result<(), KernelError> {
     if nft::tables()?.contains(ENGINE_TABLE) {
-        let message = "this host's engine works without it".to_owned();
-        return Err(KernelError::Refused { program: "iptables".into(), message });
+        return Err(KernelError::refused("iptables", "this host's engine works without it"));
     }
     iptables::close_forward(IptablesFamily::V4)?;
     std::fs::write(SETTING, "1")

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::KernelError;
-use super::program::{complaint, run};
+use super::program::{printed, run};
 
 /// One of the two sets of rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,11 +49,5 @@ fn ask(
         IptablesFamily::V4 => format!("iptables{what}"),
         IptablesFamily::V6 => format!("ip6tables{what}"),
     };
-    match run(&program, arguments, input) {
-        Ok(output) if output.status.success() => {
-            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-        }
-        Ok(output) => Err(KernelError::Refused { program, message: complaint(&output) }),
-        Err(source) => Err(KernelError::Io { what: format!("running {program}"), source }),
-    }
+    printed(&program, run(&program, arguments, input))
 }

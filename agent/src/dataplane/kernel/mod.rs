@@ -22,23 +22,24 @@ pub mod transaction;
 /// A kernel operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum KernelError {
-    /// A netlink request was refused; the steps before it are done. Read the state and try again.
+    /// A netlink request or a program failed. The steps before it are done, and a rejected rule set
+    /// leaves the old one in effect. Read the state and try again.
     #[error("{what}: {message}")]
-    Netlink { what: String, message: String },
-    /// The entire rule set was rejected; the old one stays in effect.
-    #[error("nft: {message}")]
-    Rules { message: String },
-    /// The host's own rules are as they were.
-    #[error("{program}: {message}")]
-    Refused { program: String, message: String },
+    Refused { what: String, message: String },
     /// There is no `nft` program on this host.
     #[error("the program nft is not installed")]
     NoNft,
     /// Nothing was changed.
     #[error("{what}")]
-    Io {
-        what: String,
-        #[source]
-        source: std::io::Error,
-    },
+    Io { what: String, source: std::io::Error },
+}
+
+impl KernelError {
+    pub(super) fn refused(what: impl Into<String>, message: impl ToString) -> KernelError {
+        KernelError::Refused { what: what.into(), message: message.to_string() }
+    }
+
+    pub(super) fn running(program: &str, source: std::io::Error) -> KernelError {
+        KernelError::Io { what: format!("running {program}"), source }
+    }
 }

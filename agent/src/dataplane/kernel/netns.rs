@@ -36,8 +36,7 @@ impl Netns {
     pub fn open(path: &Path) -> io::Result<Netns> {
         let file = File::open(path)?;
         #[allow(clippy::unnecessary_cast)] // the type differs between targets
-        let kind =
-            nix::sys::statfs::fstatfs(&file).map_err(io::Error::from)?.filesystem_type().0 as i64;
+        let kind = nix::sys::statfs::fstatfs(&file)?.filesystem_type().0 as i64;
         if kind != NSFS_MAGIC {
             return Err(io::Error::new(io::ErrorKind::NotFound, "no namespace is mounted here"));
         }

@@ -37,26 +37,16 @@ pub fn batch(subsystem: u8, messages: &[u8]) -> Vec<u8> {
 
 fn frame(kind: u16, flags: u16, nfgenmsg: [u8; 4], attributes: &[u8]) -> Vec<u8> {
     let length = u32::try_from(20 + attributes.len()).unwrap_or(u32::MAX);
-    let mut out = Vec::with_capacity(20 + attributes.len());
-    out.extend_from_slice(&length.to_ne_bytes());
-    out.extend_from_slice(&kind.to_ne_bytes());
-    out.extend_from_slice(&flags.to_ne_bytes());
-    out.extend_from_slice(&1u32.to_ne_bytes());
-    out.extend_from_slice(&0u32.to_ne_bytes());
-    out.extend_from_slice(&nfgenmsg);
-    out.extend_from_slice(attributes);
-    out
+    let (kind, flags) = (kind.to_ne_bytes(), flags.to_ne_bytes());
+    let (sequence, sender) = (1u32.to_ne_bytes(), [0; 4]);
+    [&length.to_ne_bytes()[..], &kind, &flags, &sequence, &sender, &nfgenmsg, attributes].concat()
 }
 
 /// `value` must be shorter than 64 KiB.
 pub fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let length = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
-    let mut out = Vec::with_capacity(8 + value.len());
-    out.extend_from_slice(&length.to_ne_bytes());
-    out.extend_from_slice(&kind.to_ne_bytes());
-    out.extend_from_slice(value);
-    out.resize(out.len().next_multiple_of(4), 0);
-    out
+    let padding = &[0; 3][..value.len().next_multiple_of(4) - value.len()];
+    [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), value, padding].concat()
 }
 
 /// An attribute that consists of others.
@@ -76,11 +66,9 @@ pub fn find(attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     while rest.len() >= 4 {
         let length = usize::from(u16::from_ne_bytes([rest[0], rest[1]]));
         let kind = u16::from_ne_bytes([rest[2], rest[3]]) & TYPE_MASK;
-        if length < 4 || length > rest.len() {
-            return None;
-        }
+        let value = rest.get(4..length)?;
         if kind == wanted {
-            return rest.get(4..length);
+            return Some(value);
         }
         rest = rest.get(length.next_multiple_of(4)..)?;
     }
@@ -96,11 +84,8 @@ impl<'a> Iterator for Messages<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         let length = u32::from_ne_bytes(*self.0.first_chunk::<4>()?);
         let length = usize::try_from(length).ok()?;
-        if length < 16 || length > self.0.len() {
-            return None;
-        }
-        let kind = u16::from_ne_bytes([self.0[4], self.0[5]]);
         let body = self.0.get(16..length)?;
+        let kind = u16::from_ne_bytes([self.0[4], self.0[5]]);
         self.0 = self.0.get(length.next_multiple_of(4)..).unwrap_or(&[]);
         Some((kind, body))
     }

@@ -2,20 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::process::Output;
 
 use super::KernelError;
 use super::netns::{Netns, Threads};
-use super::program::{complaint, run};
+use super::program::{printed, run};
 
 /// Loads a rule set into this process's own namespace.
 ///
 /// # Errors
-/// [`KernelError::Rules`] with the output of `nft`; the old rules stay in effect.
+/// [`KernelError::Refused`] with the output of `nft`; the old rules stay in effect.
 pub async fn load_here(text: String) -> Result<(), KernelError> {
-    let outcome = tokio::task::spawn_blocking(move || load(&text))
-        .await
-        .unwrap_or_else(|e| Err(io::Error::other(e)));
-    judge(outcome)
+    let outcome = tokio::task::spawn_blocking(move || load(&text)).await;
+    judge(outcome.map_err(io::Error::other).flatten())
 }
 
 /// Loads a rule set into a namespace.
@@ -30,19 +29,16 @@ pub async fn load_inside(
     judge(threads.inside(netns, move || load(&text)).await)
 }
 
-fn judge(outcome: io::Result<Option<String>>) -> Result<(), KernelError> {
+fn judge(outcome: io::Result<Output>) -> Result<(), KernelError> {
     match outcome {
-        Ok(None) => Ok(()),
-        Ok(Some(message)) => Err(KernelError::Rules { message }),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Err(KernelError::NoNft),
-        Err(source) => Err(KernelError::Io { what: "running nft".into(), source }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(KernelError::NoNft),
+        outcome => printed("nft", outcome).map(drop),
     }
 }
 
-/// `Some`: nft's error message. A child starts in the namespace of the thread that starts it.
-fn load(text: &str) -> io::Result<Option<String>> {
-    let output = run("nft", &["-f", "-"], text)?;
-    Ok((!output.status.success()).then(|| complaint(&output)))
+/// A child starts in the namespace of the thread that starts it.
+fn load(text: &str) -> io::Result<Output> {
+    run("nft", &["-f", "-"], text)
 }
 
 /// The tables of the calling thread's namespace, such as `inet filter`.
@@ -50,24 +46,13 @@ fn load(text: &str) -> io::Result<Option<String>> {
 /// # Errors
 /// When they cannot be listed.
 pub fn tables() -> Result<BTreeSet<String>, KernelError> {
-    let source = |source| KernelError::Io { what: "running nft".into(), source };
-    let output = run("nft", &["list", "tables"], "").map_err(source)?;
-    if !output.status.success() {
-        return Err(KernelError::Rules { message: complaint(&output) });
-    }
-    let list = String::from_utf8_lossy(&output.stdout);
-    Ok(list
-        .lines()
-        .filter_map(|line| line.trim_end().strip_prefix("table "))
-        .map(str::to_owned)
-        .collect())
+    let list = printed("nft", run("nft", &["list", "tables"], ""))?;
+    let names = list.lines().filter_map(|line| line.trim_end().strip_prefix("table "));
+    Ok(names.map(str::to_owned).collect())
 }
 
 /// The output of `list` commands, if they succeed.
 pub async fn list(commands: String) -> Option<String> {
-    let one = |command: &str| {
-        let output = run("nft", &[command], "").ok().filter(|it| it.status.success())?;
-        String::from_utf8(output.stdout).ok()
-    };
+    let one = |command: &str| printed("nft", run("nft", &[command], "")).ok();
     tokio::task::spawn_blocking(move || commands.lines().map(one).collect()).await.ok()?
 }

@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 use std::process::{Command, Output, Stdio};
 
+use super::KernelError;
+
 /// Where they may be when the path of the process does not name them.
 pub const PLACES: [&str; 4] = ["", "/usr/sbin/", "/sbin/", "/usr/local/sbin/"];
 
@@ -20,12 +22,11 @@ pub fn run(program: &str, arguments: &[&str], input: &str) -> io::Result<Output>
             .stderr(Stdio::piped())
             .spawn();
         let mut child = match started {
-            Ok(child) => child,
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 last = e;
                 continue;
             }
-            Err(e) => return Err(e),
+            started => started?,
         };
         let written =
             child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(input.as_bytes()));
@@ -36,6 +37,15 @@ pub fn run(program: &str, arguments: &[&str], input: &str) -> io::Result<Output>
         return Ok(output);
     }
     Err(last)
+}
+
+/// What a program has printed, if its [`run`] succeeded.
+pub fn printed(program: &str, run: io::Result<Output>) -> Result<String, KernelError> {
+    let output = run.map_err(|source| KernelError::running(program, source))?;
+    if !output.status.success() {
+        return Err(KernelError::refused(program, complaint(&output)));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// The first line of a program's error output.

@@ -9,12 +9,13 @@ use std::time::Duration;
 use model::wire::mesh::{MeshPath, PATHS_REQUEST, SOCKET};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 use super::Event;
+use crate::dataplane::ask;
 use crate::disk;
 
 const RELEASE_REQUEST: u8 = b'r';
@@ -58,9 +59,8 @@ async fn serve(mut stream: UnixStream, events: &mpsc::Sender<Event>) -> Option<(
     match stream.read_u8().await.ok()? {
         RELEASE_REQUEST => events.send(Event::Release(stream)).await.ok(),
         PATHS_REQUEST => {
-            let (done, paths) = oneshot::channel();
-            events.send(Event::Describe(done)).await.ok()?;
-            stream.write_all(&serde_json::to_vec(&paths.await.ok()?).ok()?).await.ok()
+            let paths = ask(events, Event::Describe).await?;
+            stream.write_all(&serde_json::to_vec(&paths).ok()?).await.ok()
         }
         _ => None,
     }

@@ -95,9 +95,6 @@ pub(super) async fn remove_all(links: &Links) -> io::Result<()> {
 }
 
 fn set(key: PublicKey, allowed: &[Subnet], endpoint: Option<SocketAddr>) -> PeerChange {
-    PeerChange::Set {
-        key,
-        allowed: allowed.iter().map(|it| (it.address, it.prefix)).collect(),
-        endpoint,
-    }
+    let allowed = allowed.iter().map(|it| (it.address, it.prefix)).collect();
+    PeerChange::Set { key, allowed, endpoint }
 }

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::kernel::links::Links;
-use super::update;
+use super::{ask, update};
 use running::{Outcome, RunningMesh};
 use store::Store;
 
@@ -69,7 +69,7 @@ impl Mesh {
         let (clear, clears) = mpsc::channel(1);
         // An agent that names no directory is too old to pass on orders for a mesh.
         if let Some(directory) = directory {
-            tokio::spawn(run(links, Store::new(directory), inputs, clears, report));
+            tokio::spawn(run(links, Store { directory }, inputs, clears, report));
         }
         Mesh { input, clear }
     }
@@ -94,10 +94,7 @@ impl Mesh {
     /// Removes devices, routes and keys.
     pub async fn clear(&self) {
         self.input.send_replace(MeshInput::default());
-        let (done, cleared) = oneshot::channel();
-        // Both fail only if the task has ended.
-        let _ = self.clear.send(done).await;
-        let _ = cleared.await;
+        ask(&self.clear, |done| done).await;
     }
 }
 
@@ -119,7 +116,7 @@ async fn run(
             }
             else => return,
         }
-        control::release(store.directory()).await;
+        control::release(&store.directory).await;
         let input = inputs.borrow_and_update().clone();
         if input.orders.cluster.mesh.is_some() {
             let mesh = RunningMesh::new(links.clone(), store.clone(), input).await;

@@ -48,8 +48,6 @@ pub(super) struct RunningMesh {
     started: Instant,
     keys: Keys,
     devices: BTreeMap<Device, OpenDevice>,
-    /// The devices by the index of their link.
-    indexes: BTreeMap<u32, Device>,
     socket: Option<MeshSocket>,
     /// As last set; `None` if the kernel may have others.
     routes: Option<BTreeMap<Subnet, Route>>,
@@ -69,7 +67,6 @@ impl RunningMesh {
             started: Instant::now(),
             keys: Keys::new(),
             devices: BTreeMap::new(),
-            indexes: BTreeMap::new(),
             socket: None,
             routes: None,
             saved,
@@ -84,7 +81,7 @@ impl RunningMesh {
         report: &watch::Sender<Option<MeshReport>>,
     ) -> Outcome {
         let (sender, mut events) = mpsc::channel(MAX_EVENTS);
-        let _control = control::listen(self.store.directory(), sender.clone())
+        let _control = control::listen(&self.store.directory, sender.clone())
             .inspect_err(|error| warn!(%error, "WireGuard's paths cannot be shown or handed over"));
         let (mut ticks, mut observations) = (interval(TICK), interval(OBSERVE_INTERVAL));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -152,9 +149,12 @@ impl RunningMesh {
             open.close().await;
         }
         outcome = outcome.and(devices::remove_others(&self.links, &wanted).await);
-        self.indexes.clear();
+        let mut indexes = BTreeMap::new();
         for device in wanted {
-            outcome = outcome.and(self.ensure_device(device).await);
+            match self.ensure_device(device).await {
+                Ok(index) => _ = indexes.insert(index, device),
+                Err(error) => outcome = outcome.and(Err(error)),
+            }
         }
         if self.socket.is_none() {
             let socket = MeshSocket::open(self.ports(), events.clone()).await;
@@ -162,7 +162,7 @@ impl RunningMesh {
             self.socket =
                 Some(socket.map_err(|error| io::Error::other(format!("{port}/udp: {error}")))?);
         }
-        self.socket.iter().for_each(|socket| socket.set_devices(self.indexes.clone()));
+        self.socket.iter().for_each(|socket| socket.set_devices(indexes.clone()));
         outcome
     }
 
@@ -178,7 +178,8 @@ impl RunningMesh {
         Ok(())
     }
 
-    async fn ensure_device(&mut self, device: Device) -> io::Result<()> {
+    /// Returns the index of its link.
+    async fn ensure_device(&mut self, device: Device) -> io::Result<u32> {
         let (name, port) = (device.name(), device.port(self.ports()));
         let MeshInput { orders, mtu, .. } = &self.input;
         let open = match self.devices.entry(device) {
@@ -186,10 +187,8 @@ impl RunningMesh {
             Entry::Vacant(place) => {
                 let key = self.keys.get(&device.generation).ok_or(io::ErrorKind::NotFound)?.clone();
                 let mtu = u16::try_from(*mtu).map_err(io::Error::other)?;
-                let open =
-                    OpenDevice::open(&self.links, Settings { name: name.clone(), key, port, mtu })
-                        .await?;
-                let open = place.insert(open);
+                let settings = Settings { name: name.clone(), key, port, mtu };
+                let open = place.insert(OpenDevice::open(&self.links, settings).await?);
                 self.routes = None;
                 self.paths.opened(device);
                 self.paths.observe(device, &open.observe().await?);
@@ -198,9 +197,7 @@ impl RunningMesh {
         };
         open.set_peers(self.paths.peers_of(device)).await?;
         let address = orders.mesh.get(&orders.node.id).map(|own| own.address);
-        let index = self.links.ensure_mesh_link(&name, *mtu, address).await;
-        self.indexes.insert(index.map_err(io::Error::other)?, device);
-        Ok(())
+        self.links.ensure_mesh_link(&name, *mtu, address).await.map_err(io::Error::other)
     }
 
     /// Reads the endpoints and saves the paths. Returns false if a device has gone.

@@ -103,13 +103,9 @@ impl Shared {
                     self.send(bytes, 0, source, SocketAddrV4::new(destination, from.port()));
                 }
             } else if let Ok(probe) = serde_json::from_slice(bytes.trim_ascii_end()) {
+                let event = Event::Probe { device, from: *from.ip(), probe, at: Instant::now() };
                 // A full queue loses it, as a network may.
-                let _ = events.try_send(Event::Probe {
-                    device,
-                    from: *from.ip(),
-                    probe,
-                    at: Instant::now(),
-                });
+                let _ = events.try_send(event);
             }
         }
     }
@@ -117,12 +113,8 @@ impl Shared {
     fn receive(&self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
         let (mut parts, mut control) =
             ([IoSliceMut::new(buffer)], nix::cmsg_space!(libc::in_pktinfo));
-        let message = recvmsg::<SockaddrIn>(
-            self.socket.as_raw_fd(),
-            &mut parts,
-            Some(&mut control),
-            MsgFlags::empty(),
-        )?;
+        let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::empty());
+        let message = recvmsg::<SockaddrIn>(fd, &mut parts, Some(&mut control), flags)?;
         Ok(message.cmsgs()?.find_map(|control| {
             let ControlMessageOwned::Ipv4PacketInfo(info) = control else { return None };
             Some(Received {
@@ -143,12 +135,7 @@ impl Shared {
             ipi_addr: libc::in_addr { s_addr: 0 },
         };
         let (control, to) = ([ControlMessage::Ipv4PacketInfo(&info)], SockaddrIn::from(to));
-        let _ = sendmsg(
-            self.socket.as_raw_fd(),
-            &[IoSlice::new(bytes)],
-            &control,
-            MsgFlags::empty(),
-            Some(&to),
-        );
+        let parts = [IoSlice::new(bytes)];
+        let _ = sendmsg(self.socket.as_raw_fd(), &parts, &control, MsgFlags::empty(), Some(&to));
     }
 }

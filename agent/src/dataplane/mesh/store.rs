@@ -18,17 +18,11 @@ const PATHS: &str = "paths.json";
 pub(super) type Keys = BTreeMap<Generation, PrivateKey>;
 
 #[derive(Clone, Debug)]
-pub(super) struct Store(PathBuf);
+pub(super) struct Store {
+    pub directory: PathBuf,
+}
 
 impl Store {
-    pub fn new(directory: PathBuf) -> Store {
-        Store(directory)
-    }
-
-    pub fn directory(&self) -> &Path {
-        &self.0
-    }
-
     /// The keys of these generations. Missing ones are made, and all others deleted. Those
     /// `in_use` stay the same, even if their files have gone.
     pub async fn keys(
@@ -37,7 +31,7 @@ impl Store {
         generations: Vec<Generation>,
         in_use: Keys,
     ) -> io::Result<Keys> {
-        let directory = self.0.clone();
+        let directory = self.directory.clone();
         spawn_blocking(move || {
             // A host that joins again is another node, and must not have the key of the removed one.
             let file = |it: &Generation| directory.join(format!("{node}-{}.{KEY_EXTENSION}", it.0));
@@ -52,17 +46,17 @@ impl Store {
 
     /// Empty if they cannot be read: paths are then found anew.
     pub async fn paths(&self) -> Vec<KnownPath> {
-        let bytes = tokio::fs::read(self.0.join(PATHS)).await.unwrap_or_default();
+        let bytes = tokio::fs::read(self.directory.join(PATHS)).await.unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
     pub async fn save_paths(&self, paths: &[KnownPath]) -> io::Result<()> {
-        let (file, bytes) = (self.0.join(PATHS), serde_json::to_vec(paths)?);
+        let (file, bytes) = (self.directory.join(PATHS), serde_json::to_vec(paths)?);
         spawn_blocking(move || disk::write(&file, &bytes, Care::Quick)).await?
     }
 
     pub async fn remove(&self) -> io::Result<()> {
-        let directory = self.0.clone();
+        let directory = self.directory.clone();
         spawn_blocking(move || {
             if !directory.exists() {
                 return Ok(());

@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 use tracing::{debug, warn};
 
 use self::address_events::AddressEvents;
-use self::serve::{NamespaceWork, ServedNamespace, serve};
+use self::serve::{NamespaceWork, ServedNamespace};
 use super::dns::{DnsContext, DnsSockets};
 use super::handover::SocketKind;
 use super::ingress::IngressShared;
@@ -206,13 +206,10 @@ impl Namespaces {
             local.iter().filter_map(|c| c.netns.as_deref()).map(PathBuf::from).collect();
         let is_current = self.listed.as_ref() == Some(&listed) && self.unopened.is_empty();
         let has_lost = (which == ScanScope::All || !is_current) && self.discover(listed);
-        let scans: Vec<_> = self
-            .namespaces
-            .iter_mut()
-            .map(|(path, namespace)| {
-                namespace.scan(path, which, &self.threads, &self.address_changed)
-            })
-            .collect();
+        let mut scans = Vec::new();
+        for (path, namespace) in &mut self.namespaces {
+            scans.push(namespace.scan(path, which, &self.threads, &self.address_changed));
+        }
         let changed: Vec<bool> =
             stream::iter(scans).buffer_unordered(MAX_CONCURRENT).collect().await;
         has_lost || changed.contains(&true)
@@ -260,28 +257,23 @@ impl Namespaces {
     pub async fn apply(&mut self, orders: &Orders) -> bool {
         self.vips.follow(orders);
         let may_change = local::reservations(orders).next().is_some();
-        let mut work = Vec::new();
+        let mut passes = Vec::new();
         for (path, namespace) in &mut self.namespaces {
             if !std::mem::replace(&mut namespace.may_change, may_change) && may_change {
                 // The next scan subscribes.
                 self.address_changed.notify_one();
             }
             let Some(netns_client) = netns_client(orders, &namespace.addresses) else {
-                if let Some(old) = namespace.served.take() {
-                    drop(old);
+                if namespace.served.take().is_some() {
                     let _ = nft::load_inside(&self.threads, &namespace.netns, rules::nothing("ip"))
                         .await;
                 }
                 continue;
             };
             let wanted = local::endpoints_behind(orders, &namespace.addresses);
-            let interfaces = wanted
-                .into_iter()
-                .map(|endpoint| {
-                    Some((endpoint, namespace.interfaces.get(&endpoint.address)?.clone()))
-                })
-                .collect::<Option<Vec<_>>>();
-            let interfaces = match interfaces {
+            let found =
+                wanted.iter().map(|it| Some((*it, namespace.interfaces.get(&it.address)?.clone())));
+            let interfaces = match found.collect::<Option<Vec<_>>>() {
                 Some(interfaces) => interfaces,
                 // The engine is still at work on it.
                 None if namespace.served.is_none() => continue,
@@ -300,35 +292,23 @@ impl Namespaces {
                 .remove(&SocketKind::DnsUdp { netns: id })
                 .zip(self.inherited.remove(&SocketKind::DnsTcp { netns: id }))
                 .map(|(udp, tcp)| DnsSockets { udp: udp.into(), tcp: tcp.into() });
-            work.push(NamespaceWork {
-                path: path.clone(),
-                netns: namespace.netns.clone(),
+            namespace.events.take_if(|_| !may_change);
+            let work = NamespaceWork {
+                threads: &self.threads,
+                directory: &self.directory,
+                ingress: &self.ingress,
+                orders,
+                route_mtus: &self.route_mtus,
+                path,
+                netns: &namespace.netns,
                 netns_client,
                 interfaces,
-                table,
-                ingress: self.ingress.clone(),
-                old: namespace.served.take(),
                 inherited,
-            });
+            };
+            passes.push(work.serve(&mut namespace.served, table));
         }
-        let passes: Vec<_> = work
-            .into_iter()
-            .map(|work| {
-                let (threads, directory) = (self.threads.clone(), self.directory.clone());
-                let route_mtus = &self.route_mtus;
-                async move { serve(&threads, directory, orders, route_mtus, work).await }
-            })
-            .collect();
-        let done: Vec<_> = stream::iter(passes).buffer_unordered(MAX_CONCURRENT).collect().await;
-        let mut whole = true;
-        for (path, served) in done {
-            whole &= served.complete;
-            if let Some(namespace) = self.namespaces.get_mut(&path) {
-                namespace.served = Some(served);
-                namespace.events.take_if(|_| !may_change);
-            }
-        }
-        whole
+        let done: Vec<bool> = stream::iter(passes).buffer_unordered(MAX_CONCURRENT).collect().await;
+        !done.contains(&false)
     }
 
     /// Whether DNS sockets of the previous process are not served yet.
@@ -339,11 +319,7 @@ impl Namespaces {
 
     /// Loads every namespace's rules again, whatever was loaded before.
     pub fn distrust(&mut self) {
-        for namespace in self.namespaces.values_mut() {
-            if let Some(served) = &mut namespace.served {
-                served.distrust();
-            }
-        }
+        self.namespaces.values_mut().flat_map(|it| &mut it.served).for_each(|it| it.distrust());
     }
 
     /// Duplicates all DNS sockets for handover. This process stops answering.
@@ -354,9 +330,7 @@ impl Namespaces {
         let mut sockets = Vec::new();
         for namespace in self.namespaces.values() {
             let netns = namespace.netns.id();
-            if let Some(server) =
-                namespace.served.as_ref().and_then(|served| served.server.as_ref())
-            {
+            if let Some(ServedNamespace { server: Some(server), .. }) = &namespace.served {
                 let [udp, tcp] = server.sockets()?;
                 sockets.push((SocketKind::DnsUdp { netns }, udp));
                 sockets.push((SocketKind::DnsTcp { netns }, tcp));

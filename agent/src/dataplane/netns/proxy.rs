@@ -15,6 +15,7 @@ use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::dataplane::ingress::{IngressShared, dial};
 
@@ -31,6 +32,7 @@ pub struct ProxyListener {
     pub address: SocketAddrV4,
     services: watch::Sender<Services>,
     ingress: Arc<IngressShared>,
+    _accepting: AbortOnDropHandle<()>,
 }
 
 /// Listens on a free port in the namespace of the calling thread.
@@ -46,15 +48,10 @@ impl ProxyListener {
     pub fn start(ingress: Arc<IngressShared>, socket: Socket) -> io::Result<ProxyListener> {
         let listener = TcpListener::from_std(socket.into())?;
         let address = SocketAddrV4::new(DNS_ADDRESS, listener.local_addr()?.port());
-        let (services, mut owner) = watch::channel(Services::new());
-        let accepting = accept(ingress.clone(), listener, owner.clone());
-        tokio::spawn(async move {
-            tokio::select! {
-                () = accepting => {}
-                _ = owner.wait_for(|_| false) => {}
-            }
-        });
-        Ok(ProxyListener { address, services, ingress })
+        let (services, callable) = watch::channel(Services::new());
+        let _accepting =
+            AbortOnDropHandle::new(tokio::spawn(accept(ingress.clone(), listener, callable)));
+        Ok(ProxyListener { address, services, ingress, _accepting })
     }
 
     /// Sets the services that the container may call.

@@ -58,12 +58,8 @@ impl Path {
 
     /// Lower than `full` only if several rounds agree, because single probes get lost.
     pub fn mtu(&self, full: u32) -> u32 {
-        self.sizes
-            .iter()
-            .map(|size| size.or(self.inherited_mtu).unwrap_or(full))
-            .max()
-            .unwrap_or(full)
-            .min(full)
+        let sizes = self.sizes.map(|size| size.or(self.inherited_mtu).unwrap_or(full));
+        sizes.into_iter().max().unwrap_or(full).min(full)
     }
 
     /// The sizes of the probes that are due.

@@ -269,33 +269,21 @@ impl Paths {
                     |block| SocketAddr::from((relay::alias(block, to), self.ports.control()));
                 let mut candidates = Vec::from_iter(blocks.map(|(_, block)| endpoint(*block)));
                 candidates.sort_by_key(|it| Some(*it) != tunnel.relayed.known);
-                let attempt = tunnel.relayed.attempt(&candidates, RELAY_PAUSE, now);
-                effects.extend(attempt.map(|endpoint| Effect::SetEndpoint {
-                    device: relayed,
-                    key,
-                    endpoint,
-                }));
+                if let Some(endpoint) = tunnel.relayed.attempt(&candidates, RELAY_PAUSE, now) {
+                    effects.push(Effect::SetEndpoint { device: relayed, key, endpoint });
+                }
             } else {
                 tunnel.relayed.restart();
             }
 
             let interval =
                 if peer.member.is_relay { PROBE_INTERVAL } else { PROBE_INTERVAL.max(spread) };
-            let probe = Probe {
-                is_reply: false,
-                sent_at: now,
-                size: 0,
-                public,
-                observed: tunnel.direct.known,
-            };
+            let observed = tunnel.direct.known;
             for device in std::iter::once(direct).chain(needs_relay.then_some(relayed)) {
-                let sizes =
-                    tunnel.path_mut(device.kind).probes(now, interval, self.mtu).into_iter();
-                effects.extend(sizes.map(|size| Effect::Send {
-                    device,
-                    to,
-                    probe: Probe { size, ..probe },
-                }));
+                for size in tunnel.path_mut(device.kind).probes(now, interval, self.mtu) {
+                    let probe = Probe { is_reply: false, sent_at: now, size, public, observed };
+                    effects.push(Effect::Send { device, to, probe });
+                }
             }
         }
     }

@@ -43,5 +43,5 @@ pub fn chains(orders: &Orders, port: u16) -> Option<String> {
 #[must_use]
 pub fn table(chains: Option<&str>) -> String {
     let new = chains.map(|chains| format!("table inet {TABLE} {{ {chains} }}\n"));
-    format!("add table inet {TABLE}\ndelete table inet {TABLE}\n{}", new.unwrap_or_default())
+    crate::net::rules::removal("inet", TABLE) + &new.unwrap_or_default()
 }

@@ -222,19 +222,6 @@ fn services_that_share_an_alias_are_all_named() {
     assert_eq!(addresses(found), "10.1.0.5 10.1.0.7 10.1.0.20 10.1.0.21");
 }
 
-#[test]
-fn every_address_comes_first_equally_often() {
-    let all: Vec<Ipv4Addr> = (1..=4).map(|last| Ipv4Addr::new(10, 0, 0, last)).collect();
-    let mut first = BTreeMap::<Ipv4Addr, u32>::new();
-    for seed in 0..4000 {
-        let mut list = all.clone();
-        shuffle(&mut list, seed);
-        assert_eq!(list.iter().collect::<BTreeSet<_>>().len(), 4);
-        *first.entry(list[0]).or_default() += 1;
-    }
-    assert!(first.values().all(|count| (850..1150).contains(count)), "{first:?}");
-}
-
 /// Changes `demo_web`'s order.
 fn change_web(orders: &mut Orders, change: impl FnOnce(&mut ServiceOrder)) {
     change(Arc::make_mut(orders.services.get_mut(&ServiceId(Id(1))).expect("demo_web")));

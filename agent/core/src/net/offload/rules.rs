@@ -55,12 +55,6 @@ pub fn queues() -> String {
         .concat()
 }
 
-/// Removes the table; succeeds where there is none.
-#[must_use]
-pub fn removal() -> String {
-    format!("add table ip {TABLE}\ndelete table ip {TABLE}\n")
-}
-
 fn replace_rules(chain: &str, rules: &[String]) -> String {
     let added = rules.iter().map(|rule| format!("add rule ip {TABLE} {chain} {rule}\n"));
     format!("flush chain ip {TABLE} {chain}\n") + &added.collect::<String>()

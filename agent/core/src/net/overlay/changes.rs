@@ -20,12 +20,8 @@ pub fn diff(
     kernel: &ObservedNetworks,
     underlay: &Underlay,
 ) -> Vec<KernelChange> {
-    let mut steps = Vec::new();
-    for (id, found) in obsolete(segments, kernel) {
-        if found.other_ports == 0 {
-            delete_links(id, found, &mut steps);
-        }
-    }
+    let unused = obsolete(segments, kernel).filter(|(_, found)| found.other_ports == 0);
+    let mut steps = delete_all(unused);
     let nothing = ObservedNetwork::default();
     for segment in segments {
         let id = &segment.bridge[BRIDGE_PREFIX.len()..];
@@ -72,23 +68,18 @@ pub fn diff_remotes(old: &[Segment], new: &[Segment]) -> Option<Vec<KernelChange
     Some(steps)
 }
 
-/// The changes that delete all our links.
+/// The changes that delete all links of these networks.
 #[must_use]
-pub fn delete_all(kernel: &ObservedNetworks) -> Vec<KernelChange> {
+pub fn delete_all<'a>(
+    networks: impl IntoIterator<Item = (&'a String, &'a ObservedNetwork)>,
+) -> Vec<KernelChange> {
     let mut steps = Vec::new();
-    for (id, found) in kernel {
-        delete_links(id, found, &mut steps);
+    for (id, found) in networks {
+        let delete = |prefix| KernelChange::DeleteLink { name: format!("{prefix}{id}") };
+        steps.extend(found.vxlan.is_some().then(|| delete(VXLAN_PREFIX)));
+        steps.extend(found.bridge.is_some().then(|| delete(BRIDGE_PREFIX)));
     }
     steps
-}
-
-fn delete_links(id: &str, found: &ObservedNetwork, steps: &mut Vec<KernelChange>) {
-    if found.vxlan.is_some() {
-        steps.push(KernelChange::DeleteLink { name: format!("{VXLAN_PREFIX}{id}") });
-    }
-    if found.bridge.is_some() {
-        steps.push(KernelChange::DeleteLink { name: format!("{BRIDGE_PREFIX}{id}") });
-    }
 }
 
 fn diff_segment(
@@ -97,42 +88,29 @@ fn diff_segment(
     underlay: &Underlay,
     steps: &mut Vec<KernelChange>,
 ) {
-    let bridge = segment.bridge.clone();
-    let vxlan = segment.vxlan.clone();
-    let mac = mac_of(segment.gateway);
+    let Segment { vni, mtu, gateway, prefix, learning, .. } = *segment;
+    let (bridge, vxlan) = (|| segment.bridge.clone(), || segment.vxlan.clone());
+    let mac = mac_of(gateway);
     match &found.bridge {
-        None => {
-            steps.push(KernelChange::AddBridge { bridge: bridge.clone(), mac, mtu: segment.mtu });
-        }
-        Some(link) if !link.up || link.mac != mac || link.mtu != segment.mtu => {
-            steps.push(KernelChange::SetBridge { bridge: bridge.clone(), mac, mtu: segment.mtu });
-        }
-        Some(_) => {}
-    }
-    if found.bridge.is_none() || !found.addresses.contains(&segment.gateway) {
-        steps.push(KernelChange::AddAddress {
-            bridge: bridge.clone(),
-            address: segment.gateway,
-            prefix: segment.prefix,
-        });
+        None => steps.push(KernelChange::AddBridge { bridge: bridge(), mac, mtu }),
+        Some(link) if link.up && link.mac == mac && link.mtu == mtu => {}
+        Some(_) => steps.push(KernelChange::SetBridge { bridge: bridge(), mac, mtu }),
     }
     let nothing = ObservedNetwork::default();
-    let routes = if found.bridge.is_some() { &found.routes } else { &nothing.routes };
+    let ObservedNetwork { addresses, routes, neighbours, .. } =
+        if found.bridge.is_some() { found } else { &nothing };
+    if !addresses.contains(&gateway) {
+        steps.push(KernelChange::AddAddress { bridge: bridge(), address: gateway, prefix });
+    }
     let wanted = segment.routes();
-    for route in wanted.difference(routes) {
-        let source = segment.gateway;
-        steps.push(KernelChange::AddRoute { bridge: bridge.clone(), route: *route, source });
+    for &route in wanted.difference(routes) {
+        steps.push(KernelChange::AddRoute { bridge: bridge(), route, source: gateway });
     }
-    for route in routes.difference(&wanted) {
-        steps.push(KernelChange::DeleteRoute { bridge: bridge.clone(), route: *route });
+    for &route in routes.difference(&wanted) {
+        steps.push(KernelChange::DeleteRoute { bridge: bridge(), route });
     }
-    let local = segment.mesh_source.unwrap_or(underlay.local);
-    let kind = |local| LinkKind::Vxlan {
-        vni: segment.vni,
-        local: Some(local),
-        port: underlay.port,
-        learning: segment.learning,
-    };
+    let (local, port) = (segment.mesh_source.unwrap_or(underlay.local), underlay.port);
+    let kind = |local| LinkKind::Vxlan { vni, local: Some(local), port, learning };
     // A tunnel that differs is recreated, unless it only moves into the mesh or out of it.
     let mut kept = found.vxlan.as_ref().filter(|link| link.kind == kind(local));
     if let (Some(link), IpAddr::V4(new)) = (&found.vxlan, local)
@@ -140,66 +118,47 @@ fn diff_segment(
         && link.kind == kind(old)
         && is_inside(old) != is_inside(local)
     {
-        steps.push(KernelChange::SetSource { vxlan: vxlan.clone(), local: new });
+        steps.push(KernelChange::SetSource { vxlan: vxlan(), local: new });
         kept = Some(link);
     }
     if kept.is_none() {
         if found.vxlan.is_some() {
-            steps.push(KernelChange::DeleteLink { name: vxlan.clone() });
+            steps.push(KernelChange::DeleteLink { name: vxlan() });
         }
-        steps.push(KernelChange::AddVxlan {
-            vxlan: vxlan.clone(),
-            vni: segment.vni,
-            local,
-            port: underlay.port,
-            mtu: segment.mtu,
-            learning: segment.learning,
-        });
+        steps.push(KernelChange::AddVxlan { vxlan: vxlan(), vni, local, port, mtu, learning });
     }
     let attached = kept.filter(|link| {
         link.master.is_some() && link.master == found.bridge.as_ref().map(|b| b.index)
     });
-    if !attached.is_some_and(|link| link.up && link.mtu == segment.mtu) {
-        steps.push(KernelChange::Enslave {
-            vxlan: vxlan.clone(),
-            bridge: bridge.clone(),
-            mtu: segment.mtu,
-            learning: segment.learning,
-        });
+    if !attached.is_some_and(|link| link.up && link.mtu == mtu) {
+        steps.push(KernelChange::Enslave { vxlan: vxlan(), bridge: bridge(), mtu, learning });
     }
     // A new tunnel has no entries; one that was detached from the bridge has lost the bridge's.
-    let tunnel = if kept.is_some() { &found.tunnel } else { &nothing.tunnel };
-    let flood = if kept.is_some() { &found.flood } else { &nothing.flood };
+    let ObservedNetwork { tunnel, flood, .. } = if kept.is_some() { found } else { &nothing };
     let forward = if attached.is_some() { &found.forward } else { &nothing.forward };
-    let neighbours = if found.bridge.is_some() { &found.neighbours } else { &nothing.neighbours };
-    for (address, node) in &segment.remote {
-        let mac = mac_of(*address);
-        let whole = tunnel.get(&mac) == Some(node)
+    for (&address, &node) in &segment.remote {
+        let mac = mac_of(address);
+        let whole = tunnel.get(&mac) == Some(&node)
             && forward.contains(&mac)
-            && neighbours.get(address) == Some(&mac);
+            && neighbours.get(&address) == Some(&mac);
         if !whole {
-            steps.push(KernelChange::SetRemote {
-                bridge: bridge.clone(),
-                vxlan: vxlan.clone(),
-                address: *address,
-                node: *node,
-            });
+            steps.push(KernelChange::SetRemote { bridge: bridge(), vxlan: vxlan(), address, node });
         }
     }
     let macs: BTreeSet<Mac> = segment.remote.keys().map(|address| mac_of(*address)).collect();
     for (mac, node) in tunnel.iter().filter(|(mac, _)| !macs.contains(*mac)) {
-        steps.push(KernelChange::DeleteTunnel { vxlan: vxlan.clone(), mac: *mac, node: *node });
+        steps.push(KernelChange::DeleteTunnel { vxlan: vxlan(), mac: *mac, node: *node });
     }
     for mac in forward.difference(&macs) {
-        steps.push(KernelChange::DeleteForward { vxlan: vxlan.clone(), mac: *mac });
+        steps.push(KernelChange::DeleteForward { vxlan: vxlan(), mac: *mac });
     }
     for address in neighbours.keys().filter(|address| !segment.remote.contains_key(*address)) {
-        steps.push(KernelChange::DeleteNeighbour { bridge: bridge.clone(), address: *address });
+        steps.push(KernelChange::DeleteNeighbour { bridge: bridge(), address: *address });
     }
     for node in segment.flood.difference(flood) {
-        steps.push(KernelChange::AddFlood { vxlan: vxlan.clone(), node: *node });
+        steps.push(KernelChange::AddFlood { vxlan: vxlan(), node: *node });
     }
     for node in flood.difference(&segment.flood) {
-        steps.push(KernelChange::DeleteFlood { vxlan: vxlan.clone(), node: *node });
+        steps.push(KernelChange::DeleteFlood { vxlan: vxlan(), node: *node });
     }
 }

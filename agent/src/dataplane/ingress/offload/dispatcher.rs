@@ -174,11 +174,9 @@ impl Dispatcher {
             return None;
         }
         let (bytes, from) = (syn.payload.try_into().ok()?, IpAddr::V4(*flow.source.ip()));
-        let (header, way) = relay::authorize(&self.shared, bytes, from).ok()?;
+        let (header, target) = relay::authorize(&self.shared, bytes, from).ok()?;
         match (header.mode.transport(), header.client) {
-            (Transport::Tcp, SocketAddr::V4(client)) => {
-                self.candidate(flow, relay::target(&header, way), client)
-            }
+            (Transport::Tcp, SocketAddr::V4(client)) => self.candidate(flow, target, client),
             _ => None,
         }
     }
@@ -192,12 +190,8 @@ impl Dispatcher {
         let (routes, relay_port) =
             (self.shared.routes.load(), self.shared.identity.load().relay_port);
         let hop = NextHop::to(&target, IpAddr::V4(*client.ip()), &routes, relay_port)?;
-        self.handshakes.may_begin(flow, target.task, self.started.elapsed()).then_some(Candidate {
-            target,
-            client,
-            hop,
-            service: None,
-        })
+        let may_begin = self.handshakes.may_begin(flow, target.task, self.started.elapsed());
+        may_begin.then_some(Candidate { target, client, hop, service: None })
     }
 
     /// Sends a copy of the SYN with its original addresses; the new conntrack entry translates it.

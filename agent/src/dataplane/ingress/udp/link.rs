@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use agent_core::net::relay::{RelayHeader, RelayMode};
+use agent_core::net::relay::{NO_CLIENT, RelayHeader, RelayMode};
 use agent_core::net::routes::{IngressBackend, Transport};
 use agent_core::net::udp::UdpClient;
 use agent_core::net::udp::flows::{FlowTable, IDLE_TIMEOUT};
@@ -148,13 +148,12 @@ impl Link {
 
     async fn connect(&self, framing: Framing) -> io::Result<TcpStream> {
         let (mode, client) = match framing {
-            Framing::Shared => (RelayMode::SharedUdp, (Ipv4Addr::UNSPECIFIED, 0).into()),
+            Framing::Shared => (RelayMode::SharedUdp, NO_CLIENT),
             Framing::Single(client) => (RelayMode::Udp, client.address),
         };
         let RemoteTask { task, port, node, address } = self.to;
         let header = RelayHeader { mode, client, task, port, node, nonce: rand::random() };
-        let identity = self.shared.identity.load_full();
-        let stream = dial::through_relay(&self.shared, &identity, address, &header).await;
+        let stream = dial::through_relay(&self.shared, address, &header).await;
         stream.inspect_err(|error| debug!(%task, ?mode, %error, "cannot open a UDP link"))
     }
 

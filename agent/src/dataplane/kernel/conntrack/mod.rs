@@ -180,11 +180,8 @@ impl<'a> Entry<'a> {
 
     /// The attributes that identify this entry, and no later one with the same addresses.
     fn key(&self) -> Vec<u8> {
-        let mut attributes = attribute(ORIGINAL | NESTED, self.original);
-        if let Some(id) = self.id {
-            attributes.extend_from_slice(&attribute(ID, id));
-        }
-        attributes
+        let id = self.id.map(|id| attribute(ID, id)).unwrap_or_default();
+        [attribute(ORIGINAL | NESTED, self.original), id].concat()
     }
 }
 

@@ -5,14 +5,15 @@ use std::net::Ipv4Addr;
 use agent_core::net::mesh::Route;
 use model::object::Subnet;
 use model::wire::mesh::SUBNET;
-use nix::net::if_::if_nametoindex;
 use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope, RouteType,
 };
 use rtnetlink::{LinkUnspec, LinkWireguard, RouteMessageBuilder};
 
-use super::{EXISTS, GONE, KernelError, LOCAL_TABLE, LOOPBACK, Links, collect, done, forgiving};
+use super::{
+    EXISTS, GONE, KernelError, LOCAL_TABLE, LOOPBACK, Links, collect, done, forgiving, link_index,
+};
 use crate::dataplane::kernel::sysctl;
 
 /// Packets that wait for a userspace device. The default of 500 overflows within a time slice.
@@ -38,7 +39,7 @@ impl Links {
         mtu: u32,
         address: Option<Ipv4Addr>,
     ) -> Result<u32, KernelError> {
-        let (what, index) = (|| format!("setting up {name}"), index(name)?);
+        let (what, index) = (|| format!("setting up {name}"), link_index(name)?);
         sysctl::prepare_mesh_device(name);
         let mut link = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
         link.attributes.push(LinkAttribute::TxQueueLen(QUEUE_LENGTH));
@@ -53,12 +54,9 @@ impl Links {
     /// # Errors
     /// The link exists and cannot be deleted.
     pub async fn delete_mesh_link(&self, name: &str) -> Result<(), KernelError> {
-        let Ok(index) = index(name) else { return Ok(()) };
-        forgiving(
-            || format!("deleting {name}"),
-            self.handle.link().del(index).execute().await,
-            &GONE,
-        )
+        let Ok(index) = link_index(name) else { return Ok(()) };
+        let deleted = self.handle.link().del(index).execute().await;
+        forgiving(|| format!("deleting {name}"), deleted, &GONE)
     }
 
     /// Keeps packets for the mesh off the default route when their device is missing.
@@ -83,15 +81,13 @@ impl Links {
             }
             Route::Through { device, mtu } => {
                 let link = route_to(to).scope(RouteScope::Link);
-                let mut message = link.output_interface(index(&device.name())?).build();
+                let mut message = link.output_interface(link_index(&device.name())?).build();
                 message.attributes.push(RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)]));
                 message
             }
         };
-        done(
-            || format!("the route to {to}"),
-            self.handle.route().add(message).replace().execute().await,
-        )
+        let added = self.handle.route().add(message).replace().execute().await;
+        done(|| format!("the route to {to}"), added)
     }
 
     /// Deletes our routes into the mesh, except those that are kept.
@@ -130,11 +126,4 @@ fn own_destination(message: &RouteMessage) -> Option<Subnet> {
         && message.header.protocol == RouteProtocol::Kernel
         && !message.attributes.iter().any(|it| matches!(it, RouteAttribute::PrefSource(_)));
     is_ours.then_some(Subnet { address, prefix: message.header.destination_prefix_length })
-}
-
-fn index(name: &str) -> Result<u32, KernelError> {
-    if_nametoindex(name).map_err(|error| KernelError::Netlink {
-        what: format!("link {name}"),
-        message: error.desc().into(),
-    })
 }

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use agent_core::net::overlay::{Mac, Table, Underlay};
 use futures_util::TryStreamExt;
+use nix::net::if_::if_nametoindex;
 use rtnetlink::Handle;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::route::RouteHeader;
@@ -38,10 +39,14 @@ pub struct Links {
 }
 
 impl Links {
-    /// Uses this connection, which the caller keeps running.
-    #[must_use]
-    pub fn new(handle: Handle) -> Links {
-        Links { handle }
+    /// Each task needs its own, because a netlink socket takes one dump at a time.
+    ///
+    /// # Errors
+    /// The socket cannot be opened.
+    pub fn open() -> std::io::Result<Links> {
+        let (connection, handle, _) = rtnetlink::new_connection()?;
+        tokio::spawn(connection);
+        Ok(Links { handle })
     }
 
     /// The underlay: the link that has this address.
@@ -49,26 +54,21 @@ impl Links {
     /// # Errors
     /// When no link has it.
     pub async fn underlay(&self, local: IpAddr, port: u16) -> Result<Underlay, KernelError> {
-        let addresses = self.handle.address().get().execute();
-        let mut owner = None;
-        for message in collect("reading addresses", addresses).await? {
-            let has = message.attributes.iter().any(|attribute| {
-                matches!(attribute, AddressAttribute::Local(a) | AddressAttribute::Address(a) if *a == local)
-            });
-            if has {
-                owner = Some(message.header.index);
-            }
-        }
-        let missing = || KernelError::Netlink {
-            what: "looking for the underlay".into(),
-            message: format!("no link of this host has the address {local}"),
-        };
-        let owner = owner.ok_or_else(missing)?;
+        let addresses = collect("reading addresses", self.handle.address().get().execute()).await?;
+        let forms = [AddressAttribute::Local(local), AddressAttribute::Address(local)];
+        let owner = addresses.iter().rfind(|it| it.attributes.iter().any(|a| forms.contains(a)));
+        let why = format!("no link of this host has the address {local}");
+        let missing = || KernelError::refused("looking for the underlay", &why);
+        let owner = owner.ok_or_else(missing)?.header.index;
         let links = self.handle.link().get().match_index(owner).execute();
         let messages = collect("reading links", links).await?;
-        let (_, _, link) = read_link(messages.first().ok_or_else(missing)?);
+        let (_, link) = read_link(messages.first().ok_or_else(missing)?);
         Ok(Underlay { local, mtu: link.mtu, port })
     }
+}
+
+fn link_index(name: &str) -> Result<u32, KernelError> {
+    if_nametoindex(name).map_err(|error| KernelError::refused(format!("link {name}"), error.desc()))
 }
 
 fn table_number(table: Table) -> u32 {
@@ -83,31 +83,20 @@ async fn collect<T>(
     what: &str,
     stream: impl futures_util::Stream<Item = Result<T, rtnetlink::Error>>,
 ) -> Result<Vec<T>, KernelError> {
-    stream
-        .try_collect()
-        .await
-        .map_err(|e| KernelError::Netlink { what: what.to_owned(), message: e.to_string() })
+    stream.try_collect().await.map_err(|error| KernelError::refused(what, error))
 }
 
-fn done(
-    what: impl Fn() -> String,
-    outcome: Result<(), rtnetlink::Error>,
-) -> Result<(), KernelError> {
-    outcome.map_err(|e| KernelError::Netlink { what: what(), message: e.to_string() })
+/// The kernel's answer to a change.
+type Ack = Result<(), rtnetlink::Error>;
+
+fn done(what: impl Fn() -> String, outcome: Ack) -> Result<(), KernelError> {
+    outcome.map_err(|error| KernelError::refused(what(), error))
 }
 
 /// Like [`done`], but these refusals mean that nothing was left to do.
-fn forgiving(
-    what: impl Fn() -> String,
-    outcome: Result<(), rtnetlink::Error>,
-    allowed: &[i32],
-) -> Result<(), KernelError> {
+fn forgiving(what: impl Fn() -> String, outcome: Ack, allowed: &[i32]) -> Result<(), KernelError> {
     match outcome {
-        Err(rtnetlink::Error::NetlinkError(message))
-            if message.code.is_some_and(|code| allowed.contains(&code.get())) =>
-        {
-            Ok(())
-        }
+        Err(rtnetlink::Error::NetlinkError(error)) if allowed.contains(&error.raw_code()) => Ok(()),
         other => done(what, other),
     }
 }

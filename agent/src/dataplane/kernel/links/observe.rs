@@ -28,68 +28,55 @@ impl Links {
     /// When it cannot be read; nothing was changed.
     pub async fn read(&self) -> Result<ObservedNetworks, KernelError> {
         let mut kernel = ObservedNetworks::new();
-        let mut places: BTreeMap<u32, (String, Part)> = BTreeMap::new();
-        let mut masters = Vec::new();
-        let links = self.handle.link().get().execute();
-        for message in collect("reading links", links).await? {
-            let (index, name, link) = read_link(&message);
-            if let Some(master) = link.master {
-                masters.push((index, master));
-            }
-            let Some((id, part)) = our_name(&name, &message) else { continue };
-            let found = kernel.entry(id.clone()).or_default();
-            match part {
-                Part::Bridge => found.bridge = Some(link),
-                Part::Vxlan => found.vxlan = Some(link),
-            }
-            places.insert(index, (id, part));
-        }
-        for (index, master) in masters {
-            if !places.contains_key(&index)
-                && let Some((id, Part::Bridge)) = places.get(&master)
-                && let Some(found) = kernel.get_mut(id)
-            {
-                found.other_ports += 1;
+        let mut foreign_masters = Vec::new();
+        for message in collect("reading links", self.handle.link().get().execute()).await? {
+            let (name, link) = read_link(&message);
+            if let Some(id) = our_id(&name, &message, BRIDGE_PREFIX, InfoKind::Bridge) {
+                kernel.entry(id).or_default().bridge = Some(link);
+            } else if let Some(id) = our_id(&name, &message, VXLAN_PREFIX, InfoKind::Vxlan) {
+                kernel.entry(id).or_default().vxlan = Some(link);
+            } else {
+                foreign_masters.extend(link.master);
             }
         }
         if kernel.is_empty() {
             return Ok(kernel);
         }
-        let addresses = self.handle.address().get().execute();
-        for message in collect("reading addresses", addresses).await? {
-            let Some((id, Part::Bridge)) = places.get(&message.header.index) else { continue };
-            for attribute in &message.attributes {
-                if let (AddressAttribute::Address(IpAddr::V4(address)), Some(found)) =
-                    (attribute, kernel.get_mut(id))
-                {
-                    found.addresses.insert(*address);
+        let mut bridges: BTreeMap<_, _> =
+            kernel.values_mut().filter_map(|it| Some((it.bridge.as_ref()?.index, it))).collect();
+        for master in foreign_masters {
+            bridges.entry(master).and_modify(|found| found.other_ports += 1);
+        }
+        for message in collect("reading addresses", self.handle.address().get().execute()).await? {
+            let Some(found) = bridges.get_mut(&message.header.index) else { continue };
+            for attribute in message.attributes {
+                if let AddressAttribute::Address(IpAddr::V4(address)) = attribute {
+                    found.addresses.insert(address);
                 }
             }
         }
         let all = RouteMessageBuilder::<Ipv4Addr>::new().build();
         for message in collect("reading routes", self.handle.route().get(all).execute()).await? {
             if let Some((index, route)) = read_route(&message)
-                && let Some((id, Part::Bridge)) = places.get(&index)
-                && let Some(found) = kernel.get_mut(id)
+                && let Some(found) = bridges.get_mut(&index)
             {
                 found.routes.insert(route);
             }
         }
-        let neighbours =
-            self.handle.neighbours().get().set_address_family(AddressFamily::Inet).execute();
-        for message in collect("reading neighbours", neighbours).await? {
-            if let Some((id, Part::Bridge)) = places.get(&message.header.ifindex)
-                && let Some(found) = kernel.get_mut(id)
+        let entries = |family| self.handle.neighbours().get().set_address_family(family).execute();
+        for message in collect("reading neighbours", entries(AddressFamily::Inet)).await? {
+            if let Some(found) = bridges.get_mut(&message.header.ifindex)
+                && message.header.state == NeighbourState::Permanent
+                && let Some((mac, Some(IpAddr::V4(address)))) = read_entry(&message)
             {
-                read_neighbour(&message, found);
+                found.neighbours.insert(address, mac);
             }
         }
-        let forwards =
-            self.handle.neighbours().get().set_address_family(AddressFamily::Bridge).execute();
-        for message in collect("reading forwarding entries", forwards).await? {
-            if let Some((id, Part::Vxlan)) = places.get(&message.header.ifindex)
-                && let Some(found) = kernel.get_mut(id)
-            {
+        let mut tunnels: BTreeMap<_, _> =
+            kernel.values_mut().filter_map(|it| Some((it.vxlan.as_ref()?.index, it))).collect();
+        for message in collect("reading forwarding entries", entries(AddressFamily::Bridge)).await?
+        {
+            if let Some(found) = tunnels.get_mut(&message.header.ifindex) {
                 read_forward(&message, found);
             }
         }
@@ -97,34 +84,18 @@ impl Links {
     }
 }
 
-#[derive(Clone, Copy)]
-enum Part {
-    Bridge,
-    Vxlan,
+/// The network's part of a link's name, if the link is one of ours of this kind.
+fn our_id(name: &str, message: &LinkMessage, prefix: &str, kind: InfoKind) -> Option<String> {
+    let (id, kind) = (name.strip_prefix(prefix)?, LinkInfo::Kind(kind));
+    let names_kind =
+        |it: &LinkAttribute| matches!(it, LinkAttribute::LinkInfo(infos) if infos.contains(&kind));
+    let is_id = id.len() == 8 && id.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
+    (is_id && message.attributes.iter().any(names_kind)).then(|| id.to_owned())
 }
 
-/// The network's part of a link's name, if the link is one of ours.
-fn our_name(name: &str, message: &LinkMessage) -> Option<(String, Part)> {
-    let is = |wanted: &InfoKind| {
-        message.attributes.iter().any(|attribute| match attribute {
-            LinkAttribute::LinkInfo(infos) => {
-                infos.iter().any(|info| matches!(info, LinkInfo::Kind(kind) if kind == wanted))
-            }
-            _ => false,
-        })
-    };
-    let (id, part) = match name.strip_prefix(BRIDGE_PREFIX) {
-        Some(id) if is(&InfoKind::Bridge) => (id, Part::Bridge),
-        Some(_) => return None,
-        None => (name.strip_prefix(VXLAN_PREFIX).filter(|_| is(&InfoKind::Vxlan))?, Part::Vxlan),
-    };
-    let ours = id.len() == 8 && id.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
-    ours.then(|| (id.to_owned(), part))
-}
-
-/// A link's index, name and state.
+/// A link's name and state.
 #[must_use]
-pub fn read_link(message: &LinkMessage) -> (u32, String, ObservedLink) {
+pub fn read_link(message: &LinkMessage) -> (String, ObservedLink) {
     let mut name = String::new();
     let mut link = ObservedLink {
         index: message.header.index,
@@ -149,7 +120,7 @@ pub fn read_link(message: &LinkMessage) -> (u32, String, ObservedLink) {
             _ => {}
         }
     }
-    (message.header.index, name, link)
+    (name, link)
 }
 
 fn read_vxlan(data: &[InfoVxlan]) -> LinkKind {
@@ -185,47 +156,22 @@ fn read_route(message: &RouteMessage) -> Option<(u32, OverlayRoute)> {
     Some((index?, OverlayRoute { table, to }))
 }
 
-fn read_neighbour(message: &NeighbourMessage, found: &mut ObservedNetwork) {
-    if message.header.state != NeighbourState::Permanent {
-        return;
-    }
-    let (mut address, mut mac) = (None, None);
+/// The MAC address of a neighbour or a forwarding entry, and its destination.
+fn read_entry(message: &NeighbourMessage) -> Option<(Mac, Option<IpAddr>)> {
+    let (mut mac, mut destination) = (None, None);
     for attribute in &message.attributes {
         match attribute {
-            NeighbourAttribute::Destination(NeighbourAddress::Inet(a)) => address = Some(*a),
-            NeighbourAttribute::LinkLayerAddress(bytes) => {
-                mac = Mac::try_from(bytes.as_slice()).ok();
-            }
+            NeighbourAttribute::Destination(address) => destination = address_of(address),
+            NeighbourAttribute::LinkLayerAddress(bytes) => mac = bytes.as_array().copied(),
             _ => {}
         }
     }
-    if let (Some(address), Some(mac)) = (address, mac) {
-        found.neighbours.insert(address, mac);
-    }
+    Some((mac?, destination))
 }
 
 /// Entries of the bridge are static (`NUD_NOARP`), entries of the tunnel carry a destination.
 fn read_forward(message: &NeighbourMessage, found: &mut ObservedNetwork) {
-    let (mut node, mut mac) = (None, None);
-    for attribute in &message.attributes {
-        match attribute {
-            NeighbourAttribute::Destination(NeighbourAddress::Inet(a)) => {
-                node = Some(IpAddr::V4(*a));
-            }
-            NeighbourAttribute::Destination(NeighbourAddress::Inet6(a)) => {
-                node = Some(IpAddr::V6(*a));
-            }
-            // Some versions of the parser return addresses of this family as raw bytes.
-            NeighbourAttribute::Destination(NeighbourAddress::Other(bytes)) => {
-                node = address_of(bytes);
-            }
-            NeighbourAttribute::LinkLayerAddress(bytes) => {
-                mac = Mac::try_from(bytes.as_slice()).ok();
-            }
-            _ => {}
-        }
-    }
-    let Some(mac) = mac else { return };
+    let Some((mac, node)) = read_entry(message) else { return };
     let fixed = u16::from(message.header.state) & (NUD_NOARP | NUD_PERMANENT) != 0;
     if message.header.flags.contains(NeighbourFlags::Own) {
         if let Some(node) = node.filter(|_| fixed) {
@@ -240,9 +186,15 @@ fn read_forward(message: &NeighbourMessage, found: &mut ObservedNetwork) {
     }
 }
 
-fn address_of(bytes: &[u8]) -> Option<IpAddr> {
-    if let Ok(octets) = <[u8; 4]>::try_from(bytes) {
-        return Some(IpAddr::from(octets));
+fn address_of(address: &NeighbourAddress) -> Option<IpAddr> {
+    match address {
+        NeighbourAddress::Inet(address) => Some(IpAddr::V4(*address)),
+        NeighbourAddress::Inet6(address) => Some(IpAddr::V6(*address)),
+        // Some versions of the parser return the addresses of forwarding entries as raw bytes.
+        NeighbourAddress::Other(bytes) if bytes.len() == 4 => {
+            Some((*bytes.as_array::<4>()?).into())
+        }
+        NeighbourAddress::Other(bytes) => Some((*bytes.as_array::<16>()?).into()),
+        _ => None,
     }
-    <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from)
 }

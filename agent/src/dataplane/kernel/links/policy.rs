@@ -62,20 +62,11 @@ impl Links {
         forgiving(what, request.execute().await, &[EXISTS])?;
         let there = self.rules().await?;
         for rule in RULES {
-            if there
-                .iter()
-                .any(|message| rule.is(message) && message.attributes.contains(&PROTOCOL))
-            {
+            if there.iter().any(|it| rule.is(it) && it.attributes.contains(&PROTOCOL)) {
                 continue;
             }
-            let mut request = self
-                .handle
-                .rule()
-                .add()
-                .v4()
-                .priority(rule.priority)
-                .table_id(rule.table)
-                .action(RuleAction::ToTable);
+            let request = self.handle.rule().add().v4().priority(rule.priority);
+            let mut request = request.table_id(rule.table).action(RuleAction::ToTable);
             request.message_mut().attributes.push(PROTOCOL);
             if let Some(mark) = rule.mark {
                 request = request.fw_mark(mark);
