@@ -26,7 +26,7 @@ use model::{Millis, NodeId, ServiceId, Timestamp};
 
 pub use reports::ReportQueue;
 
-use search::{KnownManagers, LeaderSearch};
+use search::LeaderSearch;
 
 /// Reports that were not acknowledged are sent again after this. It doubles, because repeated reports
 /// of all nodes would otherwise keep a leader that is behind from catching up.
@@ -41,7 +41,7 @@ const GOODBYE_TIMEOUT: Millis = Millis(2_000);
 const STABLE_AFTER: Millis = Millis(5_000);
 
 /// The agent's side of its session.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Session {
     /// Where managers listened when the host joined.
     joined: Vec<String>,
@@ -59,6 +59,8 @@ pub struct Session {
     /// The time of the last call, and the wake-up time requested then.
     polled_at: Timestamp,
     wake_at: Timestamp,
+    /// Those of the event that is being handled.
+    effects: Vec<SessionEffect>,
 }
 
 /// The host state that a session reads.
@@ -196,22 +198,8 @@ impl Session {
     /// between agents.
     #[must_use]
     pub fn new(joined: Vec<String>, chance: u64, now: Timestamp) -> Session {
-        let mut search = LeaderSearch::new(chance);
-        search.begin(now, true, None);
-        let wake_at = search.next_at();
-        Session {
-            joined,
-            search,
-            talk: None,
-            term: 0,
-            farewell: None,
-            awaited: BTreeSet::new(),
-            inventory: None,
-            inventory_seq: 0,
-            over: false,
-            polled_at: now,
-            wake_at,
-        }
+        let search = LeaderSearch::new(chance, now);
+        Session { joined, polled_at: now, wake_at: search.next_at(), search, ..Session::default() }
     }
 
     /// The next wake-up time, regardless of events.
@@ -233,24 +221,20 @@ impl Session {
         event: SessionEvent,
         host: &mut SessionContext<'_>,
     ) -> Vec<SessionEffect> {
-        let mut effects = Vec::new();
         if self.over {
-            return effects;
+            return Vec::new();
         }
         self.oversleep(host.now);
         match event {
-            SessionEvent::Frame { call, frame } => self.frame(call, frame, host, &mut effects),
-            SessionEvent::Ended { call } => {
-                if self.call() == Some(call) {
-                    self.lose(SessionEnd::Closed, host.now, &mut effects);
-                } else {
-                    let _ = self.search.take(call);
-                }
+            SessionEvent::Frame { call, frame } => self.frame(call, frame, host),
+            SessionEvent::Ended { call } if self.call() == Some(call) => {
+                self.lose(SessionEnd::Closed, host.now)
             }
-            SessionEvent::Old => self.lose(SessionEnd::Old, host.now, &mut effects),
-            SessionEvent::Gap => self.send(FromAgent::Resend, &mut effects),
+            SessionEvent::Ended { call } => drop(self.search.take(call)),
+            SessionEvent::Old => self.lose(SessionEnd::Old, host.now),
+            SessionEvent::Gap => self.send(FromAgent::Resend),
             SessionEvent::Described { description } => {
-                self.send(FromAgent::Description { description: *description }, &mut effects);
+                self.send(FromAgent::Description { description: *description });
             }
             SessionEvent::Awaited { services } => {
                 if let Some(talk) =
@@ -260,36 +244,29 @@ impl Session {
                 }
                 self.awaited = services;
             }
-            SessionEvent::RenewLeases { request } => {
-                let frame = FromAgent::Heartbeat {
-                    seq: NO_ACK,
-                    applied: host.applied,
-                    back_within: None,
-                    awaited: BTreeSet::new(),
-                    renew: Some(request),
-                };
-                self.send(frame, &mut effects);
-            }
+            SessionEvent::RenewLeases { request } => self.send(FromAgent::Heartbeat {
+                seq: NO_ACK,
+                applied: host.applied,
+                back_within: None,
+                awaited: BTreeSet::new(),
+                renew: Some(request),
+            }),
             SessionEvent::Scanned { inventory } => {
                 if self.inventory.as_ref() != Some(&inventory) {
                     self.inventory = Some(inventory.clone());
                     self.inventory_seq += 1;
-                    self.send(
-                        FromAgent::Inventory { seq: self.inventory_seq, inventory },
-                        &mut effects,
-                    );
+                    self.send(FromAgent::Inventory { seq: self.inventory_seq, inventory });
                 }
             }
-            SessionEvent::Renewed => {
-                if self.talk.is_some() {
-                    self.lose(SessionEnd::Renewed, host.now, &mut effects);
-                }
-            }
+            SessionEvent::Renewed => self.lose(SessionEnd::Renewed, host.now),
             SessionEvent::Leave { farewell } => self.farewell = Some(farewell),
             SessionEvent::Poll => {}
         }
-        self.poll(host, &mut effects);
-        effects
+        self.talk_on(host);
+        if !self.over {
+            self.search_on(host);
+        }
+        std::mem::take(&mut self.effects)
     }
 
     /// A stall of this host is not the leader's silence: its frames are waiting to be read.
@@ -301,18 +278,9 @@ impl Session {
         self.polled_at = now;
     }
 
-    fn frame(
-        &mut self,
-        call: u64,
-        frame: FromManager,
-        host: &mut SessionContext<'_>,
-        effects: &mut Vec<SessionEffect>,
-    ) {
+    fn frame(&mut self, call: u64, frame: FromManager, host: &mut SessionContext<'_>) {
         let Some(talk) = self.talk.as_mut().filter(|talk| talk.call == call) else {
-            if let Some(address) = self.search.take(call) {
-                self.answer(call, address, frame, host, effects);
-            }
-            return;
+            return self.answer(call, frame, host);
         };
         talk.heard = host.now;
         match frame {
@@ -321,21 +289,22 @@ impl Session {
                 talk.beat_at = talk.beat_at.min(host.now + talk.period);
             }
             FromManager::NotLeader { leader, managers } => {
-                self.lose(SessionEnd::NotLeader, host.now, effects);
-                self.dial_all(leader, managers, host, effects);
+                self.lose(SessionEnd::NotLeader, host.now);
+                let calls = self.search.redirect(leader, managers.into_values(), host.now);
+                self.dial(calls, host);
             }
             FromManager::HeartbeatAck { seq } => {
                 if talk.goodbye.is_some_and(|(wanted, _)| seq >= wanted) {
-                    self.finish(SessionEnd::Left, effects);
+                    self.finish(SessionEnd::Left);
                 }
             }
             FromManager::Orders { orders } if orders.node.id != talk.node => {
-                self.lose(SessionEnd::Closed, host.now, effects);
+                self.lose(SessionEnd::Closed, host.now);
             }
-            FromManager::Orders { orders } => effects.push(SessionEffect::Orders { orders }),
-            FromManager::Delta { delta } => effects.push(SessionEffect::Delta { delta }),
+            FromManager::Orders { orders } => self.effects.push(SessionEffect::Orders { orders }),
+            FromManager::Delta { delta } => self.effects.push(SessionEffect::Delta { delta }),
             FromManager::LeasesRenewed { renewal } => {
-                effects.push(SessionEffect::ExtendLeases { renewal });
+                self.effects.push(SessionEffect::ExtendLeases { renewal });
             }
             FromManager::StatusAck { seq } => {
                 // While a later batch is in flight, another would repeat it.
@@ -344,23 +313,17 @@ impl Session {
                 }
             }
             FromManager::Open { stream, request } => {
-                effects.push(SessionEffect::Open { stream, request })
+                self.effects.push(SessionEffect::Open { stream, request })
             }
-            FromManager::Removed => self.finish(SessionEnd::Removed, effects),
+            FromManager::Removed => self.finish(SessionEnd::Removed),
             // It is only ever a first frame.
             FromManager::Duplicate => {}
         }
     }
 
     /// Handles a manager's first frame in response to a session request.
-    fn answer(
-        &mut self,
-        call: u64,
-        address: String,
-        frame: FromManager,
-        host: &mut SessionContext<'_>,
-        effects: &mut Vec<SessionEffect>,
-    ) {
+    fn answer(&mut self, call: u64, frame: FromManager, host: &mut SessionContext<'_>) {
+        let Some(address) = self.search.take(call) else { return };
         let now = host.now;
         match frame {
             // A leader of an older term has been deposed and does not know it yet.
@@ -368,8 +331,8 @@ impl Session {
                 if host.have.is_none_or(|have| have.term <= term) && self.term <= term =>
             {
                 self.term = term;
-                effects.extend(self.call().map(|call| SessionEffect::HangUp { call }));
-                effects.push(SessionEffect::Began { address: address.clone(), node });
+                self.effects.extend(self.call().map(|call| SessionEffect::HangUp { call }));
+                self.effects.push(SessionEffect::Began { address: address.clone(), node });
                 host.reports.start_over();
                 self.talk = Some(ActiveSession {
                     call,
@@ -387,14 +350,15 @@ impl Session {
                     goodbye: None,
                 });
                 if let Some(inventory) = self.inventory.clone() {
-                    self.send(FromAgent::Inventory { seq: self.inventory_seq, inventory }, effects);
+                    self.send(FromAgent::Inventory { seq: self.inventory_seq, inventory });
                 }
                 return;
             }
             FromManager::NotLeader { leader, managers } if self.talk.is_none() => {
-                self.dial_all(leader, managers, host, effects);
+                let calls = self.search.redirect(leader, managers.into_values(), host.now);
+                self.dial(calls, host);
             }
-            FromManager::Removed => self.finish(SessionEnd::Removed, effects),
+            FromManager::Removed => self.finish(SessionEnd::Removed),
             FromManager::NotLeader { .. }
             | FromManager::Duplicate
             | FromManager::Welcome { .. }
@@ -405,54 +369,35 @@ impl Session {
             | FromManager::StatusAck { .. }
             | FromManager::Open { .. } => {}
         }
-        effects.push(SessionEffect::HangUp { call });
+        self.effects.push(SessionEffect::HangUp { call });
     }
 
-    fn dial_all(
-        &mut self,
-        leader: Option<String>,
-        managers: BTreeMap<NodeId, String>,
-        host: &SessionContext<'_>,
-        effects: &mut Vec<SessionEffect>,
-    ) {
-        let call = self.search.redirect(leader, managers.into_values(), host.now);
-        effects.extend(call.map(|call| self.dial(call, host)));
-    }
-
-    fn dial(&self, (call, address): (u64, String), host: &SessionContext<'_>) -> SessionEffect {
+    fn dial(&mut self, calls: impl IntoIterator<Item = (u64, String)>, host: &SessionContext<'_>) {
         // Until the first session the orders come from disk, where they may be outdated.
-        SessionEffect::Call { call, address, have: host.have.filter(|_| self.term > 0) }
+        let have = host.have.filter(|_| self.term > 0);
+        for (call, address) in calls {
+            self.effects.push(SessionEffect::Call { call, address, have });
+        }
     }
 
-    /// Handles expired timers.
-    fn poll(&mut self, host: &mut SessionContext<'_>, effects: &mut Vec<SessionEffect>) {
-        if self.over {
-            return;
-        }
-        if self.talk.is_some() {
-            self.talk_on(host, effects);
-        }
-        if self.over {
-            return;
-        }
+    /// Handles the expired timers of the search, and sets the wake-up time.
+    fn search_on(&mut self, host: &SessionContext<'_>) {
         let late = self.search.overdue(host.now).into_iter();
-        effects.extend(late.map(|call| SessionEffect::HangUp { call }));
+        self.effects.extend(late.map(|call| SessionEffect::HangUp { call }));
         if self.talk.is_none() {
-            let known =
-                KnownManagers { ordered: host.managers.values().collect(), joined: &self.joined };
-            let calls = self.search.due(&known, host.now).into_iter();
-            effects.extend(calls.map(|call| self.dial(call, host)));
+            let calls = self.search.due(host, &self.joined);
+            self.dial(calls, host);
         }
         let wake_at =
             self.talk.as_ref().map_or_else(|| self.search.next_at(), ActiveSession::wake_at);
         self.wake_at = self.search.overdue_at().map_or(wake_at, |at| at.min(wake_at));
     }
 
-    fn talk_on(&mut self, host: &mut SessionContext<'_>, effects: &mut Vec<SessionEffect>) {
+    fn talk_on(&mut self, host: &mut SessionContext<'_>) {
         let now = host.now;
         let Some(talk) = &mut self.talk else { return };
         if talk.goodbye.is_some_and(|(_, at)| now.since(at) >= GOODBYE_TIMEOUT) {
-            self.finish(SessionEnd::Left, effects);
+            self.finish(SessionEnd::Left);
             return;
         }
         let silent = now.since(talk.heard);
@@ -461,12 +406,13 @@ impl Session {
             let mut known = host.managers.values().chain(&self.joined);
             let alone = known.all(|known| *known == talk.address);
             if !alone || silent.0 > talk.silence.0 * u64::from(TIMEOUT_FACTOR) {
-                self.lose(SessionEnd::Silent, now, effects);
+                self.lose(SessionEnd::Silent, now);
                 return;
             }
         }
         let call = talk.call;
-        let mut send = |frame| effects.push(SessionEffect::Send { call, frame: Box::new(frame) });
+        let mut send =
+            |frame| self.effects.push(SessionEffect::Send { call, frame: Box::new(frame) });
         let is_leaving = self.farewell.is_some() && talk.goodbye.is_none();
         let back_within = match self.farewell {
             Some(Farewell::BackWithin(time)) => Some(time),
@@ -504,28 +450,29 @@ impl Session {
         }
     }
 
-    fn send(&self, frame: FromAgent, effects: &mut Vec<SessionEffect>) {
+    fn send(&mut self, frame: FromAgent) {
         if let Some(call) = self.call() {
-            effects.push(SessionEffect::Send { call, frame: Box::new(frame) });
+            self.effects.push(SessionEffect::Send { call, frame: Box::new(frame) });
         }
     }
 
     /// The session is over, and the search begins.
-    fn lose(&mut self, why: SessionEnd, now: Timestamp, effects: &mut Vec<SessionEffect>) {
+    fn lose(&mut self, why: SessionEnd, now: Timestamp) {
         let Some(talk) = self.talk.take() else { return };
-        effects.extend([SessionEffect::HangUp { call: talk.call }, SessionEffect::Lost { why }]);
+        self.effects
+            .extend([SessionEffect::HangUp { call: talk.call }, SessionEffect::Lost { why }]);
         let may_lead = matches!(why, SessionEnd::Closed | SessionEnd::Renewed);
         let led = may_lead.then_some(talk.address);
         self.search.begin(now, now.since(talk.since) >= STABLE_AFTER, led);
     }
 
     /// The session is over, and there will be no other.
-    fn finish(&mut self, why: SessionEnd, effects: &mut Vec<SessionEffect>) {
+    fn finish(&mut self, why: SessionEnd) {
         self.over = true;
         let talk = self.talk.take().map(|talk| talk.call);
         let calls = self.search.end().into_iter().chain(talk);
-        effects.extend(calls.map(|call| SessionEffect::HangUp { call }));
-        effects.push(SessionEffect::Lost { why });
+        self.effects.extend(calls.map(|call| SessionEffect::HangUp { call }));
+        self.effects.push(SessionEffect::Lost { why });
     }
 }
 

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Millis, Timestamp};
 
+use super::SessionContext;
+
 /// The timeout for a manager's first frame. It can be long, because it blocks nothing.
 const RESPONSE_TIMEOUT: Millis = Millis(5_000);
 /// After this time a manager is dialled again: a host that was partitioned or off may never answer
@@ -23,7 +25,7 @@ const MAX_RECONNECT_DELAY: Millis = Millis(200);
 const JOIN_ADDRESSES_ROUND: u32 = 2;
 
 /// The state of leader discovery; idle during a session.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LeaderSearch {
     calls: BTreeMap<u64, Call>,
     numbered: u64,
@@ -47,33 +49,16 @@ struct Call {
     began: Timestamp,
 }
 
-/// Where managers may be.
-pub(super) struct KnownManagers<'k> {
-    /// By the orders.
-    pub(super) ordered: Vec<&'k String>,
-    /// From joining.
-    pub(super) joined: &'k [String],
-}
-
 impl LeaderSearch {
-    pub(super) fn new(chance: u64) -> LeaderSearch {
-        LeaderSearch {
-            calls: BTreeMap::new(),
-            numbered: 0,
-            dialled: BTreeSet::new(),
-            heard_of: BTreeSet::new(),
-            led: None,
-            round: 0,
-            pause: PAUSE.0,
-            reconnect_delay: PAUSE.0,
-            next_at: Timestamp(0),
-            chance,
-        }
+    pub fn new(chance: u64, now: Timestamp) -> LeaderSearch {
+        let mut search = LeaderSearch { chance, ..LeaderSearch::default() };
+        search.begin(now, true, None);
+        search
     }
 
     /// Starts or restarts the search: immediately after a stable session, else with back-off. `led`
     /// may still be the leader.
-    pub(super) fn begin(&mut self, now: Timestamp, was_good: bool, led: Option<String>) {
+    pub fn begin(&mut self, now: Timestamp, was_good: bool, led: Option<String>) {
         self.led = led;
         let longer = self.reconnect_delay.doubled(1).min(MAX_RECONNECT_DELAY);
         self.reconnect_delay = if was_good { PAUSE.0 } else { longer };
@@ -85,18 +70,18 @@ impl LeaderSearch {
     }
 
     /// Cancels all calls and returns their numbers.
-    pub(super) fn end(&mut self) -> Vec<u64> {
+    pub fn end(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.calls).into_keys().collect()
     }
 
     /// Removes a call that was answered or has failed, and returns its address.
-    pub(super) fn take(&mut self, call: u64) -> Option<String> {
+    pub fn take(&mut self, call: u64) -> Option<String> {
         self.calls.remove(&call).map(|call| call.address)
     }
 
     /// Handles a non-leader's response. Its leader is dialled immediately unless already tried in
     /// this round; the other managers it lists, in the next round.
-    pub(super) fn redirect(
+    pub fn redirect(
         &mut self,
         leader: Option<String>,
         managers: impl Iterator<Item = String>,
@@ -107,17 +92,18 @@ impl LeaderSearch {
     }
 
     /// The calls to begin now.
-    pub(super) fn due(&mut self, known: &KnownManagers<'_>, now: Timestamp) -> Vec<(u64, String)> {
+    pub fn due(&mut self, host: &SessionContext<'_>, joined: &[String]) -> Vec<(u64, String)> {
+        let now = host.now;
         if now < self.next_at {
             return Vec::new();
         }
         self.dialled.clear();
-        let mut all: BTreeSet<&String> = known.ordered.iter().copied().collect();
+        let mut all: BTreeSet<&String> = host.managers.values().collect();
         let heard_of = std::mem::take(&mut self.heard_of);
         let led = self.led.take();
         all.extend(heard_of.iter().chain(&led));
         if all.is_empty() || self.round >= JOIN_ADDRESSES_ROUND {
-            all.extend(known.joined);
+            all.extend(joined);
         }
         let calls = all.into_iter().filter_map(|address| self.call(address, now)).collect();
         self.heard_of = heard_of;
@@ -127,24 +113,18 @@ impl LeaderSearch {
     }
 
     /// Calls that were not answered in time.
-    pub(super) fn overdue(&mut self, now: Timestamp) -> Vec<u64> {
-        let late = |(number, call): (&u64, &Call)| {
-            (call.began + RESPONSE_TIMEOUT <= now).then_some(*number)
-        };
-        let late: Vec<u64> = self.calls.iter().filter_map(late).collect();
-        for number in &late {
-            self.calls.remove(number);
-        }
-        late
+    pub fn overdue(&mut self, now: Timestamp) -> Vec<u64> {
+        let late = self.calls.extract_if(.., |_, call| call.began + RESPONSE_TIMEOUT <= now);
+        late.map(|(number, _)| number).collect()
     }
 
     /// When the next round is due.
-    pub(super) fn next_at(&self) -> Timestamp {
+    pub fn next_at(&self) -> Timestamp {
         self.next_at
     }
 
     /// When the next call will have waited for too long.
-    pub(super) fn overdue_at(&self) -> Option<Timestamp> {
+    pub fn overdue_at(&self) -> Option<Timestamp> {
         self.calls.values().map(|call| call.began + RESPONSE_TIMEOUT).min()
     }
 

@@ -13,7 +13,6 @@ use model::{ServiceId, TaskId};
 
 use super::mount::WritableMount;
 use super::task::TaskProgress;
-use super::{ContainerPhase, Observed};
 
 /// Beyond this many, slots without an order are forgotten. Orders may lack one between two tasks.
 const MAX_SLOTS: usize = 4_096;
@@ -30,12 +29,8 @@ impl Companions {
     pub fn observe(&mut self, tasks: &mut BTreeMap<TaskId, TaskProgress>, orders: &Orders) {
         self.round += 1;
         for (task, progress) in tasks.iter_mut().filter(|(_, it)| it.writer.has_mounts()) {
-            let Observed::Present(container) = &progress.observed else { continue };
-            let (ContainerPhase::Running { .. }, Some(order)) =
-                (&container.phase, orders.tasks.get(task))
-            else {
-                continue;
-            };
+            let runs = progress.observed.running().is_some();
+            let Some(order) = orders.tasks.get(task).filter(|_| runs) else { continue };
             progress.writer.running_since.get_or_insert(self.round);
             let mounts = progress.writer.mounts.iter().map(|it| (it.clone(), self.round));
             let known = self.last_ran.entry((order.service, order.slot)).or_default();

@@ -9,7 +9,7 @@ use model::{Millis, TaskId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::task::TaskProgress;
-use super::{ContainerHealth, ContainerPhase, Observed, Worker};
+use super::{ContainerHealth, Observed, Worker};
 
 const MIN_PAUSE: Millis = Millis(200);
 /// A start is noticed later by at most this fraction of its length.
@@ -63,12 +63,8 @@ impl Worker {
 impl TaskProgress {
     /// The container and its process, while the engine has no verdict.
     fn awaiting_engine_check(&self) -> Option<(&str, i64)> {
-        let Observed::Present(container) = &self.observed else { return None };
-        let ContainerPhase::Running { pid, health: ContainerHealth::Starting } = container.phase
-        else {
-            return None;
-        };
-        Some((container.id.as_str(), pid))
+        let (container, pid, health) = self.observed.running()?;
+        (*health == ContainerHealth::Starting).then_some((container.id.as_str(), pid))
     }
 
     /// Whether the container is healthy although the engine does not know yet.

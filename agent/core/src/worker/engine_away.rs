@@ -68,12 +68,8 @@ impl TaskProgress {
         now: Timestamp,
     ) -> Option<Timestamp> {
         let is_explained = matches!(&self.observed, Observed::Present(it) if matches!(it.phase, ContainerPhase::Ended(_)));
-        let pid = self
-            .kept
-            .container
-            .as_ref()
-            .filter(|_| !self.kept.state.is_terminal())
-            .map(|it| it.pid);
+        let container = self.kept.container.as_ref().filter(|_| !self.kept.state.is_terminal());
+        let pid = container.map(|it| it.pid);
         let exit = self.away.exit.filter(|(ended, _)| Some(*ended) == pid).map(|(_, at)| at);
         let is_reported = exit.is_some_and(|at| at + NOTICE <= now);
         self.dirty |=

@@ -10,7 +10,6 @@ use model::wire::orders::{Orders, TaskOrder};
 use model::{TaskId, TaskState};
 
 use super::task::TaskProgress;
-use super::{ContainerPhase, Observed};
 
 /// The claims of the tasks that have a container and are not due to stop.
 #[derive(Debug, Default)]
@@ -31,8 +30,7 @@ impl ExclusiveClaims {
         let is_retry = tasks[&task].kept.state >= TaskState::Starting;
         let is_ahead = |id: TaskId| {
             let other = &tasks[&id];
-            let is_idle = other.step.is_none()
-                && matches!(&other.observed, Observed::Present(c) if c.phase == ContainerPhase::Created);
+            let is_idle = other.step.is_none() && other.observed.is_created();
             // Two unanswered starts of an older agent must not wait for each other.
             id != task && other.may_have_started() && !(is_retry && is_idle && task < id)
         };

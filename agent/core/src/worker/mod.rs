@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 use model::lifecycle::TaskState;
 use model::wire::orders::Orders;
 use model::wire::session::TaskReport;
-use model::{Millis, TaskId, Timestamp};
+use model::{TaskId, Timestamp};
 
 pub use early_health::{EarlyPass, early_check_pause};
 pub use engine_away::TaskProcess;
@@ -101,16 +101,7 @@ impl Worker {
     #[must_use]
     pub fn new(limits: WorkerLimits, kept: BTreeMap<TaskId, TaskRecord>) -> Worker {
         let tasks = kept.into_iter().map(|(task, kept)| (task, TaskProgress::remembered(kept)));
-        Worker {
-            limits,
-            engine: false,
-            has_listed: false,
-            confirmed: false,
-            events: 0,
-            known_since: 0,
-            tasks: tasks.collect(),
-            companions: Companions::default(),
-        }
+        Worker { limits, tasks: tasks.collect(), ..Worker::default() }
     }
 
     /// Records that a manager has sent orders. Until then they come from disk, where a full disk or
@@ -149,12 +140,8 @@ impl Worker {
 
     /// The running containers by task.
     pub fn running(&self) -> impl Iterator<Item = (TaskId, &ObservedContainer, i64)> {
-        self.tasks.iter().filter_map(|(task, p)| match &p.observed {
-            Observed::Present(c) => match c.phase {
-                ContainerPhase::Running { pid, .. } => Some((*task, c, pid)),
-                ContainerPhase::Created | ContainerPhase::Ended(_) => None,
-            },
-            Observed::Unknown | Observed::Absent => None,
+        self.tasks.iter().filter_map(|(task, progress)| {
+            progress.observed.running().map(|(container, pid, _)| (*task, container, pid))
         })
     }
 
@@ -200,7 +187,6 @@ impl Worker {
     pub fn see(&mut self, mark: Mark, task: TaskId, observed: Observed) {
         let outdated = mark.0 < self.known_since;
         self.events += 1;
-        let events = self.events;
         if observed == Observed::Absent && !self.tasks.contains_key(&task) {
             return;
         }
@@ -212,16 +198,15 @@ impl Worker {
         }
         progress.writer.observe(&observed, true);
         progress.observed = observed;
-        progress.changed = events;
+        progress.changed = self.events;
     }
 
     /// Takes the end of the step in flight for a task.
     pub fn done(&mut self, task: TaskId, outcome: StepOutcome, now: Timestamp) {
         self.events += 1;
-        let events = self.events;
         let Some(progress) = self.tasks.get_mut(&task) else { return };
         let Some(step) = progress.step.take() else { return };
-        progress.changed = events;
+        progress.changed = self.events;
         progress.finish(&step, outcome, now);
         progress.writer.observe(&progress.observed, !progress.needs_inspect);
         if !self.engine {
@@ -238,7 +223,7 @@ impl Worker {
             self.tasks.entry(*task).or_insert_with(|| TaskProgress::new(observed));
         }
         self.companions.observe(&mut self.tasks, orders);
-        let mut heavy = Vec::new();
+        let (mut heavy, mut wake_ups) = (Vec::new(), Vec::new());
         let (mut starts, mut pulls) = self.in_flight();
         for (task, progress) in &mut self.tasks {
             let order = orders.tasks.get(task);
@@ -247,15 +232,13 @@ impl Worker {
             }
             let want = progress.want(order, orders, self.engine, now);
             let is_stranded = !self.engine && self.has_listed && order.is_some();
-            plan.wake_at = earliest(plan.wake_at, progress.without_engine(is_stranded, now));
+            wake_ups.extend(progress.without_engine(is_stranded, now));
             match want {
                 NextAction::Nothing => {}
-                NextAction::Wait(until) => plan.wake_at = earliest(plan.wake_at, Some(until)),
+                NextAction::Wait(until) => wake_ups.push(until),
                 NextAction::Step(
                     step @ (TaskStep::Pull | TaskStep::Create | TaskStep::Start { .. }),
-                ) => {
-                    heavy.push((*task, step));
-                }
+                ) => heavy.push((*task, step)),
                 NextAction::Step(TaskStep::Abandon) => {
                     plan.effects.push(TaskEffect { task: *task, step: TaskStep::Abandon });
                 }
@@ -265,6 +248,7 @@ impl Worker {
                 }
             }
         }
+        plan.wake_at = wake_ups.into_iter().min();
         // Start existing containers before creating new ones, and first those that waited longest.
         heavy.sort_by_cached_key(|(task, step)| {
             let since = self.tasks[task].writer.waiting_since;
@@ -288,7 +272,6 @@ impl Worker {
             *count += 1;
             if let Some(progress) = self.tasks.get_mut(&task) {
                 progress.begin(&step, now);
-                progress.step = Some(step.clone());
             }
             plan.effects.push(TaskEffect { task, step });
         }
@@ -321,19 +304,6 @@ impl Worker {
             steps().filter(|s| matches!(s, TaskStep::Create | TaskStep::Start { .. })).count();
         (starts, steps().filter(|s| matches!(s, TaskStep::Pull)).count())
     }
-}
-
-fn earliest(a: Option<Timestamp>, b: Option<Timestamp>) -> Option<Timestamp> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (one, None) | (None, one) => one,
-    }
-}
-
-/// The retry delay for a step that got no response, or was rejected but must eventually succeed:
-/// doubles from 250 ms up to 10 s.
-fn pause_after(tries: u32) -> Millis {
-    Millis(250).doubled(tries).min(Millis::from_secs(10))
 }
 
 /// The worker never reports the states before a task reaches its node.

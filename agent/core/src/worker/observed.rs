@@ -81,6 +81,19 @@ pub struct ContainerExit {
     pub terminated: bool,
 }
 
+impl Observed {
+    pub(super) fn is_created(&self) -> bool {
+        matches!(self, Observed::Present(it) if it.phase == ContainerPhase::Created)
+    }
+
+    /// The container with its process and health, if it runs.
+    pub(super) fn running(&self) -> Option<(&ObservedContainer, i64, &ContainerHealth)> {
+        let Observed::Present(container) = self else { return None };
+        let ContainerPhase::Running { pid, health } = &container.phase else { return None };
+        Some((container, *pid, health))
+    }
+}
+
 impl ObservedContainer {
     /// A description for the task's status.
     #[must_use]
@@ -90,15 +103,13 @@ impl ObservedContainer {
             ContainerPhase::Running { pid, .. } => (*pid, None),
             ContainerPhase::Ended(exit) => (0, Some(exit.code)),
         };
+        let is_volume = |mount| matches!(mount, &WritableMount::Volume(_));
         ContainerStatus {
             id: self.id.clone(),
             pid,
             exit_code,
             failing: self.failing,
-            has_writable_volume: self
-                .writable_mounts
-                .iter()
-                .any(|mount| matches!(mount, WritableMount::Volume(_))),
+            has_writable_volume: self.writable_mounts.iter().any(is_volume),
             warning: self.warning.clone(),
             created_directories: self.created_directories.clone(),
             ..ContainerStatus::default()
@@ -124,10 +135,6 @@ impl ContainerExit {
             _ => "",
         };
         let why = if self.error.is_empty() { by_code } else { &self.error };
-        if !why.is_empty() {
-            text.push_str(": ");
-            text.push_str(why);
-        }
-        text
+        if why.is_empty() { text } else { format!("{text}: {why}") }
     }
 }

@@ -61,28 +61,22 @@ impl TaskProgress {
     /// A created container counts until its task has ended: the engine may yet carry out a start
     /// that went unanswered.
     fn may_write(&self) -> bool {
-        let is_created =
-            matches!(&self.observed, Observed::Present(c) if c.phase == ContainerPhase::Created);
-        self.writer.has_mounts() && !(is_created && self.kept.state.is_terminal())
+        self.writer.has_mounts() && !(self.observed.is_created() && self.kept.state.is_terminal())
     }
 
     /// A container without an order counts even before a manager has confirmed the orders.
     fn is_due_to_stop(&self, order: Option<&TaskOrder>) -> bool {
-        let is_unhealthy = matches!(&self.observed, Observed::Present(c) if matches!(
-            c.phase,
-            ContainerPhase::Running { health: ContainerHealth::Unhealthy { .. }, .. }
-        ));
+        let health = self.observed.running().map(|(.., health)| health);
         let verdict = self.kept.probes.as_ref().map(|record| &record.status.verdict);
         order.is_none_or(|order| order.desired > Desired::Running)
             || self.was_stop_requested()
             || self.kept.state.is_terminal()
-            || is_unhealthy
+            || matches!(health, Some(ContainerHealth::Unhealthy { .. }))
             || matches!(verdict, Some(ProbeVerdict::Failed(_)))
     }
 
     pub(super) fn may_have_started(&self) -> bool {
-        self.kept.state >= TaskState::Starting
-            || !matches!(&self.observed, Observed::Present(c) if c.phase == ContainerPhase::Created)
+        self.kept.state >= TaskState::Starting || !self.observed.is_created()
     }
 
     pub(super) fn set_waits_for(&mut self, text: Option<String>) {

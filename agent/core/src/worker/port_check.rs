@@ -112,29 +112,21 @@ impl TaskProgress {
     /// The known record, or a new one if the process or the check has changed.
     fn take_port_record(&mut self, check: &PortCheck, now: Timestamp) -> PortRecord {
         let pid = self.kept.container.as_ref().map_or(0, |container| container.pid);
-        let PortCheck { ports, timeout, .. } = check;
+        let PortCheck { ref ports, timeout, is_passive, .. } = *check;
         let mut known = self.kept.port_check.take();
-        let same = known.take_if(|it| {
-            (it.query.pid, &it.query.ports, &it.query.timeout) == (pid, ports, timeout)
-        });
-        if let Some(record) = same {
+        let is_same = |it: &PortQuery| (it.pid, &it.ports, it.timeout) == (pid, ports, timeout);
+        if let Some(record) = known.take_if(|it| is_same(&it.query)) {
             return record;
         }
         self.dirty |= known.is_some();
         let used = match &known {
             _ if self.kept.state < TaskState::Running => Millis(0),
             Some(known) if known.query.pid != pid => Millis(0),
-            Some(known) if known.is_open() => *timeout,
+            Some(known) if known.is_open() => timeout,
             Some(_) | None => now.since(self.kept.at),
         };
-        let time_left = Millis(timeout.0.saturating_sub(used.0)).max(RECHECK_TIMEOUT.min(*timeout));
-        let query = PortQuery {
-            pid,
-            ports: ports.clone(),
-            timeout: *timeout,
-            time_left,
-            is_passive: check.is_passive,
-        };
+        let time_left = Millis(timeout.0.saturating_sub(used.0)).max(RECHECK_TIMEOUT.min(timeout));
+        let query = PortQuery { pid, ports: ports.clone(), timeout, time_left, is_passive };
         PortRecord { query, status: None, is_gated: known.is_some_and(|known| known.is_gated) }
     }
 

@@ -8,7 +8,7 @@ use model::{TaskId, legacy_status, probe};
 use serde::{Deserialize, Serialize};
 
 use super::task::TaskProgress;
-use super::{ContainerHealth, ContainerPhase, Observed, Worker};
+use super::{ContainerHealth, Worker};
 use crate::probes::{ProbeStatus, ProbeVerdict};
 
 /// The probe status of one process. After `docker restart` the task has another.
@@ -23,13 +23,11 @@ impl Worker {
     pub fn to_probe(&self) -> impl Iterator<Item = (TaskId, &str, &ProbeRecord)> {
         self.tasks.iter().filter_map(|(task, progress)| {
             let kept = &progress.kept;
-            let record = kept.probes.as_ref()?;
-            let Observed::Present(container) = &progress.observed else { return None };
-            let runs =
-                matches!(container.phase, ContainerPhase::Running { pid, .. } if pid == record.pid);
+            let (container, pid, _) = progress.observed.running()?;
+            let record = kept.probes.as_ref().filter(|record| record.pid == pid)?;
             // A program that is shutting down may fail its probes.
             let stays = kept.state <= TaskState::Running && kept.ending.is_none();
-            (runs && stays).then_some((*task, container.id.as_str(), record))
+            stays.then_some((*task, container.id.as_str(), record))
         })
     }
 

@@ -10,11 +10,10 @@ use model::wire::session::TaskReport;
 use model::{Millis, TaskId, Timestamp};
 
 use super::files::{MissingFile, missing_file};
-use super::observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed};
 use super::one_writer::Writer;
 use super::record::{StopReason, TaskRecord};
-use super::rises;
 use super::step::{HookPoint, TaskStep};
+use super::{ContainerExit, ContainerHealth, ContainerPhase, Observed, ObservedContainer, rises};
 use crate::probes::ProbeVerdict;
 
 /// Docker's default between stop signal and kill.
@@ -97,26 +96,18 @@ impl TaskProgress {
         self.kept.ending.is_some()
     }
 
-    /// Updates the task's state for a step that is about to start.
+    /// Records that a pull, a creation or a start is in flight.
     pub fn begin(&mut self, step: &TaskStep, now: Timestamp) {
-        match step {
-            TaskStep::Pull | TaskStep::Create => self.reach(TaskState::Preparing, "preparing", now),
-            TaskStep::Start { .. } => self.reach(TaskState::Starting, "starting", now),
-            TaskStep::Inspect
-            | TaskStep::Drain { .. }
-            | TaskStep::Hook { .. }
-            | TaskStep::Stop { .. }
-            | TaskStep::Kill { .. }
-            | TaskStep::KeepData { .. }
-            | TaskStep::Remove { .. }
-            | TaskStep::Abandon => {}
+        if matches!(step, TaskStep::Start { .. }) {
+            self.reach(TaskState::Starting, "starting", now);
+        } else {
+            self.reach(TaskState::Preparing, "preparing", now);
         }
+        self.step = Some(step.clone());
     }
 
     fn break_off(&mut self, why: String) {
-        if self.kept.ending.is_none() {
-            self.kept.ending = Some(StopReason::Broken(why));
-        }
+        self.kept.ending.get_or_insert(StopReason::Broken(why));
     }
 
     /// Raises the state; a lower or equal one changes nothing.
@@ -157,7 +148,7 @@ impl TaskProgress {
         }
         let desired = order.map_or(Desired::Remove, |o| o.desired);
         // The task's record may have been lost while its container still exists.
-        let runs = matches!(&self.observed, Observed::Present(c) if matches!(c.phase, ContainerPhase::Running { .. }));
+        let runs = self.observed.running().is_some();
         let started = runs || self.kept.state.rank() >= TaskState::Starting.rank();
         let stop = match desired {
             Desired::Ready | Desired::Running => false,
@@ -184,104 +175,78 @@ impl TaskProgress {
         if std::mem::take(&mut self.needs_inspect) || self.observed == Observed::Unknown {
             return NextAction::Step(TaskStep::Inspect);
         }
-        self.note_container(orders);
         let ended = self.kept.state.is_terminal();
-        match self.observed.clone() {
-            Observed::Unknown => NextAction::Nothing,
-            Observed::Absent => self.without_container(order, orders, stop, ended, now),
-            Observed::Present(container) => {
-                let id = container.id;
-                match container.phase {
-                    ContainerPhase::Created => self.with_created(order, id, stop, ended, now),
-                    ContainerPhase::Running { health, .. } => {
-                        let health =
-                            if self.has_passed_early() { ContainerHealth::Healthy } else { health };
-                        self.follow_port_check(order, orders, &health, now);
-                        let next = self.with_running(order, id, &health, stop, ended, now);
-                        if self.has_lost_running_state(order, orders, &health) {
-                            self.reach(TaskState::Running, "started", now);
-                        }
-                        self.drain(order, orders).map_or(next, NextAction::Step)
-                    }
-                    ContainerPhase::Ended(exit) => {
-                        // Before the end is reported, which lets successors, backups and removal go ahead.
-                        let is_database = |path: &String| {
-                            order.is_some_and(|it| it.database_volume(path).is_some())
-                        };
-                        if !ended
-                            && !self.has_kept_data
-                            && container.anonymous_volumes.iter().any(is_database)
-                        {
-                            return NextAction::Step(TaskStep::KeepData { container: id });
-                        }
-                        if order.is_some_and(|o| model::lease::has_expired(&o.spec, exit.code)) {
-                            let why = "its lease expired: no manager renewed it in time";
-                            self.end(TaskState::Shutdown, "lease expired", why, now);
-                        }
-                        // A server exits with 0 when asked to, and its work is not complete.
-                        let policy = order.and_then(|o| o.spec.restart_policy.as_ref());
-                        if exit.terminated
-                            && exit.code == 0
-                            && self.kept.ending.is_none()
-                            && policy.is_some_and(|policy| policy.condition == "on-failure")
-                        {
-                            self.end(
-                                TaskState::Shutdown,
-                                "its container was stopped externally",
-                                "",
-                                now,
-                            );
-                        }
-                        self.with_ended(&exit, now);
-                        self.clear(desired, Some(id), now)
-                    }
+        let wanted = order.filter(|_| !stop && !ended);
+        let Observed::Present(container) = self.observed.clone() else {
+            return match wanted {
+                Some(order) => self.prepare(order, orders, now),
+                None => self.clear(desired, None, now),
+            };
+        };
+        self.note_container(&container, orders);
+        let id = container.id;
+        match container.phase {
+            ContainerPhase::Created => match wanted {
+                Some(order) => self.with_created(order, id, now),
+                // The engine may still carry out a start that went unanswered. Removal rules that out
+                // before the slot's next task is told that this one has ended.
+                None if self.kept.state == TaskState::Starting || desired == Desired::Remove => {
+                    NextAction::Step(TaskStep::Remove { container: Some(id) })
                 }
+                None => self.clear(desired, Some(id), now),
+            },
+            ContainerPhase::Running { health, .. } => {
+                let health =
+                    if self.has_passed_early() { &ContainerHealth::Healthy } else { &health };
+                self.follow_port_check(order, orders, health, now);
+                if stop {
+                    self.kept.ending.get_or_insert(StopReason::Ordered);
+                } else if let ContainerHealth::Unhealthy { output } = health {
+                    self.break_off(match output.trim() {
+                        "" => String::from("unhealthy container"),
+                        printed => format!("unhealthy container: {printed}"),
+                    });
+                }
+                let next = self.with_running(order, id, health, now);
+                if self.has_lost_running_state(order, orders, health) {
+                    self.reach(TaskState::Running, "started", now);
+                }
+                self.drain(order, orders).map_or(next, NextAction::Step)
+            }
+            ContainerPhase::Ended(exit) => {
+                // Before the end is reported, which lets successors, backups and removal go ahead.
+                let database =
+                    container.anonymous_volumes.iter().find_map(|it| order?.database_volume(it));
+                if !ended && !self.has_kept_data && database.is_some() {
+                    return NextAction::Step(TaskStep::KeepData { container: id });
+                }
+                self.with_ended(order, &exit, now);
+                self.clear(desired, Some(id), now)
             }
         }
     }
 
     /// Copies the container's observed state into the report.
-    fn note_container(&mut self, orders: &Orders) {
-        if let Observed::Present(container) = &self.observed {
-            let mut status = ContainerStatus { failing: self.is_failing(), ..container.status() };
-            // So the report changes, and is sent again, when the managers begin to record them.
-            if orders.cluster.records_anonymous_volumes {
-                status.anonymous_volumes.clone_from(&container.anonymous_volumes);
-            }
-            let status = Some(status);
-            if self.kept.container != status {
-                self.kept.container = status;
-                self.dirty = true;
-            }
-            if !container.ports.is_empty() && self.kept.ports != container.ports {
-                self.kept.ports.clone_from(&container.ports);
-                self.dirty = true;
-            }
+    fn note_container(&mut self, container: &ObservedContainer, orders: &Orders) {
+        let mut status = ContainerStatus { failing: self.is_failing(), ..container.status() };
+        // So the report changes, and is sent again, when the managers begin to record them.
+        if orders.cluster.records_anonymous_volumes {
+            status.anonymous_volumes.clone_from(&container.anonymous_volumes);
+        }
+        self.dirty |= self.kept.container.as_ref() != Some(&status);
+        self.kept.container = Some(status);
+        if !container.ports.is_empty() && self.kept.ports != container.ports {
+            self.kept.ports.clone_from(&container.ports);
+            self.dirty = true;
         }
     }
 
-    fn without_container(
-        &mut self,
-        order: Option<&TaskOrder>,
-        orders: &Orders,
-        stop: bool,
-        ended: bool,
-        now: Timestamp,
-    ) -> NextAction {
-        let desired = order.map_or(Desired::Remove, |o| o.desired);
-        if ended {
-            return self.clear(desired, None, now);
-        }
-        if stop {
-            self.end(TaskState::Shutdown, "shutdown", "", now);
-            return self.clear(desired, None, now);
-        }
+    fn prepare(&mut self, order: &TaskOrder, orders: &Orders, now: Timestamp) -> NextAction {
         if self.kept.state.rank() >= TaskState::Starting.rank() {
             let why = "its container was removed externally";
             self.end(TaskState::Failed, "finished", why, now);
             return NextAction::Nothing;
         }
-        let Some(order) = order else { return NextAction::Nothing };
         if let Some(missing) = missing_file(order, orders) {
             match missing {
                 MissingFile::NotSent(file) => {
@@ -297,28 +262,8 @@ impl TaskProgress {
         NextAction::Step(if self.pulled { TaskStep::Create } else { TaskStep::Pull })
     }
 
-    fn with_created(
-        &mut self,
-        order: Option<&TaskOrder>,
-        id: String,
-        stop: bool,
-        ended: bool,
-        now: Timestamp,
-    ) -> NextAction {
-        let desired = order.map_or(Desired::Remove, |o| o.desired);
-        if !ended && stop {
-            // The engine may still carry out a start that went unanswered. Removal rules that out
-            // before the slot's next task is told that this one has ended.
-            if self.kept.state == TaskState::Starting || desired == Desired::Remove {
-                return NextAction::Step(TaskStep::Remove { container: Some(id) });
-            }
-            self.end(TaskState::Shutdown, "shutdown", "", now);
-        }
-        if ended || stop {
-            return self.clear(desired, Some(id), now);
-        }
+    fn with_created(&mut self, order: &TaskOrder, id: String, now: Timestamp) -> NextAction {
         self.reach(TaskState::Ready, "ready to start", now);
-        let Some(order) = order else { return NextAction::Nothing };
         if order.desired == Desired::Ready {
             return NextAction::Nothing;
         }
@@ -333,24 +278,14 @@ impl TaskProgress {
         order: Option<&TaskOrder>,
         id: String,
         health: &ContainerHealth,
-        stop: bool,
-        ended: bool,
         now: Timestamp,
     ) -> NextAction {
         self.reach(TaskState::Starting, "starting", now);
         // An unanswered start may have taken effect while its repetition waited.
         self.set_waits_for(None);
         let spec = order.and_then(|o| o.spec.container_spec.as_ref());
-        if stop {
-            self.kept.ending.get_or_insert(StopReason::Ordered);
-        } else if let ContainerHealth::Unhealthy { output } = health {
-            self.break_off(match output.trim() {
-                "" => String::from("unhealthy container"),
-                printed => format!("unhealthy container: {printed}"),
-            });
-        }
-        if self.kept.ending.is_some() || ended {
-            return self.stop(spec, id, ended, now);
+        if self.kept.ending.is_some() || self.kept.state.is_terminal() {
+            return self.stop(spec, id, now);
         }
         if *health == ContainerHealth::Gated && rises(self.kept.state, TaskState::Running) {
             return self.poll_gate(now);
@@ -365,7 +300,7 @@ impl TaskProgress {
             Some(ProbeVerdict::Starting(_) | ProbeVerdict::Unready(_)) => false,
             Some(ProbeVerdict::Failed(why)) => {
                 self.break_off(why);
-                return self.stop(spec, id, ended, now);
+                return self.stop(spec, id, now);
             }
         };
         match health {
@@ -408,14 +343,8 @@ impl TaskProgress {
     }
 
     /// Brings a running container to its end. Its task gets nothing new from here on.
-    fn stop(
-        &mut self,
-        spec: Option<&ContainerSpec>,
-        id: String,
-        ended: bool,
-        now: Timestamp,
-    ) -> NextAction {
-        if !ended && self.kept.state.rank() >= TaskState::Running.rank() {
+    fn stop(&mut self, spec: Option<&ContainerSpec>, id: String, now: Timestamp) -> NextAction {
+        if self.kept.state.rank() >= TaskState::Running.rank() {
             let message = match &self.kept.ending {
                 Some(StopReason::Broken(why)) => format!("stopping: {why}"),
                 Some(StopReason::Ordered) | None => String::from("stopping"),
@@ -435,7 +364,17 @@ impl TaskProgress {
     }
 
     /// Records how the process ended.
-    fn with_ended(&mut self, exit: &ContainerExit, now: Timestamp) {
+    fn with_ended(&mut self, order: Option<&TaskOrder>, exit: &ContainerExit, now: Timestamp) {
+        if order.is_some_and(|o| model::lease::has_expired(&o.spec, exit.code)) {
+            let why = "its lease expired: no manager renewed it in time";
+            self.end(TaskState::Shutdown, "lease expired", why, now);
+        }
+        // A server exits with 0 when asked to, and its work is not complete.
+        let was_asked = exit.terminated && exit.code == 0 && self.kept.ending.is_none();
+        let policy = order.and_then(|o| o.spec.restart_policy.as_ref());
+        if was_asked && policy.is_some_and(|policy| policy.condition == "on-failure") {
+            self.end(TaskState::Shutdown, "its container was stopped externally", "", now);
+        }
         if self.kept.state.is_terminal() {
             // Already reported. After an engine restart the same exit would look like an interruption.
             return;
@@ -456,6 +395,9 @@ impl TaskProgress {
 
     /// Nothing runs any more. Keeps the container for its logs until its removal is ordered.
     fn clear(&mut self, desired: Desired, container: Option<String>, now: Timestamp) -> NextAction {
+        if !self.kept.state.is_terminal() {
+            self.end(TaskState::Shutdown, "shutdown", "", now);
+        }
         if desired != Desired::Remove {
             return NextAction::Nothing;
         }

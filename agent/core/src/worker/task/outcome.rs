@@ -1,11 +1,10 @@
 //! Updates a task's state from the outcome of a step.
 
-use model::Timestamp;
 use model::lifecycle::TaskState;
+use model::{Millis, Timestamp};
 
 use super::TaskProgress;
 use crate::worker::observed::Observed;
-use crate::worker::pause_after;
 use crate::worker::step::{HookPoint, StepOutcome, TaskStep};
 
 impl TaskProgress {
@@ -32,28 +31,23 @@ impl TaskProgress {
             TaskStep::Pull => self.pulled = true,
             TaskStep::Drain { .. } => self.drained = true,
             TaskStep::KeepData { .. } => self.has_kept_data = true,
-            TaskStep::Create | TaskStep::Start { .. } | TaskStep::Inspect => {}
             TaskStep::Hook { hook: HookPoint::PostStart(n), .. } => {
                 self.kept.post_start_done = n + 1
             }
             TaskStep::Hook { hook: HookPoint::PreStop(n), .. } => self.kept.pre_stop_done = n + 1,
-            TaskStep::Stop { .. } | TaskStep::Kill { .. } => self.stops += 1,
+            // Unless the step has inspected the container.
+            TaskStep::Create | TaskStep::Start { .. } | TaskStep::Inspect => {
+                self.observed = Observed::Unknown
+            }
+            TaskStep::Stop { .. } | TaskStep::Kill { .. } => {
+                self.stops += 1;
+                self.observed = Observed::Unknown;
+            }
             TaskStep::Remove { .. } => self.observed = Observed::Absent,
             TaskStep::Abandon => {}
         }
-        match (observed, step) {
-            (Some(observed), _) => self.observed = observed,
-            (
-                None,
-                TaskStep::Pull
-                | TaskStep::Drain { .. }
-                | TaskStep::Hook { .. }
-                | TaskStep::KeepData { .. }
-                | TaskStep::Remove { .. }
-                | TaskStep::Abandon,
-            ) => {}
-            // Done, but not inspected: the container's state is unknown.
-            (None, _) => self.observed = Observed::Unknown,
+        if let Some(observed) = observed {
+            self.observed = observed;
         }
     }
 
@@ -65,8 +59,7 @@ impl TaskProgress {
                 self.observed = Observed::Unknown;
             }
             TaskStep::Start { .. } => {
-                self.kept.error = format!("starting container failed: {why}");
-                let error = self.kept.error.clone();
+                let error = format!("starting container failed: {why}");
                 self.end(TaskState::Failed, "starting", &error, now);
                 self.observed = Observed::Unknown;
             }
@@ -94,8 +87,9 @@ impl TaskProgress {
         }
     }
 
+    /// For a step that got no response, or was rejected but must eventually succeed.
     fn try_later(&mut self, now: Timestamp) {
-        self.retry_at = Some(now + pause_after(self.tries));
+        self.retry_at = Some(now + Millis(250).doubled(self.tries).min(Millis::from_secs(10)));
         self.tries = self.tries.saturating_add(1);
     }
 }
