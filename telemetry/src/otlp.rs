@@ -73,6 +73,8 @@ pub(crate) fn rejected_logs(response: &[u8]) -> u64 {
 }
 
 fn span(recorded: &SpanData) -> Span {
+    let attributes = recorded.attributes.iter().map(|(key, value)| pair(key, value.clone()));
+    let failed = |message| Status { code: status::StatusCode::Error.into(), message };
     Span {
         trace_id: recorded.context.trace.into(),
         span_id: recorded.context.span.into(),
@@ -81,15 +83,8 @@ fn span(recorded: &SpanData) -> Span {
         kind: recorded.kind as i32,
         start_time_unix_nano: nanoseconds(recorded.began),
         end_time_unix_nano: nanoseconds(recorded.ended),
-        attributes: recorded
-            .attributes
-            .iter()
-            .map(|(key, value)| pair(key, value.clone()))
-            .collect(),
-        status: recorded
-            .error
-            .clone()
-            .map(|message| Status { code: status::StatusCode::Error.into(), message }),
+        attributes: attributes.collect(),
+        status: recorded.error.clone().map(failed),
         ..Default::default()
     }
 }

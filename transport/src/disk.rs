@@ -25,6 +25,14 @@ pub fn write(path: &Path, bytes: &[u8], care: Care) -> io::Result<()> {
     write_via(Path::new(&beside), path, bytes, care)
 }
 
+/// Like [`write()`], for a value as JSON.
+///
+/// # Errors
+/// When the file cannot be written.
+pub fn write_json(path: &Path, value: &impl serde::Serialize, care: Care) -> io::Result<()> {
+    write(path, &serde_json::to_vec(value)?, care)
+}
+
 /// Like [`write()`] in a directory that exists, with `beside` as the temporary file.
 ///
 /// # Errors

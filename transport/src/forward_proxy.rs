@@ -44,10 +44,7 @@ impl ForwardProxy {
         request
             .headers_mut()
             .extend(proxy.basic_auth().map(|it| (PROXY_AUTHORIZATION, it.clone())));
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection.with_upgrades());
-        let response = sender.send_request(request).await?;
+        let response = crate::client::send(stream, request).await?;
         if !response.status().is_success() {
             return Err(format!("the proxy {address} answered {}", response.status()).into());
         }

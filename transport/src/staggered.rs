@@ -14,17 +14,14 @@ where
     F: Future<Output = Result<T, E>>,
 {
     let mut attempts = attempts.into_iter();
-    let mut next = attempts.next();
     let mut running = FuturesUnordered::new();
     let mut failed = Vec::new();
     loop {
-        match next.take() {
-            Some(attempt) => running.push(attempt),
-            None if running.is_empty() => return Err(failed),
-            None => {}
+        running.extend(attempts.next());
+        if running.is_empty() {
+            return Err(failed);
         }
-        next = attempts.next();
-        let ended = if next.is_some() {
+        let ended = if attempts.len() > 0 {
             timeout(head_start, running.next()).await.unwrap_or(None)
         } else {
             running.next().await

@@ -54,15 +54,12 @@ impl SiteCertificate {
             return Err("the key does not belong to the first certificate".to_owned());
         }
         let names = leaf.subject_alternative_name().ok().flatten();
-        let hosts =
-            names.iter().flat_map(|names| &names.value.general_names).filter_map(
-                |name| match name {
-                    GeneralName::DNSName(host) => Some(host.to_ascii_lowercase()),
-                    GeneralName::IPAddress(octets) => address(octets).map(|it| it.to_string()),
-                    _ => None,
-                },
-            );
-        let hosts: Vec<String> = hosts.collect();
+        let names = names.iter().flat_map(|names| &names.value.general_names);
+        let hosts = Vec::from_iter(names.filter_map(|name| match name {
+            GeneralName::DNSName(host) => Some(host.to_ascii_lowercase()),
+            GeneralName::IPAddress(octets) => address(octets).map(|it| it.to_string()),
+            _ => None,
+        }));
         if hosts.is_empty() {
             return Err("the certificate has no DNS name or address in subjectAltName".to_owned());
         }
@@ -73,13 +70,8 @@ impl SiteCertificate {
             _ => None,
         });
         let renewal_id = authority.map(|id| (id.0.to_vec(), leaf.raw_serial().to_vec()));
-        Ok(SiteCertificate {
-            renewal_id,
-            hosts,
-            valid_from,
-            valid_to,
-            key: Arc::new(CertifiedKey::new(chain, key)),
-        })
+        let key = Arc::new(CertifiedKey::new(chain, key));
+        Ok(SiteCertificate { renewal_id, hosts, valid_from, valid_to, key })
     }
 }
 

@@ -7,7 +7,7 @@
 use std::io::{ErrorKind, Result};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsFd;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use agent_core::net::gate::{ADDRESSES_FILE, ATTACHED_DIRECTORY, WAIT_TIMEOUT};
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT};
@@ -15,7 +15,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::SigSet;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 
-use crate::signals::stopped;
+use crate::signals::check_stop;
 
 /// The initial retry delay while the server is not listening; it grows with each attempt.
 const INITIAL_BACKOFF_MS: u16 = 1;
@@ -25,21 +25,10 @@ const REPLY_TIMEOUT_MS: u16 = 1_000;
 /// A DNS message without a question, opcode STATUS.
 const STATUS: [u8; 12] = [0x5c, 0x11, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
-/// Why the program was not started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GateError {
-    /// The container received this stop signal.
-    Stopped(u8),
-    /// No reply within the timeout.
-    NotReady(Duration),
-}
-
 /// Returns when the network of this namespace is ready. All signals are blocked
 /// afterwards, and a program inherits that: unblock them before it starts.
-///
-/// # Errors
-/// The reason to exit instead.
-pub fn wait_for_network() -> std::result::Result<(), GateError> {
+/// The error is the code to exit with.
+pub(crate) fn wait_for_network() -> std::result::Result<(), u8> {
     // PID 1 receives no signal that it has no handler for, so it would wait here for its entire
     // grace period.
     let signals = SigSet::all();
@@ -65,9 +54,7 @@ pub fn wait_for_network() -> std::result::Result<(), GateError> {
         ];
         // An interrupted wait is harmless: the loop checks again.
         let _ = poll(&mut ready[..if asked { 2 } else { 1 }], PollTimeout::from(wait));
-        if let Some(signal) = stopped(&stop) {
-            return Err(GateError::Stopped(signal));
-        }
+        check_stop(&stop)?;
         let mut answer = [0; STATUS.len()];
         match socket.recv(&mut answer) {
             Ok(_) => return Ok(()),
@@ -82,7 +69,8 @@ pub fn wait_for_network() -> std::result::Result<(), GateError> {
             Err(_) => pause = (pause * 2).min(MAX_BACKOFF_MS),
         }
     }
-    Err(GateError::NotReady(WAIT_TIMEOUT))
+    eprintln!("the network of this container was not ready within {WAIT_TIMEOUT:?}");
+    Err(crate::NOT_READY)
 }
 
 /// Whether this is a standalone container that is on no network of the cluster any more.

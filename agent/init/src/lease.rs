@@ -18,7 +18,7 @@ use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 use nix::time::ClockId;
 
-use crate::signals::stopped;
+use crate::signals::check_stop;
 
 /// How often the deadline is read. Timers stand still in a suspend, so no wait is longer.
 pub(crate) const POLL_MS: u16 = 100;
@@ -54,9 +54,7 @@ impl Lease {
     pub(crate) fn wait(directory: &Path, signals: &SignalFd) -> Result<Lease, u8> {
         let began = Instant::now();
         while began.elapsed() < Duration::from_millis(START_TIMEOUT.0) {
-            if let Some(signal) = stopped(signals) {
-                return Err(128u8.saturating_add(signal));
-            }
+            check_stop(signals)?;
             if let Some(lease) = Lease::read(directory) {
                 return Ok(lease);
             }

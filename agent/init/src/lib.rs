@@ -18,7 +18,6 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-pub use gate::{GateError, wait_for_network};
 pub use reap::run_as_init;
 
 /// Exit codes as shells and `docker run` have them.
@@ -40,14 +39,7 @@ pub fn run(start: impl FnOnce(OsString, Vec<OsString>) -> ExitCode) -> ExitCode 
         eprintln!("usage: docker-init -- PROGRAM [ARGUMENT…]");
         return ExitCode::from(NOT_READY);
     };
-    match wait_for_network() {
-        Ok(()) => start(program, arguments),
-        Err(GateError::Stopped(signal)) => ExitCode::from(128u8.saturating_add(signal)),
-        Err(GateError::NotReady(waited)) => {
-            eprintln!("the network of this container was not ready within {waited:?}");
-            ExitCode::from(NOT_READY)
-        }
-    }
+    gate::wait_for_network().map_or_else(ExitCode::from, |()| start(program, arguments))
 }
 
 /// Replaces this process with the program. If that fails, prints why and returns 126 or 127.

@@ -3,14 +3,13 @@
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 
-/// The signal that ends the container, if one came.
-pub(crate) fn stopped(signals: &SignalFd) -> Option<u8> {
+/// Fails with the code to exit with if a signal came that ends the container.
+pub(crate) fn check_stop(signals: &SignalFd) -> Result<(), u8> {
     while let Ok(Some(info)) = signals.read_signal() {
-        let number = i32::try_from(info.ssi_signo).ok()?;
         let harmless = [Signal::SIGCHLD, Signal::SIGCONT, Signal::SIGURG, Signal::SIGWINCH];
-        if !harmless.iter().any(|signal| *signal as i32 == number) {
-            return u8::try_from(number).ok();
+        if !harmless.iter().any(|signal| *signal as u32 == info.ssi_signo) {
+            return Err(u8::try_from(128 + info.ssi_signo).unwrap_or(u8::MAX));
         }
     }
-    None
+    Ok(())
 }

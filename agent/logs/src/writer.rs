@@ -68,11 +68,8 @@ impl TaskWriter {
             let parts = line.text.split(|byte| *byte == b'\n');
             for text in parts.flat_map(|it| it.chunks(MAX_LINE).chain(it.is_empty().then_some(it)))
             {
-                if self
-                    .open
-                    .as_ref()
-                    .is_some_and(|(_, length)| length + buffer.len() >= SEGMENT_BYTES)
-                {
+                let written = self.open.as_ref().map_or(0, |(_, length)| length + buffer.len());
+                if written >= SEGMENT_BYTES {
                     self.flush(&mut buffer)?;
                     self.seal()?;
                 }

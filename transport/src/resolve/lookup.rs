@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::select;
 use hickory_proto::op::{Message, Query, ResponseCode};
-use hickory_proto::rr::{Name, RData, RecordType};
+use hickory_proto::rr::{Name, RecordType};
 use tokio::time::timeout;
 
 use super::ResolverSettings;
@@ -133,14 +133,7 @@ async fn exchange(
 }
 
 fn within(response: &Message) -> Vec<IpAddr> {
-    let records = response.answers.iter();
-    records
-        .filter_map(|record| match &record.data {
-            RData::A(a) => Some(IpAddr::V4(a.0)),
-            RData::AAAA(a) => Some(IpAddr::V6(a.0)),
-            _ => None,
-        })
-        .collect()
+    response.answers.iter().filter_map(|record| record.data.ip_addr()).collect()
 }
 
 #[cfg(test)]

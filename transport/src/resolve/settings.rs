@@ -94,17 +94,10 @@ impl ResolverSettings {
         if host.ends_with('.') {
             return vec![absolute];
         }
-        let searched = self
-            .search
-            .iter()
-            .map(|domain| domain.trim_matches('.'))
-            .filter(|domain| !domain.is_empty())
-            .map(|domain| format!("{bare}.{domain}."));
-        let mut names: Vec<String> = if bare.matches('.').count() >= self.ndots {
-            std::iter::once(absolute).chain(searched).collect()
-        } else {
-            searched.chain(std::iter::once(absolute)).collect()
-        };
+        let domains = self.search.iter().map(|it| it.trim_matches('.')).filter(|it| !it.is_empty());
+        let mut names = Vec::from_iter(domains.map(|domain| format!("{bare}.{domain}.")));
+        let is_absolute_first = bare.matches('.').count() >= self.ndots;
+        names.insert(if is_absolute_first { 0 } else { names.len() }, absolute);
         let mut seen = BTreeSet::new();
         names.retain(|name| seen.insert(name.clone()));
         names

@@ -1,8 +1,8 @@
 //! Tests against name servers on loopback.
 
 use hickory_proto::op::MessageType;
-use hickory_proto::rr::Record;
 use hickory_proto::rr::rdata::{A, AAAA};
+use hickory_proto::rr::{RData, Record};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
 
