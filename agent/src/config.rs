@@ -1,6 +1,6 @@
 //! The agent's settings: flags, environment and `agent.toml`, in that order of precedence.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -179,6 +179,15 @@ pub struct AgentConfig {
 }
 
 impl AgentConfig {
+    /// The socket on which this host's manager serves its API.
+    pub(crate) fn manager_socket(&self) -> PathBuf {
+        self.socket.with_file_name("manager.sock")
+    }
+
+    pub(crate) fn data_plane_socket(&self) -> PathBuf {
+        self.socket.with_file_name("dataplane.sock")
+    }
+
     /// What replaces the engine's socket in containers that mount it.
     #[must_use]
     pub fn mounted_socket(&self) -> Option<String> {
@@ -242,6 +251,7 @@ impl Flags {
             None if Path::new(CONFIG).exists() => read(Path::new(CONFIG))?,
             None => Flags::default(),
         };
+        let api = TcpApi::of(&self, &file);
         let engine = self.engine.or(file.engine).unwrap_or_else(|| ENGINE.to_owned());
         let engine = match engine.strip_prefix("unix://") {
             Some(path) if !path.is_empty() => PathBuf::from(path),
@@ -259,32 +269,23 @@ impl Flags {
         if default_socket && (!is_default || socket_for_tasks == SocketForTasks::Engine) {
             return Err(ConfigError::DefaultSocket);
         }
-        let api = TcpApi::of(
-            self.api_addr.or(file.api_addr),
-            self.api_tls_cert.or(file.api_tls_cert),
-            self.api_tls_key.or(file.api_tls_key),
-            self.api_tls_client_ca.or(file.api_tls_client_ca),
-            self.api_tls_client_optional.or(file.api_tls_client_optional).unwrap_or(false),
-            self.api_tokens.or(file.api_tokens),
-        )?;
         let cpus = std::thread::available_parallelism().map_or(2, usize::from);
+        let listen = self.listen_addr.or(file.listen_addr);
+        let starts_at_once = self.starts_at_once.or(file.starts_at_once);
+        let logs_endpoint = self.otlp_logs_endpoint.or(file.otlp_logs_endpoint);
+        let logs_max_age = self.task_logs_max_age.or(file.task_logs_max_age);
+        let image_max_age = self.unused_image_max_age.or(file.unused_image_max_age);
         Ok(AgentConfig {
+            api: api?,
             data_dir: self.data_dir.or(file.data_dir).unwrap_or_else(|| PathBuf::from(DATA_DIR)),
             container_socket: socket.clone(),
             socket,
             engine,
             advertise: self.advertise_addr.or(file.advertise_addr).filter(|a| !a.is_empty()),
-            listen: listen_address(
-                &self.listen_addr.or(file.listen_addr).unwrap_or_else(|| String::from("0.0.0.0")),
-            )?,
+            listen: listen_address(listen.as_deref().unwrap_or("0.0.0.0"))?,
             socket_for_tasks,
             default_socket,
-            api,
-            starts_at_once: self
-                .starts_at_once
-                .or(file.starts_at_once)
-                .unwrap_or_else(|| (cpus * 2).max(4))
-                .max(1),
+            starts_at_once: starts_at_once.unwrap_or((cpus * 2).max(4)).max(1),
             restart_timeout: match self.restart_timeout.or(file.restart_timeout) {
                 Some(text) => restart_timeout(&text).ok_or(ConfigError::RestartTimeout(text))?,
                 None => RESTART_TIMEOUT,
@@ -298,25 +299,15 @@ impl Flags {
             },
             log_format: self.log_format.or(file.log_format).unwrap_or_default(),
             traces: collector("otlp-endpoint", self.otlp_endpoint.or(file.otlp_endpoint))?,
-            log_export: collector(
-                "otlp-logs-endpoint",
-                self.otlp_logs_endpoint.or(file.otlp_logs_endpoint),
-            )?,
+            log_export: collector("otlp-logs-endpoint", logs_endpoint)?,
             log_retention: log_store::Retention {
-                max_age: age(
-                    "task-logs-max-age",
-                    self.task_logs_max_age.or(file.task_logs_max_age).as_deref().unwrap_or("7d"),
-                )?,
+                max_age: age("task-logs-max-age", logs_max_age.as_deref().unwrap_or("7d"))?,
                 max_bytes: match self.task_logs_max_size.or(file.task_logs_max_size) {
                     Some(text) => log_size(&text).ok_or(ConfigError::LogSize(text))?,
                     None => 1 << 30,
                 },
             },
-            unused_image_max_age: match self
-                .unused_image_max_age
-                .or(file.unused_image_max_age)
-                .as_deref()
-            {
+            unused_image_max_age: match image_max_age.as_deref() {
                 Some("off") => None,
                 text => Some(age("unused-image-max-age", text.unwrap_or("1d"))?),
             },
@@ -325,14 +316,14 @@ impl Flags {
 }
 
 impl TcpApi {
-    fn of(
-        address: Option<String>,
-        cert: Option<PathBuf>,
-        key: Option<PathBuf>,
-        client_ca: Option<PathBuf>,
-        client_optional: bool,
-        tokens: Option<PathBuf>,
-    ) -> Result<Option<TcpApi>, ConfigError> {
+    fn of(flags: &Flags, file: &Flags) -> Result<Option<TcpApi>, ConfigError> {
+        let address = flags.api_addr.clone().or(file.api_addr.clone());
+        let cert = flags.api_tls_cert.clone().or(file.api_tls_cert.clone());
+        let key = flags.api_tls_key.clone().or(file.api_tls_key.clone());
+        let client_ca = flags.api_tls_client_ca.clone().or(file.api_tls_client_ca.clone());
+        let tokens = flags.api_tokens.clone().or(file.api_tokens.clone());
+        let client_optional =
+            flags.api_tls_client_optional.or(file.api_tls_client_optional).unwrap_or(false);
         let Some(address) = address.filter(|a| !a.is_empty()) else {
             let given = [
                 (cert.is_some(), "--api-tls-cert"),
@@ -362,15 +353,9 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, ConfigError> {
 }
 
 fn address_with(text: &str, port: u16) -> Option<SocketAddr> {
-    let any = IpAddr::from([0, 0, 0, 0]);
-    if let Ok(address) = text.parse() {
-        return Some(address);
-    }
-    if let Ok(ip) = text.parse::<IpAddr>() {
-        return Some(SocketAddr::new(ip, port));
-    }
-    let port = text.strip_prefix(':')?.parse().ok()?;
-    Some(SocketAddr::new(any, port))
+    let ip_only = || Some(SocketAddr::new(text.parse().ok()?, port));
+    let port_only = || Some(SocketAddr::from(([0; 4], text.strip_prefix(':')?.parse().ok()?)));
+    text.parse().ok().or_else(ip_only).or_else(port_only)
 }
 
 fn collector(

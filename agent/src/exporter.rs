@@ -5,7 +5,6 @@
 //! on managers, Prometheus' service discovery below `/prometheus/`; nothing else.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use http::{Method, Request, Response, StatusCode};
@@ -14,6 +13,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use model::metrics::merged;
 use tokio::net::TcpListener;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
 use transport::client::{HttpBody, response};
@@ -21,8 +21,8 @@ use transport::client::{HttpBody, response};
 use crate::dataplane::process;
 use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
-use crate::membership::Membership;
-use crate::metrics::{self, NodeStatus};
+use crate::membership::{Membership, NodeParts};
+use crate::metrics;
 use crate::session::SessionState;
 
 /// The timeout for collecting metrics from the manager and the data plane.
@@ -34,32 +34,22 @@ const BIND_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::fro
 
 /// The host's page. A program that does not answer in time is missing from it.
 pub async fn page(membership: &Membership) -> String {
-    let view = membership.view();
-    let own = metrics::agent_page(NodeStatus {
-        manager: membership.manager_process(),
-        has_session: matches!(view.borrow().session_state, SessionState::Connected(_)),
-        applied: membership.applied().0,
-        engine: membership.engine(),
-    });
+    let NodeParts { config, net, view, .. } = &*membership.parts;
+    let has_session = matches!(view.borrow().session_state, SessionState::Connected(_));
+    let (applied, engine) = (*net.applied().borrow(), UnixEndpoint::new(&config.engine));
+    let own = metrics::agent_page(membership.manager_process(), has_session, applied, &engine);
     let manager = async {
-        if !view.borrow().is_manager() {
-            return String::new();
-        }
-        let endpoint = UnixEndpoint::new(membership.api_socket());
-        let page = endpoint.call(Method::GET, "/metrics", None, COLLECT_TIMEOUT).await;
-        page.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+        let page = membership.manager()?.call(Method::GET, "/metrics", None, COLLECT_TIMEOUT).await;
+        Some(String::from_utf8_lossy(&page.ok()?).into_owned())
     };
-    let socket = membership.data_plane_socket();
-    let (own, manager, data_plane) = tokio::join!(own, manager, data_plane(&socket));
-    merged([own.as_str(), manager.as_str(), data_plane.as_str()])
+    let socket = config.data_plane_socket();
+    let data_plane =
+        async { timeout(COLLECT_TIMEOUT, process::measured(&socket)).await.ok()?.ok() };
+    let (own, manager, data_plane) = tokio::join!(own, manager, data_plane);
+    merged([own.as_str(), &manager.unwrap_or_default(), &data_plane.unwrap_or_default()])
 }
 
-async fn data_plane(socket: &Path) -> String {
-    let asked = tokio::time::timeout(COLLECT_TIMEOUT, process::measured(socket)).await;
-    asked.ok().and_then(Result::ok).unwrap_or_default()
-}
-
-/// Serves at `address` until `stop`.
+/// Serves at `address` until it is dropped. Connections end at `stop`.
 pub async fn serve(address: SocketAddr, membership: Membership, stop: CancellationToken) {
     let mut backoff = BIND_BACKOFF;
     let listener = loop {
@@ -68,31 +58,21 @@ pub async fn serve(address: SocketAddr, membership: Membership, stop: Cancellati
             // A metrics failure must not take the host down.
             Err(error) => tracing::error!(%address, %error, "cannot serve metrics"),
         }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = backoff.pause() => {}
-        }
+        backoff.pause().await;
     };
     tracing::info!(%address, "serving metrics");
     loop {
-        let stream = tokio::select! {
-            () = stop.cancelled() => return,
-            (stream, _) = transport::accept("metrics", || listener.accept()) => stream,
-        };
-        let (membership, stop) = (membership.clone(), stop.clone());
-        tokio::spawn(async move {
-            let service = service_fn(move |request| {
-                let membership = membership.clone();
-                async move { Ok::<_, std::convert::Infallible>(answer(&membership, &request).await) }
-            });
-            let mut http = hyper::server::conn::http1::Builder::new();
-            http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-            tokio::select! {
-                // How a client's connection ends is its own affair.
-                _ = http.serve_connection(TokioIo::new(stream), service) => {}
-                () = stop.cancelled() => {}
-            }
+        let (stream, _) = transport::accept("metrics", || listener.accept()).await;
+        let membership = membership.clone();
+        let service = service_fn(move |request| {
+            let membership = membership.clone();
+            async move { Ok::<_, std::convert::Infallible>(answer(&membership, &request).await) }
         });
+        let mut http = hyper::server::conn::http1::Builder::new();
+        http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+        let connection = http.serve_connection(TokioIo::new(stream), service);
+        // How a client's connection ends is its own affair.
+        tokio::spawn(stop.clone().run_until_cancelled_owned(connection));
     }
 }
 
@@ -112,13 +92,12 @@ async fn answer(membership: &Membership, request: &Request<Incoming>) -> Respons
 }
 
 async fn discovery(membership: &Membership, request: &Request<Incoming>) -> Response<HttpBody> {
-    if !membership.view().borrow().is_manager() {
+    let Some(manager) = membership.manager() else {
         let why = "this host is not a manager; query a manager\n";
         return text(StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
-    }
+    };
     let path = request.uri().path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
-    let endpoint = UnixEndpoint::new(membership.api_socket());
-    match endpoint.call(Method::GET, path, None, COLLECT_TIMEOUT).await {
+    match manager.call(Method::GET, path, None, COLLECT_TIMEOUT).await {
         Ok(bytes) => response(StatusCode::OK, "application/json", bytes),
         Err(EngineError::Refused { status, message }) => {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);

@@ -109,7 +109,6 @@ async fn serve(mut config: AgentConfig) -> anyhow::Result<()> {
         .with_context(|| format!("cannot serve {}", config.socket.display()))?;
     let files = SocketFiles::bind(&mut config).await.context("the default socket")?;
     let program = std::env::current_exe().context("cannot find this program's own file")?;
-    let docker = Docker::new(&config.engine);
     let directory = program.parent().unwrap_or(Path::new("/"));
     if Gates::found_in(directory).is_none() {
         tracing::warn!(
@@ -117,14 +116,12 @@ async fn serve(mut config: AgentConfig) -> anyhow::Result<()> {
             "container-gate and container-init are missing: a container may start before its network is ready"
         );
     }
-    let docker = docker
-        .with_gates(directory)
-        .recording(engine::pulled::PulledImages::new(&config.data_dir, &config.engine));
-    let engine = Arc::new(docker);
+    let pulled = engine::pulled::PulledImages::new(&config.data_dir, &config.engine);
+    let engine = Arc::new(Docker::new(&config.engine).with_gates(directory).recording(pulled));
     let data_plane = DataPlaneProgram {
         path: program,
         launcher: Vec::new(),
-        socket: config.socket.with_file_name("dataplane.sock"),
+        socket: config.data_plane_socket(),
         log_format: config.log_format,
         offload: config.ingress_offload,
         data_dir: config.data_dir.clone(),
@@ -151,19 +148,19 @@ async fn serve(mut config: AgentConfig) -> anyhow::Result<()> {
         tracing::info!(address = %api.address, "serving the Docker API over TCP with TLS");
     }
     if let Some(address) = config.metrics {
-        tokio::spawn(exporter::serve(address, membership.clone(), stop.clone()));
+        let exporter = exporter::serve(address, membership.clone(), stop.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(exporter));
     }
     let resumed = if let Ok(resumed) = resumed { resumed } else { resuming.await };
     if let Err(error) = resumed {
         // Keep serving the socket, so that the operator can see the error and leave the cluster.
         tracing::error!(%error, "this host is a node, but cannot act as one");
     }
-    let removals = membership.clone();
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
-        () = removals.watch_for_removal() => {}
-        () = removals.follow_addresses() => {}
+        () = membership.watch_for_removal() => {}
+        () = membership.follow_addresses() => {}
     }
     tracing::info!("stopping; containers keep running");
     membership.stop().await;

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use model::wire::orders::{Orders, OrdersDelta};
+use agent_core::acceptance::{self, Acceptance};
+use model::wire::orders::{Fence, Orders, OrdersDelta};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::local_store::{AcceptedOrders, LocalStore, accept_delta, accept_full};
+use crate::local_store::LocalStore;
 use crate::traces::Causes;
 
 /// How long after a change the file is written again that older agents read.
@@ -20,12 +21,13 @@ const COMPACT_DELAY: Duration = Duration::from_secs(5);
 pub struct OrderStore {
     latest: watch::Sender<Option<Arc<Orders>>>,
     durable: watch::Sender<Option<Arc<Orders>>>,
-    /// The orders loaded from the local store at startup.
+    /// The orders loaded at startup; all later ones come from a manager or from this agent.
     kept: Option<Arc<Orders>>,
     local_store: LocalStore,
     /// The node is leaving: orders from managers are ignored.
     closed: AtomicBool,
-    causes: Causes,
+    /// The trace contexts of task orders, if tracing is enabled.
+    pub(crate) causes: Causes,
 }
 
 impl OrderStore {
@@ -33,9 +35,8 @@ impl OrderStore {
     #[must_use]
     pub fn open(local_store: LocalStore) -> Arc<OrderStore> {
         let kept = local_store.orders().map(Arc::new);
-        let latest = watch::Sender::new(kept.clone());
         Arc::new(OrderStore {
-            latest,
+            latest: watch::Sender::new(kept.clone()),
             durable: watch::Sender::new(kept.clone()),
             kept,
             local_store,
@@ -56,22 +57,15 @@ impl OrderStore {
         self.durable.subscribe()
     }
 
-    /// The orders loaded at startup; all later ones come from a manager or from this agent.
-    #[must_use]
-    pub fn kept(&self) -> Option<Arc<Orders>> {
-        self.kept.clone()
+    /// Whether these are still the orders from disk.
+    pub(crate) fn are_kept(&self, orders: &Arc<Orders>) -> bool {
+        self.kept.as_ref().is_some_and(|kept| Arc::ptr_eq(kept, orders))
     }
 
     /// Accepts full orders. Returns false if they are stale.
     pub fn accept_snapshot(&self, orders: Orders) -> bool {
-        let have = self.latest.borrow().clone();
-        self.enter(accept_full(have.as_deref(), orders))
-    }
-
-    /// The trace contexts of task orders, if tracing is enabled.
-    #[must_use]
-    pub fn causes(&self) -> Causes {
-        self.causes.clone()
+        let have = self.latest.borrow().as_ref().map(|it| it.fence);
+        self.enter(acceptance::snapshot(have, orders.fence), orders.fence, || Some(orders))
     }
 
     /// Takes a delta in. False when it does not follow: the full orders are needed.
@@ -79,7 +73,10 @@ impl OrderStore {
         // First, because consumers of the orders read it.
         self.causes.take(&delta);
         let have = self.latest.borrow().clone();
-        self.enter(accept_delta(have.as_deref(), delta))
+        self.enter(acceptance::delta(have.as_ref().map(|it| it.fence), &delta), delta.to, || {
+            let mut orders = Arc::unwrap_or_clone(have?);
+            orders.take(delta).is_ok().then_some(orders)
+        })
     }
 
     /// Issues local orders to stop everything, without involving a manager.
@@ -96,21 +93,18 @@ impl OrderStore {
         self.durable.send_replace(orders);
     }
 
-    fn enter(&self, intake: AcceptedOrders) -> bool {
+    fn enter(&self, check: Acceptance, came: Fence, new: impl FnOnce() -> Option<Orders>) -> bool {
         if self.closed.load(Ordering::SeqCst) {
             return true;
         }
-        match intake {
-            AcceptedOrders::New(orders) => {
-                self.latest.send_replace(Some(Arc::from(orders)));
-                true
-            }
-            AcceptedOrders::Old { have, came } => {
-                tracing::warn!(?have, ?came, "refused stale orders");
-                false
-            }
-            AcceptedOrders::Gap => false,
+        if check == Acceptance::Old {
+            let have = self.latest.borrow().as_ref().map(|it| it.fence).unwrap_or_default();
+            tracing::warn!(?have, ?came, "refused stale orders");
+            return false;
         }
+        let Some(orders) = new() else { return false };
+        self.latest.send_replace(Some(Arc::new(orders)));
+        true
     }
 
     /// Persists the latest orders until `stop`. Changes that arrive during a write are coalesced
@@ -161,7 +155,7 @@ pub(crate) mod tests {
 
     use model::object::{Revision, Subnet};
     use model::spec::Labels;
-    use model::wire::orders::{Fence, FileOrder, NetworkOrder, PeerOrder};
+    use model::wire::orders::{FileOrder, NetworkOrder, PeerOrder};
     use model::{Id, NetworkId, NodeId, SecretId};
     use proptest::prelude::*;
 
@@ -236,6 +230,27 @@ pub(crate) mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn older_orders_are_refused_and_a_gap_is_noticed() {
+        let home = tempfile::tempdir().expect("a directory");
+        let at = |term, revision| Orders {
+            fence: Fence { term, revision: Revision(revision) },
+            ..Orders::default()
+        };
+        let store = OrderStore::open(LocalStore::below(home.path()));
+        let follows = at(3, 10).delta_to(&at(3, 11));
+        assert!(!store.delta(follows.clone()));
+        assert!(store.accept_snapshot(at(0, 0)));
+        assert!(store.accept_snapshot(at(3, 8)));
+        assert!(!store.delta(follows.clone()));
+        assert!(store.accept_snapshot(at(3, 10)));
+        assert!(!store.accept_snapshot(at(3, 9)));
+        assert!(!store.accept_snapshot(at(2, 99)));
+        assert!(store.accept_snapshot(at(3, 10)));
+        assert!(store.delta(follows));
+        assert!(store.accept_snapshot(at(4, 1)));
     }
 
     #[tokio::test]

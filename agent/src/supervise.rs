@@ -13,6 +13,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use http::Method;
+use model::wire::start::MANAGER_FOLDER;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rustix::process::{PidfdFlags, pidfd_open};
@@ -90,7 +91,7 @@ struct PidFile {
 }
 
 fn boot_id() -> Option<String> {
-    Some(std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().to_owned())
+    Some(std::fs::read_to_string(agent_core::lease::BOOT_ID_PATH).ok()?.trim().to_owned())
 }
 
 impl Process {
@@ -146,9 +147,6 @@ pub fn find_program() -> Result<PathBuf, StartError> {
     beside.into_iter().chain(on_path).find(|p| p.is_file()).ok_or(StartError::NoProgram)
 }
 
-/// The manager's state, in the agent's data directory.
-pub(crate) const MANAGER_FOLDER: &str = "manager";
-
 impl Orchestrator {
     fn pid_file(&self) -> PathBuf {
         self.data_dir.join("orchestrator.pid")
@@ -186,10 +184,7 @@ impl Orchestrator {
         command
             .arg("--data-dir")
             .arg(&self.data_dir)
-            .arg("--listen-addr")
-            .arg(self.listen.to_string())
-            .arg("--advertise-addr")
-            .arg(&self.advertise)
+            .args(["--listen-addr", &self.listen.to_string(), "--advertise-addr", &self.advertise])
             .arg("--api-socket")
             .arg(&self.api_socket)
             .env(model::wire::start::PEERS_VARIABLE, self.peers.join(","))
@@ -202,16 +197,15 @@ impl Orchestrator {
         command
     }
 
-    fn spawn(&self, mut command: Command) -> Result<(Child, Option<Process>), StartError> {
+    fn spawn(&self, command: &mut Command) -> Result<(Child, Option<Process>), StartError> {
         let child = command.spawn().map_err(|source| StartError::Run {
             program: self.program.display().to_string(),
             source,
         })?;
         let process = child.id().and_then(|id| Process::of(i32::try_from(id).ok()?));
         if let Some(process) = process {
-            let bytes =
-                serde_json::to_vec(&PidFile { process, boot_id: boot_id() }).unwrap_or_default();
-            if let Err(error) = disk::write(&self.pid_file(), &bytes, Care::Quick) {
+            let file = PidFile { process, boot_id: boot_id() };
+            if let Err(error) = disk::write_json(&self.pid_file(), &file, Care::Quick) {
                 tracing::warn!(%error, "cannot write the manager's pid file");
             }
         }
@@ -224,13 +218,8 @@ impl Orchestrator {
     /// # Errors
     /// See [`StartError`]. The process is not running, and its files have been removed.
     pub async fn bootstrap(&self, start: &Path) -> Result<RunningManager, StartError> {
-        let mut command = self.command();
-        command.arg("bootstrap").arg("--start").arg(start);
-        let running = self.first(command).await;
-        if running.is_err() {
-            self.wipe();
-        }
-        running
+        let running = self.first(self.command().args(["bootstrap", "--start"]).arg(start)).await;
+        running.inspect_err(|_| self.wipe())
     }
 
     /// Starts the manager that is here as the only one of its cluster; returns when its API answers.
@@ -238,19 +227,13 @@ impl Orchestrator {
     /// # Errors
     /// See [`StartError`]. The process is not running, and its state is kept.
     pub async fn force_new_cluster(&self) -> Result<RunningManager, StartError> {
-        let mut command = self.command();
-        command.arg("--force-new-cluster");
-        self.first(command).await
+        self.first(self.command().arg("--force-new-cluster")).await
     }
 
     /// Starts a manager and waits until its API responds. An error quotes the end of its log.
-    async fn first(&self, mut command: Command) -> Result<RunningManager, StartError> {
-        let (mut child, process) = self.spawn({
-            command.stderr(Stdio::piped());
-            command
-        })?;
-        let words = watch::Sender::new(Vec::<String>::new());
-        let printed = words.subscribe();
+    async fn first(&self, command: &mut Command) -> Result<RunningManager, StartError> {
+        let (mut child, process) = self.spawn(command.stderr(Stdio::piped()))?;
+        let (words, mut printed) = watch::channel(Vec::<String>::new());
         if let Some(stderr) = child.stderr.take() {
             // Until the first restart its log goes through here, so that an error can quote it.
             tokio::spawn(async move {
@@ -270,26 +253,20 @@ impl Orchestrator {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        let outcome = tokio::select! {
-            () = ready => Ok(()),
+        let error = tokio::select! {
+            () = ready => return Ok(RunningManager { child: Some(child), process }),
             status = child.wait() => {
                 // The last lines come through the pipe after the end.
-                let mut printed = printed.clone();
                 let _ = tokio::time::timeout(POLL_INTERVAL, async { while printed.changed().await.is_ok() {} }).await;
                 let text = printed.borrow().join("\n");
                 let status = status.map_or_else(|e| e.to_string(), |s| s.to_string());
-                Err(StartError::Ended(if text.is_empty() { status } else { text }))
+                StartError::Ended(if text.is_empty() { status } else { text })
             }
-            () = tokio::time::sleep(READY_TIMEOUT) => Err(StartError::Silent),
+            () = tokio::time::sleep(READY_TIMEOUT) => StartError::Silent,
         };
-        match outcome {
-            Ok(()) => Ok(RunningManager { child: Some(child), process }),
-            Err(error) => {
-                // Exited or about to; clean up in either case.
-                let _ = child.kill().await;
-                Err(error)
-            }
-        }
+        // Exited or about to; clean up in either case.
+        let _ = child.kill().await;
+        Err(error)
     }
 
     /// Removes the manager's state from this host.
@@ -325,7 +302,7 @@ impl Orchestrator {
             let running = match next.take() {
                 Some(running) => Ok(running),
                 None => self
-                    .spawn(self.command())
+                    .spawn(&mut self.command())
                     .map(|(child, process)| RunningManager { child: Some(child), process }),
             };
             match running {

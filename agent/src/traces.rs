@@ -4,7 +4,6 @@
 //! them, in memory only. A step is caused by the order, a call to the engine by the step.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use agent_core::worker::TaskEffect;
 use model::TaskId;
@@ -15,9 +14,9 @@ use telemetry::{Span, SpanKind, TraceContext};
 /// The instrumentation scope of the spans.
 const SCOPE: &str = "agent";
 
-/// The trace context of each task's latest order. Shared between clones.
-#[derive(Clone, Debug, Default)]
-pub struct Causes(Arc<Mutex<BTreeMap<TaskId, TraceContext>>>);
+/// The trace context of each task's latest order.
+#[derive(Debug, Default)]
+pub struct Causes(Mutex<BTreeMap<TaskId, TraceContext>>);
 
 impl Causes {
     /// Records the trace contexts of a delta. An order without one clears the previous context.
@@ -33,23 +32,12 @@ impl Causes {
         causes.extend(told.filter_map(|(task, text)| Some((*task, TraceContext::read(text)?))));
     }
 
-    /// Begins the span of a step; `container` is its id, or its name while it is not known to be there.
-    pub(crate) fn step(
-        &self,
-        effect: &TaskEffect,
-        container: Option<&str>,
-        is_there: bool,
-    ) -> Span {
-        if !telemetry::is_on() {
-            return Span::none();
-        }
+    /// Begins the span of a step.
+    pub(crate) fn step(&self, effect: &TaskEffect) -> Span {
         let Some(cause) = self.0.lock().get(&effect.task).copied() else { return Span::none() };
         let mut span =
             Span::of(cause, SCOPE, format!("task {}", effect.step.name()), SpanKind::Consumer);
         span.set("swarm.task.id", effect.task.to_string());
-        if let Some(container) = container {
-            span.set(if is_there { "container.id" } else { "container.name" }, container);
-        }
         span
     }
 }

@@ -209,24 +209,27 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         engine: engine.clone(),
         _home: home,
     };
-    let session = Session {
-        is_clone: false,
+    let host = agent::session::HostServices {
         volumes: agent::volumes::VolumeService::new(
             Arc::new(Docker::new(&engine.socket)),
             agent::transport::LeaderLink::default(),
             &std::env::temp_dir(),
         ),
         spool_dir: std::env::temp_dir(),
+        engine: Arc::new(Docker::new(&engine.socket)),
+        usage: agent::monitor::SharedUsage::default(),
+        logs: agent::task_logs::TaskLogs::default(),
+        net: Arc::new(agent::dataplane::NoNetworking::default()),
+    };
+    let session = Session {
+        is_clone: false,
+        host: Arc::new(host),
+        files,
         identity: identity.subscribe(),
         order_store,
         reports,
         applied: applied.subscribe(),
         description: description.subscribe(),
-        engine: Arc::new(Docker::new(&engine.socket)),
-        files,
-        usage: agent::monitor::SharedUsage::default(),
-        logs: agent::task_logs::TaskLogs::default(),
-        net: Arc::new(agent::dataplane::NoNetworking::default()),
         managers: managers.iter().map(SocketAddr::to_string).collect(),
         session_state,
         farewell: farewell.subscribe(),

@@ -13,7 +13,7 @@ use agent::engine::Docker;
 use agent::engine::files::TaskFiles;
 use agent::local_store::LocalStore;
 use agent::orders::OrderStore;
-use agent::worker::{OrderSources, SharedReports, WorkerHandle, WorkerTools, spawn};
+use agent::worker::{SharedReports, WorkerHandle, WorkerTools, spawn};
 use agent_core::net::LocalContainer;
 use agent_core::worker::WorkerLimits;
 use futures_util::future::BoxFuture;
@@ -57,14 +57,8 @@ impl TestHost {
             limits: WorkerLimits::default(),
             socket: None,
         };
-        let sources = OrderSources {
-            latest: order_store.latest(),
-            durable: order_store.durable(),
-            kept: order_store.kept(),
-            causes: order_store.causes(),
-        };
         let revision = order_store.latest().borrow().as_ref().map_or(0, |o| o.fence.revision.0);
-        let worker = spawn(tools, sources, stop.clone());
+        let worker = spawn(tools, order_store.clone(), stop.clone());
         TestHost { order_store, reports, worker, stop, revision }
     }
 

@@ -18,7 +18,7 @@ use agent::local_store::LocalStore;
 use agent::orders::OrderStore;
 use agent::session::{self, Session, SessionState};
 use agent::transport::identity::Certs;
-use agent::worker::{self, OrderSources, SharedReports, WorkerTools};
+use agent::worker::{self, SharedReports, WorkerTools};
 use agent_core::worker::WorkerLimits;
 use bytes::Bytes;
 use http::{Method, Request, Response};
@@ -178,19 +178,12 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
         limits: WorkerLimits::default(),
         socket: None,
     };
-    let sources = OrderSources {
-        latest: order_store.latest(),
-        durable: order_store.durable(),
-        kept: order_store.kept(),
-        causes: order_store.causes(),
-    };
-    worker::spawn(tools, sources, stop.clone());
+    worker::spawn(tools, order_store.clone(), stop.clone());
     let info = engine.info().await.expect("the engine answers");
     let description: NodeDescription = agent::engine::describe(&info, "m1", "127.0.0.1");
     let session_state = watch::Sender::default();
     let mut connected = session_state.subscribe();
-    let session = Session {
-        is_clone: false,
+    let host = session::HostServices {
         volumes: agent::volumes::VolumeService::new(
             engine.clone(),
             agent::transport::LeaderLink::default(),
@@ -198,16 +191,20 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
         ),
         spool_dir: std::env::temp_dir(),
         net: Arc::new(agent::dataplane::NoNetworking::default()),
-        files: TaskFiles::below(home),
         usage: agent::monitor::SharedUsage::default(),
         logs: agent::task_logs::TaskLogs::default(),
+        engine,
+    };
+    let session = Session {
+        is_clone: false,
+        host: Arc::new(host),
+        files: TaskFiles::below(home),
         identity: watch::Sender::new(Arc::new(Certs::below(home).load().expect("a certificate")))
             .subscribe(),
         order_store,
         reports,
         applied: net.applied(),
         description: watch::Sender::new(description).subscribe(),
-        engine,
         managers: vec![address],
         session_state,
         farewell: watch::Sender::new(None).subscribe(),

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, Response};
+use http::{Method, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use model::built_image::{
@@ -17,7 +17,7 @@ use serde_json::Value;
 use transport::client::{HttpBody, boxed, full};
 use transport::image_archive::{ImageArchive, shared_layers, spool, strings};
 
-use crate::engine::http::{if_found, read};
+use crate::engine::http::{if_found, read, refused, request, within};
 use crate::engine::{Docker, EngineError, EngineResult};
 use crate::metrics::IMAGE_BYTES;
 
@@ -45,12 +45,12 @@ impl ImageStore<'_> {
         match path.split_once('?').unwrap_or((path, "")) {
             (OFFER, _) => {
                 let offer: ImageLayers = parse(body).await?;
-                let present = self.present(&offer).await.map_err(io::Error::other)?;
+                let present = self.present(&offer).await?;
                 Ok(full(serde_json::to_vec(&present)?))
             }
             (EXPORT, _) => {
                 let ImageExport { image, skip } = parse::<ImageExport>(body).await?;
-                built_digest(&image).map_err(io::Error::other)?;
+                built_digest(&image)?;
                 Ok(self.save(&image).await?.without(skip).into_gzip(&image))
             }
             (_, query) => {
@@ -104,8 +104,7 @@ impl ImageStore<'_> {
 
     async fn save(&self, image: &str) -> io::Result<ImageArchive> {
         let path = format!("/images/{image}/get");
-        let response =
-            send(self.engine, Method::GET, &path, full("")).await.map_err(io::Error::other)?;
+        let response = send(self.engine, Method::GET, &path, full("")).await?;
         let body = boxed(response.into_body());
         ImageArchive::open(spool(body, self.spool_dir).await?).await
     }
@@ -113,7 +112,7 @@ impl ImageStore<'_> {
     /// Checks the configuration against the name. The engine checks the layers against the
     /// configuration.
     async fn import(&self, image: &str, body: HttpBody) -> io::Result<ReceivedImage> {
-        let digest = built_digest(image).map_err(io::Error::other)?;
+        let digest = built_digest(image)?;
         let file = spool(body, self.spool_dir).await?;
         let bytes = file.metadata()?.len();
         IMAGE_BYTES.add(&[], bytes);
@@ -125,7 +124,7 @@ impl ImageStore<'_> {
         }
         let layers = archive.diff_ids().len() - archive.omitted();
         let whole = self.complete(archive).await?;
-        self.load(image, whole).await.map_err(io::Error::other)?;
+        self.load(image, whole).await?;
         tracing::info!(image, bytes, layers, "received an image");
         Ok(ReceivedImage { bytes, layers })
     }
@@ -137,13 +136,11 @@ impl ImageStore<'_> {
         if archive.omitted() == 0 {
             return Ok(archive);
         }
-        let info = self.engine.info().await.map_err(io::Error::other)?;
+        let info = self.engine.info().await?;
         if !info["DriverStatus"].to_string().contains("io.containerd.snapshotter") {
             return Ok(archive);
         }
-        let images = self.list().await.map_err(io::Error::other)?;
-        let (shared, base) =
-            self.closest(&images, archive.diff_ids()).await.map_err(io::Error::other)?;
+        let (shared, base) = self.closest(&self.list().await?, archive.diff_ids()).await?;
         if shared < archive.omitted() {
             return Err(io::Error::other("the omitted layers are no longer here"));
         }
@@ -174,10 +171,8 @@ fn load_error(output: &[u8]) -> Option<String> {
 }
 
 fn built_digest(image: &str) -> EngineResult<&str> {
-    digest_of(image).ok_or_else(|| EngineError::Refused {
-        status: 400,
-        message: format!("{image:?} is not the name of a built image"),
-    })
+    let wrong = || refused(400, format!("{image:?} is not the name of a built image"));
+    digest_of(image).ok_or_else(wrong)
 }
 
 /// The layers of a built image, or of an image's id; `None` if the engine lacks it.
@@ -189,10 +184,7 @@ pub(super) async fn layers_of(engine: &Docker, image: &str) -> EngineResult<Opti
 /// The engine's response; null if it is empty.
 async fn call(engine: &Docker, method: Method, path: &str) -> EngineResult<Value> {
     let response = async { read(send(engine, method, path, full("")).await?).await };
-    let response = tokio::time::timeout(QUERY_TIMEOUT, response).await;
-    let bytes =
-        response.map_err(|_| EngineError::Silent(format!("waited {QUERY_TIMEOUT:?}")))??;
-    Ok(serde_json::from_slice(&bytes).unwrap_or_default())
+    Ok(serde_json::from_slice(&within(QUERY_TIMEOUT, response).await??).unwrap_or_default())
 }
 
 /// A response with a status of success.
@@ -202,10 +194,7 @@ async fn send(
     path: &str,
     body: HttpBody,
 ) -> EngineResult<Response<Incoming>> {
-    let request = Request::builder().method(method).uri(path).header("host", "engine").body(body);
-    let request = request
-        .map_err(|error| EngineError::Refused { status: 400, message: error.to_string() })?;
-    let response = engine.request(request).await?;
+    let response = engine.request(request(method, path, body)?).await?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);

@@ -10,7 +10,7 @@ mod privileges;
 use std::collections::BTreeMap;
 
 use agent_core::net::local::parse_mac;
-use model::spec::{ContainerSpec, EngineOptions, HealthConfig, Labels, Mount, PortConfig};
+use model::spec::{ContainerSpec, EngineOptions, Labels, Mount, PortConfig};
 use model::wire::orders::TaskOrder;
 use model::{Millis, NetworkId, TaskId};
 use serde::Serialize;
@@ -72,11 +72,9 @@ pub(crate) const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/dock
 /// # Errors
 /// [`CreateError`] names the first thing that cannot be done.
 pub fn container(order: &TaskOrder, given: &CreateInputs) -> Result<CreateRequest, CreateError> {
-    let spec = order
-        .spec
-        .container_spec
-        .as_ref()
-        .ok_or_else(|| CreateError::NoContainer(order.spec.runtime.clone()))?;
+    let Some(spec) = &order.spec.container_spec else {
+        return Err(CreateError::NoContainer(order.spec.runtime.clone()));
+    };
     let options = spec.engine.as_deref().cloned().unwrap_or_default();
     let mut body = config(order, spec, &options);
     let mut host = host_config(order, spec, &options, given)?;
@@ -87,7 +85,8 @@ pub fn container(order: &TaskOrder, given: &CreateInputs) -> Result<CreateReques
     } else if !options.mac_address.is_empty() && parse_mac(&options.mac_address).is_none() {
         return Err(CreateError::Wrong(format!("{:?} is not a MAC address", options.mac_address)));
     }
-    let (exposed, bindings) = ports(&order.host_ports);
+    let bindings = port_bindings(&order.host_ports);
+    let exposed = Map::from_iter(bindings.keys().map(|port| (port.clone(), json!({}))));
     put(&mut body, "ExposedPorts", &exposed);
     put(&mut host, "PortBindings", &bindings);
     body.insert("HostConfig".into(), Value::Object(host));
@@ -121,13 +120,11 @@ fn config(order: &TaskOrder, spec: &ContainerSpec, options: &EngineOptions) -> M
     put(&mut body, "Env", &spec.env);
     put(&mut body, "Tty", &spec.tty);
     put(&mut body, "OpenStdin", &spec.open_stdin);
-    if order.spec.has_stdin_once() {
-        // Without it the end of the client's input closes the output, and never reaches the command.
-        body.insert("StdinOnce".into(), json!(true));
-    }
+    // Without it the end of the client's input closes the output, and never reaches the command.
+    put(&mut body, "StdinOnce", &order.spec.has_stdin_once());
     let grace = spec.stop_grace_period.map_or(Millis::from_secs(10), Millis::from_nanos);
     body.insert("StopTimeout".into(), json!(grace.0.div_ceil(1_000)));
-    put(&mut body, "Healthcheck", &spec.healthcheck.as_ref().map(health_check));
+    put(&mut body, "Healthcheck", &spec.healthcheck);
     body.insert("Labels".into(), json!(all_labels(order, spec)));
     body
 }
@@ -140,21 +137,6 @@ fn all_labels(order: &TaskOrder, spec: &ContainerSpec) -> Labels {
     all.insert(labels::TASK.to_owned(), order.id.to_string());
     all.insert(labels::NAME.to_owned(), order.name.clone());
     all
-}
-
-fn health_check(check: &HealthConfig) -> Value {
-    let mut out = Map::new();
-    put(&mut out, "Test", &check.test);
-    for (key, value) in [
-        ("Interval", check.interval),
-        ("Timeout", check.timeout),
-        ("StartPeriod", check.start_period),
-        ("StartInterval", check.start_interval),
-        ("Retries", check.retries),
-    ] {
-        put(&mut out, key, &value);
-    }
-    Value::Object(out)
 }
 
 fn host_config(
@@ -233,30 +215,22 @@ fn engine_options(host: &mut Map<String, Value>, options: &EngineOptions) {
     put(host, "DeviceRequests", &options.device_requests);
     put(host, "DeviceCgroupRules", &options.device_cgroup_rules);
     put(host, "VolumesFrom", &options.volumes_from);
-    for (key, value) in [
-        ("ShmSize", options.shm_size),
-        ("CpuShares", options.cpu_shares),
-        ("CpuPeriod", options.cpu_period),
-        ("CpuQuota", options.cpu_quota),
-        ("CpuRealtimePeriod", options.cpu_realtime_period),
-        ("CpuRealtimeRuntime", options.cpu_realtime_runtime),
-        ("MemorySwap", options.memory_swap),
-        ("BlkioWeight", i64::from(options.blkio_weight)),
-    ] {
-        put(host, key, &value);
-    }
-    for (key, value) in [
-        ("PidMode", &options.pid_mode),
-        ("IpcMode", &options.ipc_mode),
-        ("UTSMode", &options.uts_mode),
-        ("UsernsMode", &options.userns_mode),
-        ("CgroupnsMode", &options.cgroupns_mode),
-        ("CgroupParent", &options.cgroup_parent),
-        ("Runtime", &options.runtime),
-        ("CpusetCpus", &options.cpuset_cpus),
-    ] {
-        put(host, key, value);
-    }
+    put(host, "ShmSize", &options.shm_size);
+    put(host, "CpuShares", &options.cpu_shares);
+    put(host, "CpuPeriod", &options.cpu_period);
+    put(host, "CpuQuota", &options.cpu_quota);
+    put(host, "CpuRealtimePeriod", &options.cpu_realtime_period);
+    put(host, "CpuRealtimeRuntime", &options.cpu_realtime_runtime);
+    put(host, "MemorySwap", &options.memory_swap);
+    put(host, "BlkioWeight", &options.blkio_weight);
+    put(host, "PidMode", &options.pid_mode);
+    put(host, "IpcMode", &options.ipc_mode);
+    put(host, "UTSMode", &options.uts_mode);
+    put(host, "UsernsMode", &options.userns_mode);
+    put(host, "CgroupnsMode", &options.cgroupns_mode);
+    put(host, "CgroupParent", &options.cgroup_parent);
+    put(host, "Runtime", &options.runtime);
+    put(host, "CpusetCpus", &options.cpuset_cpus);
     put(host, "Annotations", &options.annotations);
     put(host, "StorageOpt", &options.storage_opt);
     put(host, "Tmpfs", &options.tmpfs);
@@ -264,8 +238,8 @@ fn engine_options(host: &mut Map<String, Value>, options: &EngineOptions) {
     put(host, "MemorySwappiness", &options.memory_swappiness);
 }
 
-fn ports(host_ports: &[PortConfig]) -> (Map<String, Value>, Map<String, Value>) {
-    let (mut exposed, mut bindings) = (Map::new(), Map::new());
+fn port_bindings(host_ports: &[PortConfig]) -> BTreeMap<String, Vec<Value>> {
+    let mut bindings = BTreeMap::<_, Vec<_>>::new();
     for port in host_ports {
         let key = format!("{}/{}", port.target_port, port.protocol.name());
         let published = match port.published_port {
@@ -279,12 +253,9 @@ fn ports(host_ports: &[PortConfig]) -> (Map<String, Value>, Map<String, Value>) 
             "" => json!({"HostPort": published}),
             address => json!({"HostPort": published, "HostIp": address}),
         });
-        exposed.insert(key.clone(), json!({}));
-        if let Some(list) = bindings.entry(key).or_insert_with(|| json!([])).as_array_mut() {
-            list.extend(addresses);
-        }
+        bindings.entry(key).or_default().extend(addresses);
     }
-    (exposed, bindings)
+    bindings
 }
 
 fn one_mount(mount: &Mount, given: &CreateInputs) -> Result<Value, CreateError> {

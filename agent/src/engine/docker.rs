@@ -31,7 +31,7 @@ use transport::client::{HttpBody, encoded, full};
 
 use super::compat::{self, EngineCapabilities, Gates};
 use super::create::CreateRequest;
-use super::http::{EngineError, EngineResult, UnixEndpoint, if_found, read};
+use super::http::{EngineError, EngineResult, UnixEndpoint, if_found, read, request, within};
 use super::image::{ImageRequest, Images};
 use super::inspect::{ContainerState, shortened};
 use super::log_rotation::LogRotation;
@@ -60,7 +60,7 @@ pub(crate) static ENGINE_TOOK: Histograms = Histograms::new();
 pub(crate) static ENGINE_FAILED: Counters = Counters::new();
 
 /// A Docker Engine on this host. It records the latencies and failures of its operations.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Docker {
     endpoint: UnixEndpoint,
     images: Arc<Images>,
@@ -81,18 +81,7 @@ pub struct Docker {
 impl Docker {
     #[must_use]
     pub fn new(socket: &Path) -> Docker {
-        Docker {
-            endpoint: UnixEndpoint::new(socket),
-            images: Arc::default(),
-            downloads: Arc::default(),
-            programs: None,
-            capabilities: Arc::default(),
-            began: Arc::default(),
-            holders: Arc::default(),
-            expected_volumes: Arc::default(),
-            log_rotation: Arc::default(),
-            pulled: None,
-        }
+        Docker { endpoint: UnixEndpoint::new(socket), ..Docker::default() }
     }
 
     /// Holds the start of containers until their network is ready, with the [`Gates`] in `programs`.
@@ -131,11 +120,9 @@ impl Docker {
 
     /// # Errors
     /// See [`EngineError`]. Succeeds if the container is already running.
-    pub async fn start(&self, container: &str) -> EngineResult<()> {
-        let options = None::<q::StartContainerOptions>;
-        let start = async {
-            deadline(ACTION_TIMEOUT, self.client()?.start_container(container, options)).await
-        };
+    pub async fn start(&self, id: &str) -> EngineResult<()> {
+        let start =
+            async { deadline(ACTION_TIMEOUT, self.client()?.start_container(id, None)).await };
         timed("start", start.boxed()).await
     }
 
@@ -154,11 +141,9 @@ impl Docker {
 
     /// # Errors
     /// See [`EngineError`]. Succeeds if the container is not running.
-    pub async fn kill(&self, container: &str) -> EngineResult<()> {
-        let options = None::<q::KillContainerOptions>;
-        let kill = async {
-            deadline(ACTION_TIMEOUT, self.client()?.kill_container(container, options)).await
-        };
+    pub async fn kill(&self, id: &str) -> EngineResult<()> {
+        let kill =
+            async { deadline(ACTION_TIMEOUT, self.client()?.kill_container(id, None)).await };
         timed("kill", kill.map(gone_is_done).boxed()).await
     }
 
@@ -220,9 +205,7 @@ impl Docker {
 
     /// The body of a successful `GET`. The caller sets the deadline.
     pub(crate) async fn get(&self, path: &str) -> EngineResult<Bytes> {
-        let request = Request::get(path).header("host", "engine").body(full(""));
-        let invalid = |e: http::Error| EngineError::Refused { status: 400, message: e.to_string() };
-        read(self.request(request.map_err(invalid)?).await?).await
+        read(self.request(request(Method::GET, path, full(""))?).await?).await
     }
 
     async fn capabilities(&self) -> EngineResult<EngineCapabilities> {
@@ -241,9 +224,7 @@ impl Docker {
     async fn query_start_time(&self) -> EngineResult<()> {
         let network = if_found(self.endpoint.get("/networks/bridge", QUERY_TIMEOUT).await)?;
         // It may be disabled in the engine's configuration.
-        let network = network.unwrap_or_default();
-        let created = network.get("Created").and_then(Value::as_str);
-        *self.began.lock() = created.and_then(|time| time.parse().ok());
+        *self.began.lock() = network.and_then(|it| it["Created"].as_str()?.parse().ok());
         Ok(())
     }
 
@@ -276,8 +257,7 @@ impl Docker {
     ) -> EngineResult<ContainerState> {
         let mut path = format!("/containers/create?name={}", encoded(&made.name));
         if !made.platform.is_empty() {
-            path.push_str("&platform=");
-            path.push_str(&encoded(&made.platform));
+            path += &format!("&platform={}", encoded(&made.platform));
         }
         let gates = self.programs.as_deref().and_then(Gates::found_in);
         let mut requests = compat::requests(made, self.capabilities().await?, gates.as_ref());
@@ -324,15 +304,13 @@ impl Docker {
         for (network, endpoint) in &requests.connect {
             let path = format!("/networks/{}/connect", encoded(network));
             let body = json!({"Container": id, "EndpointConfig": endpoint});
-            match self.endpoint.json(Method::POST, &path, Some(&body), ACTION_TIMEOUT).await {
-                Ok(_) => {}
-                // Connected by an earlier try.
-                Err(EngineError::Refused { message, .. }) if message.contains("already exists") => {
-                }
-                Err(error) => {
-                    let _ = self.rm(&id).await;
-                    return Err(error);
-                }
+            let sent = self.endpoint.json(Method::POST, &path, Some(&body), ACTION_TIMEOUT).await;
+            // An earlier try may have connected it.
+            if let Err(error) = sent
+                && !matches!(&error, EngineError::Refused { message, .. } if message.contains("already exists"))
+            {
+                let _ = self.rm(&id).await;
+                return Err(error);
             }
         }
         // The container was created, so a failure from here on is not a refusal.
@@ -438,8 +416,7 @@ impl Docker {
         self.query_start_time().await?;
         let filters = [("type", vec!["container"]), ("label", vec![labels::TASK])];
         // The request is sent when the stream is first polled, so the engine replays earlier events.
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        let since = now.map_or(0, |d| d.as_secs()).saturating_sub(1).to_string();
+        let since = (crate::clock::wall().0 / 1_000).saturating_sub(1).to_string();
         let options = q::EventsOptionsBuilder::default()
             .since(&since)
             .filters(&filters.into_iter().collect())
@@ -466,17 +443,15 @@ async fn deadline<T>(
     call: impl Future<Output = Result<T, bollard::errors::Error>>,
 ) -> EngineResult<T> {
     use bollard::errors::Error;
-    match tokio::time::timeout(span, call).await {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(Error::DockerResponseServerError { status_code, message })) => {
-            Err(EngineError::Refused { status: status_code, message })
+    within(span, call).await?.map_err(|error| match error {
+        Error::DockerResponseServerError { status_code, message } => {
+            EngineError::Refused { status: status_code, message }
         }
-        Ok(Err(Error::SocketNotFoundError(socket))) => {
-            Err(EngineError::Away { socket, why: String::from("there is no such socket") })
+        Error::SocketNotFoundError(socket) => {
+            EngineError::Away { socket, why: String::from("there is no such socket") }
         }
-        Ok(Err(error)) => Err(EngineError::Silent(error.to_string())),
-        Err(_) => Err(EngineError::Silent(format!("waited {span:?}"))),
-    }
+        error => EngineError::Silent(error.to_string()),
+    })
 }
 
 /// Awaits the result and records it under the operation's name.

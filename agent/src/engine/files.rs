@@ -23,6 +23,9 @@ use super::{Docker, EngineResult, expansion, unpack};
 
 /// The default permission bits of a secret or config.
 const DEFAULT_MODE: u32 = 0o444;
+/// The largest secret and config, bytes: Docker's limits, applied to expanded templates.
+const SECRET_LIMIT: usize = 500 * 1024;
+const CONFIG_LIMIT: usize = 1000 * 1024;
 /// How long the engine's host information is cached: each query makes it run several programs.
 const HOST_INFO_TTL: Duration = Duration::from_secs(30);
 /// The SELinux label that any container may read (moby's `z`). Set once for all: the files of one
@@ -51,6 +54,12 @@ struct TaskFile {
     bytes: Vec<u8>,
     is_template: bool,
     is_archive: bool,
+}
+
+impl TaskFile {
+    fn wrong(&self, why: impl ToString) -> FilesError {
+        FilesError::Wrong { kind: self.kind, name: self.name.clone(), why: why.to_string() }
+    }
 }
 
 /// The engine's host information that affects files.
@@ -131,7 +140,9 @@ impl TaskFiles {
             let path = if file.is_archive {
                 self.ensure_copies_tmpfs()?;
                 let path = self.copies().join(format!("{}/{number}", order.id));
-                write_copy(&path, file, spec, host.access)?;
+                let archive = Archive::decode(&file.bytes).map_err(|error| file.wrong(error))?;
+                let owner = archive::owner(&spec.user).unwrap_or((file.uid, file.gid));
+                unpack::unpack(&archive, &path, owner, host.access)?;
                 path
             } else {
                 let path = directory.join(format!("{number}"));
@@ -227,21 +238,6 @@ fn write(path: &Path, file: &TaskFile, access: Access) -> Result<(), FilesError>
     set_access(path, (file.uid, file.gid), Some(file.mode), access)
 }
 
-fn write_copy(
-    path: &Path,
-    file: &TaskFile,
-    spec: &ContainerSpec,
-    access: Access,
-) -> Result<(), FilesError> {
-    let archive = Archive::decode(&file.bytes).map_err(|error| FilesError::Wrong {
-        kind: file.kind,
-        name: file.name.clone(),
-        why: error.to_string(),
-    })?;
-    let owner = archive::owner(&spec.user).unwrap_or((file.uid, file.gid));
-    unpack::unpack(&archive, path, owner, access)
-}
-
 /// Prepares the copy at `root` for everything that the container mounts below its `target`.
 fn nested_mount_points(
     root: &Path,
@@ -308,11 +304,9 @@ fn wanted(
     if all.iter().any(|file| file.is_template) {
         let context = expansion::context(order, orders, host);
         for file in all.iter_mut().filter(|file| file.is_template) {
-            file.bytes =
-                expansion::expanded(file.kind, &file.bytes, &context).map_err(|error| {
-                    let (kind, name, why) = (file.kind, file.name.clone(), error.to_string());
-                    FilesError::Wrong { kind, name, why }
-                })?;
+            let limit = if file.kind == "secret" { SECRET_LIMIT } else { CONFIG_LIMIT };
+            let expanded = templates::expand(&file.bytes, &context, limit);
+            file.bytes = expanded.map_err(|error| file.wrong(error))?;
         }
     }
     Ok(all)
@@ -339,11 +333,7 @@ fn one(
         text => text.parse().map_err(|_| wrong(format!("{what} {text:?} is not a number"))),
     };
     let wanted_name = target.map(|t| t.name.as_str()).filter(|n| !n.is_empty()).unwrap_or(name);
-    let path = if wanted_name.starts_with('/') {
-        wanted_name.to_owned()
-    } else {
-        format!("{below}/{wanted_name}")
-    };
+    let path = Path::new("/").join(below).join(wanted_name).display().to_string();
     Ok(TaskFile {
         kind,
         name: name.to_owned(),

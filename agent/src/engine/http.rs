@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode};
+use http::header::{CONNECTION, CONTENT_TYPE, HOST};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use parking_lot::Mutex;
@@ -46,6 +47,12 @@ pub enum EngineError {
 
 pub type EngineResult<T> = Result<T, EngineError>;
 
+impl From<EngineError> for std::io::Error {
+    fn from(error: EngineError) -> Self {
+        Self::other(error)
+    }
+}
+
 impl EngineError {
     /// Whether the engine reported that the object does not exist.
     #[must_use]
@@ -55,7 +62,7 @@ impl EngineError {
 }
 
 /// A local HTTP server behind a unix socket.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct UnixEndpoint {
     socket: PathBuf,
     awaits_restart: bool,
@@ -64,17 +71,6 @@ pub struct UnixEndpoint {
 /// A connection to one [`UnixEndpoint`] between two requests. It closes when this is dropped.
 #[derive(Default)]
 pub struct KeptConnection(Mutex<Option<(SendRequest<HttpBody>, Instant)>>);
-
-impl KeptConnection {
-    fn keep(
-        &self,
-        sender: SendRequest<HttpBody>,
-        response: Response<Incoming>,
-    ) -> Response<Incoming> {
-        *self.0.lock() = Some((sender, Instant::now()));
-        response
-    }
-}
 
 impl UnixEndpoint {
     #[must_use]
@@ -111,10 +107,14 @@ impl UnixEndpoint {
         kept: &KeptConnection,
         mut request: Request<HttpBody>,
     ) -> EngineResult<Response<Incoming>> {
+        let keep = |sender, response| {
+            *kept.0.lock() = Some((sender, Instant::now()));
+            response
+        };
         let last = kept.0.lock().take();
         if let Some((mut sender, _)) = last.filter(|(_, used)| used.elapsed() < MAX_IDLE) {
             match sender.try_send_request(request).await {
-                Ok(response) => return Ok(kept.keep(sender, response)),
+                Ok(response) => return Ok(keep(sender, response)),
                 Err(mut error) => {
                     request = error.take_message().ok_or_else(|| silent(error.error()))?
                 }
@@ -122,29 +122,21 @@ impl UnixEndpoint {
         }
         let mut sender = self.connect().await?;
         let response = sender.send_request(request).await.map_err(|e| silent(&e))?;
-        Ok(kept.keep(sender, response))
+        Ok(keep(sender, response))
     }
 
     async fn connect(&self) -> EngineResult<SendRequest<HttpBody>> {
-        let away =
-            |why: String| EngineError::Away { socket: self.socket.display().to_string(), why };
         let (began, mut backoff) = (Instant::now(), RESTART_BACKOFF);
-        let stream = loop {
+        let why = loop {
             match Endpoint::Unix(self.socket.clone()).connect(CONNECT_TIMEOUT).await {
-                Ok(stream) => break stream,
-                Err(ConnectError::Timeout(_)) => {
-                    return Err(away("it does not accept connections".to_owned()));
-                }
-                Err(error) if !self.awaits_restart => return Err(away(error.to_string())),
+                Ok(stream) => return client::open_http1(stream).await.map_err(|e| silent(&e)),
+                Err(ConnectError::Timeout(_)) => break "it does not accept connections".to_owned(),
+                Err(error) if !self.awaits_restart => break error.to_string(),
                 Err(_) if began.elapsed() < RESTART_TIMEOUT => backoff.pause().await,
-                Err(error) => {
-                    return Err(away(format!(
-                        "{error}; the agent's log says why it is not running"
-                    )));
-                }
+                Err(error) => break format!("{error}; the agent's log says why it is not running"),
             }
         };
-        client::open_http1(stream).await.map_err(|e| silent(&e))
+        Err(EngineError::Away { socket: self.socket.display().to_string(), why })
     }
 
     /// Sends JSON (or nothing) and reads the full response, within `deadline`.
@@ -158,26 +150,12 @@ impl UnixEndpoint {
         body: Option<&Value>,
         deadline: Duration,
     ) -> EngineResult<Bytes> {
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(http::header::HOST, "engine")
-            .header(http::header::CONNECTION, "close");
-        let body = match body {
-            Some(value) => {
-                request = request.header(http::header::CONTENT_TYPE, "application/json");
-                full(value.to_string())
-            }
-            None => full(Bytes::new()),
-        };
-        let request = request.body(body).map_err(|e| refused(400, e.to_string()))?;
-        let answer = async {
-            let response = self.send(request).await?;
-            read(response).await
-        };
-        tokio::time::timeout(deadline, answer)
-            .await
-            .unwrap_or_else(|_| Err(EngineError::Silent(format!("waited {deadline:?}"))))
+        let text = body.map(Value::to_string).unwrap_or_default();
+        let mut request = request(method, path, full(text))?;
+        let headers = request.headers_mut();
+        headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        headers.extend(body.map(|_| (CONTENT_TYPE, HeaderValue::from_static("application/json"))));
+        within(deadline, async { read(self.send(request).await?).await }).await?
     }
 
     /// [`UnixEndpoint::call`] for an answer in JSON.
@@ -209,6 +187,21 @@ impl UnixEndpoint {
         let list = self.get(path, deadline).await?;
         serde_json::from_value(list).map_err(|e| EngineError::Silent(e.to_string()))
     }
+}
+
+pub(crate) fn request(
+    method: Method,
+    uri: &str,
+    body: HttpBody,
+) -> EngineResult<Request<HttpBody>> {
+    let request = Request::builder().method(method).uri(uri).header(HOST, "engine");
+    request.body(body).map_err(|e| refused(400, e.to_string()))
+}
+
+/// A call that misses its deadline has an unknown outcome.
+pub(crate) async fn within<T>(limit: Duration, call: impl Future<Output = T>) -> EngineResult<T> {
+    let result = tokio::time::timeout(limit, call).await;
+    result.map_err(|_| EngineError::Silent(format!("waited {limit:?}")))
 }
 
 /// Reads a full response; an error status becomes an error with the engine's message.
@@ -246,7 +239,7 @@ fn silent(error: &hyper::Error) -> EngineError {
     EngineError::Silent(error_chain(error))
 }
 
-fn refused(status: u16, message: String) -> EngineError {
+pub(crate) fn refused(status: u16, message: String) -> EngineError {
     EngineError::Refused { status, message }
 }
 

@@ -65,12 +65,12 @@ impl ImageRequest {
     /// Applies the pull policy to this reference.
     #[must_use]
     pub fn need(&self) -> PullDecision {
+        // `sha256:…` is an image of this host, which no registry knows.
+        let is_pinned = self.image.contains('@') || self.image.starts_with("sha256:");
         match self.policy.as_str() {
             "never" | "build" => PullDecision::Local,
             "missing" | "if_not_present" => PullDecision::PullIfMissing,
-            _ if self.image.contains('@') || is_image_id(&self.image) => {
-                PullDecision::PullIfMissing
-            }
+            _ if is_pinned => PullDecision::PullIfMissing,
             "always" => PullDecision::Pull,
             // A tag; also Compose's `daily`, `weekly`, `every_…`: checking more often satisfies them too.
             _ => PullDecision::TryPull,
@@ -91,11 +91,6 @@ impl ImageRequest {
         let text = serde_json::to_vec(&login).ok()?;
         (!login.0.is_empty()).then(|| BASE64URL.encode(&text))
     }
-}
-
-/// `sha256:…`: an image of this host, which no registry knows.
-fn is_image_id(image: &str) -> bool {
-    image.starts_with("sha256:")
 }
 
 type Pull = Shared<BoxFuture<'static, EngineResult<()>>>;
@@ -161,7 +156,7 @@ impl Images {
     /// The pull failed: use the local image for a while.
     pub fn leave_alone(&self, image_request: &ImageRequest, error: &EngineError) {
         if is_refusal(error) {
-            note(&self.refused, image_request.image_only());
+            self.refused.lock().insert(image_request.image_only(), Instant::now());
         } else {
             self.note_silent(registry_of(&image_request.image));
         }
@@ -169,7 +164,7 @@ impl Images {
 
     /// The registry did not answer.
     pub fn note_silent(&self, registry: &str) {
-        note(&self.silent, registry.to_owned());
+        self.silent.lock().insert(registry.to_owned(), Instant::now());
     }
 }
 
@@ -179,10 +174,6 @@ pub(super) fn is_refusal(error: &EngineError) -> bool {
     let EngineError::Refused { status, message } = error else { return false };
     let words = ["unauthorized", "denied", "basic auth credentials", "manifest unknown"];
     matches!(status, 401 | 403 | 404) || words.iter().any(|word| message.contains(word))
-}
-
-fn note<K: Ord>(times: &Mutex<BTreeMap<K, Instant>>, key: K) {
-    times.lock().insert(key, Instant::now());
 }
 
 /// Whether it was noted within [`REGISTRY_BACKOFF`].

@@ -78,16 +78,14 @@ impl ContainerState {
             engine_address: text("/NetworkSettings/Networks/bridge/IPAddress").parse().ok(),
             host_network: text("/HostConfig/NetworkMode") == "host",
         };
-        let node = label(labels::NODE).and_then(|id| id.parse().ok());
-        let stop_signal = text("/Config/StopSignal").to_owned();
         Some(ContainerState {
             task,
-            node,
+            node: label(labels::NODE).and_then(|id| id.parse().ok()),
             has_task_name,
             container,
             addresses,
             local,
-            stop_signal,
+            stop_signal: text("/Config/StopSignal").to_owned(),
             health_check: HealthCheck::read(document).map(Box::new),
         })
     }
@@ -99,7 +97,7 @@ fn phase(state: &Value, began: Option<Timestamp>) -> ContainerPhase {
         "created" => ContainerPhase::Created,
         "running" | "paused" | "restarting" => ContainerPhase::Running {
             pid: state.get("Pid").and_then(Value::as_i64).unwrap_or(0),
-            health: health(state.get("Health")),
+            health: health(&state["Health"]),
         },
         // exited, dead, removing, and whatever a later engine calls an end.
         _ => ContainerPhase::Ended(ContainerExit {
@@ -107,22 +105,17 @@ fn phase(state: &Value, began: Option<Timestamp>) -> ContainerPhase {
             error: text("Error").to_owned(),
             out_of_memory: state.get("OOMKilled").and_then(Value::as_bool).unwrap_or(false),
             terminated: false,
-            interrupted: match (began, text("FinishedAt").parse::<Timestamp>()) {
-                (Some(began), Ok(finished)) => finished < began,
-                (None, _) | (_, Err(_)) => false,
-            },
+            interrupted: text("FinishedAt").parse().is_ok_and(|finished| Some(finished) < began),
         }),
     }
 }
 
-fn health(health: Option<&Value>) -> ContainerHealth {
-    let Some(health) = health else { return ContainerHealth::Unchecked };
-    match health.get("Status").and_then(Value::as_str) {
+fn health(health: &Value) -> ContainerHealth {
+    match health["Status"].as_str() {
         Some("starting") => ContainerHealth::Starting,
         Some("healthy") => ContainerHealth::Healthy,
         Some("unhealthy") => {
-            let last = health.get("Log").and_then(Value::as_array).and_then(|log| log.last());
-            let output = last.and_then(|entry| entry.get("Output")).and_then(Value::as_str);
+            let output = items(&health["Log"]).last().and_then(|entry| entry["Output"].as_str());
             ContainerHealth::Unhealthy { output: shortened(output.unwrap_or(""), MAX_OUTPUT) }
         }
         _ => ContainerHealth::Unchecked,
@@ -132,19 +125,14 @@ fn health(health: Option<&Value>) -> ContainerHealth {
 /// A container counts as healthy until as many checks in a row have failed as its retries allow.
 /// One that was restarted externally was healthy before, and has to pass its first check again.
 fn is_failing(document: &Value) -> bool {
-    let Some(health) = document.pointer("/State/Health") else { return false };
-    let streak = health.get("FailingStreak").and_then(Value::as_i64);
-    match health.get("Status").and_then(Value::as_str) {
-        Some("starting") => true,
-        Some("healthy") => streak.is_some_and(|streak| streak > 0),
-        Some(_) | None => false,
-    }
+    let health = &document["State"]["Health"];
+    let has_failed = health["FailingStreak"].as_i64() > Some(0);
+    health["Status"] == "starting" || (health["Status"] == "healthy" && has_failed)
 }
 
 /// At most `limit` bytes, cut between two characters.
 pub(crate) fn shortened(text: &str, limit: usize) -> String {
-    let end = text.floor_char_boundary(limit.min(text.len()));
-    text[..end].to_owned()
+    text[..text.floor_char_boundary(limit)].to_owned()
 }
 
 /// The engine's list also has the mounts that came from `volumes_from` or from the image.
@@ -182,11 +170,9 @@ fn shadowed_mount(document: &Value) -> Option<String> {
 
 /// Host-mode ports as the engine opened them.
 fn ports(document: &Value) -> Vec<PortConfig> {
-    let Some(open) = document.pointer("/NetworkSettings/Ports").and_then(Value::as_object) else {
-        return Vec::new();
-    };
     let mut ports = Vec::new();
-    for (target, bindings) in open {
+    for (target, bindings) in document["NetworkSettings"]["Ports"].as_object().into_iter().flatten()
+    {
         let (number, protocol) = target.split_once('/').unwrap_or((target, "tcp"));
         let protocol = match protocol {
             "udp" => Protocol::Udp,
@@ -194,10 +180,8 @@ fn ports(document: &Value) -> Vec<PortConfig> {
             _ => Protocol::Tcp,
         };
         for binding in items(bindings) {
-            let published = binding.get("HostPort").and_then(Value::as_str);
-            let (Ok(target_port), Some(Ok(published_port))) =
-                (number.parse(), published.map(str::parse))
-            else {
+            let published = binding["HostPort"].as_str().unwrap_or("").parse();
+            let (Ok(target_port), Ok(published_port)) = (number.parse(), published) else {
                 continue;
             };
             let address = binding.get("HostIp").and_then(Value::as_str).unwrap_or_default();

@@ -82,24 +82,6 @@ pub struct HookResult {
 pub fn describe(info: &Value, hostname: &str, address: &str) -> NodeDescription {
     let text = |key: &str| info.get(key).and_then(Value::as_str).unwrap_or("").to_owned();
     let number = |key: &str| info.get(key).and_then(Value::as_i64).unwrap_or(0);
-    let labels = strings(&info["Labels"])
-        .into_iter()
-        .map(|label| match label.split_once('=') {
-            Some((key, value)) => (key.to_owned(), value.to_owned()),
-            None => (label, String::new()),
-        })
-        .collect();
-    let plugins = ["Volume", "Network", "Log"]
-        .into_iter()
-        .map(|kind| {
-            let mut names = strings(&info["Plugins"][kind]);
-            // Ours: the cluster's overlay is on every node, whatever the engine has.
-            if kind == "Network" && !names.iter().any(|n| n == "overlay") {
-                names.push(String::from("overlay"));
-            }
-            (kind.to_owned(), names)
-        })
-        .collect();
     let mut description = NodeDescription {
         level: Some(model::FeatureLevel::LATEST),
         capabilities: vec![model::object::INVENTORY_CAPABILITY.to_owned()],
@@ -116,8 +98,18 @@ pub fn describe(info: &Value, hostname: &str, address: &str) -> NodeDescription 
     let path = std::env::var_os("PATH").unwrap_or_default();
     description.devices = Some(devices::offered(info, &path));
     description.engine.version = text("ServerVersion");
-    description.engine.labels = labels;
-    description.engine.plugins = plugins;
+    for label in strings(&info["Labels"]) {
+        let (key, value) = label.split_once('=').unwrap_or((&label, ""));
+        description.engine.labels.insert(key.to_owned(), value.to_owned());
+    }
+    for kind in ["Volume", "Network", "Log"] {
+        let mut names = strings(&info["Plugins"][kind]);
+        // Ours: the cluster's overlay is on every node, whatever the engine has.
+        if kind == "Network" && !names.iter().any(|n| n == "overlay") {
+            names.push(String::from("overlay"));
+        }
+        description.engine.plugins.insert(kind.to_owned(), names);
+    }
     description
 }
 

@@ -38,17 +38,12 @@ impl PulledImages {
     pub(crate) fn edit<T>(&self, edit: impl FnOnce(&mut ImageLedger) -> T) -> T {
         static WRITING: Mutex<()> = Mutex::new(());
         let _writing = WRITING.lock();
-        let old: ImageLedger =
-            serde_json::from_slice(&std::fs::read(&self.file).unwrap_or_default())
-                .unwrap_or_default();
+        let saved = std::fs::read(&self.file).unwrap_or_default();
+        let old: ImageLedger = serde_json::from_slice(&saved).unwrap_or_default();
         let mut ledger = old.clone();
         let result = edit(&mut ledger);
         if ledger != old
-            && let Err(error) = disk::write(
-                &self.file,
-                &serde_json::to_vec(&ledger).unwrap_or_default(),
-                Care::Quick,
-            )
+            && let Err(error) = disk::write_json(&self.file, &ledger, Care::Quick)
         {
             tracing::warn!(%error, "cannot record the pulled images");
         }
@@ -63,9 +58,8 @@ impl PulledImages {
     ) -> EngineResult<()> {
         let before = self.list().await;
         pull.await?;
-        if let (Ok(before), Ok(image)) =
-            (before, self.get(&(image_path(&reference) + "/json")).await)
-        {
+        let image = self.engine.get(&(image_path(&reference) + "/json"), TIMEOUT).await;
+        if let (Ok(before), Ok(image)) = (before, image) {
             let (id, tags) = id_and_tags(&image);
             self.edit(|ledger| {
                 ledger.pulled(&id, reference, before.get(&id), &tags, crate::clock::wall())
@@ -76,22 +70,18 @@ impl PulledImages {
 
     /// The tags of each of the engine's images.
     pub(crate) async fn list(&self) -> EngineResult<BTreeMap<String, BTreeSet<String>>> {
-        Ok(items(&self.get("/images/json").await?).map(id_and_tags).collect())
+        Ok(items(&self.engine.get("/images/json", TIMEOUT).await?).map(id_and_tags).collect())
     }
 
     /// The images of all containers, whoever made them.
     pub(crate) async fn in_use(&self) -> EngineResult<BTreeSet<String>> {
-        let containers = self.get("/containers/json?all=1").await?;
+        let containers = self.engine.get("/containers/json?all=1", TIMEOUT).await?;
         Ok(items(&containers).filter_map(|it| Some(it["ImageID"].as_str()?.to_owned())).collect())
     }
 
     /// Never by force, so the engine keeps what has come into use.
     pub(crate) async fn remove(&self, name: &str) -> EngineResult<()> {
         if_found(self.engine.call(Method::DELETE, &image_path(name), None, TIMEOUT).await).map(drop)
-    }
-
-    async fn get(&self, path: &str) -> EngineResult<Value> {
-        self.engine.get(path, TIMEOUT).await
     }
 }
 

@@ -61,9 +61,7 @@ pub fn kinds(resources: Option<&ResourceRequirements>) -> BTreeMap<String, i64> 
 /// The host's resources, from the engine's `GET /info`.
 #[must_use]
 pub fn of_host(info: &Value) -> Vec<GenericResource> {
-    let listed = info.get("GenericResources").and_then(Value::as_array);
-    let resource = |value: &Value| GenericResource::deserialize(value).ok();
-    listed.into_iter().flatten().filter_map(resource).collect()
+    items(&info["GenericResources"]).flat_map(GenericResource::deserialize).collect()
 }
 
 /// The label's value. Includes the task, because an image committed from a container inherits its labels.
@@ -118,13 +116,8 @@ impl Holders {
         making.retain(|_, one| one.listed.is_none_or(|at| at > listed_at));
         // An earlier try whose answer was lost.
         let known = making.get(&task).map(|one| &one.named).or_else(|| listed.get(&task)).cloned();
-        let named = match known {
-            Some(named) => named,
-            None => {
-                let others = listed.values().chain(making.values().map(|one| &one.named));
-                free(kinds, host, others)?
-            }
-        };
+        let others = listed.values().chain(making.values().map(|one| &one.named));
+        let named = known.map_or_else(|| free(kinds, host, others), Ok)?;
         if !named.is_empty() {
             making.insert(task, Making { named: named.clone(), listed: None });
         }
@@ -157,12 +150,8 @@ fn free<'a>(
         let taken: BTreeSet<&String> =
             others.clone().filter_map(|named| named.get(kind)).flatten().collect();
         let number = usize::try_from(*number).unwrap_or(usize::MAX);
-        let free: Vec<String> = names
-            .iter()
-            .filter(|name| !taken.contains(*name))
-            .take(number)
-            .map(|n| (*n).clone())
-            .collect();
+        let free = names.iter().copied().filter(|name| !taken.contains(name));
+        let free: Vec<String> = free.take(number).cloned().collect();
         if free.len() < number {
             return Err(format!(
                 "{number} of the generic resource {kind:?} are reserved, but only {} of the host's {} are free: \

@@ -31,17 +31,11 @@ pub(super) fn difference(volume: &Value, wanted: &BTreeMap<String, String>) -> O
     let has = map(volume.get("Options"));
     let keys: BTreeSet<&String> = has.keys().chain(wanted.keys()).collect();
     let differ = keys.into_iter().filter(|key| has.get(*key) != wanted.get(*key));
-    let told: Vec<String> = differ
-        .map(|key| {
-            if !SHOWN.contains(&key.as_str()) {
-                return format!("another {key}");
-            }
-            let value = |options: &BTreeMap<String, String>| {
-                options.get(key).cloned().unwrap_or_else(|| "none".to_owned())
-            };
-            format!("{key} {}, not {}", value(&has), value(wanted))
-        })
-        .collect();
+    let told = Vec::from_iter(differ.map(|key| {
+        let [old, new] = [&has, wanted].map(|it| it.get(key).map_or("none", String::as_str));
+        let is_shown = SHOWN.contains(&key.as_str());
+        if is_shown { format!("{key} {old}, not {new}") } else { format!("another {key}") }
+    }));
     let name = volume.get("Name").and_then(Value::as_str).unwrap_or("");
     (!told.is_empty()).then(|| {
         format!(

@@ -13,9 +13,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Request, Response};
+use http::Method;
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use model::object::VolumeContent;
 use model::object::generation::Generation;
 use model::storage::{VolumeName, is_local_driver};
@@ -28,7 +27,8 @@ use tokio::time::{sleep, timeout};
 use transport::backoff::Backoff;
 use transport::client::{encoded, full};
 
-use crate::engine::{self, Docker, EngineError};
+use crate::engine::http::{if_found, request};
+use crate::engine::{Docker, EngineError};
 pub(crate) use inspection::inspect;
 use probe::Prober;
 pub(crate) use probe::has_content;
@@ -56,7 +56,7 @@ pub(crate) fn spawn(
             let Some(first) = next_order(&mut orders, None).await else { return };
             tokio::select! {
                 _ = watch_events(&engine, &changed) => {}
-                () = keep_current(&engine, &mut orders, first, &changed, &sender) => {}
+                _ = keep_current(&engine, &mut orders, first, &changed, &sender) => {}
             }
         };
         tokio::select! {
@@ -87,7 +87,7 @@ async fn keep_current(
     mut order: ScanOrder,
     changed: &Notify,
     sender: &watch::Sender<Option<Inventory>>,
-) {
+) -> Option<Infallible> {
     let (mut prober, mut backoff) = (Prober::default(), ENGINE_BACKOFF);
     let mut engine_id = None;
     loop {
@@ -104,13 +104,11 @@ async fn keep_current(
             changed.notified().await;
             sleep(DEBOUNCE).await;
         };
-        let next = tokio::select! {
-            next = next_order(orders, Some(&order)) => next,
+        order = tokio::select! {
+            next = next_order(orders, Some(&order)) => next?,
             () = event => continue,
             () = sleep(pause) => continue,
         };
-        let Some(next) = next else { return };
-        order = next;
     }
 }
 
@@ -120,7 +118,10 @@ async fn watch_events(engine: &Docker, changed: &Notify) -> Infallible {
     let path = format!("/events?filters={filters}");
     let mut backoff = ENGINE_BACKOFF;
     loop {
-        if let Some(response) = get(engine, &path).await {
+        if let Ok(request) = request(Method::GET, &path, full(""))
+            && let Ok(response) = engine.request(request).await
+            && response.status().is_success()
+        {
             changed.notify_one();
             let mut body = response.into_body();
             while let Some(Ok(_)) = body.frame().await {
@@ -132,20 +133,13 @@ async fn watch_events(engine: &Docker, changed: &Notify) -> Infallible {
     }
 }
 
-async fn get(engine: &Docker, path: &str) -> Option<Response<Incoming>> {
-    let request = Request::get(path).header("host", "engine").body(full("")).ok()?;
-    engine.request(request).await.ok().filter(|response| response.status().is_success())
-}
-
 /// The engine's id and its answer to `GET /volumes`.
 async fn list(engine: &Docker, id: Option<String>) -> Option<(String, Value)> {
     let id = match id {
         Some(id) => id,
         None => engine.info().await.ok()?["ID"].as_str().unwrap_or("").to_owned(),
     };
-    let response = get(engine, "/volumes").await?;
-    let body = engine::http::read(response).await.ok()?;
-    Some((id, serde_json::from_slice(&body).ok()?))
+    Some((id, serde_json::from_slice(&engine.get("/volumes").await.ok()?).ok()?))
 }
 
 async fn scan(
@@ -250,14 +244,11 @@ pub(crate) async fn directory_of(
     if name.is_directory() {
         return Ok(Some(PathBuf::from(&name.0)));
     }
-    let request = Request::get(format!("/volumes/{}", encoded(&name.0))).header("host", "engine");
-    let Ok(request) = request.body(full("")) else { return Ok(None) };
-    let read = async { engine::http::read(engine.request(request).await?).await };
-    let found = match timeout(ENGINE_TIMEOUT, read).await {
-        // The engine then refuses the start itself.
-        Ok(Err(error)) if error.is_not_found() => return Ok(None),
-        body => body.map_err(|_| EngineError::Silent(format!("inspecting {name}")))??,
-    };
+    let found =
+        timeout(ENGINE_TIMEOUT, engine.get(&format!("/volumes/{}", encoded(&name.0)))).await;
+    let found = found.map_err(|_| EngineError::Silent(format!("inspecting {name}")))?;
+    // Without the volume, the engine refuses the start itself.
+    let Some(found) = if_found(found)? else { return Ok(None) };
     let found: Value = serde_json::from_slice(&found).unwrap_or_default();
     Ok(match named_volumes(&json!({"Volumes": [found]})).pop() {
         Some((_, Storage::Engine(path))) => Some(path.into()),

@@ -91,15 +91,10 @@ impl Prober {
                     self.hung.insert(path, thread);
                     break;
                 };
+                let absent = [ErrorKind::NotFound, ErrorKind::NotADirectory];
                 match result {
-                    Ok(report) => {
-                        found.insert(path, Some(report));
-                    }
-                    Err(e)
-                        if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
-                    {
-                        found.remove(&path);
-                    }
+                    Ok(report) => _ = found.insert(path, Some(report)),
+                    Err(error) if absent.contains(&error.kind()) => _ = found.remove(&path),
                     Err(error) => tracing::debug!(path, %error, "cannot read the directory"),
                 }
             }

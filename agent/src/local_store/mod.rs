@@ -21,10 +21,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use agent_core::acceptance;
 use agent_core::address::{AddressOrigin, AdvertisedAddress};
 use agent_core::worker::TaskRecord;
-use model::wire::orders::{Fence, Orders, OrdersDelta};
+use model::wire::orders::Orders;
 use model::wire::start::LEDGER_FOLDER;
 use model::{ClusterId, NodeId, TaskId};
 use parking_lot::Mutex;
@@ -109,8 +108,8 @@ impl LocalStore {
     /// # Errors
     /// Those of the file system.
     pub fn save_member(&self, member: &Member) -> io::Result<()> {
-        self.save("format.json", &FORMAT, Care::Durable)?;
-        self.save("node.json", member, Care::Durable)
+        disk::write_json(&self.directory.join("format.json"), &FORMAT, Care::Durable)?;
+        disk::write_json(&self.directory.join("node.json"), member, Care::Durable)
     }
 
     /// The last orders, without secrets.
@@ -146,7 +145,7 @@ impl LocalStore {
     /// # Errors
     /// Those of the file system.
     pub fn save_tasks(&self, tasks: &BTreeMap<TaskId, TaskRecord>) -> io::Result<()> {
-        self.save("tasks.json", tasks, Care::Quick)
+        disk::write_json(&self.directory.join("tasks.json"), tasks, Care::Quick)
     }
 
     /// Forgets everything: the host has left its cluster.
@@ -159,10 +158,6 @@ impl LocalStore {
         ["node.json", orders_file::SNAPSHOT, orders_file::LOG, "tasks.json", "format.json"]
             .into_iter()
             .try_for_each(|name| disk::remove(&self.directory.join(name)))
-    }
-
-    fn save<T: Serialize>(&self, name: &str, value: &T, care: Care) -> io::Result<()> {
-        disk::write(&self.directory.join(name), &serde_json::to_vec(value)?, care)
     }
 
     fn load<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
@@ -189,46 +184,10 @@ impl LocalStore {
     }
 }
 
-/// The result of checking incoming orders.
-#[derive(Clone, Debug, PartialEq)]
-pub enum AcceptedOrders {
-    /// These hold now.
-    New(Box<Orders>),
-    /// Older than the current orders: rejected.
-    Old { have: Fence, came: Fence },
-    /// They do not start at the current revision: request the full orders.
-    Gap,
-}
-
-/// Accepts full orders unless they are stale.
-#[must_use]
-pub fn accept_full(have: Option<&Orders>, whole: Orders) -> AcceptedOrders {
-    match (have, acceptance::snapshot(have.map(|have| have.fence), whole.fence)) {
-        (Some(have), acceptance::Acceptance::Old) => {
-            AcceptedOrders::Old { have: have.fence, came: whole.fence }
-        }
-        _ => AcceptedOrders::New(Box::new(whole)),
-    }
-}
-
-/// Takes a delta in; it must start exactly where the orders are.
-#[must_use]
-pub fn accept_delta(have: Option<&Orders>, delta: OrdersDelta) -> AcceptedOrders {
-    let Some(have) = have else { return AcceptedOrders::Gap };
-    if acceptance::delta(Some(have.fence), &delta) == acceptance::Acceptance::Old {
-        return AcceptedOrders::Old { have: have.fence, came: delta.to };
-    }
-    let mut orders = have.clone();
-    match orders.take(delta) {
-        Ok(()) => AcceptedOrders::New(Box::new(orders)),
-        Err(_) => AcceptedOrders::Gap,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use model::object::Revision;
-    use model::wire::orders::FileOrder;
+    use model::wire::orders::{Fence, FileOrder};
     use model::{Id, SecretId};
 
     use super::*;
@@ -303,19 +262,5 @@ mod tests {
             .expect("written");
         let refused = local_store.check_format().expect_err("another format").to_string();
         assert!(refused.contains("has format 2, this agent reads 1"), "{refused}");
-    }
-
-    #[test]
-    fn older_orders_are_refused_and_a_gap_is_noticed() {
-        let have = at(3, 10);
-        assert!(matches!(accept_full(Some(&have), at(3, 9)), AcceptedOrders::Old { .. }));
-        assert!(matches!(accept_full(Some(&have), at(2, 99)), AcceptedOrders::Old { .. }));
-        assert!(matches!(accept_full(Some(&have), at(4, 1)), AcceptedOrders::New(_)));
-        assert!(matches!(accept_full(Some(&have), at(3, 10)), AcceptedOrders::New(_)));
-        assert!(matches!(accept_full(None, at(0, 0)), AcceptedOrders::New(_)));
-        let follows = have.delta_to(&at(3, 11));
-        assert!(matches!(accept_delta(Some(&have), follows.clone()), AcceptedOrders::New(_)));
-        assert_eq!(accept_delta(None, follows.clone()), AcceptedOrders::Gap);
-        assert_eq!(accept_delta(Some(&at(3, 8)), follows), AcceptedOrders::Gap);
     }
 }

@@ -36,7 +36,10 @@ impl OrdersFile {
     /// Puts orders on disk. After an error the older ones are still there.
     pub fn save(&mut self, orders: &Arc<Orders>) -> io::Result<()> {
         let Some((written, mut log)) = self.written.take() else { return self.snapshot(orders) };
-        let mut line = serde_json::to_vec(&without_bytes(written.delta_to(orders)))?;
+        let mut delta = written.delta_to(orders);
+        delta.secrets.set.values_mut().for_each(|secret| secret.data.clear());
+        delta.tasks.set.values_mut().for_each(|task| task.registry_auth = None);
+        let mut line = serde_json::to_vec(&delta)?;
         line.push(b'\n');
         log.write_all(&line)?;
         log.sync_data()?;
@@ -47,13 +50,8 @@ impl OrdersFile {
 
     /// Brings the snapshot up to date.
     pub fn compact(&mut self) -> io::Result<()> {
-        match self.written.take() {
-            Some((orders, _)) if self.has_deltas => self.snapshot(&orders),
-            written => {
-                self.written = written;
-                Ok(())
-            }
-        }
+        let outdated = self.written.take_if(|_| self.has_deltas);
+        outdated.map_or(Ok(()), |(orders, _)| self.snapshot(&orders))
     }
 
     fn snapshot(&mut self, orders: &Arc<Orders>) -> io::Result<()> {
@@ -99,23 +97,9 @@ fn header(snapshot: &[u8]) -> Vec<u8> {
 
 fn without_secrets(orders: &Orders) -> Orders {
     let mut kept = orders.clone();
-    for secret in kept.secrets.values_mut() {
-        secret.data.clear();
-    }
-    for task in kept.tasks.values_mut() {
-        task.registry_auth = None;
-    }
+    kept.secrets.values_mut().for_each(|secret| secret.data.clear());
+    kept.tasks.values_mut().for_each(|task| task.registry_auth = None);
     kept
-}
-
-fn without_bytes(mut delta: OrdersDelta) -> OrdersDelta {
-    for secret in delta.secrets.set.values_mut() {
-        secret.data.clear();
-    }
-    for task in delta.tasks.set.values_mut() {
-        task.registry_auth = None;
-    }
-    delta
 }
 
 #[cfg(test)]

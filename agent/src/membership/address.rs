@@ -204,15 +204,13 @@ async fn advertised(
 ) -> Result<String, String> {
     if !wanted.is_empty() {
         let host = host_of(wanted);
-        if let Ok(ip) = host.parse::<IpAddr>() {
-            if ip.is_unspecified() {
-                return Err(format!(
-                    "the advertised address must be one that other hosts can reach, not {ip}"
-                ));
-            }
-            return Ok(wanted.to_owned());
-        }
-        return interface(host).map(|ip| wanted.replacen(host, &ip.to_string(), 1));
+        return match host.parse::<IpAddr>() {
+            Ok(ip) if ip.is_unspecified() => Err(format!(
+                "the advertised address must be one that other hosts can reach, not {ip}"
+            )),
+            Ok(_) => Ok(wanted.to_owned()),
+            Err(_) => interface(host).map(|ip| wanted.replacen(host, &ip.to_string(), 1)),
+        };
     }
     if !listen.ip().is_unspecified() {
         return Ok(listen.ip().to_string());
@@ -254,13 +252,10 @@ fn addresses() -> Vec<(String, IpAddr)> {
 }
 
 fn interface(name: &str) -> Result<IpAddr, String> {
-    let found: Vec<IpAddr> = addresses()
-        .into_iter()
-        .filter(|(n, ip)| n == name && ip.is_ipv4())
-        .map(|(_, ip)| ip)
-        .collect();
+    let mut found = addresses();
+    found.retain(|(interface, ip)| interface == name && ip.is_ipv4());
     match &found[..] {
-        [only] => Ok(*only),
+        [(_, only)] => Ok(*only),
         [] => Err(format!("{name} is neither an IP address nor an interface with one")),
         _ => Err(format!("interface {name} has more than one address; give the address itself")),
     }

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use super::node::RunningNode;
-use super::{CONNECT_TIMEOUT, Membership, MembershipError, address};
+use super::{Membership, MembershipError, address};
 use crate::dataplane::watch::addresses as changes;
 use crate::local_store::Member;
 use crate::session::SessionState;
@@ -26,10 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Whether an address has gone and another interface's takes its place.
 fn is_elsewhere(old: &Member, new: &Member) -> bool {
-    let of_path = match (&old.data_path, &new.data_path) {
-        (Some(old), Some(new)) => old.address != new.address && old.on != new.on,
-        _ => false,
-    };
+    let paths = old.data_path.as_ref().zip(new.data_path.as_ref());
+    let of_path = paths.is_some_and(|(old, new)| old.address != new.address && old.on != new.on);
     of_path || (old.advertise != new.advertise && old.on != new.on)
 }
 
@@ -54,26 +52,17 @@ impl Membership {
         let mut waiting: Option<(Member, Instant)> = None;
         loop {
             waiting = self.follow(waiting).await;
-            let wake = waiting
-                .as_ref()
-                .map_or_else(|| Instant::now() + POLL_INTERVAL, |(_, until)| *until);
-            let change = async {
-                let news = match &mut changed {
-                    Some(changed) => changed.recv().await,
-                    None => None,
-                };
-                if news.is_none() {
-                    std::future::pending::<()>().await;
-                }
-            };
-            // The addresses are checked either way.
-            let _ = timeout_at(wake, change).await;
+            let wake = waiting.as_ref().map_or(Instant::now() + POLL_INTERVAL, |(_, until)| *until);
+            tokio::select! {
+                Some(_) = async { changed.as_mut()?.recv().await } => {}
+                () = sleep_until(wake) => {}
+            }
         }
     }
 
     /// Checks once: applies a change that has persisted, or starts the timer for a new one.
     async fn follow(&self, waiting: Option<(Member, Instant)>) -> Option<(Member, Instant)> {
-        let known = self.node.lock().await.as_ref().map(|node| node.member().clone())?;
+        let known = self.node.lock().await.as_ref().map(|node| node.member.clone())?;
         let new = self.with_current_addresses(&known).await;
         if new == known {
             return None;
@@ -84,12 +73,10 @@ impl Membership {
                 None
             }
             Some(waiting) => Some(waiting),
-            None => {
-                let time_limit =
-                    if is_elsewhere(&known, &new) { OTHER_INTERFACE_DELAY } else { SETTLE_DELAY };
-                let until = Instant::now() + time_limit;
-                Some((new, until))
+            None if is_elsewhere(&known, &new) => {
+                Some((new, Instant::now() + OTHER_INTERFACE_DELAY))
             }
+            None => Some((new, Instant::now() + SETTLE_DELAY)),
         }
     }
 
@@ -122,11 +109,8 @@ impl Membership {
             return;
         }
         if old.advertise != new.advertise {
-            tracing::warn!(
-                old = old.advertise,
-                new = new.advertise,
-                "this host's address has changed"
-            );
+            let (old, new) = (&old.advertise, &new.advertise);
+            tracing::warn!(old, new, "this host's address has changed");
         }
         if let Err(error) = self.parts.local_store.save_member(new) {
             tracing::error!(%error, "cannot write where this host is");
@@ -137,7 +121,7 @@ impl Membership {
     async fn move_to(&self, known: &Member, new: Member) {
         let mut node = self.node.lock().await;
         // It may have left the cluster since.
-        if node.as_ref().is_none_or(|node| node.member() != known) {
+        if node.as_ref().is_none_or(|node| node.member != *known) {
             return;
         }
         if let Err(error) = self.restart_node(&mut node, new).await {
@@ -153,13 +137,13 @@ impl Membership {
     ) -> Result<(), MembershipError> {
         let identity = self.parts.certs.load()?;
         if let Some(old) = node.take() {
-            self.keep(old.member(), &new);
+            self.keep(&old.member, &new);
             // A locked manager would need its key after a restart; one that listens on the old
             // address must stop.
-            let listens_on = new.listen == old.member().listen;
+            let listens_on = new.listen == old.member.listen;
             if listens_on { old.forward().await } else { old.stop().await }
         }
-        *node = Some(self.start(new, identity, None)?);
+        *node = Some(RunningNode::start(&self.parts, new, identity, None)?);
         Ok(())
     }
 
@@ -187,8 +171,7 @@ impl Membership {
         node: &mut Option<RunningNode>,
         remotes: &[String],
     ) -> Result<(), MembershipError> {
-        let known =
-            node.as_ref().map(|node| node.member().clone()).ok_or(MembershipError::NotIn)?;
+        let known = node.as_ref().ok_or(MembershipError::NotIn)?.member.clone();
         let identity = self.parts.certs.load()?;
         for remote in remotes {
             if let Err(error) = ManagerConnection::open(remote, identity.client_config()).await {
@@ -200,7 +183,7 @@ impl Membership {
             new.managers.insert(0, remote.clone());
             self.restart_node(node, new).await?;
             let begun = node.as_ref().ok_or(MembershipError::NotIn)?;
-            return begun.connected(CONNECT_TIMEOUT).await.map_err(MembershipError::NotConnected);
+            return begun.connected().await.map_err(MembershipError::NotConnected);
         }
         Err(MembershipError::AlreadyIn)
     }

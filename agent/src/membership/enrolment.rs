@@ -6,7 +6,7 @@ use model::spec::Availability;
 use model::wire::join::{
     Certificate, JoinReply, JoinRequest, JoinToken, RejoinRequest, RenewRequest,
 };
-use model::wire::start::BootstrapConfig;
+use model::wire::start::{BootstrapConfig, MANAGER_FOLDER};
 use transport::certificate::{new_request, request_for};
 use transport::identity::read;
 use transport::tls;
@@ -15,6 +15,7 @@ use super::{MembershipError, NodeParts, address, subnets};
 use crate::disk::{self, Care};
 use crate::local_store::Member;
 use crate::supervise::RunningManager;
+use crate::transport::ConnectionError::{Refused, Unreachable};
 use crate::transport::identity::joining;
 use crate::transport::{ConnectionError, Identity, ManagerConnection};
 
@@ -31,7 +32,7 @@ pub(super) async fn bootstrap(
     here: Member,
 ) -> Result<(Member, Identity, RunningManager), MembershipError> {
     // A failed start removes the manager's state and the certificates, so they must be its own.
-    let folder = parts.config.data_dir.join(crate::supervise::MANAGER_FOLDER);
+    let folder = parts.config.data_dir.join(MANAGER_FOLDER);
     if folder.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(MembershipError::EarlierState(folder));
     }
@@ -47,27 +48,19 @@ pub(super) async fn bootstrap(
         data_path_port: u16::try_from(request.data_path_port).unwrap_or(u16::MAX),
     };
     let file = parts.config.data_dir.join("start.json");
-    let bytes =
-        serde_json::to_vec(&start).map_err(MembershipError::disk("the new cluster's settings"))?;
-    disk::write(&file, &bytes, Care::Quick)
+    disk::write_json(&file, &start, Care::Quick)
         .map_err(MembershipError::disk("the new cluster's settings"))?;
     let mut member = Member { managers: vec![address::of_manager(&here)], ..here };
     let orchestrator = parts.orchestrator(&member)?;
     let started = orchestrator.bootstrap(&file).await;
     // It holds nothing secret and nothing that is needed again.
     let _ = disk::remove(&file);
-    let running = match started {
-        Ok(running) => running,
-        Err(error) => {
-            // A failed start may have left a certificate of a cluster that was never created.
-            let _ = parts.certs.remove();
-            return Err(error.into());
-        }
-    };
+    // A failed start may have left a certificate of a cluster that was never created.
+    let running = started.inspect_err(|_| drop(parts.certs.remove()))?;
     let identity = parts.certs.load()?;
     member.node = identity.subject.node;
     member.cluster = identity.subject.cluster;
-    parts.local_store.save_member(&member).map_err(MembershipError::disk("the ledger"))?;
+    parts.save_member(&member)?;
     tracing::info!(node = %member.node, cluster = %member.cluster, "started a cluster");
     Ok((member, identity, running))
 }
@@ -89,21 +82,17 @@ pub(super) async fn join(
         availability,
         manager_address: address::of_manager(&here),
     };
-    let mut reply: Result<JoinReply, ConnectionError> =
-        Err(ConnectionError::Unreachable { address: String::new(), why: String::new() });
+    let mut reply: Result<JoinReply, ConnectionError> = Err(no_manager());
     for remote in remotes {
-        reply = request_join(remote, token, &request).await;
-        match &reply {
-            // The next may be reachable, or know a leader.
-            Err(
-                ConnectionError::Unreachable { .. }
-                | ConnectionError::Refused { status: 500.., .. },
-            ) => {}
-            Ok(_) | Err(_) => break,
+        let link = ManagerConnection::open(remote, joining(&token.digest));
+        reply = async { link.await?.ask("/join", &request).await }.await;
+        // The next may be reachable, or know a leader.
+        if !matches!(reply, Err(Unreachable { .. } | Refused { status: 500.., .. })) {
+            break;
         }
     }
     let reply = reply.map_err(|problem| {
-        let unreachable = matches!(problem, ConnectionError::Unreachable { .. });
+        let unreachable = matches!(problem, Unreachable { .. });
         MembershipError::Link { problem, hint: if unreachable { UNREACHABLE } else { "" } }
     })?;
     let identity = install(parts, &reply.certificate, &key_pem)?;
@@ -114,17 +103,9 @@ pub(super) async fn join(
         }
     }
     let member = Member { node: reply.node, cluster: identity.subject.cluster, managers, ..here };
-    parts.local_store.save_member(&member).map_err(MembershipError::disk("the ledger"))?;
+    parts.save_member(&member)?;
     tracing::info!(node = %member.node, cluster = %member.cluster, role = reply.role.name(), "joined");
     Ok((member, identity))
-}
-
-async fn request_join(
-    remote: &str,
-    token: &JoinToken,
-    request: &JoinRequest,
-) -> Result<JoinReply, ConnectionError> {
-    ManagerConnection::open(remote, joining(&token.digest)).await?.ask("/join", request).await
 }
 
 /// Gets a new certificate for the role that the node has now, and writes it.
@@ -135,20 +116,14 @@ pub(super) async fn renew(
 ) -> Result<Identity, MembershipError> {
     let (key_pem, csr_pem) = new_request().map_err(MembershipError::disk("a key"))?;
     let request = RenewRequest { csr_pem };
-    let mut last = None;
+    let mut problem = no_manager();
     for manager in managers {
-        let exchange = async {
-            ManagerConnection::open(manager, identity.client_config())
-                .await?
-                .ask::<_, Certificate>("/renew", &request)
-                .await
-        };
-        match exchange.await {
+        let link = ManagerConnection::open(manager, identity.client_config());
+        match async { link.await?.ask("/renew", &request).await }.await {
             Ok(certificate) => return install(parts, &certificate, &key_pem),
-            Err(error) => last = Some(error),
+            Err(error) => problem = error,
         }
     }
-    let problem = last.unwrap_or_else(no_manager);
     Err(MembershipError::Link { problem, hint: "" })
 }
 
@@ -171,20 +146,16 @@ pub(super) async fn rejoin(
     };
     let mut problem = no_manager();
     for manager in managers {
-        let exchange = async {
-            ManagerConnection::open(manager, trust.clone()).await?.ask("/rejoin", &request).await
-        };
-        match exchange.await {
+        let link = ManagerConnection::open(manager, trust.clone());
+        match async { link.await?.ask("/rejoin", &request).await }.await {
             Ok(certificate) => return install(parts, &certificate, &key_pem),
-            Err(_) if matches!(problem, ConnectionError::Refused { .. }) => {}
+            Err(_) if matches!(problem, Refused { .. }) => {}
             Err(error) => problem = error,
         }
     }
     let hint = match problem {
-        ConnectionError::Refused { status: 410, .. } => {
-            ". To join as a new node, run `swarmctl leave` first"
-        }
-        ConnectionError::Refused { status: 401 | 404, .. } => {
+        Refused { status: 410, .. } => ". To join as a new node, run `swarmctl leave` first",
+        Refused { status: 401 | 404, .. } => {
             ". That manager cannot renew an invalid certificate; upgrade it"
         }
         _ => "",
@@ -193,10 +164,7 @@ pub(super) async fn rejoin(
 }
 
 fn no_manager() -> ConnectionError {
-    ConnectionError::Unreachable {
-        address: String::from("(none known)"),
-        why: String::from("no manager is known"),
-    }
+    Unreachable { address: String::from("(none known)"), why: String::from("no manager is known") }
 }
 
 /// Checks a new certificate, and saves it with its key.

@@ -91,13 +91,9 @@ impl MembershipError {
             | MembershipError::Listen(_) => 400,
             MembershipError::Rootless => 501,
             MembershipError::Link { problem, .. } => match problem {
-                ConnectionError::OtherCluster { .. } => 400,
-                ConnectionError::Refused { status: 400 | 403, .. } => 400,
-                ConnectionError::Refused { .. }
-                | ConnectionError::Unreachable { .. }
-                | ConnectionError::Clock { .. }
-                | ConnectionError::NotTrusted { .. }
-                | ConnectionError::Broken { .. } => 503,
+                ConnectionError::OtherCluster { .. }
+                | ConnectionError::Refused { status: 400 | 403, .. } => 400,
+                _ => 503,
             },
             MembershipError::Engine(_)
             | MembershipError::Manager(_)

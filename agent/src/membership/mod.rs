@@ -15,15 +15,14 @@ mod node;
 mod subnets;
 mod vacancy;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_core::session::Farewell;
-use agent_core::worker::WorkerLimits;
 use model::Millis;
 use model::api::{InitRequest, JoinBody};
+use model::object::NodeDescription;
 use model::spec::Role;
 use model::wire::join::JoinToken;
 use tokio::sync::{Mutex, watch};
@@ -32,20 +31,17 @@ use crate::attachments::Attachments;
 use crate::config::{AgentConfig, listen_address};
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
+use crate::engine::http::UnixEndpoint;
 use crate::engine::{Docker, security};
 use crate::local_store::{LocalStore, Member};
 use crate::session::SessionState;
 use crate::shutdown;
 use crate::supervise::{Orchestrator, StartError, find_program};
-use crate::transport::Identity;
 use crate::transport::identity::Certs;
 
 pub(crate) use address::host_of;
 pub use error::MembershipError;
 use node::RunningNode;
-
-/// How long `init` and `join` wait for the node to connect. It keeps trying afterwards.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timeout for stopping the containers of a leaving node.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -77,20 +73,16 @@ pub(crate) struct NodeParts {
     pub certs: Certs,
     /// See `clone_check`.
     is_clone: AtomicBool,
-    socket_alert: watch::Sender<Option<model::object::HostAlert>>,
+    /// About containers that are cut off from their socket.
+    pub socket_alert: watch::Sender<Option<model::object::HostAlert>>,
     pub view: watch::Sender<MembershipView>,
     /// Present while the node runs.
     attachments: watch::Sender<Option<Arc<Attachments>>>,
 }
 
 impl NodeParts {
-    fn limits(&self) -> WorkerLimits {
-        WorkerLimits { starts: self.config.starts_at_once, ..WorkerLimits::default() }
-    }
-
-    /// The socket on which this host's manager serves its API.
-    pub fn api_socket(&self) -> PathBuf {
-        self.config.socket.with_file_name("manager.sock")
+    fn save_member(&self, member: &Member) -> Result<(), MembershipError> {
+        self.local_store.save_member(member).map_err(MembershipError::disk("the ledger"))
     }
 
     fn orchestrator(&self, member: &Member) -> Result<Orchestrator, MembershipError> {
@@ -101,7 +93,7 @@ impl NodeParts {
             listen,
             advertise: address::with_port(&member.advertise, listen.port()),
             peers: Vec::new(),
-            api_socket: self.api_socket(),
+            api_socket: self.config.manager_socket(),
             log_format: self.config.log_format,
             traces: self.config.traces.clone(),
         })
@@ -111,7 +103,7 @@ impl NodeParts {
 /// The host's membership. Clones share it.
 #[derive(Clone)]
 pub struct Membership {
-    parts: Arc<NodeParts>,
+    pub(crate) parts: Arc<NodeParts>,
     /// Locked during a change, to serialize requests.
     node: Arc<Mutex<Option<RunningNode>>>,
 }
@@ -139,18 +131,9 @@ impl Membership {
         &self.parts.config
     }
 
-    pub(crate) fn runtime(&self) -> Arc<Docker> {
-        self.parts.engine.clone()
-    }
-
     /// The orders that the data plane follows.
     pub(crate) fn orders(&self) -> Arc<model::wire::orders::Orders> {
         self.parts.net.desired().orders
-    }
-
-    /// Raises or ends the alert about containers that are cut off from their socket.
-    pub(crate) fn set_socket_alert(&self, alert: Option<model::object::HostAlert>) {
-        self.parts.socket_alert.send_replace(alert);
     }
 
     /// Subscribes to the public view.
@@ -159,16 +142,10 @@ impl Membership {
         self.parts.view.subscribe()
     }
 
-    /// The socket on which this host's manager serves its API.
-    #[must_use]
-    pub fn api_socket(&self) -> PathBuf {
-        self.parts.api_socket()
-    }
-
-    /// The socket on which this host's data plane listens.
-    #[must_use]
-    pub fn data_plane_socket(&self) -> PathBuf {
-        self.parts.config.socket.with_file_name("dataplane.sock")
+    /// This host's manager, if it has one.
+    pub(crate) fn manager(&self) -> Option<UnixEndpoint> {
+        let is_manager = self.parts.view.borrow().is_manager();
+        is_manager.then(|| UnixEndpoint::new(self.config().manager_socket()))
     }
 
     /// `None` while the host is not a node.
@@ -180,18 +157,6 @@ impl Membership {
     #[must_use]
     pub fn data_dir(&self) -> &std::path::Path {
         &self.parts.config.data_dir
-    }
-
-    /// The local engine's endpoint.
-    #[must_use]
-    pub fn engine(&self) -> crate::engine::http::UnixEndpoint {
-        crate::engine::http::UnixEndpoint::new(&self.parts.config.engine)
-    }
-
-    /// The revision that this host's DNS names and routes reflect.
-    #[must_use]
-    pub fn applied(&self) -> model::object::Revision {
-        *self.parts.net.applied().borrow()
     }
 
     /// The pid of this host's manager, if one is running.
@@ -217,7 +182,7 @@ impl Membership {
         let original = self.parts.is_clone().then(|| address::of_manager(&member));
         let mut member = self.at_start(member).await;
         member.managers.extend(original);
-        *node = Some(self.start(member, self.parts.certs.load()?, None)?);
+        *node = Some(RunningNode::start(&self.parts, member, self.parts.certs.load()?, None)?);
         Ok(())
     }
 
@@ -236,10 +201,7 @@ impl Membership {
     /// See [`MembershipError`].
     pub async fn init(&self, request: InitRequest) -> Result<String, MembershipError> {
         let mut node = self.begin_change().await;
-        if request.force_new_cluster
-            && !self.parts.is_clone()
-            && self.parts.view.borrow().is_manager()
-        {
+        if request.force_new_cluster && !self.parts.is_clone() && self.manager().is_some() {
             return self.force_new_cluster(&mut node, &request).await;
         }
         if node.is_some() {
@@ -252,11 +214,9 @@ impl Membership {
         let (member, identity, running) =
             enrolment::bootstrap(&self.parts, request, description, here).await?;
         let id = member.node.to_string();
-        let new = self.start(member, identity, Some(running))?;
-        let connected = new.connected(CONNECT_TIMEOUT).await;
-        *node = Some(new);
+        let new = node.insert(RunningNode::start(&self.parts, member, identity, Some(running))?);
         // The cluster exists, so a late first session is not an error.
-        if let Err(why) = connected {
+        if let Err(why) = new.connected().await {
             tracing::warn!(why, "the new cluster's first session is late");
         }
         Ok(id)
@@ -269,9 +229,7 @@ impl Membership {
         node: &mut Option<RunningNode>,
         request: &InitRequest,
     ) -> Result<String, MembershipError> {
-        let Some(known) = node.as_ref().map(|node| node.member().clone()) else {
-            return Err(MembershipError::NotIn);
-        };
+        let known = node.as_ref().ok_or(MembershipError::NotIn)?.member.clone();
         let mut member = address::now(&known, &address::discover(None).await);
         if !(request.advertise_addr.is_empty() && request.data_path_addr.is_empty()) {
             let requested = (&*request.advertise_addr, &*request.data_path_addr, &*known.listen);
@@ -280,15 +238,14 @@ impl Membership {
         }
         // The other addresses belong to the lost managers.
         member.managers = vec![address::of_manager(&member)];
-        let Some(old) = node.take() else { return Err(MembershipError::NotIn) };
-        old.stop().await;
-        self.parts.local_store.save_member(&member).map_err(MembershipError::disk("the ledger"))?;
+        node.take().ok_or(MembershipError::NotIn)?.stop().await;
+        self.parts.save_member(&member)?;
         let alone = self.parts.orchestrator(&member)?.force_new_cluster().await;
         let identity = self.parts.certs.load()?;
         let error = match alone {
             Ok(running) => {
                 let id = member.node.to_string();
-                *node = Some(self.start(member, identity, Some(running))?);
+                *node = Some(RunningNode::start(&self.parts, member, identity, Some(running))?);
                 return Ok(id);
             }
             Err(StartError::Ended(words)) => {
@@ -299,8 +256,8 @@ impl Membership {
             Err(error) => error.into(),
         };
         // Restore the previous membership.
-        self.parts.local_store.save_member(&known).map_err(MembershipError::disk("the ledger"))?;
-        *node = Some(self.start(known, identity, None)?);
+        self.parts.save_member(&known)?;
+        *node = Some(RunningNode::start(&self.parts, known, identity, None)?);
         Err(error)
     }
 
@@ -310,12 +267,8 @@ impl Membership {
     /// See [`MembershipError`].
     pub async fn join(&self, request: JoinBody) -> Result<(), MembershipError> {
         let mut node = self.begin_change().await;
-        let remotes: Vec<String> = request
-            .remote_addrs
-            .iter()
-            .filter(|a| !a.is_empty())
-            .map(|a| address::with_default_port(a))
-            .collect();
+        let remotes = request.remote_addrs.iter().filter(|it| !it.is_empty());
+        let remotes = Vec::from_iter(remotes.map(|it| address::with_default_port(it)));
         if node.is_some() {
             if !self.parts.certs.load()?.is_valid_at(crate::clock::wall()) {
                 enrolment::rejoin(&self.parts, Some(&request.join_token.parse()?), &remotes)
@@ -333,10 +286,8 @@ impl Membership {
         let (member, identity) =
             enrolment::join(&self.parts, &token, &remotes, description, request.availability, here)
                 .await?;
-        let new = self.start(member, identity, None)?;
-        let connected = new.connected(CONNECT_TIMEOUT).await;
-        *node = Some(new);
-        connected.map_err(MembershipError::NotConnected)
+        let new = node.insert(RunningNode::start(&self.parts, member, identity, None)?);
+        new.connected().await.map_err(MembershipError::NotConnected)
     }
 
     /// Leaves the cluster: stops and removes the node's containers and networks, notifies the
@@ -344,18 +295,12 @@ impl Membership {
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn leave(&self, force: Force) -> Result<(), MembershipError> {
+    pub async fn leave(&self, force: bool) -> Result<(), MembershipError> {
         let mut node = self.begin_change().await;
-        if node.is_none() {
-            return Err(MembershipError::NotIn);
-        }
-        if self.parts.view.borrow().is_manager() && force == Force::No && !self.parts.is_clone() {
+        if node.is_some() && self.manager().is_some() && !force && !self.parts.is_clone() {
             return Err(MembershipError::ManagerLeaves);
         }
-        if let Some(node) = node.take() {
-            self.clean_up(node).await?;
-        }
-        Ok(())
+        self.clean_up(node.take().ok_or(MembershipError::NotIn)?).await
     }
 
     /// Waits until the node has been removed from its cluster, and then cleans up. Never returns.
@@ -391,17 +336,8 @@ impl Membership {
         }
     }
 
-    fn start(
-        &self,
-        member: Member,
-        identity: Identity,
-        running: Option<crate::supervise::RunningManager>,
-    ) -> Result<RunningNode, MembershipError> {
-        RunningNode::start(self.parts.clone(), member, identity, running)
-    }
-
     async fn clean_up(&self, node: RunningNode) -> Result<(), MembershipError> {
-        let member = node.member().clone();
+        let member = node.member.clone();
         node.empty(LEAVE_TIMEOUT).await;
         node.send_goodbye(Farewell::ForGood).await;
         node.stop().await;
@@ -446,10 +382,7 @@ impl Membership {
         here.map_err(MembershipError::Address)
     }
 
-    async fn describe(
-        &self,
-        here: &Member,
-    ) -> Result<model::object::NodeDescription, MembershipError> {
+    async fn describe(&self, here: &Member) -> Result<NodeDescription, MembershipError> {
         let info = self.parts.engine.info().await?;
         if security::is_rootless(&info) {
             return Err(MembershipError::Rootless);
@@ -458,11 +391,4 @@ impl Membership {
         address::describe(&mut description, here);
         Ok(description)
     }
-}
-
-/// Whether a manager may leave.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Force {
-    No,
-    Yes,
 }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::session::Farewell;
+use agent_core::worker::WorkerLimits;
 use model::Timestamp;
 use model::object::{NodeDescription, NodeTrust};
 use model::spec::Role;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
 
@@ -26,12 +28,13 @@ use crate::image_gc::ImageCollector;
 use crate::local_store::Member;
 use crate::monitor::{Monitor, SharedUsage};
 use crate::orders::OrderStore;
-use crate::session::{self, Session, SessionState};
+use crate::session::{self, HostServices, Session, SessionState};
 use crate::supervise::{Orchestrator, RunningManager};
 use crate::task_logs::TaskLogs;
 use crate::transport::{Identity, LeaderLink};
+use crate::volumes::VolumeService;
 use crate::volumes::anonymous::SlotVolumes;
-use crate::worker::{self, OrderSources, SharedReports, WorkerTools};
+use crate::worker::{self, SharedReports, WorkerTools};
 
 /// After a failed renewal. It starts short, because a change of role or authority waits for one.
 const RENEW_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
@@ -39,6 +42,8 @@ const RENEW_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The check interval until the engine first responds.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long `init` and `join` wait for the node to connect. It keeps trying afterwards.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for sending the goodbye.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The most unreachable peers that a node reports: every manager stores the list, and the first few
@@ -47,7 +52,7 @@ const MAX_SILENT_PEERS: usize = 8;
 
 /// A running node.
 pub(super) struct RunningNode {
-    member: Member,
+    pub member: Member,
     parts: Arc<NodeParts>,
     order_store: Arc<OrderStore>,
     worker: worker::WorkerHandle,
@@ -65,7 +70,7 @@ pub(super) struct RunningNode {
 impl RunningNode {
     /// Starts everything. `running` is the manager that has just started the cluster.
     pub fn start(
-        parts: Arc<NodeParts>,
+        parts: &Arc<NodeParts>,
         member: Member,
         identity: Identity,
         running: Option<RunningManager>,
@@ -74,9 +79,7 @@ impl RunningNode {
         let stop = CancellationToken::new();
         match member.tunnel.or_else(|| address::host_of(&member.advertise).parse().ok()) {
             Some(own) => parts.net.begin(own),
-            None => {
-                tracing::error!(advertise = member.advertise, "no address for the data plane");
-            }
+            None => tracing::error!(advertise = member.advertise, "no address for the data plane"),
         }
         let order_store = OrderStore::open(parts.local_store.clone());
         let reports = SharedReports::default();
@@ -84,30 +87,26 @@ impl RunningNode {
         let role = identity.subject.role;
         let identity = watch::Sender::new(Arc::new(identity));
         let session_state = watch::Sender::<SessionState>::default();
-        let leader = leader_link(session_state.subscribe(), identity.subscribe());
+        let (state, own) = (session_state.subscribe(), identity.subscribe());
+        let leader = LeaderLink::new(move || {
+            let SessionState::Connected(leader) = state.borrow().clone() else { return None };
+            Some((leader, own.borrow().client_config()))
+        });
         let (config, engine) = (&parts.config, UnixEndpoint::new(&parts.config.engine));
         let logs =
             TaskLogs::start(&config.data_dir, config.log_retention, engine.clone(), stop.clone());
-        let worker = worker::spawn(
-            WorkerTools {
-                logs: logs.clone(),
-                built_images: ImageFetcher(leader.clone()),
-                engine: parts.engine.clone(),
-                net: parts.net.clone(),
-                files: parts.files.clone(),
-                local_store: parts.local_store.clone(),
-                reports: reports.clone(),
-                limits: parts.limits(),
-                socket: config.mounted_socket(),
-            },
-            OrderSources {
-                latest: order_store.latest(),
-                durable: order_store.durable(),
-                kept: order_store.kept(),
-                causes: order_store.causes(),
-            },
-            stop.clone(),
-        );
+        let tools = WorkerTools {
+            logs: logs.clone(),
+            built_images: ImageFetcher(leader.clone()),
+            engine: parts.engine.clone(),
+            net: parts.net.clone(),
+            files: parts.files.clone(),
+            local_store: parts.local_store.clone(),
+            reports: reports.clone(),
+            limits: WorkerLimits { starts: config.starts_at_once, ..WorkerLimits::default() },
+            socket: config.mounted_socket(),
+        };
+        let worker = worker::spawn(tools, order_store.clone(), stop.clone());
         let mut description = NodeDescription {
             level: Some(model::FeatureLevel::LATEST),
             capabilities: vec![
@@ -121,7 +120,6 @@ impl RunningNode {
         };
         address::describe(&mut description, &member);
         let description = watch::Sender::new(description);
-        let forward = CancellationToken::new();
         let monitor = Monitor {
             socket_alert: parts.socket_alert.subscribe(),
             leader: leader.clone(),
@@ -153,80 +151,69 @@ impl RunningNode {
         let stop_attachments = stop.child_token();
         tokio::spawn(stop_attachments.clone().run_until_cancelled_owned(attachments.clone().run()));
         parts.attachments.send_replace(Some(attachments));
-        let usage = monitor.usage.clone();
+        let host = HostServices {
+            engine: parts.engine.clone(),
+            spool_dir: config.data_dir.clone(),
+            usage: monitor.usage.clone(),
+            logs,
+            volumes: VolumeService::new(parts.engine.clone(), leader, &config.data_dir),
+            net: parts.net.clone(),
+        };
+        let reconciler = NodeReconciler {
+            parts: parts.clone(),
+            member: member.clone(),
+            order_store: order_store.clone(),
+            identity: identity.clone(),
+            description: description.clone(),
+            session_state: session_state.subscribe(),
+            is_rootless: false,
+            stop: stop.clone(),
+            forward: CancellationToken::new(),
+        };
         let node = RunningNode {
             _engine_lock: engine_lock,
             stop_attachments,
             monitor: tokio::spawn(monitor.run(stop.clone())),
-            forward: forward.clone(),
+            forward: reconciler.forward.clone(),
             order_store: order_store.clone(),
             worker,
             session_state: session_state.subscribe(),
             farewell: watch::Sender::new(None),
-            keeper: tokio::spawn(
-                NodeReconciler {
-                    parts: parts.clone(),
-                    member: member.clone(),
-                    order_store: order_store.clone(),
-                    identity: identity.clone(),
-                    description: description.clone(),
-                    session_state: session_state.subscribe(),
-                    is_rootless: false,
-                    stop: stop.clone(),
-                    forward,
-                }
-                .run(running),
-            ),
+            keeper: tokio::spawn(reconciler.run(running)),
             member: member.clone(),
             parts: parts.clone(),
             stop: stop.clone(),
         };
         let session = Session {
             is_clone: parts.is_clone(),
-            volumes: crate::volumes::VolumeService::new(
-                parts.engine.clone(),
-                leader,
-                &config.data_dir,
-            ),
+            host: Arc::new(host),
             identity: identity.subscribe(),
             order_store,
             reports,
             applied: parts.net.applied(),
             description: description.subscribe(),
-            engine: parts.engine.clone(),
             files: parts.files.clone(),
-            spool_dir: parts.config.data_dir.clone(),
-            usage,
-            logs,
-            net: parts.net.clone(),
             managers: address::managers(&member, role),
             session_state,
             farewell: node.farewell.subscribe(),
             main: Handle::current(),
         };
         session::spawn(session, stop).map_err(MembershipError::disk("the session's thread"))?;
-        parts.view.send_replace(MembershipView {
-            member: Some(member),
-            role,
-            session_state: SessionState::default(),
-        });
+        let view = MembershipView { member: Some(member), role, ..MembershipView::default() };
+        parts.view.send_replace(view);
         Ok(node)
     }
 
-    pub fn member(&self) -> &Member {
-        &self.member
-    }
-
     /// Waits for a session with the leader; returns the last error on timeout.
-    pub async fn connected(&self, limit: Duration) -> Result<(), String> {
+    pub async fn connected(&self) -> Result<(), String> {
         let mut session_state = self.session_state.clone();
         let connected = session_state.wait_for(|s| matches!(s, SessionState::Connected(_)));
-        if tokio::time::timeout(limit, connected).await.is_ok_and(|r| r.is_ok()) {
+        if tokio::time::timeout(CONNECT_TIMEOUT, connected).await.is_ok_and(|r| r.is_ok()) {
             return Ok(());
         }
         Err(match &*self.session_state.borrow() {
             SessionState::Trouble(why) => why.clone(),
-            _ => format!("none was found in {} s", limit.as_secs()),
+            _ => format!("none was found in {} s", CONNECT_TIMEOUT.as_secs()),
         })
     }
 
@@ -296,16 +283,6 @@ impl RunningNode {
     }
 }
 
-fn leader_link(
-    session: watch::Receiver<SessionState>,
-    identity: watch::Receiver<Arc<Identity>>,
-) -> LeaderLink {
-    LeaderLink::new(move || {
-        let SessionState::Connected(leader) = session.borrow().clone() else { return None };
-        Some((leader, identity.borrow().client_config()))
-    })
-}
-
 /// Reconciles the role, certificate, manager and description.
 struct NodeReconciler {
     parts: Arc<NodeParts>,
@@ -345,39 +322,32 @@ impl NodeReconciler {
         }
         let mut orders = self.order_store.latest();
         let mut closed_ports = self.parts.net.closed_ports();
-        let mut renew_after: Option<tokio::time::Instant> = None;
+        let mut renew_after: Option<Instant> = None;
         let mut backoff = RENEW_BACKOFF;
         // The trust that the last renewal was requested for. Orders older than the certificate
         // (from disk, or from a lagging leader) trigger only one renewal.
         let mut followed: Option<NodeTrust> = None;
-        let mut described: Option<tokio::time::Instant> = None;
+        let mut described: Option<Instant> = None;
         let mut silent = self.parts.net.silent_peers();
         let mut mesh = self.parts.net.mesh();
         mesh.mark_changed();
         loop {
             // Orders may change many times a second, a host does not.
             if described.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) && self.describe().await {
-                described = Some(tokio::time::Instant::now());
+                described = Some(Instant::now());
             }
             let (ordered, trust) = {
                 let orders = orders.borrow_and_update();
                 let trust = orders.as_ref().and_then(|o| o.cluster.trust.clone());
                 (orders.as_ref().map(|o| o.node.role), trust)
             };
-            let (role, from, to, trusts) = {
-                let identity = self.identity.borrow();
-                (
-                    identity.subject.role,
-                    identity.valid_from,
-                    identity.valid_to,
-                    identity.trust.clone(),
-                )
-            };
+            let identity = self.identity.borrow().clone();
+            let (role, trusts) = (identity.subject.role, &identity.trust);
             // The renewing manager returns the current trust, which may be newer than the orders.
-            if trust.as_ref() == Some(&trusts) {
+            if trust.as_ref() == Some(trusts) {
                 followed = None;
             }
-            let other_trust = trust.filter(|t| *t != trusts && followed.as_ref() != Some(t));
+            let other_trust = trust.filter(|t| t != trusts && followed.as_ref() != Some(t));
             let wanted = ordered.unwrap_or(role);
             self.parts.view.send_modify(|view| {
                 view.role = role;
@@ -392,29 +362,23 @@ impl NodeReconciler {
                 kept.end().await;
                 self.remove_manager().await;
             }
-            let due = wanted != role
-                || other_trust.is_some()
-                || !(from..renewal(self.member.node, from, to)).contains(&clock::wall());
-            let paused = renew_after.is_some_and(|at| at > tokio::time::Instant::now());
+            let due = wanted != role || other_trust.is_some() || self.is_renewal_due();
+            let paused = renew_after.is_some_and(|at| at > Instant::now());
             if due && !paused {
                 renew_after = match self.renew().await {
                     // The orders are outdated, or are the local ones of a node that leaves.
                     Ok(()) if self.identity.borrow().subject.role != wanted => {
-                        Some(tokio::time::Instant::now() + backoff.next_delay())
+                        Some(Instant::now() + backoff.next_delay())
                     }
                     Ok(()) => {
                         followed = other_trust.clone();
-                        // By a clock that is far from the manager's, the new one is due too.
-                        let new = self.identity.borrow().clone();
-                        let fresh =
-                            new.valid_from..renewal(self.member.node, new.valid_from, new.valid_to);
                         backoff.reset();
-                        (!fresh.contains(&clock::wall()))
-                            .then(|| tokio::time::Instant::now() + POLL_INTERVAL)
+                        // By a clock that is far from the manager's, the new one is due too.
+                        self.is_renewal_due().then(|| Instant::now() + POLL_INTERVAL)
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot renew the certificate");
-                        Some(tokio::time::Instant::now() + backoff.next_delay())
+                        Some(Instant::now() + backoff.next_delay())
                     }
                 };
                 if renew_after.is_none() {
@@ -425,7 +389,7 @@ impl NodeReconciler {
                 manager = self.keep_manager(None);
             }
             let poll_in = if described.is_none() { STARTUP_POLL_INTERVAL } else { POLL_INTERVAL };
-            let retry_in = renew_after.map(|at| at.duration_since(tokio::time::Instant::now()));
+            let retry_in = renew_after.map(|at| at.duration_since(Instant::now()));
             let poll_in =
                 retry_in.filter(|_| due).map_or(poll_in, |retry_in| retry_in.min(poll_in));
             tokio::select! {
@@ -450,6 +414,11 @@ impl NodeReconciler {
             Some(kept) => kept.end().await,
             None => {}
         }
+    }
+
+    fn is_renewal_due(&self) -> bool {
+        let Identity { valid_from, valid_to, .. } = **self.identity.borrow();
+        !(valid_from..renewal(self.member.node, valid_from, valid_to)).contains(&clock::wall())
     }
 
     fn keep_manager(&self, running: Option<RunningManager>) -> Option<SupervisedManager> {
@@ -477,10 +446,8 @@ impl NodeReconciler {
 
     /// Where a node of this role reaches the managers.
     fn managers(&self, role: Role) -> Vec<String> {
-        let mut managers: Vec<String> = match &*self.order_store.latest().borrow() {
-            Some(orders) => orders.cluster.managers.values().cloned().collect(),
-            None => Vec::new(),
-        };
+        let orders = self.order_store.latest().borrow().clone().unwrap_or_default();
+        let mut managers = Vec::from_iter(orders.cluster.managers.values().cloned());
         // A demoted manager's own process is the least up to date, so try the others first.
         managers.extend(address::managers(&self.member, role));
         managers.dedup();
@@ -529,9 +496,7 @@ impl NodeReconciler {
             description.alerts.clone_from(&current.alerts);
             description.mesh.clone_from(&current.mesh);
             description.conditions = current.conditions;
-            let changed = *current != description;
-            *current = description;
-            changed
+            std::mem::replace(current, description) != *current
         });
         true
     }

@@ -47,14 +47,10 @@ impl ContainerUsage {
     pub fn read(stats: &Value) -> ContainerUsage {
         let number = |place: &str| stats.pointer(place).and_then(Value::as_f64).unwrap_or(0.0);
         // Computed like `docker stats`: cgroup v2, else v1.
-        let cache = stats
-            .pointer("/memory_stats/stats/inactive_file")
-            .or_else(|| stats.pointer("/memory_stats/stats/total_inactive_file"));
-        let cache = cache.and_then(Value::as_f64).unwrap_or(0.0);
+        let memory = |key: &str| stats["memory_stats"]["stats"][key].as_f64();
+        let cache = memory("inactive_file").or(memory("total_inactive_file")).unwrap_or(0.0);
         let networks = || stats.get("networks").and_then(Value::as_object).into_iter().flatten();
-        let sum = |key: &str| {
-            networks().filter_map(|(_, network)| network.get(key)?.as_f64()).sum::<f64>()
-        };
+        let sum = |key: &str| networks().filter_map(|(_, it)| it[key].as_f64()).sum::<f64>();
         // cgroup v1 has `Read`, v2 `read`.
         let block_io = |operation: &str| {
             let entries = stats["blkio_stats"]["io_service_bytes_recursive"].as_array();
@@ -121,12 +117,8 @@ pub(super) async fn write(page: &mut Page, engine: &UnixEndpoint) {
         (&CONTAINER_SENT, |u| u.counters.sent),
     ];
     for (family, value) in families {
-        page.all(
-            family,
-            found.iter().map(|((service, task), used)| {
-                (vec![service.as_str(), task.as_str()], value(used))
-            }),
-        );
+        let series = found.iter().map(|((service, task), it)| (vec![&**service, task], value(it)));
+        page.all(family, series);
     }
 }
 

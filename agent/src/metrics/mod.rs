@@ -18,24 +18,6 @@ use parking_lot::Mutex;
 use crate::engine::docker::{ENGINE_FAILED, ENGINE_TOOK};
 use crate::engine::http::UnixEndpoint;
 
-/// Which program this is, in `swarmctl_build_info` and the process metrics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Program {
-    Agent,
-    DataPlane,
-    Orchestrator,
-}
-
-impl Program {
-    fn name(self) -> &'static str {
-        match self {
-            Program::Agent => "agent",
-            Program::DataPlane => "dataplane",
-            Program::Orchestrator => "orchestrator",
-        }
-    }
-}
-
 model::families! {
     /// Everything that the agent and its data plane measure.
     BUILD = "swarmctl_build_info", Gauge, "always 1", ["program", "version"],
@@ -144,7 +126,7 @@ pub fn data_plane_page(http: &http_proxy::ProxyMetrics, mut open: BTreeMap<Strin
         *open.entry(service.clone()).or_default() += count;
     }
     let mut page = Page::default();
-    process::write(&mut page, &[(Program::DataPlane, std::process::id())]);
+    process::write(&mut page, &[("dataplane", std::process::id())]);
     TAKEN.write(&mut page, &INGRESS);
     OFFLOADED.write(&mut page, &INGRESS_OFFLOADED);
     page.all(&INGRESS_OPEN, open.iter().map(|(service, open)| (vec![&**service], *open as f64)));
@@ -159,27 +141,21 @@ pub fn data_plane_page(http: &http_proxy::ProxyMetrics, mut open: BTreeMap<Strin
     page.into_text()
 }
 
-/// The node status shown on the agent's page.
-pub(crate) struct NodeStatus {
-    /// The manager's pid, if there is one.
-    pub manager: Option<u32>,
-    pub has_session: bool,
-    /// Revision of the cluster's state that this host follows.
-    pub applied: u64,
-    /// The engine's socket.
-    pub engine: UnixEndpoint,
-}
-
 /// The agent's part of the host's page.
-pub(crate) async fn agent_page(node: NodeStatus) -> String {
+pub(crate) async fn agent_page(
+    manager_pid: Option<u32>,
+    has_session: bool,
+    applied: model::object::Revision,
+    engine: &UnixEndpoint,
+) -> String {
     let mut page = Page::default();
     let version = telemetry::version();
-    page.all(&BUILD, [(vec![Program::Agent.name(), version], 1.0)]);
-    let mut programs = vec![(Program::Agent, std::process::id())];
-    programs.extend(node.manager.map(|pid| (Program::Orchestrator, pid)));
+    page.all(&BUILD, [(vec!["agent", version], 1.0)]);
+    let mut programs = vec![("agent", std::process::id())];
+    programs.extend(manager_pid.map(|pid| ("orchestrator", pid)));
     process::write(&mut page, &programs);
-    page.one(&SESSION, f64::from(u8::from(node.has_session)));
-    page.one(&APPLIED, node.applied as f64);
+    page.one(&SESSION, f64::from(u8::from(has_session)));
+    page.one(&APPLIED, applied.0 as f64);
     telemetry::SPANS.write(&mut page, &TRACES);
     telemetry::LOG_LINES.add(&["disk", "dropped"], 0);
     telemetry::LOG_LINES.write(&mut page, &LOG_LINES);
@@ -188,6 +164,6 @@ pub(crate) async fn agent_page(node: NodeStatus) -> String {
     // The series begins at 0, so that the first image shows as an increase.
     IMAGE_BYTES.add(&[], 0);
     IMAGE_BYTES.write(&mut page, &IMAGE_RECEIVED);
-    containers::write(&mut page, &node.engine).await;
+    containers::write(&mut page, engine).await;
     page.into_text()
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use model::metrics::Page;
 
-use super::{CPU, FILES, MEMORY, Program};
+use super::{CPU, FILES, MEMORY};
 
 /// Clock ticks per second in `/proc/PID/stat`: part of the kernel's interface on every platform we
 /// build for.
@@ -33,9 +33,9 @@ fn of(pid: u32) -> Option<Numbers> {
 }
 
 /// Writes the process metrics, skipping any process that has just exited.
-pub(super) fn write(page: &mut Page, programs: &[(Program, u32)]) {
+pub(super) fn write(page: &mut Page, programs: &[(&str, u32)]) {
     let numbers: Vec<(&str, Numbers)> =
-        programs.iter().filter_map(|(program, pid)| Some((program.name(), of(*pid)?))).collect();
+        programs.iter().filter_map(|(program, pid)| Some((*program, of(*pid)?))).collect();
     page.all(&CPU, numbers.iter().map(|(name, n)| (vec![*name], n.cpu)));
     page.all(&MEMORY, numbers.iter().map(|(name, n)| (vec![*name], n.memory)));
     page.all(&FILES, numbers.iter().map(|(name, n)| (vec![*name], n.files)));
@@ -50,7 +50,7 @@ mod tests {
         let own = of(std::process::id()).expect("this process");
         assert!(own.memory > 100_000.0 && own.files >= 3.0, "{} {}", own.memory, own.files);
         let mut page = Page::default();
-        write(&mut page, &[(Program::Agent, std::process::id()), (Program::DataPlane, u32::MAX)]);
+        write(&mut page, &[("agent", std::process::id()), ("dataplane", u32::MAX)]);
         let text = page.into_text();
         assert!(text.contains("swarmctl_process_open_fds{program=\"agent\"}"), "{text}");
         assert!(!text.contains("dataplane"), "{text}");

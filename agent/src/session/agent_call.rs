@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::ServiceId;
 use model::object::VolumeContent;
 use model::wire::agent_call::{
-    ACCESS_LOG, COMPARE_PATHS, CONNECT, ContainerPort, INSPECT_COPIES, LOGS, MESH_PATHS, TRAFFIC,
+    ACCESS_LOG, COMPARE_PATHS, ContainerPort, INSPECT_COPIES, LOGS, MESH_PATHS, TRAFFIC,
     TRAFFIC_HISTORY, USAGE, USAGE_HISTORY, VOLUME_SIZES, VolumeSizes,
 };
-use serde_json::Value;
+use serde_json::{Value, from_slice, to_vec};
 use tokio::net::TcpStream;
 use transport::client::encoded;
 
@@ -25,19 +26,23 @@ use crate::task_logs::TaskLogs;
 /// A loopback connection takes longer only when the listener's backlog is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The result of a call.
-pub(super) enum AgentResponse {
-    Json(Vec<u8>),
-    Raw(TcpStream),
+/// The parts of the agent that serve a manager's requests.
+pub struct HostServices {
+    pub engine: Arc<Docker>,
+    /// Where the archives of built images are kept in transit.
+    pub spool_dir: PathBuf,
+    pub usage: SharedUsage,
+    pub logs: TaskLogs,
+    pub volumes: crate::volumes::VolumeService,
+    pub net: Arc<dyn Networking>,
 }
 
-/// Whether the agent serves this path.
+/// Whether [`serve`] serves this path.
 pub(super) fn is_served(path: &str) -> bool {
     [
         USAGE,
         USAGE_HISTORY,
         TRAFFIC,
-        CONNECT,
         VOLUME_SIZES,
         ACCESS_LOG,
         LOGS,
@@ -49,75 +54,48 @@ pub(super) fn is_served(path: &str) -> bool {
     .contains(&path)
 }
 
-/// Serves one call.
-pub(super) async fn serve(
-    path: &str,
-    body: &[u8],
-    engine: &Docker,
-    usage: &SharedUsage,
-    logs: &TaskLogs,
-    net: &dyn Networking,
-) -> io::Result<AgentResponse> {
+/// Serves one call, whose answer is JSON.
+pub(super) async fn serve(host: &HostServices, path: &str, body: &[u8]) -> io::Result<Vec<u8>> {
+    let HostServices { engine, usage, logs, net, .. } = host;
+    let silent = || io::Error::other("its data plane does not respond");
     let json = match path {
-        CONNECT => {
-            return connect(engine, serde_json::from_slice(body)?).await.map(AgentResponse::Raw);
-        }
         TRAFFIC => {
-            let services: BTreeSet<ServiceId> = serde_json::from_slice(body)?;
+            let services: BTreeSet<ServiceId> = from_slice(body)?;
             let mut traffic = net.traffic().await;
             if let Some(traffic) = &mut traffic {
                 traffic.services.retain(|id, _| services.contains(id));
             }
-            serde_json::to_vec(&traffic)
+            to_vec(&traffic)
         }
-        ACCESS_LOG => {
-            let log = net.access_log(serde_json::from_slice(body)?).await;
-            let log = log.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
-            serde_json::to_vec(&log)
-        }
-        MESH_PATHS => {
-            let paths = net.mesh_paths().await;
-            let paths = paths.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
-            serde_json::to_vec(&paths)
-        }
+        ACCESS_LOG => to_vec(&net.access_log(from_slice(body)?).await.ok_or_else(silent)?),
+        MESH_PATHS => to_vec(&net.mesh_paths().await.ok_or_else(silent)?),
         VOLUME_SIZES => {
-            let sizes = super::volume_sizes::measure(engine, serde_json::from_slice(body)?).await?;
-            let sizes =
-                VolumeSizes::from_iter(sizes.into_iter().map(|(name, it)| (name, it.bytes)));
-            serde_json::to_vec(&sizes)
+            let sizes = super::volume_sizes::measure(engine, from_slice(body)?).await?;
+            to_vec(&VolumeSizes::from_iter(sizes.into_iter().map(|(name, it)| (name, it.bytes))))
         }
         INSPECT_COPIES => {
-            let names = serde_json::from_slice(body)?;
+            let names = from_slice(body)?;
             let mut found = crate::inventory::inspect(engine, &names).await?;
             let local = found.iter().filter(|(_, it)| it.content != VolumeContent::Shared);
             let local = local.map(|(name, _)| name.clone()).collect();
             let sizes = super::volume_sizes::measure(engine, local).await.unwrap_or_default();
             found.iter_mut().for_each(|(name, it)| it.usage = sizes.get(name).copied());
-            serde_json::to_vec(&found)
+            to_vec(&found)
         }
-        COMPARE_PATHS => {
-            let found = super::compare_paths::compare_all(serde_json::from_slice(body)?).await?;
-            serde_json::to_vec(&found)
-        }
-        LOGS => serde_json::to_vec(&logs.search(serde_json::from_slice(body)?).await?),
-        TRAFFIC_HISTORY => {
-            let steps = usage.lock().traffic.steps(&serde_json::from_slice(body)?);
-            serde_json::to_vec(&steps)
-        }
-        USAGE_HISTORY => {
-            let points = usage.lock().history(&serde_json::from_slice(body)?);
-            serde_json::to_vec(&points)
-        }
-        _ => serde_json::to_vec(&usage.lock().current()),
+        COMPARE_PATHS => to_vec(&super::compare_paths::compare_all(from_slice(body)?).await?),
+        LOGS => to_vec(&logs.search(from_slice(body)?).await?),
+        TRAFFIC_HISTORY => to_vec(&usage.lock().traffic.steps(&from_slice(body)?)),
+        USAGE_HISTORY => to_vec(&usage.lock().history(&from_slice(body)?)),
+        _ => to_vec(&usage.lock().current()),
     };
-    Ok(AgentResponse::Json(json?))
+    Ok(json?)
 }
 
 /// Connects from inside the container's network namespace, so the image needs no tool for it.
-async fn connect(engine: &Docker, target: ContainerPort) -> io::Result<TcpStream> {
+pub(super) async fn connect(engine: &Docker, body: &[u8]) -> io::Result<TcpStream> {
+    let target: ContainerPort = from_slice(body)?;
     let path = format!("/containers/{}/json", encoded(&target.container));
-    let body = engine.get(&path).await.map_err(io::Error::other)?;
-    let container: Value = serde_json::from_slice(&body)?;
+    let container: Value = from_slice(&engine.get(&path).await?)?;
     let sandbox = container["NetworkSettings"]["SandboxKey"].as_str().unwrap_or("");
     let netns = Netns::open(Path::new(sandbox))
         .map_err(|error| io::Error::other(format!("the container has no network: {error}")))?;
@@ -129,10 +107,8 @@ async fn connect(engine: &Docker, target: ContainerPort) -> io::Result<TcpStream
             .or_else(|error| to((Ipv6Addr::LOCALHOST, port).into()).map_err(|_| error))
     };
     let stream = Threads::default().inside(&netns, dial).await.map_err(|error| {
-        io::Error::other(format!(
-            "cannot connect to port {port} in the container: {}",
-            error.kind()
-        ))
+        let why = error.kind();
+        io::Error::other(format!("cannot connect to port {port} in the container: {why}"))
     })?;
     stream.set_nodelay(true)?;
     stream.set_nonblocking(true)?;

@@ -11,7 +11,6 @@ use model::wire::frame::{Decoder, FrameError, encode};
 use model::wire::session::{FromAgent, FromManager};
 use rustls::ClientConfig;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -70,18 +69,11 @@ impl SessionCall {
 
     /// Sends a frame. Returns false if the connection no longer accepts any.
     pub async fn send(&self, frame: &FromAgent) -> bool {
-        match encode(frame) {
-            Ok(bytes) => {
-                matches!(
-                    timeout(SEND_TIMEOUT, self.frames.send(Bytes::from(bytes))).await,
-                    Ok(Ok(()))
-                )
-            }
-            Err(error) => {
-                tracing::error!(%error, "a frame for the leader cannot be written");
-                false
-            }
-        }
+        let encoded = encode(frame).inspect_err(|error| {
+            tracing::error!(%error, "a frame for the leader cannot be written");
+        });
+        let Ok(bytes) = encoded else { return false };
+        self.frames.send_timeout(bytes.into(), SEND_TIMEOUT).await.is_ok()
     }
 }
 
@@ -93,16 +85,17 @@ async fn converse(
     outgoing: mpsc::Receiver<Bytes>,
     events: &mpsc::Sender<CallEvent>,
 ) -> Result<(), SessionCallError> {
-    let mut link = ManagerConnection::open_for_session(address, tls).await?;
+    // Without pings. A session has heartbeats, whose timeout is a cluster setting: a shorter one
+    // here would make all agents reconnect to a leader that is busy.
+    let mut link = ManagerConnection::connect(address, tls, None).await?;
     let body = ReceiverStream::new(outgoing).map(|bytes| Ok(Frame::data(bytes)));
     let response = link.send(post("/session", BodyExt::boxed(StreamBody::new(body)))).await?;
     if !response.status().is_success() {
         let status = response.status();
         let bytes = response.into_body().collect().await.map(|b| b.to_bytes());
-        let refused = refusal(status, &bytes.unwrap_or_default());
         // Only 410 is final; any other rejection may be transient.
-        if !matches!(&refused, ConnectionError::Refused { status: 410, .. }) {
-            return Err(refused.into());
+        if status != http::StatusCode::GONE {
+            return Err(refusal(status, &bytes.unwrap_or_default()).into());
         }
         let _ = events.send((number, Ok(FromManager::Removed))).await;
         return Ok(());

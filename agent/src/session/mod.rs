@@ -11,7 +11,6 @@ mod stream;
 mod volume_sizes;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -21,20 +20,17 @@ use agent_core::session::{
 };
 use model::object::{NodeDescription, Revision};
 use model::wire::session::{AgentInstance, Capabilities, FromAgent, PROTOCOL};
-use model::{Millis, NodeId, Timestamp};
+use model::{Millis, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::dataplane::Networking;
-use crate::engine::Docker;
 use crate::engine::files::TaskFiles;
-use crate::monitor::SharedUsage;
 use crate::orders::OrderStore;
-use crate::task_logs::TaskLogs;
 use crate::transport::Identity;
 use crate::worker::SharedReports;
+pub use agent_call::HostServices;
 use call::{CallEvent, SessionCall};
 
 /// How long the first session waits for the engine's first description of the host.
@@ -54,15 +50,9 @@ pub struct Session {
     pub reports: SharedReports,
     pub applied: watch::Receiver<Revision>,
     pub description: watch::Receiver<NodeDescription>,
-    pub engine: Arc<Docker>,
+    pub host: Arc<HostServices>,
     /// Where renewed leases are written.
     pub files: TaskFiles,
-    /// Where the archives of built images are kept in transit.
-    pub spool_dir: PathBuf,
-    pub usage: SharedUsage,
-    pub logs: TaskLogs,
-    pub volumes: crate::volumes::VolumeService,
-    pub net: Arc<dyn Networking>,
     /// Managers known from joining, tried when none of those in the orders is the leader.
     pub managers: Vec<String>,
     /// Publishes the session's state.
@@ -94,15 +84,8 @@ pub enum SessionState {
 /// When the thread cannot be spawned.
 pub fn spawn(session: Session, stop: CancellationToken) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    std::thread::Builder::new().name(String::from("session")).spawn(move || {
-        runtime.block_on(async {
-            tokio::select! {
-                () = stop.cancelled() => {}
-                () = session.run() => {}
-            }
-        });
-    })?;
-    Ok(())
+    let run = move || runtime.block_on(stop.run_until_cancelled(session.run()));
+    std::thread::Builder::new().name(String::from("session")).spawn(run).map(drop)
 }
 
 /// The currently open connections.
@@ -132,16 +115,16 @@ impl Session {
             last_error: String::new(),
             is_duplicate: self.is_clone,
         };
-        let mut awaited = self.net.awaited();
+        let mut awaited = self.host.net.awaited();
         // The data plane outlives the agent, so requests may be waiting already.
         awaited.mark_changed();
         let mut renewals = interval(Duration::from_millis(lease::RENEW_INTERVAL.0));
         renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut inventory = crate::inventory::spawn(
             &self.main,
-            self.engine.clone(),
+            self.host.engine.clone(),
             self.order_store.latest(),
-            self.reports.inventory_requests(),
+            self.reports.rescan.clone(),
         );
         loop {
             let wake = began + Duration::from_millis(core.wake_at().0);
@@ -184,13 +167,11 @@ impl Session {
             while let Some(event) = events.pop_front() {
                 let Millis(now) = began.elapsed().into();
                 for effect in self.decide(&mut core, event, Timestamp(now)) {
-                    if let SessionEffect::Lost { why: SessionEnd::Removed | SessionEnd::Left } =
-                        effect
-                    {
-                        self.end(&effect);
+                    events.extend(self.execute(&mut open, effect).await);
+                    let state = self.session_state.borrow();
+                    if matches!(*state, SessionState::Removed | SessionState::Left) {
                         return;
                     }
-                    events.extend(self.execute(&mut open, effect).await);
                 }
             }
         }
@@ -204,17 +185,15 @@ impl Session {
 
     fn decide(&self, core: &mut Core, event: SessionEvent, now: Timestamp) -> Vec<SessionEffect> {
         let (none, orders) = (BTreeMap::new(), self.order_store.latest().borrow().clone());
-        core.handle(
-            event,
-            &mut SessionContext {
-                now,
-                have: orders.as_ref().map(|orders| orders.fence),
-                managers: orders.as_ref().map_or(&none, |orders| &orders.cluster.managers),
-                applied: *self.applied.borrow(),
-                needs_inventory: orders.as_ref().is_some_and(|it| it.cluster.inventory.is_some()),
-                reports: &mut self.reports.lock(),
-            },
-        )
+        let mut context = SessionContext {
+            now,
+            have: orders.as_ref().map(|orders| orders.fence),
+            managers: orders.as_ref().map_or(&none, |orders| &orders.cluster.managers),
+            applied: *self.applied.borrow(),
+            needs_inventory: orders.as_ref().is_some_and(|it| it.cluster.inventory.is_some()),
+            reports: &mut self.reports.lock(),
+        };
+        core.handle(event, &mut context)
     }
 
     /// Executes an effect of the core; returns the immediately resulting event, if any.
@@ -236,9 +215,7 @@ impl Session {
                 let _ = begun.send(&hello).await;
                 open.calls.insert(call, begun);
             }
-            SessionEffect::HangUp { call } => {
-                open.calls.remove(&call);
-            }
+            SessionEffect::HangUp { call } => drop(open.calls.remove(&call)),
             SessionEffect::Send { call, frame } => {
                 let known = open.calls.get(&call)?;
                 if !known.send(&frame).await {
@@ -262,7 +239,19 @@ impl Session {
                     self.files.extend_lease(task, deadline);
                 }
             }
-            SessionEffect::Began { address, node } => self.begin(open, address, node),
+            SessionEffect::Began { address, node } => {
+                tracing::info!(address, %node, "session with the leader");
+                open.streams = Some(stream::EngineStreams::new(&address, self));
+                open.last_error.clear();
+                self.session_state.send_replace(SessionState::Connected(address));
+            }
+            SessionEffect::Lost { why: SessionEnd::Removed } => {
+                tracing::warn!("this node has been removed from the cluster");
+                self.session_state.send_replace(SessionState::Removed);
+            }
+            SessionEffect::Lost { why: SessionEnd::Left } => {
+                self.session_state.send_replace(SessionState::Left);
+            }
             SessionEffect::Lost { why: SessionEnd::NotLeader } => {
                 tracing::info!("the leader has changed");
                 self.session_state.send_replace(SessionState::Searching);
@@ -278,13 +267,6 @@ impl Session {
         None
     }
 
-    fn begin(&self, open: &mut Open, address: String, node: NodeId) {
-        tracing::info!(address, %node, "session with the leader");
-        open.streams = Some(stream::EngineStreams::new(&address, self));
-        open.last_error.clear();
-        self.session_state.send_replace(SessionState::Connected(address));
-    }
-
     fn complain(&self, open: &mut Open, why: &str) {
         // Log each new error once, not on every attempt.
         if open.last_error != why {
@@ -292,17 +274,5 @@ impl Session {
             why.clone_into(&mut open.last_error);
         }
         self.session_state.send_replace(SessionState::Trouble(why.to_owned()));
-    }
-
-    fn end(&self, effect: &SessionEffect) {
-        let removed = matches!(effect, SessionEffect::Lost { why: SessionEnd::Removed });
-        if removed {
-            tracing::warn!("this node has been removed from the cluster");
-        }
-        self.session_state.send_replace(if removed {
-            SessionState::Removed
-        } else {
-            SessionState::Left
-        });
     }
 }

@@ -6,7 +6,6 @@
 //! request body (up to its `Content-Length`, or to the end) and, after an upgrade to a raw stream,
 //! the input.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,27 +16,27 @@ use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body_util::{BodyDataStream, BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use model::built_image::EXPORT;
+use model::wire::agent_call::CONNECT;
 use model::wire::frame::encode;
 use model::wire::session::{StreamHead, StreamRequest};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use transport::client::{BoxError, HttpBody, full};
+use transport::Connection;
+use transport::client::{BoxError, HttpBody, boxed, full};
 
-use super::agent_call::{self, AgentResponse};
+use self::StreamError::{ManagerGone, Refused};
+use super::agent_call::{self, HostServices};
 use crate::built_images::{self, ImageStore};
-use crate::dataplane::Networking;
 use crate::dataplane::network_ids::{NetworkIds, shows_containers};
-use crate::engine::Docker;
 use crate::engine::http::EngineError;
-use crate::monitor::SharedUsage;
-use crate::task_logs::TaskLogs;
 use crate::transport::Identity;
 use crate::transport::connection::{ConnectionError, ManagerConnection, post};
-use crate::volumes::{VolumeResponse, VolumeService};
+use crate::volumes::VolumeResponse;
 
 /// Chunks queued for a slow manager, and bytes per read from a raw stream.
 const CHUNK_QUEUE: usize = 8;
@@ -50,12 +49,7 @@ const LINGER: Duration = Duration::from_secs(3_600);
 pub(super) struct EngineStreams {
     address: String,
     identity: Arc<Identity>,
-    engine: Arc<Docker>,
-    usage: SharedUsage,
-    logs: TaskLogs,
-    volumes: VolumeService,
-    net: Arc<dyn Networking>,
-    spool_dir: PathBuf,
+    host: Arc<HostServices>,
     link: Arc<Mutex<Option<ManagerConnection>>>,
 }
 
@@ -63,20 +57,25 @@ pub(super) struct EngineStreams {
 /// truncated response for a complete one.
 type Output = mpsc::Sender<Result<Bytes, BoxError>>;
 
-/// The manager or its client has disconnected.
-struct ManagerGone;
+enum StreamError {
+    /// The manager or its client has disconnected.
+    ManagerGone,
+    /// Nothing has been sent yet, so this becomes the response.
+    Refused(StatusCode, String),
+}
+
+type Served<T = ()> = Result<T, StreamError>;
+
+fn bad_gateway(error: impl ToString) -> StreamError {
+    Refused(StatusCode::BAD_GATEWAY, error.to_string())
+}
 
 impl EngineStreams {
     pub(super) fn new(address: &str, session: &super::Session) -> Self {
         EngineStreams {
             address: address.to_owned(),
             identity: session.identity.borrow().clone(),
-            engine: session.engine.clone(),
-            usage: session.usage.clone(),
-            logs: session.logs.clone(),
-            volumes: session.volumes.clone(),
-            net: session.net.clone(),
-            spool_dir: session.spool_dir.clone(),
+            host: session.host.clone(),
             link: Arc::default(),
         }
     }
@@ -86,7 +85,7 @@ impl EngineStreams {
         let (chunks, receiver) = mpsc::channel(CHUNK_QUEUE);
         let output = ReceiverStream::new(receiver).map_ok(Frame::data);
         let output = post(&format!("/stream/{stream}"), BodyExt::boxed(StreamBody::new(output)));
-        let input = match self.open(output).await {
+        let input = match async { self.link().await?.send(output).await }.await {
             Ok(response) if response.status() == StatusCode::OK => response.into_body(),
             Ok(response) => {
                 tracing::debug!(stream, status = %response.status(), "the stream is no longer needed");
@@ -98,7 +97,12 @@ impl EngineStreams {
             }
         };
         let mut input = Input { body: input.into_data_stream(), rest: BytesMut::new() };
-        if self.pass(request, &mut input, chunks).await.is_err() {
+        let mut served = self.pass(&request, &mut input, &chunks).await;
+        if let Err(Refused(status, message)) = served {
+            served = send_json(&chunks, status, json!({"message": message}).to_string()).await;
+        }
+        drop(chunks);
+        if served.is_err() {
             // The requester has disconnected, so there is nobody to report to.
             return;
         }
@@ -107,227 +111,106 @@ impl EngineStreams {
         let _ = tokio::time::timeout(LINGER, rest).await;
     }
 
-    async fn open(
-        &self,
-        request: Request<HttpBody>,
-    ) -> Result<http::Response<Incoming>, ConnectionError> {
-        let mut link = {
-            let mut shared = self.link.lock().await;
-            match shared.as_ref().filter(|link| !link.is_closed()) {
-                Some(link) => link.clone(),
-                None => {
-                    let link =
-                        ManagerConnection::open(&self.address, self.identity.client_config())
-                            .await?;
-                    shared.insert(link).clone()
+    async fn link(&self) -> Result<ManagerConnection, ConnectionError> {
+        let mut shared = self.link.lock().await;
+        if let Some(link) = shared.as_ref().filter(|link| !link.is_closed()) {
+            return Ok(link.clone());
+        }
+        let link = ManagerConnection::open(&self.address, self.identity.client_config()).await?;
+        Ok(shared.insert(link).clone())
+    }
+
+    async fn pass(&self, request: &StreamRequest, input: &mut Input, chunks: &Output) -> Served {
+        let (host, length) = (&*self.host, content_length(request));
+        match request.path.as_str() {
+            CONNECT => {
+                let stream = agent_call::connect(&host.engine, &input.exactly(length).await?).await;
+                switch_to(stream.map_err(bad_gateway)?, input, chunks).await
+            }
+            path if agent_call::is_served(path) => {
+                let answer = agent_call::serve(host, path, &input.exactly(length).await?).await;
+                send_json(chunks, StatusCode::OK, answer.map_err(bad_gateway)?).await
+            }
+            model::wire::volumes::CALL => {
+                let body = input.exactly(length).await?;
+                match async { host.volumes.serve(serde_json::from_slice(&body)?).await }.await {
+                    Ok(VolumeResponse::Json(body)) => {
+                        send_json(chunks, StatusCode::OK, body.to_string()).await
+                    }
+                    Ok(VolumeResponse::Raw(stream)) => switch_to(stream, input, chunks).await,
+                    Err(error) => Err(Refused(StatusCode::CONFLICT, error.to_string())),
                 }
             }
-        };
-        link.send(request).await
-    }
-
-    async fn pass(
-        &self,
-        stream_request: StreamRequest,
-        input: &mut Input,
-        chunks: Output,
-    ) -> Result<(), ManagerGone> {
-        if agent_call::is_served(&stream_request.path) {
-            return self.serve_here(&stream_request, input, chunks).await;
-        }
-        if stream_request.path == model::wire::volumes::CALL {
-            return self.serve_volumes(&stream_request, input, chunks).await;
-        }
-        if built_images::is_served(&stream_request.path) {
-            return self.serve_images(&stream_request, input, chunks).await;
-        }
-        if stream_request.header(UPGRADE.as_str()).is_some() {
-            return self.pass_raw(stream_request, input, chunks).await;
-        }
-        let (body, feed) = match Upload::of(&stream_request) {
-            Upload::Nothing => (full(Bytes::new()), None),
-            upload => {
-                let (taken, waiting) = mpsc::channel(CHUNK_QUEUE);
-                let (complete, completed) = oneshot::channel();
-                (until_complete(waiting, completed), Some(input.feed(upload, taken, complete)))
+            path if built_images::is_served(path) => self.images(request, input, chunks).await,
+            _ if request.header(UPGRADE.as_str()).is_some() => {
+                let body = full(input.exactly(length).await?);
+                let Some(upgrade) = self.execute(request, body, chunks).await? else {
+                    return Ok(());
+                };
+                let upgraded = upgrade.await.map_err(|_| ManagerGone)?;
+                copy_bidirectional(TokioIo::new(upgraded), input, chunks).await
             }
-        };
-        let Some(request) = request(&stream_request, body) else {
-            return refuse(&chunks, StatusCode::BAD_REQUEST, "the request is not valid HTTP").await;
-        };
-        let mut carried = std::pin::pin!(self.execute(request, &chunks));
-        if let Some(feed) = feed {
-            tokio::select! {
-                done = &mut carried => return done.map(drop),
-                fed = feed => fed?,
+            _ if length == 0 && !is_chunked(request) => {
+                self.execute(request, full(""), chunks).await.map(drop)
             }
-        }
-        carried.await.map(drop)
-    }
-
-    /// Serves a request for the agent itself.
-    async fn serve_here(
-        &self,
-        request: &StreamRequest,
-        input: &mut Input,
-        chunks: Output,
-    ) -> Result<(), ManagerGone> {
-        let body = input.exactly(content_length(request)).await?;
-        match agent_call::serve(
-            &request.path,
-            &body,
-            &self.engine,
-            &self.usage,
-            &self.logs,
-            &*self.net,
-        )
-        .await
-        {
-            Ok(AgentResponse::Json(body)) => send_json(&chunks, StatusCode::OK, body.into()).await,
-            Ok(AgentResponse::Raw(stream)) => switch_to(stream, input, chunks).await,
-            Err(error) => refuse(&chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await,
-        }
-    }
-
-    async fn serve_volumes(
-        &self,
-        request: &StreamRequest,
-        input: &mut Input,
-        chunks: Output,
-    ) -> Result<(), ManagerGone> {
-        let body = input.exactly(content_length(request)).await?;
-        match async { self.volumes.serve(serde_json::from_slice(&body)?).await }.await {
-            Ok(VolumeResponse::Json(body)) => {
-                send_json(&chunks, StatusCode::OK, body.to_string().into()).await
+            _ => {
+                let (body, feed) = input.upload(request);
+                tokio::select! {
+                    done = self.execute(request, body, chunks) => done.map(drop),
+                    Err(gone) = feed => Err(gone),
+                }
             }
-            Ok(VolumeResponse::Raw(stream)) => switch_to(stream, input, chunks).await,
-            Err(error) => refuse(&chunks, StatusCode::CONFLICT, &error.to_string()).await,
         }
     }
 
     /// Serves a request about built images, whose bodies are streamed.
-    async fn serve_images(
-        &self,
-        request: &StreamRequest,
-        input: &mut Input,
-        chunks: Output,
-    ) -> Result<(), ManagerGone> {
-        let (taken, waiting) = mpsc::channel(CHUNK_QUEUE);
-        let (complete, completed) = oneshot::channel();
-        let store = ImageStore { engine: &self.engine, spool_dir: &self.spool_dir };
+    async fn images(&self, request: &StreamRequest, input: &mut Input, chunks: &Output) -> Served {
+        let store = ImageStore { engine: &self.host.engine, spool_dir: &self.host.spool_dir };
+        let (body, feed) = input.upload(request);
         // A load outlasts its requester, so that an image with a wrong layer is always removed.
-        let (fed, served) = tokio::join!(
-            input.feed(Upload::of(request), taken, complete),
-            store.serve(&request.path, until_complete(waiting, completed)),
-        );
+        let (fed, served) = tokio::join!(feed, store.serve(&request.path, body));
         fed?;
-        let mut body = match served {
-            Ok(body) => body,
-            Err(error) => {
-                return refuse(&chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await;
-            }
-        };
+        let body = served.map_err(bad_gateway)?;
         let media_type =
             if request.path == EXPORT { "application/gzip" } else { "application/json" };
         let headers = vec![("content-type".to_owned(), media_type.to_owned())];
-        send_head(&chunks, &StreamHead { status: StatusCode::OK.as_u16(), headers }).await?;
-        while let Some(frame) = body.frame().await {
-            let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
-            chunks.send(chunk).await.map_err(|_| ManagerGone)?;
-        }
-        Ok(())
+        send_head(chunks, StatusCode::OK, headers).await?;
+        send_body(chunks, body).await
     }
 
-    /// Forwards a request that the engine may upgrade to a raw stream.
-    async fn pass_raw(
-        &self,
-        stream_request: StreamRequest,
-        input: &mut Input,
-        chunks: Output,
-    ) -> Result<(), ManagerGone> {
-        let body = input.exactly(content_length(&stream_request)).await?;
-        let Some(request) = request(&stream_request, full(body)) else {
-            return refuse(&chunks, StatusCode::BAD_REQUEST, "the request is not valid HTTP").await;
-        };
-        let Some(mut switched) = self.execute(request, &chunks).await? else { return Ok(()) };
-        let upgraded = hyper::upgrade::on(&mut switched).await.map_err(|_| ManagerGone)?;
-        copy_bidirectional(TokioIo::new(upgraded), input, chunks).await
-    }
-
-    /// Sends the engine's response to the manager. Returns it if it upgrades to a raw stream.
+    /// Sends the engine's response to the manager. Returns its upgrade to a raw stream, if any.
     async fn execute(
         &self,
-        request: Request<HttpBody>,
+        request: &StreamRequest,
+        body: HttpBody,
         chunks: &Output,
-    ) -> Result<Option<http::Response<Incoming>>, ManagerGone> {
+    ) -> Served<Option<OnUpgrade>> {
+        let invalid = || Refused(StatusCode::BAD_REQUEST, "the request is not valid HTTP".into());
+        let request = for_engine(request, body).ok_or_else(invalid)?;
         let has_ids = shows_containers(&request);
-        let result = tokio::select! {
-            () = chunks.closed() => return Err(ManagerGone),
-            result = self.engine.request(request) => result,
-        };
-        let response = match result {
-            Ok(response) => response,
-            Err(error @ (EngineError::Away { .. } | EngineError::Silent(_))) => {
-                let status = StatusCode::SERVICE_UNAVAILABLE;
-                return refuse(chunks, status, &error.to_string()).await.map(|()| None);
-            }
-            Err(error @ EngineError::Refused { .. }) => {
-                let status = StatusCode::BAD_GATEWAY;
-                return refuse(chunks, status, &error.to_string()).await.map(|()| None);
-            }
-        };
+        let response = unless_closed(chunks, self.host.engine.request(request)).await?;
+        let response = response.map_err(|error| match error {
+            EngineError::Refused { .. } => bad_gateway(error),
+            _ => Refused(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+        })?;
         if has_ids && response.status() == StatusCode::OK {
-            let ids = NetworkIds::new(self.engine.clone());
-            let sent = match crate::engine::http::read(response).await {
-                Ok(body) => send_json(chunks, StatusCode::OK, ids.translate(body).await).await,
-                Err(error) => refuse(chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await,
-            };
-            return sent.map(|()| None);
+            let body = crate::engine::http::read(response).await.map_err(bad_gateway)?;
+            let body = NetworkIds::new(self.host.engine.clone()).translate(body).await;
+            return send_json(chunks, StatusCode::OK, body).await.map(|()| None);
         }
         let text = |v: &HeaderValue| String::from_utf8_lossy(v.as_bytes()).into_owned();
-        let headers = response.headers().iter().map(|(k, v)| (k.to_string(), text(v)));
-        let head = StreamHead { status: response.status().as_u16(), headers: headers.collect() };
-        send_head(chunks, &head).await?;
+        let headers = response.headers().iter().map(|(k, v)| (k.to_string(), text(v))).collect();
+        send_head(chunks, response.status(), headers).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return Ok(Some(response));
+            return Ok(Some(hyper::upgrade::on(response)));
         }
-        let mut body = response.into_body().into_data_stream();
-        loop {
-            let frame = tokio::select! {
-                () = chunks.closed() => return Err(ManagerGone),
-                frame = body.next() => frame,
-            };
-            match frame {
-                Some(Ok(bytes)) => send(chunks, bytes).await?,
-                Some(Err(error)) => {
-                    chunks.send(Err(error.into())).await.map_err(|_| ManagerGone)?;
-                    return Ok(None);
-                }
-                None => return Ok(None),
-            }
-        }
+        send_body(chunks, boxed(response.into_body())).await.map(|()| None)
     }
 }
 
-/// How much of the incoming data is the request body.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Upload {
-    Nothing,
-    Bytes(usize),
-    /// All of it.
-    ToTheEnd,
-}
-
-impl Upload {
-    fn of(stream_request: &StreamRequest) -> Upload {
-        if stream_request.header(TRANSFER_ENCODING.as_str()).is_some() {
-            return Upload::ToTheEnd;
-        }
-        match content_length(stream_request) {
-            0 => Upload::Nothing,
-            length => Upload::Bytes(length),
-        }
-    }
+/// Whether all of the incoming data is the request's body.
+fn is_chunked(request: &StreamRequest) -> bool {
+    request.header(TRANSFER_ENCODING.as_str()).is_some()
 }
 
 fn content_length(request: &StreamRequest) -> usize {
@@ -343,22 +226,13 @@ fn until_complete(chunks: mpsc::Receiver<Bytes>, complete: oneshot::Receiver<()>
     BodyExt::boxed(StreamBody::new(frames.chain(end)))
 }
 
-async fn switch_to(
-    raw: impl tokio::io::AsyncRead + tokio::io::AsyncWrite,
-    input: &mut Input,
-    chunks: Output,
-) -> Result<(), ManagerGone> {
-    let status = StatusCode::SWITCHING_PROTOCOLS.as_u16();
-    send_head(&chunks, &StreamHead { status, headers: Vec::new() }).await?;
+async fn switch_to(raw: impl Connection, input: &mut Input, chunks: &Output) -> Served {
+    send_head(chunks, StatusCode::SWITCHING_PROTOCOLS, Vec::new()).await?;
     copy_bidirectional(raw, input, chunks).await
 }
 
 /// Copies bytes between manager and engine in both directions, supporting half-close.
-async fn copy_bidirectional(
-    raw: impl tokio::io::AsyncRead + tokio::io::AsyncWrite,
-    input: &mut Input,
-    chunks: Output,
-) -> Result<(), ManagerGone> {
+async fn copy_bidirectional(raw: impl Connection, input: &mut Input, chunks: &Output) -> Served {
     let (mut from_engine, mut to_engine) = tokio::io::split(raw);
     let inward = async {
         while let Ok(Some(bytes)) = input.next().await {
@@ -375,7 +249,7 @@ async fn copy_bidirectional(
             let mut buffer = BytesMut::with_capacity(CHUNK_SIZE);
             match from_engine.read_buf(&mut buffer).await {
                 Ok(0) | Err(_) => return Ok(()),
-                Ok(_) => send(&chunks, buffer.freeze()).await?,
+                Ok(_) => send(chunks, buffer.freeze()).await?,
             }
         }
     };
@@ -394,45 +268,39 @@ struct Input {
 }
 
 impl Input {
-    async fn next(&mut self) -> Result<Option<Bytes>, ManagerGone> {
+    async fn next(&mut self) -> Served<Option<Bytes>> {
         if !self.rest.is_empty() {
             return Ok(Some(self.rest.split().freeze()));
         }
         self.body.try_next().await.map_err(|_| ManagerGone)
     }
 
-    /// Forwards the body until it ends, which signals `complete`, or the receiver is dropped.
-    async fn feed(
-        &mut self,
-        upload: Upload,
-        to: mpsc::Sender<Bytes>,
-        complete: oneshot::Sender<()>,
-    ) -> Result<(), ManagerGone> {
-        let mut left = match upload {
-            Upload::Nothing => return Ok(()),
-            Upload::Bytes(length) => length,
-            Upload::ToTheEnd => usize::MAX,
+    /// The request's body, and the work that feeds it until it ends or is dropped.
+    fn upload(&mut self, request: &StreamRequest) -> (HttpBody, impl Future<Output = Served>) {
+        let (to, waiting) = mpsc::channel(CHUNK_QUEUE);
+        let (complete, completed) = oneshot::channel();
+        let feed = async move {
+            let mut left = if is_chunked(request) { usize::MAX } else { content_length(request) };
+            while left > 0 {
+                let mut bytes = match self.next().await? {
+                    Some(bytes) => bytes,
+                    None if is_chunked(request) => break,
+                    None => return Err(ManagerGone),
+                };
+                bytes.truncate(left);
+                left -= bytes.len();
+                if to.send(bytes).await.is_err() {
+                    return Ok(());
+                }
+            }
+            let _ = complete.send(());
+            Ok(())
         };
-        while left > 0 {
-            let mut bytes = match self.next().await? {
-                Some(bytes) => bytes,
-                None if upload == Upload::ToTheEnd => break,
-                None => return Err(ManagerGone),
-            };
-            if bytes.len() > left {
-                self.rest.extend_from_slice(&bytes.split_off(left));
-            }
-            left -= bytes.len();
-            if to.send(bytes).await.is_err() {
-                return Ok(());
-            }
-        }
-        let _ = complete.send(());
-        Ok(())
+        (until_complete(waiting, completed), feed)
     }
 
     /// Reads the first `length` bytes and buffers any excess.
-    async fn exactly(&mut self, length: usize) -> Result<Bytes, ManagerGone> {
+    async fn exactly(&mut self, length: usize) -> Served<Bytes> {
         let mut taken = BytesMut::new();
         while taken.len() < length {
             let Some(bytes) = self.next().await? else { return Err(ManagerGone) };
@@ -444,7 +312,7 @@ impl Input {
 }
 
 /// Builds the request for the engine; `None` if it is not valid HTTP.
-fn request(stream_request: &StreamRequest, body: HttpBody) -> Option<Request<HttpBody>> {
+fn for_engine(stream_request: &StreamRequest, body: HttpBody) -> Option<Request<HttpBody>> {
     let mut request =
         Request::builder().method(stream_request.method.as_str()).uri(stream_request.path.as_str());
     let headers = request.headers_mut()?;
@@ -459,21 +327,34 @@ fn request(stream_request: &StreamRequest, body: HttpBody) -> Option<Request<Htt
     request.body(body).ok()
 }
 
-async fn send(chunks: &Output, bytes: Bytes) -> Result<(), ManagerGone> {
+async fn unless_closed<T>(chunks: &Output, work: impl Future<Output = T>) -> Served<T> {
+    tokio::select! {
+        () = chunks.closed() => Err(ManagerGone),
+        result = work => Ok(result),
+    }
+}
+
+async fn send(chunks: &Output, bytes: Bytes) -> Served {
     chunks.send(Ok(bytes)).await.map_err(|_| ManagerGone)
 }
 
-async fn send_head(chunks: &Output, head: &StreamHead) -> Result<(), ManagerGone> {
-    let frame = encode(head).map_err(|_| ManagerGone)?;
-    send(chunks, frame.into()).await
+async fn send_head(chunks: &Output, status: StatusCode, headers: Vec<(String, String)>) -> Served {
+    let head = StreamHead { status: status.as_u16(), headers };
+    send(chunks, encode(&head).map_err(|_| ManagerGone)?.into()).await
 }
 
-async fn refuse(chunks: &Output, status: StatusCode, message: &str) -> Result<(), ManagerGone> {
-    send_json(chunks, status, json!({"message": message}).to_string().into()).await
+async fn send_body(chunks: &Output, mut body: HttpBody) -> Served {
+    while let Some(frame) = unless_closed(chunks, body.frame()).await? {
+        match frame {
+            Ok(frame) => send(chunks, frame.into_data().unwrap_or_default()).await?,
+            Err(error) => return chunks.send(Err(error)).await.map_err(|_| ManagerGone),
+        }
+    }
+    Ok(())
 }
 
-async fn send_json(chunks: &Output, status: StatusCode, body: Bytes) -> Result<(), ManagerGone> {
+async fn send_json(chunks: &Output, status: StatusCode, body: impl Into<Bytes>) -> Served {
     let headers = vec![(String::from("content-type"), String::from("application/json"))];
-    send_head(chunks, &StreamHead { status: status.as_u16(), headers }).await?;
-    send(chunks, body).await
+    send_head(chunks, status, headers).await?;
+    send(chunks, body.into()).await
 }

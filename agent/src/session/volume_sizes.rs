@@ -48,7 +48,7 @@ pub(super) async fn measure(
     let deadline = Instant::now() + TIMEOUT;
     let listing = timeout_at(deadline, engine.get("/volumes")).await;
     let listing = listing.map_err(|_| io::Error::other("its engine does not respond"))?;
-    let listing: Value = serde_json::from_slice(&listing.map_err(io::Error::other)?)?;
+    let listing: Value = serde_json::from_slice(&listing?)?;
     let mut sizes = BTreeMap::new();
     for (name, mut walk) in walks(paths(&listing, names)) {
         let _ = timeout_at(deadline, walk.changed()).await;
@@ -90,11 +90,8 @@ fn walks(paths: Vec<(VolumeName, PathBuf)>) -> Vec<(VolumeName, Walk)> {
         let measured = *walk.borrow();
         measured.map_or(is_running, |measured| measured.expires > Instant::now())
     });
-    let mut walks = Vec::new();
-    for (name, path) in paths {
-        walks.push((name, known.entry(path.clone()).or_insert_with(|| start(path)).clone()));
-    }
-    walks
+    let mut walk = |path: PathBuf| known.entry(path.clone()).or_insert_with(|| start(path)).clone();
+    paths.into_iter().map(|(name, path)| (name, walk(path))).collect()
 }
 
 fn start(path: PathBuf) -> Walk {

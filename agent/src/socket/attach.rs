@@ -10,21 +10,21 @@ use std::sync::Arc;
 use agent_core::net::local::parse_mac;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{Method, Request, StatusCode};
-use hyper::body::Incoming;
+use http::{Method, StatusCode};
 use model::NetworkId;
 use model::wire::attachments::ReserveRequest;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use transport::client::encoded;
 
-use super::reply::{Reply, message};
+use super::reply::{Handled, Reply, message};
 use super::route::{self, VersionedPath};
-use super::{LOOKUP_TIMEOUT, Socket, proxy, read_body};
+use super::{Call, LOOKUP_TIMEOUT, Socket, proxy, read_body};
 use crate::attachments::{Attachment, Attachments};
 use crate::dataplane::engine_networks;
 use crate::engine::EngineError;
 use crate::engine::compat::{self, EngineCapabilities, Gates};
+use crate::engine::http::if_found;
 
 /// What a network's name or id means to the engine.
 enum Known {
@@ -36,12 +36,8 @@ enum Known {
 
 impl Socket {
     /// Creates a container on this host's engine.
-    pub(super) async fn create_container(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let (parts, body) = request.into_parts();
+    pub(super) async fn create_container(&self, call: Call) -> Handled {
+        let (parts, body) = call.request.into_parts();
         let bytes = read_body(body).await?;
         let bytes = self.with_cluster_socket(bytes);
         let mut create: Value = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -75,48 +71,39 @@ impl Socket {
             attached.push(attachment);
         }
         let Some(node) = node.as_deref().filter(|_| !attached.is_empty()) else {
-            return self.forward_create(versioned, parts, bytes).await;
+            return self.forward_create(&call.target, parts, bytes).await;
         };
         self.add_gate(node, &mut create).await?;
-        holding(node, attached, self.forward_create(versioned, parts, create.to_string().into()))
+        holding(node, attached, self.forward_create(&call.target, parts, create.to_string().into()))
             .await
     }
 
     /// Connects a local container to a network.
-    pub(super) async fn connect_network(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let (parts, body) = request.into_parts();
+    pub(super) async fn connect_network(&self, mut call: Call) -> Handled {
+        let (parts, body) = call.request.into_parts();
         let bytes = read_body(body).await?;
         let mut connect: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let (node, settings) = (self.membership.attachments(), connect["EndpointConfig"].clone());
-        let attachment = self.attach(node.as_deref(), &subject(versioned), &settings).await?;
+        let attachment = self.attach(node.as_deref(), &subject(&call.target), &settings).await?;
         let Some((node, attachment)) = node.as_deref().zip(attachment) else {
-            return self.forward(versioned, parts, bytes).await;
+            return self.forward(&call.target, parts, bytes).await;
         };
         self.refuse_if_connected(connect["Container"].as_str().unwrap_or(""), &attachment.name)
             .await?;
         object(&mut connect)["EndpointConfig"] = attachment.settings(&settings);
-        let path = format!("/networks/{}/connect", attachment.id);
-        let versioned = VersionedPath { path, ..versioned.clone() };
-        holding(node, vec![attachment], self.forward(&versioned, parts, connect.to_string().into()))
-            .await
+        call.target.path = format!("/networks/{}/connect", attachment.id);
+        let sent = self.forward(&call.target, parts, connect.to_string().into());
+        holding(node, vec![attachment], sent).await
     }
 
     /// Disconnects a local container. It needs no manager: the address is released later then.
-    pub(super) async fn disconnect_network(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
+    pub(super) async fn disconnect_network(&self, mut call: Call) -> Handled {
         let Some(node) = self.membership.attachments() else {
-            return self.to_engine(versioned, request).await;
+            return self.to_engine(call).await;
         };
-        let (name, orders) = (subject(versioned), node.orders());
+        let (name, orders) = (subject(&call.target), node.orders());
         let network = match self.known(&name).await? {
-            Known::Local => return self.to_engine(versioned, request).await,
+            Known::Local => return self.to_engine(call).await,
             Known::Cluster(id) => Some(id),
             Known::Undecided => {
                 let named = orders.networks.values().find(|it| it.name == name).map(|it| it.id);
@@ -125,33 +112,29 @@ impl Socket {
             }
         };
         let halves = engine_networks::halves(&self.engine).await.map_err(|it| proxy::away(&it))?;
-        let mut versioned = versioned.clone();
         if let Some(id) = network.and_then(|id| halves.get(&id)?["Id"].as_str()) {
-            versioned.path = format!("/networks/{id}/disconnect");
+            call.target.path = format!("/networks/{id}/disconnect");
         }
-        let response = self.to_engine(&versioned, request).await;
+        let response = self.to_engine(call).await;
         node.settle().await;
         response
     }
 
     /// Forwards a request about a local container. Its names resolve before it starts, and its
     /// address is free once it is removed.
-    pub(super) async fn to_container(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        match (self.used_attachments(), request.method(), &route::words(&versioned.path)[..]) {
+    pub(super) async fn to_container(&self, call: Call) -> Handled {
+        match (self.used_attachments(), call.request.method(), &route::words(&call.target.path)[..])
+        {
             (Some(node), &Method::POST, [_, _, "start" | "restart"]) => {
-                let _starting = node.announce(&subject(versioned)).await;
-                self.to_engine(versioned, request).await
+                let _starting = node.announce(&subject(&call.target)).await;
+                self.to_engine(call).await
             }
             (Some(node), &Method::DELETE, _) => {
-                let response = self.to_engine(versioned, request).await;
+                let response = self.to_engine(call).await;
                 node.settle().await;
                 response
             }
-            _ => self.to_engine(versioned, request).await,
+            _ => self.to_engine(call).await,
         }
     }
 
@@ -225,18 +208,14 @@ impl Socket {
     /// The engine would refuse too, but record the new address, and the one in use would be released.
     async fn refuse_if_connected(&self, container: &str, network: &str) -> Result<(), Reply> {
         let path = format!("/containers/{}/json", encoded(container));
-        match self.engine.get(&path, LOOKUP_TIMEOUT).await {
-            Ok(found)
-                if found["State"]["Running"] == true
-                    && found["NetworkSettings"]["Networks"][network].is_object() =>
-            {
-                let text =
-                    format!("endpoint with name {container} already exists in network {network}");
-                Err(message(StatusCode::FORBIDDEN, &text))
-            }
-            Err(error) if !error.is_not_found() => Err(proxy::away(&error)),
-            _ => Ok(()),
+        let found = if_found(self.engine.get(&path, LOOKUP_TIMEOUT).await);
+        let found = found.map_err(|error| proxy::away(&error))?.unwrap_or_default();
+        let is_connected = found["NetworkSettings"]["Networks"][network].is_object();
+        if found["State"]["Running"] != true || !is_connected {
+            return Ok(());
         }
+        let text = format!("endpoint with name {container} already exists in network {network}");
+        Err(message(StatusCode::FORBIDDEN, &text))
     }
 
     async fn add_gate(&self, node: &Attachments, create: &mut Value) -> Result<(), Reply> {
@@ -250,19 +229,14 @@ impl Socket {
         Ok(())
     }
 
-    async fn forward_create(
-        &self,
-        versioned: &VersionedPath,
-        parts: Parts,
-        body: Bytes,
-    ) -> Result<Reply, Reply> {
+    async fn forward_create(&self, target: &VersionedPath, parts: Parts, body: Bytes) -> Handled {
         let mut create = serde_json::from_slice(&body).unwrap_or_default();
         let others = old_engine::split(&mut create);
         let (_, newest) = self.versions.of(&self.engine).await;
         if others.is_empty() || newest.is_none_or(|it| it >= compat::ALL_ENDPOINTS) {
-            return self.forward(versioned, parts, body).await;
+            return self.forward(target, parts, body).await;
         }
-        let (engine, path) = (self.engine.clone(), self.path_for_engine(versioned).await);
+        let (engine, path) = (self.engine.clone(), self.path_for_engine(target).await);
         // A client that goes away must not leave a container with some of its networks.
         let whole = tokio::spawn(async move {
             let response =
@@ -275,13 +249,8 @@ impl Socket {
         whole.await.map_err(|it| message(StatusCode::INTERNAL_SERVER_ERROR, &it.to_string()))?
     }
 
-    async fn forward(
-        &self,
-        versioned: &VersionedPath,
-        parts: Parts,
-        body: Bytes,
-    ) -> Result<Reply, Reply> {
-        proxy::send_full(&self.engine, &self.path_for_engine(versioned).await, parts, body).await
+    async fn forward(&self, target: &VersionedPath, parts: Parts, body: Bytes) -> Handled {
+        proxy::send_full(&self.engine, &self.path_for_engine(target).await, parts, body).await
     }
 }
 
@@ -289,8 +258,8 @@ impl Socket {
 async fn holding(
     node: &Attachments,
     mut attached: Vec<Attachment<'_>>,
-    request: impl Future<Output = Result<Reply, Reply>>,
-) -> Result<Reply, Reply> {
+    request: impl Future<Output = Handled>,
+) -> Handled {
     attached.iter_mut().for_each(|it| it.guard.is_unanswered = true);
     let response = request.await?;
     attached.iter_mut().for_each(|it| it.guard.is_unanswered = false);
@@ -300,8 +269,8 @@ async fn holding(
 }
 
 /// The network or container that a path names.
-fn subject(versioned: &VersionedPath) -> String {
-    let word = route::words(&versioned.path).get(1).copied().unwrap_or("");
+fn subject(target: &VersionedPath) -> String {
+    let word = route::words(&target.path).get(1).copied().unwrap_or("");
     percent_decode_str(word).decode_utf8_lossy().into_owned()
 }
 

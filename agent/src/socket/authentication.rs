@@ -77,14 +77,11 @@ impl Peer {
         {
             return Ok(Identity::default().into());
         }
-        let holder = match &token {
-            Some(token) => check.holder(socket, token).await,
-            None => Err(message(StatusCode::UNAUTHORIZED, NO_CREDENTIALS)),
+        let Some(token) = token else {
+            return Err(with_challenge(message(StatusCode::UNAUTHORIZED, NO_CREDENTIALS), request));
         };
-        let (holder, token) = (
-            holder.map_err(|refusal| with_challenge(refusal, request))?,
-            token.unwrap_or_default(),
-        );
+        let holder = check.holder(socket, &token).await;
+        let holder = holder.map_err(|refusal| with_challenge(refusal, request))?;
         if words == ["access", "session"]
             && let Ok(bearer) = format!("Bearer {token}").parse()
         {
@@ -124,23 +121,17 @@ impl TokenCheck {
         let unverified = |why: String| {
             message(StatusCode::SERVICE_UNAVAILABLE, &format!("cannot verify the token: {why}"))
         };
-        let manager = socket
-            .manager()
-            .map_err(|_| {
-                if token.starts_with(TOKEN_PREFIX) {
-                    unverified("this host is not a manager".to_owned())
-                } else {
-                    unauthorized("unknown token")
-                }
-            })?
-            .awaiting_restart();
+        let manager = match socket.membership.manager() {
+            Some(manager) => manager.awaiting_restart(),
+            None if !token.starts_with(TOKEN_PREFIX) => return Err(unauthorized("unknown token")),
+            None => return Err(unverified("this host is not a manager".to_owned())),
+        };
         let request = Request::get(AUTHENTICATE_PATH)
             .header(HOST, "local")
             .header(AUTHORIZATION, format!("Bearer {token}"));
         let request = request.body(full("")).map_err(|_| unauthorized("unknown token"))?;
-        match tokio::time::timeout(TIMEOUT, async { read(manager.send(request).await?).await })
-            .await
-        {
+        let answer = async { read(manager.send(request).await?).await };
+        match tokio::time::timeout(TIMEOUT, answer).await {
             Ok(Ok(json)) => serde_json::from_slice::<Identity>(&json)
                 .map(Principal::from)
                 .map_err(|error| unverified(error.to_string())),

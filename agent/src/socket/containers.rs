@@ -9,7 +9,7 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use transport::client::{encoded, full};
 
-use super::reply::{Reply, message};
+use super::reply::{Handled, Reply, message};
 use super::{Socket, filters};
 use crate::dataplane::engine_networks;
 use crate::engine::create::ENGINE_SOCKETS;
@@ -22,7 +22,7 @@ impl Socket {
         if redirect(&mut body, &socket) { body.to_string().into() } else { create }
     }
 
-    pub(super) async fn with_cluster_ids(&self, response: Reply) -> Result<Reply, Reply> {
+    pub(super) async fn with_cluster_ids(&self, response: Reply) -> Handled {
         let (mut parts, body) = response.into_parts();
         let body = body
             .collect()

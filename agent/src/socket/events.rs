@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{HeaderValue, Request, Response};
+use http::{HeaderValue, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use tokio::sync::mpsc;
@@ -16,9 +16,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use transport::backoff::Backoff;
 use transport::client::{BoxError, HttpBody, boxed, full};
 
-use super::reply::Reply;
-use super::route::{self, VersionedPath};
-use super::{Socket, proxy};
+use super::reply::{Handled, Reply};
+use super::route;
+use super::{Call, Socket, proxy};
 use crate::dataplane::network_ids::NetworkIds;
 use crate::engine::http::UnixEndpoint;
 
@@ -36,32 +36,18 @@ impl Socket {
             return response;
         }
         response.headers_mut().remove(http::header::CONTENT_LENGTH);
-        let (ids, (lines, queue)) = (self.network_ids.clone(), mpsc::channel(QUEUE));
-        let body = std::mem::replace(
-            response.body_mut(),
-            BodyExt::boxed(StreamBody::new(ReceiverStream::new(queue))),
-        );
-        tokio::spawn(async move {
-            tokio::select! {
-                () = lines.closed() => {}
-                ended = copy_lines(body, &lines, Some(&ids)) => {
-                    if let Err(error) = ended { drop(lines.send(Err(error)).await) }
-                }
-            }
-        });
+        let ids = self.network_ids.clone();
         response
+            .map(|body| streamed(|lines| async move { copy_lines(body, &lines, Some(&ids)).await }))
     }
 
-    pub(super) async fn events(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let Ok(manager) = self.manager() else { return self.to_engine(versioned, request).await };
-        let path = self.path_for_engine(versioned).await;
-        let (parts, _) = request.into_parts();
+    pub(super) async fn events(&self, call: Call) -> Handled {
+        let Ok(manager) = self.manager() else { return self.to_engine(call).await };
+        let path = self.path_for_engine(&call.target).await;
+        let (parts, _) = call.request.into_parts();
         let engine = EventSource { endpoint: self.engine.clone(), path, parts: parts.clone() };
-        merged(engine, EventSource { endpoint: manager, path: versioned.path.clone(), parts }).await
+        merged(engine, EventSource { endpoint: manager, path: call.target.path.clone(), parts })
+            .await
     }
 }
 
@@ -82,7 +68,7 @@ impl EventSource {
     }
 }
 
-async fn merged(engine: EventSource, cluster: EventSource) -> Result<Reply, Reply> {
+async fn merged(engine: EventSource, cluster: EventSource) -> Handled {
     let (local, mut opened) = tokio::join!(engine.open(), cluster.try_open());
     let local = local?;
     let has_end = route::query(&cluster.path, "until").is_some_and(|until| !until.is_empty());
@@ -91,8 +77,7 @@ async fn merged(engine: EventSource, cluster: EventSource) -> Result<Reply, Repl
     if !local.status().is_success() || is_local_only {
         return Ok(local.map(boxed));
     }
-    let (lines, queue) = mpsc::channel(QUEUE);
-    tokio::spawn(async move {
+    let body = streamed(move |lines| async move {
         let of_engine = copy_lines(boxed(local.into_body()), &lines, None);
         let of_cluster = async {
             let mut backoff = BACKOFF;
@@ -104,24 +89,34 @@ async fn merged(engine: EventSource, cluster: EventSource) -> Result<Reply, Repl
                 opened = cluster.try_open().await;
             }
         };
-        let copied = async {
-            if has_end {
-                return tokio::try_join!(of_engine, of_cluster).map(drop);
-            }
-            tokio::select! {
-                ended = of_engine => ended,
-                ended = of_cluster => ended,
-            }
-        };
+        if has_end {
+            return tokio::try_join!(of_engine, of_cluster).map(drop);
+        }
+        tokio::select! {
+            ended = of_engine => ended,
+            ended = of_cluster => ended,
+        }
+    });
+    let mut response = Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    Ok(response)
+}
+
+/// A body with the lines that `copy` sends, and its error. Dropping the body ends `copy`.
+fn streamed<F>(copy: impl FnOnce(Lines) -> F) -> HttpBody
+where
+    F: Future<Output = Result<(), BoxError>> + Send + 'static,
+{
+    let (lines, queue) = mpsc::channel(QUEUE);
+    let copied = copy(lines.clone());
+    tokio::spawn(async move {
         tokio::select! {
             () = lines.closed() => {}
             // The client may have disconnected.
             ended = copied => if let Err(error) = ended { drop(lines.send(Err(error)).await) },
         }
     });
-    let mut response = Response::new(BodyExt::boxed(StreamBody::new(ReceiverStream::new(queue))));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    Ok(response)
+    BodyExt::boxed(StreamBody::new(ReceiverStream::new(queue)))
 }
 
 /// Sends only complete lines, so that objects from two streams do not interleave.
@@ -171,7 +166,7 @@ mod tests {
         let source = |name| EventSource {
             endpoint: UnixEndpoint::new(home.join(name)),
             path: path.to_owned(),
-            parts: Request::new(()).into_parts().0,
+            parts: http::Request::new(()).into_parts().0,
         };
         merged(source("engine"), source("manager")).await.expect("a response").into_body()
     }

@@ -3,19 +3,19 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode};
+use http::{Method, Response, StatusCode};
 use hyper::body::Incoming;
 use model::api::{API_VERSION, MIN_API_VERSION, Peer, SwarmInfo};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use transport::client::full;
 
-use super::reply::{self, Reply, message};
+use super::reply::{self, Handled, Reply, message};
 use super::route::{self, VersionedPath};
-use super::{Socket, proxy, read_body};
+use super::{Call, Socket, proxy, read_body};
 use crate::dataplane::engine_networks;
-use crate::engine::EngineError;
-use crate::engine::http::{UnixEndpoint, read};
+use crate::engine::http::{UnixEndpoint, if_found, read};
+use crate::engine::items;
 use crate::membership::{MembershipView, host_of};
 
 /// How long the manager may take for its part of `/info`.
@@ -53,15 +53,15 @@ impl Versions {
 
 impl Socket {
     /// The path with a version and ids that the engine knows.
-    pub(super) async fn path_for_engine(&self, versioned: &VersionedPath) -> String {
+    pub(super) async fn path_for_engine(&self, target: &VersionedPath) -> String {
         let (min, max) = self.versions.of(&self.engine).await;
-        let path = route::for_engine(versioned, min, max);
+        let path = route::for_engine(target, min, max);
         self.with_engine_ids(&path).await.unwrap_or(path)
     }
 
     /// The engine's `/info` with the cluster in it.
-    pub(super) async fn info(&self, versioned: &VersionedPath) -> Value {
-        let path = self.path_for_engine(versioned).await;
+    pub(super) async fn info(&self, target: &VersionedPath) -> Value {
+        let path = self.path_for_engine(target).await;
         let view = self.membership.view().borrow().clone();
         let (info, swarm) =
             tokio::join!(self.engine.get(&path, ENGINE_TIMEOUT), self.swarm_info(&view));
@@ -75,10 +75,7 @@ impl Socket {
 
     async fn swarm_info(&self, view: &MembershipView) -> SwarmInfo {
         let Some(member) = &view.member else {
-            return SwarmInfo {
-                local_node_state: String::from("inactive"),
-                ..SwarmInfo::default()
-            };
+            return SwarmInfo { local_node_state: "inactive".into(), ..SwarmInfo::default() };
         };
         let mut info = SwarmInfo {
             node_id: member.node.to_string(),
@@ -105,8 +102,8 @@ impl Socket {
     }
 
     /// The engine's `/version` with the API versions that this socket supports.
-    pub(super) async fn version(&self, versioned: &VersionedPath) -> Result<Reply, Reply> {
-        let path = self.path_for_engine(versioned).await;
+    pub(super) async fn version(&self, target: &VersionedPath) -> Handled {
+        let path = self.path_for_engine(target).await;
         let response = self.engine.get(&path, ENGINE_TIMEOUT).await;
         let mut version = response.unwrap_or_else(|_| json!({"Os": "linux", "Version": ""}));
         version["ApiVersion"] = json!(API_VERSION);
@@ -121,101 +118,74 @@ impl Socket {
 
     /// The engine's networks and the cluster's; the engine-side networks behind the cluster's are
     /// hidden.
-    pub(super) async fn networks(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let path = self.path_for_engine(versioned).await;
-        let (parts, _) = request.into_parts();
+    pub(super) async fn networks(&self, call: Call) -> Handled {
+        let path = self.path_for_engine(&call.target).await;
+        let (parts, _) = call.request.into_parts();
         let response = proxy::send(&self.engine, &path, parts, full(Bytes::new())).await?;
-        let local = document(response).await?;
-        let mut all: Vec<Value> = match local {
-            Value::Array(list) => list
-                .into_iter()
-                .filter(|n| !engine_networks::is_half(n) && !self.is_hidden(n))
-                .collect(),
-            _ => Vec::new(),
+        let mut all = Vec::from_iter(items(&document(response).await?).cloned());
+        all.retain(|network| !engine_networks::is_half(network) && !self.is_hidden(network));
+        let of_manager = async {
+            let list = self.membership.manager()?.get(&call.target.path, ENGINE_TIMEOUT).await;
+            list.inspect_err(|error| tracing::warn!(%error, "cannot list the cluster's networks"))
+                .ok()
         };
-        match self.manager() {
-            Ok(manager) => {
-                match manager.get(&versioned.path, ENGINE_TIMEOUT).await {
-                    Ok(Value::Array(list)) => all.extend(list),
-                    Ok(_) => {}
-                    // Like Docker, list the local networks even if the cluster returns an error.
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot list the cluster's networks");
-                        all.extend(self.parts(versioned).await);
-                    }
-                }
-            }
-            Err(_) => all.extend(self.parts(versioned).await),
+        match of_manager.await {
+            Some(list) => all.extend(items(&list).cloned()),
+            // Like Docker, list the local networks even if the cluster returns an error.
+            None => all.extend(self.parts(&call.target).await),
         }
         Ok(reply::json(StatusCode::OK, &all))
     }
 
     /// The cluster networks on this host that match the request, as far as a worker knows them.
-    async fn parts(&self, versioned: &VersionedPath) -> Vec<Value> {
+    async fn parts(&self, target: &VersionedPath) -> Vec<Value> {
         let halves = engine_networks::halves(&self.engine).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot list the cluster's networks on this host");
             std::collections::BTreeMap::new()
         });
-        let filters = route::query(&versioned.path, "filters").unwrap_or_default();
+        let filters = route::query(&target.path, "filters").unwrap_or_default();
         let parts = halves.into_values().map(|half| self.as_overlay(half));
         parts.filter(|network| engine_networks::fits(network, &filters)).collect()
     }
 
     /// Creates overlay networks in the cluster and all others on the engine.
-    pub(super) async fn create_network(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let (parts, body) = request.into_parts();
+    pub(super) async fn create_network(&self, call: Call) -> Handled {
+        let (parts, body) = call.request.into_parts();
         let bytes = read_body(body).await?;
         let requested = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let text = |key: &str| requested.get(key).and_then(Value::as_str).unwrap_or("");
         if text("Driver") == "overlay" || text("Scope") == "swarm" {
             let manager = self.manager()?.awaiting_restart();
-            return proxy::send_full(&manager, &versioned.path, parts, bytes).await;
+            return proxy::send_full(&manager, &call.target.path, parts, bytes).await;
         }
-        proxy::send_full(&self.engine, &self.path_for_engine(versioned).await, parts, bytes).await
+        proxy::send_full(&self.engine, &self.path_for_engine(&call.target).await, parts, bytes)
+            .await
     }
 
     /// One network: the engine's local network of that name, else the cluster's.
-    pub(super) async fn network(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let cluster_only = route::query(&versioned.path, "scope").is_some_and(|s| s == "swarm");
-        let bare = versioned.path.split('?').next().unwrap_or("");
-        let lookup = self.engine.get(bare, ENGINE_TIMEOUT).await;
-        let local = match lookup {
-            Ok(network) => Some(network).filter(|it| !self.is_hidden(it)),
-            Err(EngineError::Refused { status: 404, .. }) => None,
-            Err(error) => return Err(proxy::away(&error)),
-        };
+    pub(super) async fn network(&self, call: Call) -> Handled {
+        let cluster_only = route::query(&call.target.path, "scope").is_some_and(|s| s == "swarm");
+        let bare = call.target.path.split('?').next().unwrap_or("");
+        let lookup = if_found(self.engine.get(bare, ENGINE_TIMEOUT).await);
+        let local = lookup.map_err(|error| proxy::away(&error))?.filter(|it| !self.is_hidden(it));
         let half = local.as_ref().is_some_and(engine_networks::is_half);
         if local.is_some() && !half && !cluster_only {
-            return self.to_engine(versioned, request).await;
+            return self.to_engine(call).await;
         }
-        let (name, local) = (
-            bare.trim_start_matches("/networks/"),
-            local.filter(|it| engine_networks::label(it).is_some()),
-        );
+        let name = bare.trim_start_matches("/networks/");
+        let local = local.filter(|it| engine_networks::label(it).is_some());
         // The manager knows the name but not the engine's id. A name may be that of a newer network.
         let path =
             match local.as_ref().filter(|it| it["Name"] != name).and_then(engine_networks::label) {
-                Some(id) => versioned.path.replacen(bare, &format!("/networks/{id}"), 1),
-                None => versioned.path.clone(),
+                Some(id) => call.target.path.replacen(bare, &format!("/networks/{id}"), 1),
+                None => call.target.path.clone(),
             };
-        let is_get = request.method() == Method::GET;
+        let is_get = call.request.method() == Method::GET;
         let (refusal, is_manager) = match self.manager() {
-            Ok(manager) if !is_get => return proxy::on(&manager, &path, request).await,
+            Ok(manager) if !is_get => return proxy::on(&manager, &path, call.request).await,
             Ok(manager) => {
                 let response =
-                    proxy::send(&manager, &path, request.into_parts().0, full(Bytes::new()));
+                    proxy::send(&manager, &path, call.request.into_parts().0, full(Bytes::new()));
                 match async { document(response.await?).await }.await {
                     Ok(network) => return Ok(self.with_members(network).await),
                     // Without a quorum a manager falls back to a worker's view.
@@ -234,7 +204,7 @@ impl Socket {
         };
         let known = match local {
             Some(half) => Some(self.as_overlay(half)),
-            None => self.parts(versioned).await.into_iter().find(is_named),
+            None => self.parts(&call.target).await.into_iter().find(is_named),
         };
         match known {
             Some(network) if is_get => Ok(self.with_members(network).await),
@@ -292,11 +262,9 @@ impl Socket {
 
 /// Parses a response as JSON; an error response is passed through.
 async fn document(response: Response<Incoming>) -> Result<Value, Reply> {
-    match read(response).await {
-        Ok(bytes) => serde_json::from_slice(&bytes)
-            .map_err(|e| message(StatusCode::BAD_GATEWAY, &format!("the engine's answer: {e}"))),
-        Err(error) => Err(proxy::failed(&error)),
-    }
+    let bytes = read(response).await.map_err(|error| proxy::failed(&error))?;
+    serde_json::from_slice(&bytes)
+        .map_err(|e| message(StatusCode::BAD_GATEWAY, &format!("the engine's answer: {e}")))
 }
 
 /// The manager's view of the cluster, with this host's address from the agent, which learns of

@@ -37,7 +37,6 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use model::api::{InitRequest, JoinBody};
 use model::json::{self, Readable};
 use model::registry::registry_of;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -49,13 +48,13 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use crate::dataplane::network_ids::{NetworkIds, shows_containers};
 use crate::engine::http::{KeptConnection, UnixEndpoint};
 use crate::engine::image::Images;
-use crate::membership::{Force, Membership, MembershipError};
+use crate::membership::{Membership, MembershipError};
 
 use access::{Access, Principal};
 use audit::{AuditQueue, PendingRecord};
 use authentication::Peer;
 pub use files::SocketFiles;
-use reply::{Reply, message};
+use reply::{Handled, Reply, message};
 use route::{Route, VersionedPath};
 pub use tcp::{TcpError, TcpServer};
 
@@ -79,6 +78,12 @@ const NOT_IN_SWARM: &str = "This node is not a swarm manager. Use \"docker swarm
 /// Docker's message on a worker.
 const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager.";
 
+/// A client's request that has been admitted.
+struct Call {
+    target: VersionedPath,
+    request: Request<Incoming>,
+}
+
 /// The backends that the socket dispatches requests to.
 pub struct Socket {
     engine: UnixEndpoint,
@@ -96,7 +101,7 @@ impl Socket {
     pub fn new(engine: &Path, membership: Membership) -> Arc<Socket> {
         Arc::new(Socket {
             engine: UnixEndpoint::new(engine),
-            network_ids: NetworkIds::new(membership.runtime()),
+            network_ids: NetworkIds::new(membership.parts.engine.clone()),
             prunes: Arc::new(Semaphore::new(1)),
             audit: AuditQueue::new(membership.clone()),
             membership,
@@ -107,13 +112,10 @@ impl Socket {
 
     /// This host's manager, or Docker's error response if there is none.
     fn manager(&self) -> Result<UnixEndpoint, Reply> {
-        let view = self.membership.view().borrow().clone();
-        if view.is_manager() {
-            Ok(UnixEndpoint::new(self.membership.api_socket()))
-        } else {
-            let text = if view.member.is_some() { WORKER } else { NOT_IN_SWARM };
-            Err(message(StatusCode::SERVICE_UNAVAILABLE, text))
-        }
+        self.membership.manager().ok_or_else(|| {
+            let is_node = self.membership.view().borrow().member.is_some();
+            message(StatusCode::SERVICE_UNAVAILABLE, if is_node { WORKER } else { NOT_IN_SWARM })
+        })
     }
 
     /// Serves requests until `stop`.
@@ -125,11 +127,8 @@ impl Socket {
 
     async fn accept(self: Arc<Self>, listener: UnixListener, stop: CancellationToken) {
         let connections = TaskTracker::new();
-        loop {
-            let stream = tokio::select! {
-                () = stop.cancelled() => break,
-                (stream, _) = transport::accept("API socket", || listener.accept()) => stream,
-            };
+        let next = || transport::accept("API socket", || listener.accept());
+        while let Some((stream, _)) = stop.run_until_cancelled(next()).await {
             let peer = Peer::Local(Principal::of_peer(&stream));
             connections.spawn(self.clone().connection(stream, peer, stop.clone()));
         }
@@ -177,24 +176,19 @@ impl Socket {
             record.set_user(&principal.name);
             principal.admit(&mut request, peer.address().is_some())?;
             record.attach(request.headers_mut());
-            let versioned = route::strip_version(request.uri());
-            Ok((
-                principal.access,
-                versioned.map_err(|error| message(StatusCode::BAD_REQUEST, &error.to_string()))?,
-            ))
+            let target = route::strip_version(request.uri())
+                .map_err(|error| message(StatusCode::BAD_REQUEST, &error.to_string()))?;
+            Ok((principal.access, target))
         });
         let (Ok(mut response) | Err(mut response)) = match admitted {
-            Ok((Access::Roles(roles), versioned)) => {
-                self.dispatch_scoped(&roles, &versioned, request, to_manager).await
+            Ok((Access::Roles(roles), target)) => {
+                self.dispatch_scoped(&roles, Call { target, request }, to_manager).await
             }
-            Ok((Access::Full | Access::ReadOnly, versioned)) => {
-                let who = route::who(request.method(), &versioned.path);
-                self.dispatch(who, &versioned, request, to_manager).await
+            Ok((Access::Full | Access::ReadOnly, target)) => {
+                let who = route::who(request.method(), &target.path);
+                self.dispatch(who, Call { target, request }, to_manager).await
             }
-            Err(refusal) => {
-                drain(request).await;
-                Err(refusal)
-            }
+            Err(refusal) => refuse(request, refusal).await,
         };
         if has_subprotocol {
             response
@@ -204,56 +198,46 @@ impl Socket {
         reply::finish(record.finish(response).await)
     }
 
-    /// Dispatches a request; the error is a response too.
-    async fn dispatch(
-        &self,
-        who: Route,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-        to_manager: &KeptConnection,
-    ) -> Result<Reply, Reply> {
+    async fn dispatch(&self, who: Route, call: Call, to_manager: &KeptConnection) -> Handled {
         match who {
             Route::Ping => Ok(reply::ping(&self.membership.view().borrow())),
-            Route::Info => Ok(reply::json(StatusCode::OK, &self.info(versioned).await)),
-            Route::Version => self.version(versioned).await,
-            Route::Events => Ok(self.with_cluster_actors(self.events(versioned, request).await?)),
+            Route::Info => Ok(reply::json(StatusCode::OK, &self.info(&call.target).await)),
+            Route::Version => self.version(&call.target).await,
+            Route::Events => Ok(self.with_cluster_actors(self.events(call).await?)),
             Route::Init => {
-                let body: InitRequest = read(request).await?;
-                let node = changed(self.membership.init(body).await)?;
+                let node = changed(self.membership.init(read(call.request).await?).await)?;
                 Ok(reply::json(StatusCode::OK, &node))
             }
             Route::Join => {
-                let body: JoinBody = read(request).await?;
-                changed(self.membership.join(body).await)?;
+                changed(self.membership.join(read(call.request).await?).await)?;
                 Ok(reply::empty(StatusCode::OK))
             }
             Route::Leave => {
-                let force = route::is_yes(route::query(&versioned.path, "force"));
-                let force = if force { Force::Yes } else { Force::No };
+                let force = route::is_yes(route::query(&call.target.path, "force"));
                 changed(self.membership.leave(force).await)?;
                 Ok(reply::empty(StatusCode::OK))
             }
-            Route::Networks => self.networks(versioned, request).await,
-            Route::NetworkCreate => self.create_network(versioned, request).await,
-            Route::NetworkConnect => self.connect_network(versioned, request).await,
-            Route::NetworkDisconnect => self.disconnect_network(versioned, request).await,
-            Route::ContainerCreate => self.create_container(versioned, request).await,
+            Route::Networks => self.networks(call).await,
+            Route::NetworkCreate => self.create_network(call).await,
+            Route::NetworkConnect => self.connect_network(call).await,
+            Route::NetworkDisconnect => self.disconnect_network(call).await,
+            Route::ContainerCreate => self.create_container(call).await,
             Route::Network => {
-                if request.method() == http::Method::DELETE {
+                if call.request.method() == http::Method::DELETE {
                     self.release_unused_addresses().await;
                 }
-                self.network(versioned, request).await
+                self.network(call).await
             }
-            Route::Distribution => self.distribution(versioned, request).await,
+            Route::Distribution => self.distribution(call).await,
             Route::Container => match self.manager().map(UnixEndpoint::awaiting_restart) {
-                Ok(manager) if !self.has(&versioned.path).await => {
-                    proxy::on(&manager, &versioned.path, request).await
+                Ok(manager) if !self.has(&call.target.path).await => {
+                    proxy::on(&manager, &call.target.path, call.request).await
                 }
-                Ok(_) | Err(_) => self.to_container(versioned, request).await,
+                Ok(_) | Err(_) => self.to_container(call).await,
             },
             Route::Exec => match self.manager().map(UnixEndpoint::awaiting_restart) {
-                Ok(manager) => proxy::on(&manager, &versioned.path, request).await,
-                Err(_) => self.to_engine(versioned, request).await,
+                Ok(manager) => proxy::on(&manager, &call.target.path, call.request).await,
+                Err(_) => self.to_engine(call).await,
             },
             Route::Metrics => {
                 let page = crate::exporter::page(&self.membership).await;
@@ -262,62 +246,47 @@ impl Socket {
             Route::Manager => match self.manager().map(UnixEndpoint::awaiting_restart) {
                 Ok(manager) => {
                     let (Ok(response) | Err(response)) =
-                        proxy::reusing(&manager, to_manager, &versioned.path, request).await;
+                        proxy::reusing(&manager, to_manager, &call.target.path, call.request).await;
                     Ok(proxy::naming_full_disk(response, self.membership.data_dir()).await)
                 }
-                Err(refusal) => {
-                    drain(request).await;
-                    Err(refusal)
-                }
+                Err(refusal) => refuse(call.request, refusal).await,
             },
             Route::Prune if self.membership.view().borrow().member.is_some() => {
-                drain(request).await;
-                self.prune(versioned).await
+                drain(call.request).await;
+                self.prune(&call.target).await
             }
-            Route::Engine | Route::Prune => self.to_engine(versioned, request).await,
+            Route::Engine | Route::Prune => self.to_engine(call).await,
         }
     }
 
     /// Whether the local engine has the container in the path; also true if that is unknown.
     async fn has(&self, path: &str) -> bool {
-        let path = path.split('?').next().unwrap_or("");
-        let id = path.split('/').filter(|w| !w.is_empty()).nth(1).unwrap_or("");
+        let id = route::words(path).get(1).copied().unwrap_or("");
         let inspect_path = format!("/containers/{id}/json");
         let found = self.engine.call(http::Method::GET, &inspect_path, None, LOOKUP_TIMEOUT).await;
         !matches!(found, Err(error) if error.is_not_found())
     }
 
     /// Forwards a request to the engine, with a version that it supports.
-    async fn to_engine(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let path = self.path_for_engine(versioned).await;
-        let has_ids = shows_containers(&request);
-        let response = proxy::on(&self.engine, &path, request).await?;
+    async fn to_engine(&self, call: Call) -> Handled {
+        let path = self.path_for_engine(&call.target).await;
+        let has_ids = shows_containers(&call.request);
+        let response = proxy::on(&self.engine, &path, call.request).await?;
         if has_ids { self.with_cluster_ids(response).await } else { Ok(response) }
     }
 
     /// Clients block on this request to pin images. The engine queries the registry; an
     /// unresponsive one times out quickly, and even faster on later requests.
-    async fn distribution(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let path = versioned.path.split('?').next().unwrap_or("");
+    async fn distribution(&self, call: Call) -> Handled {
+        let path = call.target.path.split('?').next().unwrap_or("").to_owned();
         let registry = registry_of(path.trim_start_matches("/distribution/"));
         let limit =
             if self.images.is_silent(registry) { REGISTRY_RETRY_TIMEOUT } else { REGISTRY_TIMEOUT };
-        match tokio::time::timeout(limit, self.to_engine(versioned, request)).await {
-            Ok(respond) => respond,
-            Err(_) => {
-                self.images.note_silent(registry);
-                let text = format!("registry {registry} did not answer in {limit:?}");
-                Err(message(StatusCode::SERVICE_UNAVAILABLE, &text))
-            }
-        }
+        tokio::time::timeout(limit, self.to_engine(call)).await.unwrap_or_else(|_| {
+            self.images.note_silent(registry);
+            let text = format!("registry {registry} did not answer in {limit:?}");
+            Err(message(StatusCode::SERVICE_UNAVAILABLE, &text))
+        })
     }
 }
 
@@ -328,6 +297,11 @@ async fn drain(request: Request<Incoming>) {
     let read = async { while let Some(Ok(_)) = body.frame().await {} };
     // A slower client is rejected anyway.
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, read).await;
+}
+
+async fn refuse(request: Request<Incoming>, refusal: Reply) -> Handled {
+    drain(request).await;
+    Err(refusal)
 }
 
 /// Reads a JSON body.

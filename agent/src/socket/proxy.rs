@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
+use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -9,7 +10,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use transport::client::{HttpBody, boxed, full};
 
-use super::reply::{Reply, message};
+use super::reply::{Handled, Reply, message};
 use crate::engine::EngineError;
 use crate::engine::http::{KeptConnection, UnixEndpoint};
 
@@ -19,7 +20,7 @@ pub(super) async fn on(
     endpoint: &UnixEndpoint,
     path: &str,
     mut request: Request<Incoming>,
-) -> Result<Reply, Reply> {
+) -> Handled {
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let (parts, body) = request.into_parts();
     let response = send(endpoint, path, parts, boxed(body)).await?;
@@ -37,7 +38,7 @@ pub(super) async fn reusing(
     kept: &KeptConnection,
     path: &str,
     request: Request<Incoming>,
-) -> Result<Reply, Reply> {
+) -> Handled {
     if request.headers().contains_key(UPGRADE) {
         return on(endpoint, path, request).await;
     }
@@ -65,17 +66,13 @@ pub(super) async fn naming_full_disk(response: Reply, data_dir: &std::path::Path
 pub(super) async fn send(
     endpoint: &UnixEndpoint,
     path: &str,
-    parts: http::request::Parts,
+    parts: Parts,
     body: HttpBody,
 ) -> Result<Response<Incoming>, Reply> {
     endpoint.send(forwarded(path, parts, body)?).await.map_err(|e| away(&e))
 }
 
-fn forwarded(
-    path: &str,
-    mut parts: http::request::Parts,
-    body: HttpBody,
-) -> Result<Request<HttpBody>, Reply> {
+fn forwarded(path: &str, mut parts: Parts, body: HttpBody) -> Result<Request<HttpBody>, Reply> {
     let wrong = |_| message(StatusCode::BAD_REQUEST, "invalid path");
     parts.uri = Uri::try_from(path).map_err(wrong)?;
     parts.headers.insert(HOST, HeaderValue::from_static("local"));
@@ -87,9 +84,9 @@ fn forwarded(
 pub(super) async fn send_full(
     endpoint: &UnixEndpoint,
     path: &str,
-    mut parts: http::request::Parts,
+    mut parts: Parts,
     bytes: Bytes,
-) -> Result<Reply, Reply> {
+) -> Handled {
     parts.headers.remove(TRANSFER_ENCODING);
     parts.headers.insert(CONTENT_LENGTH, HeaderValue::from(bytes.len()));
     Ok(send(endpoint, path, parts, full(bytes)).await?.map(boxed))

@@ -12,7 +12,7 @@ use model::TaskId;
 use serde_json::{Value, json};
 
 use super::filters::{self, PruneFilter};
-use super::reply::{self, Reply, message};
+use super::reply::{self, Handled, message};
 use super::route::{self, VersionedPath};
 use super::{Socket, proxy};
 use crate::dataplane::engine_networks;
@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(3_600);
 const STOPPED: [&str; 3] = ["created", "exited", "dead"];
 
 impl Socket {
-    pub(super) async fn prune(&self, versioned: &VersionedPath) -> Result<Reply, Reply> {
+    pub(super) async fn prune(&self, versioned: &VersionedPath) -> Handled {
         let invalid = |why: String| message(StatusCode::BAD_REQUEST, &why);
         let filter = || PruneFilter::parse(&versioned.path, &jiff::Zoned::now());
         // A prune of containers would remove those that hold the images.

@@ -1,7 +1,7 @@
 //! The socket's own responses, and the headers common to all responses.
 
 use bytes::Bytes;
-use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, PRAGMA, SERVER};
+use http::header::{CACHE_CONTROL, CONTENT_LENGTH, PRAGMA, SERVER};
 use http::{HeaderValue, Response, StatusCode};
 use model::api::API_VERSION;
 use model::spec::Role;
@@ -13,6 +13,9 @@ use crate::membership::MembershipView;
 
 /// An HTTP response.
 pub(super) type Reply = Response<HttpBody>;
+
+/// The error of a handler is a response too.
+pub(super) type Handled = Result<Reply, Reply>;
 
 const SERVER_NAME: &str = concat!("swarmctl/", env!("CARGO_PKG_VERSION"), " (linux)");
 
@@ -36,9 +39,8 @@ pub(super) fn empty(status: StatusCode) -> Reply {
 
 /// `/_ping`: clients request it before everything else and wait two seconds at most.
 pub(super) fn ping(view: &MembershipView) -> Reply {
-    let mut response = Response::new(full("OK"));
+    let mut response = response(StatusCode::OK, "text/plain; charset=utf-8", "OK");
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, no-store, must-revalidate"));
     headers.insert(PRAGMA, HeaderValue::from_static("no-cache"));
     headers.insert("Builder-Version", HeaderValue::from_static("1"));

@@ -1,15 +1,14 @@
 //! Serves clients with roles below admin. The engine knows no roles, so nearly everything goes to
 //! the manager, also requests about this host's containers.
 
-use http::{Method, Request, StatusCode};
-use hyper::body::Incoming;
+use http::{Method, StatusCode};
 use model::access::{AccessRole, Permissions};
 use model::spec::STACK_LABEL;
 use serde_json::{Value, json};
 
-use super::reply::{self, Reply, message};
+use super::reply::{self, Handled, Reply, message};
 use super::route::{self, Route, VersionedPath};
-use super::{LOOKUP_TIMEOUT, Socket, drain, proxy};
+use super::{Call, LOOKUP_TIMEOUT, Socket, proxy, refuse};
 use crate::engine::http::KeptConnection;
 use crate::engine::{items, labels};
 
@@ -64,63 +63,49 @@ impl Socket {
     pub(super) async fn dispatch_scoped(
         &self,
         permissions: &Permissions,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
+        call: Call,
         to_manager: &KeptConnection,
-    ) -> Result<Reply, Reply> {
-        let status = match decide(permissions, request.method(), &versioned.path) {
+    ) -> Handled {
+        let status = match decide(permissions, call.request.method(), &call.target.path) {
             Decision::Dispatch(route) => {
-                return self.dispatch(route, versioned, request, to_manager).await;
+                return self.dispatch(route, call, to_manager).await;
             }
-            Decision::ReducedInfo => return Ok(reduced_info(self.info(versioned).await)),
-            Decision::OwnContainers => return self.own_containers(permissions, versioned).await,
-            Decision::OwnVolumes => return self.own_volumes(permissions, versioned).await,
+            Decision::ReducedInfo => return Ok(reduced_info(self.info(&call.target).await)),
+            Decision::OwnContainers => return self.own_containers(permissions, &call.target).await,
+            Decision::OwnVolumes => return self.own_volumes(permissions, &call.target).await,
             Decision::OwnVolume => {
-                return match self.read_engine(versioned).await {
-                    Ok(volume) if sees_volume(permissions, &volume) => {
-                        Ok(reply::json(StatusCode::OK, &volume))
-                    }
-                    Ok(_) => Err(message(
-                        StatusCode::FORBIDDEN,
-                        "permission denied: the volume is not in your stacks",
-                    )),
-                    Err(error) => Err(error),
-                };
+                let volume = self.read_engine(&call.target).await?;
+                if sees_volume(permissions, &volume) {
+                    return Ok(reply::json(StatusCode::OK, &volume));
+                }
+                let text = "permission denied: the volume is not in your stacks";
+                return Err(message(StatusCode::FORBIDDEN, text));
             }
             Decision::NotFound => StatusCode::NOT_FOUND,
             Decision::Refuse => StatusCode::FORBIDDEN,
         };
-        let (method, path) = (request.method(), route::words(&versioned.path).join("/"));
+        let (method, path) = (call.request.method(), route::words(&call.target.path).join("/"));
         let text = format!(
             "permission denied: {method} /{path} needs the admin role (your role: {permissions})"
         );
-        drain(request).await;
-        Err(message(status, &text))
+        refuse(call.request, message(status, &text)).await
     }
 
-    async fn read_engine(&self, versioned: &VersionedPath) -> Result<Value, Reply> {
-        let path = self.path_for_engine(versioned).await;
+    async fn read_engine(&self, target: &VersionedPath) -> Result<Value, Reply> {
+        let path = self.path_for_engine(target).await;
         self.engine.get(&path, LOOKUP_TIMEOUT).await.map_err(|error| proxy::failed(&error))
     }
 
     /// `docker volume ls`: the volumes of the caller's stacks on this host.
-    async fn own_volumes(
-        &self,
-        permissions: &Permissions,
-        versioned: &VersionedPath,
-    ) -> Result<Reply, Reply> {
-        let all = self.read_engine(versioned).await?;
+    async fn own_volumes(&self, permissions: &Permissions, target: &VersionedPath) -> Handled {
+        let all = self.read_engine(target).await?;
         let own = items(&all["Volumes"]).filter(|volume| sees_volume(permissions, volume));
         Ok(reply::json(StatusCode::OK, &json!({"Volumes": Vec::from_iter(own), "Warnings": null})))
     }
 
     /// `docker ps`: the tasks of the caller's stacks on this host.
-    async fn own_containers(
-        &self,
-        permissions: &Permissions,
-        versioned: &VersionedPath,
-    ) -> Result<Reply, Reply> {
-        let all = self.read_engine(versioned).await?;
+    async fn own_containers(&self, permissions: &Permissions, target: &VersionedPath) -> Handled {
+        let all = self.read_engine(target).await?;
         let own = items(&all).filter(|container| {
             let label = |name: &str| container["Labels"][name].as_str();
             label(labels::TASK).is_some()

@@ -109,11 +109,8 @@ impl TcpServer {
     pub async fn serve(self, socket: Arc<Socket>, stop: CancellationToken) {
         let server = Arc::new(self);
         let connections = TaskTracker::new();
-        loop {
-            let stream = tokio::select! {
-                () = stop.cancelled() => break,
-                (stream, _) = transport::accept("API", || server.listener.accept()) => stream,
-            };
+        let next = || transport::accept("API", || server.listener.accept());
+        while let Some((stream, _)) = stop.run_until_cancelled(next()).await {
             let (server, socket, stop) = (server.clone(), socket.clone(), stop.clone());
             connections.spawn(async move {
                 if let Err(error) = server.connection(stream, socket, stop).await {

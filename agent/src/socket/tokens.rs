@@ -22,13 +22,14 @@ impl Tokens {
         for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
             let mut words = line.split('#').next().unwrap_or("").split_whitespace();
             let Some(token) = words.next() else { continue };
+            let wrong = |why: &str| Err(format!("line {number}: {why}"));
             if token.len() < MIN_LENGTH {
-                return Err(format!(
-                    "line {number}: a token has at least {MIN_LENGTH} characters and no spaces"
+                return wrong(&format!(
+                    "a token has at least {MIN_LENGTH} characters and no spaces"
                 ));
             }
             if token.contains(READ_ONLY) || token.contains("name=") {
-                return Err(format!("line {number}: expected a space after the token"));
+                return wrong("expected a space after the token");
             }
             let mut holder =
                 Principal { name: format!("the token on line {number}"), access: Access::Full };
@@ -36,11 +37,7 @@ impl Tokens {
                 match word.strip_prefix("name=") {
                     Some(name) if is_name(name) => name.clone_into(&mut holder.name),
                     _ if word == READ_ONLY => holder.access = Access::ReadOnly,
-                    _ => {
-                        return Err(format!(
-                            "line {number}: expected TOKEN [name=NAME] [{READ_ONLY}]"
-                        ));
-                    }
+                    _ => return wrong(&format!("expected TOKEN [name=NAME] [{READ_ONLY}]")),
                 }
             }
             tokens.push((Sha256::digest(token).into(), holder));
@@ -56,10 +53,8 @@ impl Tokens {
         let digest: [u8; 32] = Sha256::digest(token).into();
         // All are compared, so that the time reveals nothing. A repeated token gets the lesser access.
         let matches = self.0.iter().filter(|(known, _)| known.ct_eq(&digest).into());
-        matches
-            .map(|(_, holder)| holder)
-            .max_by_key(|holder| holder.access == Access::ReadOnly)
-            .cloned()
+        let least = matches.max_by_key(|(_, holder)| holder.access == Access::ReadOnly);
+        least.map(|(_, holder)| holder.clone())
     }
 }
 
@@ -69,12 +64,8 @@ pub(super) const SUBPROTOCOL: &str = "swarmctl";
 
 /// The encoded token among the subprotocols of a WebSocket.
 pub(super) fn in_subprotocol(headers: &HeaderMap) -> Option<&str> {
-    headers
-        .get(SEC_WEBSOCKET_PROTOCOL)?
-        .to_str()
-        .ok()?
-        .split(',')
-        .find_map(|it| it.trim().strip_prefix("bearer."))
+    let offered = headers.get(SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
+    offered.split(',').find_map(|it| it.trim().strip_prefix("bearer."))
 }
 
 /// Removes the token from a request, because the engine must not see it.

@@ -50,7 +50,7 @@ async fn supervised_process_restarts_until_stopped() {
 async fn surviving_process_is_adopted_after_agent_restart() {
     let home = tempfile::tempdir().expect("a directory");
     let orchestrator = orchestrator(home.path(), "exec sleep 60");
-    let (child, process) = orchestrator.spawn(orchestrator.command()).expect("started");
+    let (child, process) = orchestrator.spawn(&mut orchestrator.command()).expect("started");
     runs(home.path(), 1).await;
     let process = process.expect("it lives");
     assert_eq!(orchestrator.left_running(), Some(process));
@@ -85,7 +85,7 @@ async fn manager_leftovers_are_removed_after_crash() {
     let home = tempfile::tempdir().expect("a directory");
     let orchestrator = orchestrator(home.path(), "exec sleep 60");
     std::fs::create_dir_all(orchestrator.folder()).expect("created");
-    let (mut child, process) = orchestrator.spawn(orchestrator.command()).expect("started");
+    let (mut child, process) = orchestrator.spawn(&mut orchestrator.command()).expect("started");
     runs(home.path(), 1).await;
     // Reaps it when it ends, as the init of the host would.
     let reaping = tokio::spawn(async move { child.wait().await });

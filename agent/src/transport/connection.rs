@@ -62,27 +62,15 @@ impl ManagerConnection {
     ///
     /// # Errors
     /// See [`ConnectionError`].
-    pub async fn open(
-        address: &str,
-        tls: Arc<ClientConfig>,
-    ) -> Result<ManagerConnection, ConnectionError> {
+    pub async fn open(address: &str, tls: Arc<ClientConfig>) -> Result<Self, ConnectionError> {
         ManagerConnection::connect(address, tls, Some(PING)).await
     }
 
-    /// Like [`ManagerConnection::open`], without pings. A session has heartbeats, whose timeout is a
-    /// cluster setting: a shorter one here would make all agents reconnect to a leader that is busy.
-    pub(crate) async fn open_for_session(
-        address: &str,
-        tls: Arc<ClientConfig>,
-    ) -> Result<ManagerConnection, ConnectionError> {
-        ManagerConnection::connect(address, tls, None).await
-    }
-
-    async fn connect(
+    pub(crate) async fn connect(
         address: &str,
         tls: Arc<ClientConfig>,
         ping_interval: Option<Duration>,
-    ) -> Result<ManagerConnection, ConnectionError> {
+    ) -> Result<Self, ConnectionError> {
         let address = address.to_owned();
         let endpoint =
             Endpoint::Tls { address: address.clone(), name: MANAGER_NAME.to_owned(), config: tls };
@@ -141,14 +129,9 @@ impl ManagerConnection {
 /// A `POST` to a manager.
 #[must_use]
 pub fn post(path: &str, body: HttpBody) -> Request<HttpBody> {
-    let mut request = Request::new(body);
-    *request.method_mut() = http::Method::POST;
-    let uri = format!("https://{MANAGER_NAME}{path}");
-    *request.uri_mut() = uri.parse().expect("our own paths are valid");
-    request
-        .headers_mut()
-        .insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
-    request
+    let request = Request::post(format!("https://{MANAGER_NAME}{path}"));
+    let request = request.header(http::header::CONTENT_TYPE, "application/json");
+    request.body(body).expect("our own paths are valid")
 }
 
 /// The message of an error response: its JSON `message`, or else the entire body.

@@ -72,8 +72,7 @@ impl Certs {
     pub fn save(&self, cert_pem: &str, key_pem: &str, ca_pem: &str) -> io::Result<()> {
         let [cert, key, ca] = [cert_pem, key_pem, ca_pem].map(str::to_owned);
         let next = Next { cert, key, ca };
-        let bytes = serde_json::to_vec(&next).map_err(io::Error::from)?;
-        disk::write(&self.directory.join(NEXT), &bytes, Care::Durable)?;
+        disk::write_json(&self.directory.join(NEXT), &next, Care::Durable)?;
         self.replace(&next)
     }
 

@@ -29,7 +29,7 @@ pub(super) async fn run(
         }
         let Some(path) = inventory::directory_of(&tools.engine, &name).await? else { continue };
         let obstacle = check(path, &name, orders, !mount.read_only).await?;
-        tools.reports.ask_for_inventory();
+        tools.reports.rescan.notify_one();
         match obstacle {
             None => {}
             Some(StartObstacle::Unreported) => {

@@ -59,11 +59,7 @@ impl EventFilter {
 
     /// Whether someone else has asked the task's container to terminate.
     pub(super) fn is_terminating(&self, task: TaskId) -> bool {
-        self.stopped
-            .get(&task)
-            .copied()
-            .flatten()
-            .is_some_and(|signal| TERMINATING.contains(&signal))
+        matches!(self.stopped.get(&task), Some(Some(signal)) if TERMINATING.contains(signal))
     }
 
     /// The engine disconnected: forget its pending operations.

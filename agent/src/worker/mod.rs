@@ -27,7 +27,6 @@ use model::wire::orders::Orders;
 use model::wire::session::TaskReport;
 use model::{NodeId, TaskId, TaskState, Timestamp};
 use tokio::sync::{Notify, mpsc, oneshot, watch as tokio_watch};
-use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
 
@@ -36,8 +35,8 @@ use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
 use crate::engine::{ContainerEvent, ContainerState, Docker, EngineResult};
 use crate::local_store::LocalStore;
+use crate::orders::OrderStore;
 use crate::probes::ProbeLoops;
-use crate::traces::Causes;
 
 pub use reports::SharedReports;
 
@@ -62,49 +61,17 @@ pub struct WorkerTools {
     pub socket: Option<String>,
 }
 
-/// Where the worker gets its orders.
-#[derive(Clone)]
-pub struct OrderSources {
-    /// The newest, for names and routes.
-    pub latest: tokio_watch::Receiver<Option<Arc<Orders>>>,
-    /// The newest that are on disk, for containers.
-    pub durable: tokio_watch::Receiver<Option<Arc<Orders>>>,
-    /// Those that were on disk at the start: older than any that came from a manager since.
-    pub kept: Option<Arc<Orders>>,
-    /// Their trace contexts.
-    pub causes: Causes,
-}
-
 /// An input to the worker loop.
 enum WorkerEvent {
-    Ended {
-        task: TaskId,
-        number: u64,
-        outcome: StepOutcome,
-        seen: Option<ContainerState>,
-    },
+    Ended { task: TaskId, outcome: StepOutcome, seen: Option<ContainerState> },
     EngineHere,
     EngineGone(String),
-    Listed {
-        mark: Mark,
-        result: EngineResult<Vec<ContainerState>>,
-    },
+    Listed { mark: Mark, result: EngineResult<Vec<ContainerState>> },
     Happened(ContainerEvent),
-    Inspected {
-        mark: Mark,
-        task: TaskId,
-        result: EngineResult<Option<ContainerState>>,
-    },
-    PassedEarly {
-        task: TaskId,
-        pass: EarlyPass,
-    },
-    ProcessEnded {
-        task: TaskId,
-        pid: i64,
-    },
-    /// Answered once none of our containers is left.
-    Empty(oneshot::Sender<()>),
+    Inspected { mark: Mark, task: TaskId, result: EngineResult<Option<ContainerState>> },
+    PassedEarly { task: TaskId, pass: EarlyPass },
+    ProcessEnded { task: TaskId, pid: i64 },
+    AwaitEmpty(oneshot::Sender<()>),
 }
 
 /// A hold on a worker that runs.
@@ -119,7 +86,7 @@ impl WorkerHandle {
     /// Waits until the worker has no task and no container left.
     pub async fn empty(&self) {
         let (sender, receiver) = oneshot::channel();
-        if self.events.send(WorkerEvent::Empty(sender)).is_ok() {
+        if self.events.send(WorkerEvent::AwaitEmpty(sender)).is_ok() {
             // An error means that the worker has ended; then there is nothing to wait for.
             let _ = receiver.await;
         }
@@ -127,18 +94,20 @@ impl WorkerHandle {
 }
 
 /// Starts the loop. It ends with `stop`, without touching any container.
-pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken) -> WorkerHandle {
-    let (sender, receiver) = mpsc::unbounded_channel();
+pub fn spawn(tools: WorkerTools, orders: Arc<OrderStore>, stop: CancellationToken) -> WorkerHandle {
+    let (sender, inbox) = mpsc::unbounded_channel();
     let kept = tools.local_store.tasks();
     let engine_changed = Arc::new(Notify::new());
     let state = Shell {
         core: Worker::new(tools.limits, kept.clone()),
         node: tools.local_store.member().map(|member| member.node),
         tools: Arc::new(tools),
-        sources,
+        latest: orders.latest(),
+        durable: orders.durable(),
+        orders,
         events: sender.clone(),
+        inbox,
         flights: BTreeMap::new(),
-        next_flight: 0,
         local: BTreeMap::new(),
         kept,
         routed: None,
@@ -152,15 +121,10 @@ pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken)
         engine_changed: engine_changed.clone(),
         waiting: Vec::new(),
     };
-    tokio::spawn(watch::run(state.tools.engine.clone(), sender.clone(), stop.clone()));
-    tokio::spawn(state.run(receiver, stop));
+    let watch = watch::run(state.tools.engine.clone(), sender.clone());
+    tokio::spawn(stop.clone().run_until_cancelled_owned(watch));
+    tokio::spawn(state.run(stop));
     WorkerHandle { events: sender, engine_changed }
-}
-
-/// A step in flight.
-struct InFlightStep {
-    number: u64,
-    abort: AbortHandle,
 }
 
 struct Shell {
@@ -168,10 +132,15 @@ struct Shell {
     /// The containers of other nodes are left alone.
     node: Option<NodeId>,
     tools: Arc<WorkerTools>,
-    sources: OrderSources,
+    orders: Arc<OrderStore>,
+    /// The newest orders, for names and routes.
+    latest: tokio_watch::Receiver<Option<Arc<Orders>>>,
+    /// The newest that are on disk, for containers.
+    durable: tokio_watch::Receiver<Option<Arc<Orders>>>,
     events: mpsc::UnboundedSender<WorkerEvent>,
-    flights: BTreeMap<TaskId, InFlightStep>,
-    next_flight: u64,
+    inbox: mpsc::UnboundedReceiver<WorkerEvent>,
+    /// The steps in flight, each with the token that abandons it.
+    flights: BTreeMap<TaskId, CancellationToken>,
     /// The data plane's view of running containers, by id.
     local: BTreeMap<String, LocalContainer>,
     /// The state last saved to the local store.
@@ -186,33 +155,23 @@ struct Shell {
     early_checks: EarlyChecks,
     processes: processes::ProcessWatches,
     engine_changed: Arc<Notify>,
+    /// Answered once none of our containers is left.
     waiting: Vec<oneshot::Sender<()>>,
 }
 
 impl Shell {
-    async fn run(
-        mut self,
-        mut events: mpsc::UnboundedReceiver<WorkerEvent>,
-        stop: CancellationToken,
-    ) {
+    async fn run(mut self, stop: CancellationToken) {
         loop {
-            let wake_at = self.act();
-            let wait = wake_at.map_or(RESYNC_INTERVAL, |at| {
-                Duration::from_millis(at.since(now()).0).min(RESYNC_INTERVAL)
-            });
-            let (latest, durable) = (&mut self.sources.latest, &mut self.sources.durable);
-            let first = tokio::select! {
+            let wait = self.act().map_or(RESYNC_INTERVAL, |at| at.since(now()).into());
+            tokio::select! {
                 () = stop.cancelled() => return,
-                event = events.recv() => event,
-                Ok(()) = latest.changed() => None,
-                Ok(()) = durable.changed() => None,
-                () = self.probes.changed() => None,
-                () = tokio::time::sleep(wait) => None,
-            };
-            if let Some(event) = first {
-                self.take(event);
+                Some(event) = self.inbox.recv() => self.take(event),
+                Ok(()) = self.latest.changed() => {}
+                Ok(()) = self.durable.changed() => {}
+                () = self.probes.changed() => {}
+                () = tokio::time::sleep(wait.min(RESYNC_INTERVAL)) => {}
             }
-            while let Ok(event) = events.try_recv() {
+            while let Ok(event) = self.inbox.try_recv() {
                 self.take(event);
             }
         }
@@ -220,12 +179,10 @@ impl Shell {
 
     fn take(&mut self, event: WorkerEvent) {
         match event {
-            WorkerEvent::Ended { task, number, outcome, seen } => {
-                if self.flights.get(&task).is_some_and(|f| f.number == number) {
-                    self.flights.remove(&task);
-                    self.remember(seen.as_ref());
-                    self.core.done(task, outcome, now());
-                }
+            WorkerEvent::Ended { task, outcome, seen } => {
+                self.flights.remove(&task);
+                self.remember(seen.as_ref());
+                self.core.done(task, outcome, now());
             }
             WorkerEvent::EngineHere => {
                 self.engine_here = true;
@@ -270,31 +227,35 @@ impl Shell {
             },
             WorkerEvent::PassedEarly { task, pass } => self.core.passed_early(task, pass),
             WorkerEvent::ProcessEnded { task, pid } => self.core.process_ended(task, pid, now()),
-            WorkerEvent::Empty(sender) => self.waiting.push(sender),
+            WorkerEvent::AwaitEmpty(sender) => self.waiting.push(sender),
         }
     }
 
     fn remember(&mut self, seen: Option<&ContainerState>) {
-        if let Some(seen) = seen {
-            self.local.insert(seen.container.id.clone(), seen.local.clone());
-            self.early_checks.see(&mut self.core, seen);
-            if let Some(orders) = &*self.sources.durable.borrow() {
-                self.tools.logs.collect(orders, seen.task, &seen.container);
-            }
+        let Some(seen) = seen else { return };
+        self.local.insert(seen.container.id.clone(), seen.local.clone());
+        self.early_checks.see(&mut self.core, seen);
+        if let Some(orders) = &*self.durable.borrow() {
+            self.tools.logs.collect(orders, seen.task, &seen.container);
         }
+    }
+
+    /// Works beside the loop, which gets the result.
+    fn spawn(&self, work: impl Future<Output = WorkerEvent> + Send + 'static) {
+        let events = self.events.clone();
+        // Sending fails only when the worker has ended.
+        tokio::spawn(async move { drop(events.send(work.await)) });
     }
 
     fn list(&mut self) {
         let retry_delay = self.list_backoff.next_delay();
-        let (engine, events) = (self.tools.engine.clone(), self.events.clone());
-        let mark = self.core.mark();
-        tokio::spawn(async move {
+        let (engine, mark) = (self.tools.engine.clone(), self.core.mark());
+        self.spawn(async move {
             let result = engine.list().await;
             if result.is_err() {
                 tokio::time::sleep(retry_delay).await;
             }
-            // Fails only when the worker has ended.
-            let _ = events.send(WorkerEvent::Listed { mark, result });
+            WorkerEvent::Listed { mark, result }
         });
     }
 
@@ -305,9 +266,8 @@ impl Shell {
         let failing = self.core.is_failing(task);
         let terminated = self.news.is_terminating(task);
         let Some(wait) = self.news.take(happened, at_work, failing) else { return };
-        let (tools, events, mark) = (self.tools.clone(), self.events.clone(), self.core.mark());
-        let container = self.identity(task);
-        tokio::spawn(async move {
+        let (tools, mark, container) = (self.tools.clone(), self.core.mark(), self.identity(task));
+        self.spawn(async move {
             tokio::time::sleep(wait).await;
             let mut result = container.inspect(&tools.engine).await;
             if let Ok(Some(seen)) = &mut result
@@ -315,13 +275,12 @@ impl Shell {
             {
                 exit.terminated = terminated;
             }
-            // Fails only when the worker has ended.
-            let _ = events.send(WorkerEvent::Inspected { mark, task, result });
+            WorkerEvent::Inspected { mark, task, result }
         });
     }
 
     fn identity(&self, task: TaskId) -> ContainerIdentity {
-        let durable = self.sources.durable.borrow();
+        let durable = self.durable.borrow();
         let order = durable.as_ref().and_then(|orders| orders.tasks.get(&task));
         let name = order.map(|order| order.name.clone());
         ContainerIdentity { task, node: self.node, id: self.core.container_id(task).cloned(), name }
@@ -329,11 +288,11 @@ impl Shell {
 
     /// Plans, keeps, acts; returns the time of the next plan.
     fn act(&mut self) -> Option<Timestamp> {
-        let durable = self.sources.durable.borrow_and_update().clone();
+        let durable = self.durable.borrow_and_update().clone();
         let mut wake_at = None;
         // Without any orders nothing is known to be unwanted.
         if let Some(orders) = durable {
-            if self.sources.kept.as_ref().is_none_or(|kept| !Arc::ptr_eq(kept, &orders)) {
+            if !self.orders.are_kept(&orders) {
                 self.core.confirm();
             }
             self.probes.report(&mut self.core);
@@ -350,7 +309,7 @@ impl Shell {
                 }
             }
             self.tools.reports.put(plan.reports);
-            self.tools.reports.retain(|task| orders.tasks.contains_key(&task));
+            self.tools.reports.lock().retain(|task| orders.tasks.contains_key(&task));
             for effect in plan.effects {
                 self.begin(effect, &orders);
             }
@@ -379,42 +338,31 @@ impl Shell {
     fn begin(&mut self, effect: TaskEffect, orders: &Arc<Orders>) {
         let task = effect.task;
         if effect.step == TaskStep::Abandon {
-            if let Some(flight) = self.flights.remove(&task) {
-                flight.abort.abort();
-                self.core.done(task, StepOutcome::Abandoned, now());
-                // The core's wake-up time has come.
-                let _ = self.events.send(WorkerEvent::Ended {
-                    task,
-                    number: u64::MAX,
-                    outcome: StepOutcome::Abandoned,
-                    seen: None,
-                });
-            }
+            self.flights.entry(task).and_modify(|flight| flight.cancel());
             return;
         }
-        self.next_flight += 1;
-        let number = self.next_flight;
-        let container = self.identity(task);
-        let (tools, orders, events) = (self.tools.clone(), orders.clone(), self.events.clone());
-        let is_there = matches!(self.core.observed(task), Observed::Present(_));
-        let name = if is_there { &container.id } else { &container.name };
-        let mut span = self.sources.causes.step(&effect, name.as_deref(), is_there);
-        let step = tokio::spawn(async move {
-            let taken = steps::take(&tools, &orders, &effect, &container);
-            let (outcome, seen) = telemetry::within(span.causes(), taken).await;
+        let flight = self.flights.entry(task).or_default().clone();
+        let (tools, orders, container) = (self.tools.clone(), orders.clone(), self.identity(task));
+        let mut span = self.orders.causes.step(&effect);
+        match (self.core.observed(task), &container.name) {
+            (Observed::Present(seen), _) => span.set("container.id", seen.id),
+            (_, Some(name)) => span.set("container.name", name.as_str()),
+            (_, None) => {}
+        }
+        self.spawn(async move {
+            let step = Box::pin(steps::take(&tools, &orders, &effect, &container));
+            let ended = flight.run_until_cancelled(telemetry::within(span.causes(), step)).await;
+            let (outcome, seen) = ended.unwrap_or((StepOutcome::Abandoned, None));
             if let StepOutcome::Refused(why) | StepOutcome::Unknown(why) = &outcome {
                 span.fail(why.as_str());
             }
-            drop(span);
-            // Fails only when the worker has ended.
-            let _ = events.send(WorkerEvent::Ended { task, number, outcome, seen });
+            WorkerEvent::Ended { task, outcome, seen }
         });
-        self.flights.insert(task, InFlightStep { number, abort: step.abort_handle() });
     }
 
     /// Sends the desired state and the local containers to the data plane.
     fn route(&mut self) {
-        let Some(latest) = self.sources.latest.borrow_and_update().clone() else { return };
+        let Some(latest) = self.latest.borrow_and_update().clone() else { return };
         let running = self.core.running().filter(|(task, ..)| latest.tasks.contains_key(task));
         let running: BTreeMap<&str, TaskId> =
             running.map(|(task, container, _)| (container.id.as_str(), task)).collect();
@@ -423,11 +371,8 @@ impl Shell {
             .iter()
             .map(|(id, task)| self.local.get(*id).cloned().unwrap_or_else(|| unknown(*task)))
             .collect();
-        let same = self
-            .routed
-            .as_ref()
-            .is_some_and(|(orders, tasks)| Arc::ptr_eq(orders, &latest) && *tasks == local);
-        if !same {
+        let routed = self.routed.as_ref();
+        if !routed.is_some_and(|(orders, tasks)| Arc::ptr_eq(orders, &latest) && *tasks == local) {
             self.local.retain(|id, _| running.contains_key(id.as_str()));
             self.tools.net.apply(latest.clone(), local.clone());
             self.routed = Some((latest, local));

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use agent_core::session;
-use model::TaskId;
 use model::wire::session::TaskReport;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -12,7 +11,8 @@ use tokio::sync::Notify;
 #[derive(Clone, Debug, Default)]
 pub struct SharedReports {
     shared: Arc<(Mutex<session::ReportQueue>, Notify)>,
-    inventory: Arc<Notify>,
+    /// Has the host's volumes listed again, because the worker has seen or made a change there.
+    pub(crate) rescan: Arc<Notify>,
 }
 
 impl SharedReports {
@@ -25,26 +25,12 @@ impl SharedReports {
         self.shared.1.notify_one();
     }
 
-    /// Drops tasks that are no longer in the orders.
-    pub fn retain(&self, ordered: impl Fn(TaskId) -> bool) {
-        self.lock().retain(ordered);
-    }
-
     /// Returns when something new has been put. One may wait at a time.
     pub async fn changed(&self) {
         self.shared.1.notified().await;
     }
 
-    /// Has the host's volumes listed again, because the worker has seen or made a change there.
-    pub(crate) fn ask_for_inventory(&self) {
-        self.inventory.notify_one();
-    }
-
-    pub(crate) fn inventory_requests(&self) -> Arc<Notify> {
-        self.inventory.clone()
-    }
-
-    /// For the session, which sends them. Not to be held across an await.
+    /// Not to be held across an await.
     pub fn lock(&self) -> MutexGuard<'_, session::ReportQueue> {
         self.shared.0.lock()
     }

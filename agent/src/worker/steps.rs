@@ -1,6 +1,6 @@
 //! Takes one step for one task, through the engine, the data plane and the host's files.
 
-use std::time::Duration;
+use std::borrow::Cow;
 
 use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, TaskStep};
 use model::NetworkId;
@@ -23,24 +23,25 @@ pub(super) enum StepError {
     Unknown(String),
 }
 
+impl StepError {
+    fn new(why: String, is_unknown: bool) -> StepError {
+        if is_unknown { StepError::Unknown(why) } else { StepError::Refused(why) }
+    }
+
+    fn refused(error: impl std::error::Error + 'static) -> StepError {
+        StepError::Refused(error_chain(&error))
+    }
+}
+
 impl From<EngineError> for StepError {
     fn from(error: EngineError) -> Self {
-        match error {
-            EngineError::Refused { message, .. } => StepError::Refused(message),
-            EngineError::Away { .. } | EngineError::Silent(_) => {
-                StepError::Unknown(error.to_string())
-            }
-        }
+        StepError::new(error.to_string(), !matches!(error, EngineError::Refused { .. }))
     }
 }
 
 impl From<JobError> for StepError {
     fn from(error: JobError) -> Self {
-        if error.is_transient {
-            StepError::Unknown(error.message)
-        } else {
-            StepError::Refused(error.message)
-        }
+        StepError::new(error.message, error.is_transient)
     }
 }
 
@@ -95,40 +96,39 @@ async fn act(
     };
     match &effect.step {
         TaskStep::Inspect => Ok(After::Inspected(identity.inspect(engine).await?)),
-        TaskStep::Pull if model::built_image::is_built(&image_request(order()?).image) => {
-            tools.built_images.ensure(engine, &image_request(order()?).image).await?;
-            Ok(After::NotLooked)
-        }
         TaskStep::Pull => {
-            engine.ensure_image(image_request(order()?)).await?;
+            let request = image_request(order()?);
+            if model::built_image::is_built(&request.image) {
+                tools.built_images.ensure(engine, &request.image).await?;
+            } else {
+                engine.ensure_image(request).await?;
+            }
             Ok(After::NotLooked)
         }
         TaskStep::Create => Ok(After::Inspected(Some(make(tools, orders, order()?).await?))),
         TaskStep::Start { container } => {
-            if !SlotVolumes::of(&tools.engine, order()?).inherit(orders, container).await? {
-                return start_anew(
-                    tools,
-                    orders,
-                    &TaskOrder { keeps_volumes: false, ..order()?.clone() },
-                    container,
-                )
-                .await;
-            }
-            super::data_check::run(tools, orders, order()?).await?;
-            match start(tools, order()?, container).await {
-                // To a prune on the engine, the network of a container that has not started looks unused.
-                Err(StepError::Refused(why)) if is_network_missing(&why) => {
-                    start_anew(tools, orders, order()?, container).await
+            let mut order = Cow::Borrowed(order()?);
+            if SlotVolumes::of(engine, &order).inherit(orders, container).await? {
+                super::data_check::run(tools, orders, &order).await?;
+                match start(tools, &order, container).await {
+                    // To a prune on the engine, the network of a container that has not started looks unused.
+                    Err(StepError::Refused(why)) if is_network_missing(&why) => {}
+                    started => return started,
                 }
-                started => started,
+            } else {
+                order.to_mut().keeps_volumes = false;
             }
+            // The container has never run, so another can replace it.
+            engine.remove(container).await?;
+            let created = make(tools, orders, &order).await?;
+            start(tools, &order, &created.container.id).await
         }
         TaskStep::Hook { container, hook } => {
             run_hook(engine, container, find_hook(order()?, *hook)?).await?;
             Ok(After::NotLooked)
         }
         TaskStep::Drain { limit } => {
-            if timeout(Duration::from_millis(limit.0), tools.net.drained(task)).await.is_err() {
+            if timeout((*limit).into(), tools.net.drained(task)).await.is_err() {
                 tracing::info!(%task, %limit, "stopping a task that still has connections");
             }
             Ok(After::NotLooked)
@@ -166,25 +166,12 @@ async fn start(
     if model::lease::of(&order.spec).is_some()
         && let Some(seen) = engine.inspect(container).await?
     {
-        let allowed = tools.files.allow_start(order.id, &seen.stop_signal);
-        allowed.map_err(|error| StepError::Refused(error_chain(&error)))?;
+        tools.files.allow_start(order.id, &seen.stop_signal).map_err(StepError::refused)?;
     }
     engine.start(container).await?;
     let seen = engine.inspect(container).await?;
     check_addresses(order, seen.as_ref())?;
     Ok(After::Inspected(seen))
-}
-
-/// Replaces a container that has never run.
-async fn start_anew(
-    tools: &WorkerTools,
-    orders: &Orders,
-    order: &TaskOrder,
-    container: &str,
-) -> Result<After, StepError> {
-    tools.engine.remove(container).await?;
-    let created = make(tools, orders, order).await?;
-    start(tools, order, &created.container.id).await
 }
 
 fn is_network_missing(refusal: &str) -> bool {
@@ -229,28 +216,16 @@ async fn make(
     wanted.sort_unstable();
     wanted.dedup();
     let networks = wanted.iter().filter_map(|id| orders.networks.get(id).cloned()).collect();
-    let networks = tools.net.ensure_networks(networks).await.map_err(|error| {
-        if error.unanswered {
-            StepError::Unknown(error.to_string())
-        } else {
-            StepError::Refused(error.to_string())
-        }
-    })?;
+    let networks = tools.net.ensure_networks(networks).await;
+    let networks = networks.map_err(|error| StepError::new(error.to_string(), error.unanswered))?;
     let host = tools.files.host(order, &tools.engine).await?;
-    let files = tools
-        .files
-        .ensure(order, orders, &host)
-        .map_err(|error| StepError::Refused(error_chain(&error)))?;
+    let files = tools.files.ensure(order, orders, &host).map_err(StepError::refused)?;
     let socket = tools.socket.clone();
     let given = CreateInputs { networks, files, socket, known: known_tasks(tools, order) };
     let named = SlotVolumes::of(&tools.engine, order).named().await?;
-    let mut made =
-        create::container(&named, &given).map_err(|error| StepError::Refused(error.to_string()))?;
+    let mut made = create::container(&named, &given).map_err(StepError::refused)?;
     if model::lease::of(&order.spec).is_some() {
-        tools
-            .files
-            .mount_lease(&mut made)
-            .map_err(|error| StepError::Refused(error_chain(&error)))?;
+        tools.files.mount_lease(&mut made).map_err(StepError::refused)?;
     }
     Ok(tools.engine.create(made).await?)
 }

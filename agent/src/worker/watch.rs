@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
 
 use super::WorkerEvent;
@@ -15,40 +14,22 @@ use crate::engine::Docker;
 pub(super) const BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
-/// Runs until `stop`.
-pub(super) async fn run(
-    engine: Arc<Docker>,
-    events: UnboundedSender<WorkerEvent>,
-    stop: CancellationToken,
-) {
+/// Runs until the worker has ended.
+pub(super) async fn run(engine: Arc<Docker>, events: UnboundedSender<WorkerEvent>) -> Option<()> {
     let mut backoff = BACKOFF;
     loop {
-        let round = async {
-            let mut happened = match engine.watch().await {
-                Ok(happened) => happened,
-                Err(error) => return error.to_string(),
-            };
-            backoff.reset();
-            if events.send(WorkerEvent::EngineHere).is_err() {
-                return String::new();
-            }
-            while let Some(one) = happened.next().await {
-                if events.send(WorkerEvent::Happened(one)).is_err() {
-                    break;
+        let why = match engine.watch().await {
+            Ok(mut happened) => {
+                backoff.reset();
+                events.send(WorkerEvent::EngineHere).ok()?;
+                while let Some(one) = happened.next().await {
+                    events.send(WorkerEvent::Happened(one)).ok()?;
                 }
+                String::from("its stream of events ended")
             }
-            String::from("its stream of events ended")
+            Err(error) => error.to_string(),
         };
-        let why = tokio::select! {
-            () = stop.cancelled() => return,
-            why = round => why,
-        };
-        if events.send(WorkerEvent::EngineGone(why)).is_err() {
-            return;
-        }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = backoff.pause() => {}
-        }
+        events.send(WorkerEvent::EngineGone(why)).ok()?;
+        backoff.pause().await;
     }
 }

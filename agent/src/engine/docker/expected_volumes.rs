@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use transport::client::encoded;
 
-use super::{EngineError, EngineResult, QUERY_TIMEOUT, UnixEndpoint};
+use super::{EngineError, EngineResult, QUERY_TIMEOUT, UnixEndpoint, if_found};
 
 /// By then the managers have heard of a removal, and keep tasks waiting themselves.
 const LIFETIME: Duration = Duration::from_secs(300);
@@ -35,18 +35,13 @@ impl ExpectedVolumes {
             else {
                 continue;
             };
-            match engine
-                .call(Method::GET, &format!("/volumes/{}", encoded(name)), None, QUERY_TIMEOUT)
-                .await
-            {
-                Err(error) if error.is_not_found() => {
-                    let message = format!(
-                        "volume {name} was removed right after its data came here, so the task would start empty"
-                    );
-                    return Err(EngineError::Refused { status: 400, message });
-                }
-                found => found?,
-            };
+            let path = format!("/volumes/{}", encoded(name));
+            if if_found(engine.call(Method::GET, &path, None, QUERY_TIMEOUT).await)?.is_none() {
+                let message = format!(
+                    "volume {name} was removed right after its data came here, so the task would start empty"
+                );
+                return Err(EngineError::Refused { status: 400, message });
+            }
             self.lock().remove(name);
         }
         Ok(())

@@ -4,18 +4,18 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::FutureExt;
-use http::{Method, Request};
+use http::{HeaderValue, Method};
 use http_body_util::BodyExt;
-use hyper::body::Body;
+use hyper::body::Incoming;
 use tokio::time::timeout;
 use transport::client::{encoded, full};
 
 use super::pull_progress::{Downloads, PullProgress};
 use super::{Docker, QUERY_TIMEOUT};
-use crate::engine::http::{UnixEndpoint, if_found, read};
+use crate::engine::http::{UnixEndpoint, if_found, read, refused, request};
 use crate::engine::image::{ImageRequest, PullDecision, REGISTRY_TIMEOUT};
+use crate::engine::logins::with_each_login;
 use crate::engine::{EngineError, EngineResult};
 
 /// How often a silent pull is checked for a stall.
@@ -23,38 +23,27 @@ const STALL_POLL: Duration = Duration::from_secs(5);
 
 impl Docker {
     /// Ensures that the image is present, according to its pull policy.
-    pub(super) async fn ensure(&self, image_request: ImageRequest) -> EngineResult<()> {
-        let need = image_request.need();
-        let here = match need {
-            PullDecision::Pull => false,
-            PullDecision::PullIfMissing | PullDecision::TryPull | PullDecision::Local => {
-                self.has(&image_request.image).await?
-            }
-        };
+    pub(super) async fn ensure(&self, wanted: ImageRequest) -> EngineResult<()> {
+        let ImageRequest { image, policy, .. } = &wanted;
+        let need = wanted.need();
+        let here = need != PullDecision::Pull && self.has(image).await?;
         match need {
             PullDecision::PullIfMissing | PullDecision::Local if here => Ok(()),
-            PullDecision::Local => Err(EngineError::Refused {
-                status: 404,
-                message: format!(
-                    "No such image: {} (and its pull policy is {})",
-                    image_request.image, image_request.policy
-                ),
-            }),
+            PullDecision::Local => Err(refused(
+                404,
+                format!("No such image: {image} (and its pull policy is {policy})"),
+            )),
             PullDecision::TryPull if here => {
-                if self.images.is_fresh(&image_request) || self.images.is_left_alone(&image_request)
-                {
-                    return Ok(());
-                }
-                if let Err(error) = self.pull(&image_request, Some(REGISTRY_TIMEOUT)).await {
-                    self.images.leave_alone(&image_request, &error);
-                    tracing::info!(image = image_request.image, %error, "cannot refresh the image, using the local one");
+                let will_do = self.images.is_fresh(&wanted) || self.images.is_left_alone(&wanted);
+                if !will_do && let Err(error) = self.pull(&wanted, Some(REGISTRY_TIMEOUT)).await {
+                    self.images.leave_alone(&wanted, &error);
+                    tracing::info!(image, %error, "cannot refresh the image, using the local one");
                 }
                 Ok(())
             }
-            PullDecision::Pull | PullDecision::PullIfMissing | PullDecision::TryPull => self
-                .pull(&image_request, None)
-                .await
-                .map_err(|error| naming(&image_request.image, error)),
+            PullDecision::Pull | PullDecision::PullIfMissing | PullDecision::TryPull => {
+                self.pull(&wanted, None).await.map_err(|error| naming(image, error))
+            }
         }
     }
 
@@ -64,25 +53,14 @@ impl Docker {
     }
 
     /// Pulls the image; `answer` is the timeout for the registry to confirm that it has it.
-    async fn pull(
-        &self,
-        image_request: &ImageRequest,
-        answer: Option<Duration>,
-    ) -> EngineResult<()> {
-        let (endpoint, current_request) = (self.endpoint.clone(), image_request.clone());
-        let (downloads, pulled) = (self.downloads.clone(), self.pulled.clone());
-        self.images
-            .pull(image_request, move || {
-                let pull =
-                    move |request| pull(endpoint.clone(), request, answer, downloads.clone());
-                let image = current_request.image.clone();
-                let pull = crate::engine::logins::with_each_login(current_request, pull).boxed();
-                match pulled {
-                    Some(pulled) => pulled.record(image, pull).boxed(),
-                    None => pull,
-                }
-            })
-            .await
+    async fn pull(&self, wanted: &ImageRequest, answer: Option<Duration>) -> EngineResult<()> {
+        let (endpoint, downloads) = (self.endpoint.clone(), self.downloads.clone());
+        let attempt = move |wanted| pull(endpoint.clone(), wanted, answer, downloads.clone());
+        let mut pull = with_each_login(wanted.clone(), attempt).boxed();
+        if let Some(pulled) = self.pulled.clone() {
+            pull = pulled.record(wanted.image.clone(), pull).boxed();
+        }
+        self.images.pull(wanted, || pull).await
     }
 }
 
@@ -98,37 +76,32 @@ fn naming(image: &str, error: EngineError) -> EngineError {
 
 async fn pull(
     endpoint: UnixEndpoint,
-    image_request: ImageRequest,
+    wanted: ImageRequest,
     answer: Option<Duration>,
     downloads: Arc<Downloads>,
 ) -> EngineResult<()> {
-    let mut path = format!("/images/create?fromImage={}", encoded(&image_request.image));
+    let image = &wanted.image;
+    let mut path = format!("/images/create?fromImage={}", encoded(image));
     // Without a tag the engine would pull every tag there is.
-    let last = image_request.image.rsplit('/').next().unwrap_or("");
+    let last = image.rsplit('/').next().unwrap_or("");
     if !last.contains(':') && !last.contains('@') {
         path.push_str("&tag=latest");
     }
-    if !image_request.platform.is_empty() {
-        path.push_str("&platform=");
-        path.push_str(&encoded(&image_request.platform));
+    if !wanted.platform.is_empty() {
+        path += &format!("&platform={}", encoded(&wanted.platform));
     }
-    let mut request = Request::builder().method(Method::POST).uri(path).header("Host", "engine");
-    if let Some(auth) = image_request.login() {
-        request = request.header("X-Registry-Auth", auth);
+    let mut request = request(Method::POST, &path, full(""))?;
+    if let Some(auth) = wanted.login() {
+        let auth = HeaderValue::try_from(auth).map_err(|e| refused(400, e.to_string()))?;
+        request.headers_mut().insert("X-Registry-Auth", auth);
     }
-    let request = request
-        .body(full(Bytes::new()))
-        .map_err(|e| EngineError::Refused { status: 400, message: e.to_string() })?;
     // The engine's first message arrives once the registry has sent the manifest.
-    let progress = PullProgress::new(&image_request.image, downloads, Instant::now());
+    let progress = PullProgress::new(image, downloads, Instant::now());
     let sent = endpoint.send(request);
     let response = match answer {
         None => unless_stalled(&progress, sent).await??,
         Some(answer) => timeout(answer, sent).await.map_err(|_| {
-            EngineError::Silent(format!(
-                "the registry of {} has not answered for {answer:?}",
-                image_request.image
-            ))
+            EngineError::Silent(format!("the registry of {image} has not answered for {answer:?}"))
         })??,
     };
     if !response.status().is_success() {
@@ -138,22 +111,15 @@ async fn pull(
 }
 
 /// Reads the engine's progress lines until the pull has ended.
-async fn follow<B>(mut body: B, mut progress: PullProgress) -> EngineResult<()>
-where
-    B: Body<Data = Bytes> + Unpin,
-    B::Error: std::fmt::Display,
-{
+async fn follow(mut body: Incoming, mut progress: PullProgress) -> EngineResult<()> {
     let mut line = Vec::new();
     while let Some(frame) = unless_stalled(&progress, body.frame()).await? {
         let frame = frame.map_err(|e| EngineError::Silent(e.to_string()))?;
-        let Ok(data) = frame.into_data() else { continue };
-        for byte in data {
-            if byte != b'\n' {
-                line.push(byte);
-                continue;
+        for byte in frame.into_data().unwrap_or_default() {
+            match byte {
+                b'\n' => progress.read(&std::mem::take(&mut line), Instant::now())?,
+                byte => line.push(byte),
             }
-            progress.read(&line, Instant::now())?;
-            line.clear();
         }
     }
     progress.read(&line, Instant::now())

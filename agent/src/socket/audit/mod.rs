@@ -110,12 +110,8 @@ impl<'a> PendingRecord<'a> {
         };
         let is_probe = !request.headers().contains_key(AUTHORIZATION)
             && matches!(route::words(&path)[..], ["_ping"] | ["dashboard", "settings.json"]);
-        PendingRecord {
-            queue,
-            record,
-            is_probe,
-            significance: significance(request.method(), &path),
-        }
+        let significance = significance(request.method(), &path);
+        PendingRecord { queue, record, is_probe, significance }
     }
 
     pub(super) fn set_user(&mut self, name: &str) {
@@ -137,14 +133,11 @@ impl<'a> PendingRecord<'a> {
             std::mem::replace(&mut self.significance, Significance::Never) == Significance::Always;
         let (status, is_recorded) =
             (response.status(), response.headers_mut().remove(AUDIT_HEADER).is_some());
+        let is_lookup = self.record.request.starts_with("GET /distribution/");
         let (outcome, detail) = match status {
             StatusCode::UNAUTHORIZED if self.is_probe => return response,
             // These are a registry's refusals.
-            _ if self.record.request.starts_with("GET /distribution/")
-                && !self.record.user.is_empty() =>
-            {
-                return response;
-            }
+            _ if is_lookup && !self.record.user.is_empty() => return response,
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 let body = response.body_mut().collect().await.unwrap_or_default().to_bytes();
                 *response.body_mut() = full(body.clone());

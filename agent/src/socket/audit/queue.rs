@@ -57,8 +57,7 @@ impl AuditQueue {
 
     /// The cluster of which this host is a manager.
     fn cluster(&self) -> Option<ClusterId> {
-        let view = self.membership.view();
-        let view = view.borrow();
+        let view = self.membership.parts.view.borrow();
         view.member.as_ref().filter(|_| view.is_manager()).map(|it| it.cluster)
     }
 
@@ -67,9 +66,8 @@ impl AuditQueue {
             return;
         }
         let mut backlog = self.backlog.lock();
-        if backlog.records.len()
-            < if record.user.is_empty() { MAX_UNAUTHENTICATED } else { MAX_WAITING }
-        {
+        let limit = if record.user.is_empty() { MAX_UNAUTHENTICATED } else { MAX_WAITING };
+        if backlog.records.len() < limit {
             backlog.records.push(record.bounded());
         } else {
             backlog.dropped += 1;
@@ -106,7 +104,8 @@ impl AuditQueue {
     }
 
     async fn send_all(&self) {
-        let (manager, mut backoff) = (UnixEndpoint::new(self.membership.api_socket()), BACKOFF);
+        let manager = UnixEndpoint::new(self.membership.config().manager_socket());
+        let mut backoff = BACKOFF;
         loop {
             let batch = self.next_batch();
             if batch.is_empty() {
@@ -140,16 +139,12 @@ impl AuditQueue {
         let is_failing = *self.is_failing.borrow();
         let mut backlog = self.backlog.lock();
         if backlog.dropped > 0 && !is_failing {
-            let detail = format!(
-                "{} records did not fit into the queue",
-                std::mem::take(&mut backlog.dropped)
-            );
-            let (time, action) = (Moment(SystemTime::now().into()), "audit overflow".to_owned());
+            let dropped = std::mem::take(&mut backlog.dropped);
             backlog.records.push(AuditRecord {
                 request_id: rand::random(),
-                time,
-                action,
-                detail,
+                time: Moment(SystemTime::now().into()),
+                action: "audit overflow".to_owned(),
+                detail: format!("{dropped} records did not fit into the queue"),
                 ..AuditRecord::default()
             });
         }
@@ -162,11 +157,7 @@ impl AuditQueue {
         let saved = if backlog.records.is_empty() {
             disk::remove(&path)
         } else {
-            disk::write(
-                &path,
-                serde_json::json!((cluster, &backlog.records)).to_string().as_bytes(),
-                Care::Quick,
-            )
+            disk::write_json(&path, &(cluster, &backlog.records), Care::Quick)
         };
         if let Err(error) = saved {
             tracing::warn!(%error, "cannot save the audit records that wait for a leader");

@@ -110,7 +110,7 @@ impl SocketFiles {
                 share_with_engine_group(config);
                 // The monitor reports an engine that does not answer.
                 if let Ok(alert) = mounts.run().await {
-                    socket.membership.set_socket_alert(alert);
+                    socket.membership.parts.socket_alert.send_replace(alert);
                 }
                 let is_new = timeout(pause, claimed.notified()).await.is_ok();
                 pause = if is_new { FIRST_PAUSE } else { MAX_PAUSE.min(pause * 2) };

@@ -97,7 +97,7 @@ impl MountRepair {
     /// Returns whether the mount was stale.
     async fn repair(&self, id: &str, mount: BindMount, has_failed: bool) -> io::Result<bool> {
         let inspected = self.engine.get(&format!("/containers/{id}/json"), ENGINE_TIMEOUT).await;
-        let pid = inspected.map_err(io::Error::other)?["State"]["Pid"].as_u64();
+        let pid = inspected?["State"]["Pid"].as_u64();
         let Some(pid) = pid.filter(|pid| *pid != 0) else { return Ok(false) };
         let namespace = MountNamespace::of_container(id, pid)?;
         let source = fs::metadata(&mount.source)?;
