@@ -56,23 +56,22 @@ impl Subnet {
         Ipv4Addr::new(a, b, c, last)
     }
 
-    pub(super) fn overlaps(self, route: HostRoute) -> bool {
+    /// Whether neither another lab nor a route of the machine uses it.
+    pub(super) fn is_free(self, labs: &[Subnet], routes: &[HostRoute]) -> bool {
+        let conflicts = |it: &HostRoute| it.prefix_len >= MIN_ROUTE_PREFIX && self.overlaps(*it);
+        !labs.contains(&self) && !routes.iter().any(conflicts)
+    }
+
+    fn overlaps(self, route: HostRoute) -> bool {
         let shorter = route.prefix_len.min(24);
         let mask = u32::MAX.checked_shl(32 - u32::from(shorter)).unwrap_or(0);
         u32::from(self.address(0)) & mask == u32::from(route.network) & mask
     }
 }
 
-/// The first 10.210.N.0/24 that neither another lab nor a route of the machine uses.
+/// The first free 10.210.N.0/24.
 pub(super) fn free_subnet(labs: &[Subnet], routes: &[HostRoute]) -> Option<Subnet> {
-    (0..=255).map(|third| Subnet([10, 210, third])).find(|candidate| {
-        !labs.contains(candidate) && !routes.iter().any(|route| conflicts(*candidate, *route))
-    })
-}
-
-/// Whether a route of the machine conflicts with a lab with this range.
-pub(super) fn conflicts(subnet: Subnet, route: HostRoute) -> bool {
-    route.prefix_len >= MIN_ROUTE_PREFIX && subnet.overlaps(route)
+    (0..=255).map(|third| Subnet([10, 210, third])).find(|it| it.is_free(labs, routes))
 }
 
 /// Reads the text of `/proc/net/route`.
@@ -80,15 +79,13 @@ pub(super) fn parse_routes(text: &str) -> Vec<HostRoute> {
     let field = |text: Option<&str>| {
         text.and_then(|hex| u32::from_str_radix(hex, 16).ok()).map(u32::swap_bytes)
     };
-    text.lines()
-        .skip(1)
-        .filter_map(|line| {
-            let mut fields = line.split_whitespace();
-            let network = field(fields.nth(1))?;
-            let mask = field(fields.nth(5))?;
-            Some(HostRoute { network: network.into(), prefix_len: mask.leading_ones() as u8 })
-        })
-        .collect()
+    let route = |line: &str| {
+        let mut fields = line.split_whitespace();
+        let network = field(fields.nth(1))?;
+        let mask = field(fields.nth(5))?;
+        Some(HostRoute { network: network.into(), prefix_len: mask.leading_ones() as u8 })
+    };
+    text.lines().skip(1).filter_map(route).collect()
 }
 
 impl fmt::Display for Subnet {

@@ -59,43 +59,19 @@ pub enum LabCommand {
         command: Vec<String>,
     },
     /// Power hosts off, keeping their disks
-    Kill {
-        /// Host names
-        #[arg(required = true)]
-        hosts: Vec<HostName>,
-    },
+    Kill(HostArgs),
     /// Power hosts on again and wait for their engines
-    Start {
-        /// Host names
-        #[arg(required = true)]
-        hosts: Vec<HostName>,
-    },
+    Start(HostArgs),
     /// Erase the disks of hosts that are off, so that they start blank
-    Wipe {
-        /// Host names
-        #[arg(required = true)]
-        hosts: Vec<HostName>,
-    },
+    Wipe(HostArgs),
     /// Freeze all processes on hosts
-    Pause {
-        /// Host names
-        #[arg(required = true)]
-        hosts: Vec<HostName>,
-    },
+    Pause(HostArgs),
     /// Resume paused hosts
-    Resume {
-        /// Host names
-        #[arg(required = true)]
-        hosts: Vec<HostName>,
-    },
+    Resume(HostArgs),
     /// Restart the agent or the engine of hosts
     Restart(RestartArgs),
     /// Isolate a group of hosts from the rest of the lab
-    Partition {
-        /// Host names
-        #[arg(required = true)]
-        hosts: Vec<HostName>,
-    },
+    Partition(HostArgs),
     /// Cut the link between two hosts (`outside` is the machine the lab runs on)
     Cut {
         /// First host
@@ -127,6 +103,14 @@ pub enum LabCommand {
     /// Be the init of one host (internal)
     #[command(hide = true)]
     HostInit,
+}
+
+/// The hosts that a command acts on.
+#[derive(Args)]
+pub struct HostArgs {
+    /// Host names
+    #[arg(required = true)]
+    pub(super) hosts: Vec<HostName>,
 }
 
 /// Arguments of `lab up`.

@@ -3,6 +3,7 @@
 //! The group is the host's cgroup root, so that its engine has full control below it and `down`
 //! finds every remaining process and group.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::names::{HostName, LabName};
+use super::paths::entries;
 
 /// How long a group may stay busy after its last process was killed.
 const EMPTY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -115,24 +117,17 @@ pub(super) enum Motion {
 }
 
 /// Freezes or thaws a host by whichever hierarchy can.
-pub(super) fn set_motion<'a>(
-    bases: impl Iterator<Item = &'a PathBuf>,
+pub(super) fn set_motion(
+    bases: &BTreeSet<PathBuf>,
     host: &HostName,
     motion: Motion,
 ) -> anyhow::Result<()> {
     let switches = [("freezer.state", "FROZEN", "THAWED"), ("cgroup.freeze", "1", "0")];
-    let bases: Vec<_> = bases.collect();
     for (file, frozen, free) in switches {
-        for base in &bases {
-            let file = base.join(host.as_str()).join(file);
-            if file.exists() {
-                let value = match motion {
-                    Motion::Frozen => frozen,
-                    Motion::Free => free,
-                };
-                return fs::write(&file, value)
-                    .with_context(|| format!("cannot write {}", file.display()));
-            }
+        let mut files = bases.iter().map(|base| base.join(host.as_str()).join(file));
+        if let Some(file) = files.find(|file| file.exists()) {
+            return fs::write(&file, if motion == Motion::Frozen { frozen } else { free })
+                .with_context(|| format!("cannot write {}", file.display()));
         }
     }
     anyhow::bail!("this machine has no control group that can freeze `{host}`")
@@ -180,59 +175,31 @@ fn remove_tree(group: &Path) -> std::io::Result<()> {
 }
 
 fn children(group: &Path) -> Vec<PathBuf> {
-    let Ok(entries) = fs::read_dir(group) else { return Vec::new() };
-    entries
-        .filter_map(Result::ok)
-        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-        .map(|entry| entry.path())
-        .collect()
+    entries(group).filter(|path| path.is_dir()).collect()
 }
 
+/// Reads the texts of `/proc/self/cgroup` and `/proc/self/mountinfo`.
 fn parse(own: &str, mounts: &str) -> Vec<Hierarchy> {
-    let mut found: Vec<Hierarchy> = Vec::new();
-    for line in own.lines() {
-        let mut fields = line.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { continue };
-        let mounted = mounts.lines().filter_map(Mount::parse).find(|mount| mount.is(controllers));
-        if let Some(mount) = mounted {
-            let below = Path::new(path).strip_prefix(mount.root).unwrap_or(Path::new(""));
-            found.push(Hierarchy {
-                mount: mount.at.into(),
-                controllers: controllers.into(),
-                own: Path::new(mount.at).join(below),
-            });
-        }
-    }
-    found
+    let hierarchy = |line: &str| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let (root, at) = mounts.lines().find_map(|mount| mount_of(controllers, mount))?;
+        let below = Path::new(path).strip_prefix(root).unwrap_or(Path::new(""));
+        Some(Hierarchy { mount: at.into(), controllers: controllers.into(), own: at.join(below) })
+    };
+    own.lines().filter_map(hierarchy).collect()
 }
 
-struct Mount<'a> {
-    root: &'a str,
-    at: &'a str,
-    kind: &'a str,
-    options: &'a str,
-}
-
-impl<'a> Mount<'a> {
-    /// One line of `/proc/self/mountinfo`.
-    fn parse(line: &'a str) -> Option<Self> {
-        let (left, right) = line.split_once(" - ")?;
-        let mut left = left.split(' ').skip(3);
-        let mut right = right.split(' ');
-        let (root, at) = (left.next()?, left.next()?);
-        Some(Self { root, at, kind: right.next()?, options: right.nth(1)? })
-    }
-
-    /// Whether this mount shows the hierarchy with these controllers.
-    fn is(&self, controllers: &str) -> bool {
-        if controllers.is_empty() {
-            return self.kind == "cgroup2";
-        }
-        self.kind == "cgroup"
-            && controllers
-                .split(',')
-                .all(|wanted| self.options.split(',').any(|option| option == wanted))
-    }
+/// The root and the mount point in a line of `mountinfo`, if it shows these controllers' hierarchy.
+fn mount_of<'a>(controllers: &str, line: &'a str) -> Option<(&'a str, &'a Path)> {
+    let (left, right) = line.split_once(" - ")?;
+    let (mut left, mut right) = (left.split(' ').skip(3), right.split(' '));
+    let (kind, options) = (right.next()?, right.nth(1)?);
+    let has = |wanted: &str| options.split(',').any(|option| option == wanted);
+    let is_meant = match controllers {
+        "" => kind == "cgroup2",
+        _ => kind == "cgroup" && controllers.split(',').all(has),
+    };
+    is_meant.then_some((left.next()?, Path::new(left.next()?)))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use nix::unistd::Uid;
 
 use super::paths::PROGRAM_PATH;
@@ -23,12 +23,11 @@ pub(super) fn is_root() -> anyhow::Result<()> {
 
 /// Every program that a lab needs is installed.
 pub(super) fn has_programs() -> anyhow::Result<()> {
-    let missing: Vec<_> =
-        PROGRAMS.iter().filter(|(program, _)| !is_installed(program)).copied().collect();
-    if missing.is_empty() {
+    let (programs, packages): (Vec<_>, Vec<_>) =
+        PROGRAMS.into_iter().filter(|(program, _)| !is_installed(program)).unzip();
+    if programs.is_empty() {
         return Ok(());
     }
-    let (programs, packages): (Vec<_>, Vec<_>) = missing.into_iter().unzip();
     bail!("{} not found; try `apt-get install {}`", programs.join(", "), packages.join(" "));
 }
 
@@ -65,21 +64,16 @@ fn is_installed(program: &str) -> bool {
 /// # Errors
 /// It does not exist.
 pub fn find_agent(named: Option<PathBuf>) -> anyhow::Result<PathBuf> {
-    match named {
-        Some(path) => match path.canonicalize() {
-            Ok(found) if found.is_file() => Ok(found),
-            _ => bail!("no agent program at {}", path.display()),
-        },
-        None => {
-            let beside = env::current_exe()?.with_file_name("agent");
-            if !beside.is_file() {
-                bail!(
-                    "no agent program at {}; name one with --agent (a lab can also be of \
-                     engines only: --no-cluster)",
-                    beside.display()
-                );
-            }
-            Ok(beside)
-        }
+    if let Some(path) = named {
+        let found = path.canonicalize().ok().filter(|found| found.is_file());
+        return found.with_context(|| format!("no agent program at {}", path.display()));
     }
+    let beside = env::current_exe()?.with_file_name("agent");
+    anyhow::ensure!(
+        beside.is_file(),
+        "no agent program at {}; name one with --agent (a lab can also be of engines only: \
+         --no-cluster)",
+        beside.display()
+    );
+    Ok(beside)
 }

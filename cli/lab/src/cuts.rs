@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::names::{HostName, LabName};
+use super::names::HostName;
 use super::paths::Paths;
 use super::state::{Cut, Lab};
 use super::{Usage, lock, net};
@@ -10,100 +10,58 @@ use super::{Usage, lock, net};
 /// The name under which the machine that the lab runs on can be cut off.
 const OUTSIDE: &str = "outside";
 
-/// The directions that a cut blocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CutDirection {
-    One,
-    Both,
-}
-
-impl From<bool> for CutDirection {
-    fn from(one_way: bool) -> Self {
-        if one_way { Self::One } else { Self::Both }
-    }
-}
-
 /// `lab partition`.
-pub(super) fn partition(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
-    change(paths, name, |lab| {
-        lab.find(hosts)?;
-        let cuts = around(lab, hosts);
-        lab.cuts.extend(cuts);
-        Ok(())
-    })
+pub(super) fn partition(lab: &mut Lab, hosts: &[HostName]) -> anyhow::Result<()> {
+    lab.find(hosts)?;
+    lab.cuts.extend(around(lab, hosts));
+    Ok(())
 }
 
 /// `lab cut`.
-pub(super) fn cut(
-    paths: &Paths,
-    name: &LabName,
-    from: &HostName,
-    to: &HostName,
-    ways: CutDirection,
-) -> anyhow::Result<()> {
-    change(paths, name, |lab| {
-        for end in [from, to] {
-            port(lab, end)?;
-        }
-        if from == to {
-            anyhow::bail!(Usage(format!("`{from}` cannot be cut off from itself")));
-        }
-        lab.cuts.extend(between(from, to, ways));
-        Ok(())
-    })
+pub(super) fn cut(lab: &mut Lab, cut: Cut, one_way: bool) -> anyhow::Result<()> {
+    let Cut { from, to } = &cut;
+    if port(lab, from)? == port(lab, to)? {
+        anyhow::bail!(Usage(format!("`{from}` cannot be cut off from itself")));
+    }
+    lab.cuts.extend(if one_way { vec![cut] } else { both_ways(from, to).into() });
+    Ok(())
 }
 
 /// `lab heal`.
-pub(super) fn heal(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
-    change(paths, name, |lab| {
-        for host in hosts {
-            port(lab, host)?;
-        }
-        let touched = |cut: &Cut| hosts.contains(&cut.from) || hosts.contains(&cut.to);
-        lab.cuts.retain(|cut| !hosts.is_empty() && !touched(cut));
-        Ok(())
-    })
+pub(super) fn heal(lab: &mut Lab, hosts: &[HostName]) -> anyhow::Result<()> {
+    for host in hosts {
+        port(lab, host)?;
+    }
+    let touched = |cut: &Cut| hosts.contains(&cut.from) || hosts.contains(&cut.to);
+    lab.cuts.retain(|cut| !hosts.is_empty() && !touched(cut));
+    Ok(())
 }
 
 /// Applies the lab's cuts to the switch.
 pub(super) fn apply(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
-    let ports = lab
-        .cuts
-        .iter()
-        .map(|cut| Ok((port(lab, &cut.from)?, port(lab, &cut.to)?)))
-        .collect::<anyhow::Result<Vec<_>>>()?;
-    net::set_cuts(&paths.switch(&lab.name), &ports)
+    let ports = lab.cuts.iter().map(|cut| Ok((port(lab, &cut.from)?, port(lab, &cut.to)?)));
+    net::set_cuts(&paths.switch(), &ports.collect::<anyhow::Result<Vec<_>>>()?)
 }
 
-fn change(
+/// Edits the lab's cuts, and then records and applies them.
+pub(super) fn change(
     paths: &Paths,
-    name: &LabName,
     edit: impl FnOnce(&mut Lab) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let (_lock, mut lab) = lock::known(paths, name)?;
+    let (_lock, mut lab) = lock::known(paths)?;
     edit(&mut lab)?;
     lab.save(paths)?;
     apply(paths, &lab)
 }
 
-fn between(from: &HostName, to: &HostName, ways: CutDirection) -> Vec<Cut> {
-    let there = Cut { from: from.clone(), to: to.clone() };
-    let back = Cut { from: to.clone(), to: from.clone() };
-    match ways {
-        CutDirection::One => vec![there],
-        CutDirection::Both => vec![there, back],
-    }
+fn both_ways(one: &HostName, other: &HostName) -> [Cut; 2] {
+    [(one, other), (other, one)].map(|(from, to)| Cut { from: from.clone(), to: to.clone() })
 }
 
 /// The cuts between a group of hosts and all others; the machine outside keeps seeing both sides.
 fn around(lab: &Lab, group: &[HostName]) -> BTreeSet<Cut> {
-    let others: Vec<_> = lab.hosts.iter().filter(|host| !group.contains(&host.name)).collect();
-    group
-        .iter()
-        .flat_map(|host| {
-            others.iter().flat_map(|other| between(host, &other.name, CutDirection::Both))
-        })
-        .collect()
+    let others = lab.hosts.iter().filter(|host| !group.contains(&host.name));
+    others.flat_map(|other| group.iter().flat_map(|host| both_ways(host, &other.name))).collect()
 }
 
 fn port(lab: &Lab, name: &HostName) -> anyhow::Result<String> {
@@ -115,6 +73,7 @@ fn port(lab: &Lab, name: &HostName) -> anyhow::Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::names::LabName;
     use super::super::state::HostRole;
     use super::*;
 
@@ -145,7 +104,10 @@ mod tests {
 
     #[test]
     fn a_one_way_cut_leaves_the_way_back() {
-        assert_eq!(between(&name("m1"), &name("m2"), CutDirection::One).len(), 1);
-        assert_eq!(between(&name("m1"), &name("m2"), CutDirection::Both).len(), 2);
+        for (one_way, count) in [(true, 1), (false, 2)] {
+            let mut lab = lab();
+            cut(&mut lab, Cut { from: name("m1"), to: name("m2") }, one_way).expect("cuts");
+            assert_eq!(lab.cuts.len(), count);
+        }
     }
 }

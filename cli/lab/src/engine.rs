@@ -19,19 +19,6 @@ pub(super) struct EngineApi {
     socket: PathBuf,
 }
 
-/// The part of `GET /info` that says whether this host belongs to a cluster.
-#[derive(Deserialize)]
-struct Info {
-    #[serde(rename = "Swarm")]
-    swarm: SwarmMembership,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct SwarmMembership {
-    local_node_state: String,
-}
-
 /// One line of the progress that an engine reports while it loads images.
 #[derive(Deserialize)]
 struct Progress {
@@ -60,10 +47,9 @@ impl EngineApi {
 
     /// Whether the host is an active member of a cluster.
     pub(super) fn is_in_cluster(&self) -> anyhow::Result<bool> {
-        let mut text = Vec::new();
-        self.get("/info")?.body.read_to_end(&mut text)?;
-        let info: Info = serde_json::from_slice(&text).context("cannot read /info")?;
-        Ok(info.swarm.local_node_state == "active")
+        let body = self.get("/info")?.body;
+        let info: serde_json::Value = serde_json::from_reader(body).context("cannot read /info")?;
+        Ok(info["Swarm"]["LocalNodeState"].as_str().context("cannot read /info")? == "active")
     }
 
     /// Whether it has an image of this name.

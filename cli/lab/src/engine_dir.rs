@@ -1,7 +1,6 @@
 //! Which Docker Engine a host runs: the machine's own, or the one in a directory.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::str::FromStr;
 
 use anyhow::Context;
@@ -9,7 +8,7 @@ use anyhow::Context;
 use super::Usage;
 use super::engine::version_in;
 use super::names::HostName;
-use super::paths::PROGRAM_PATH;
+use super::paths::installed;
 use super::state::{ImageStore, Lab};
 
 /// The binaries of an engine. One taken from elsewhere would have a different version.
@@ -35,10 +34,7 @@ impl FromStr for EngineArg {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let named = text.split_once('=').and_then(|(host, path)| Some((host.parse().ok()?, path)));
-        let (host, path) = match named {
-            Some((host, path)) => (Some(host), path),
-            None => (None, text),
-        };
+        let (host, path) = named.map_or((None, text), |(host, path)| (Some(host), path));
         Ok(Self { host, directory: Some(path).filter(|path| !path.is_empty()).map(PathBuf::from) })
     }
 }
@@ -108,7 +104,7 @@ fn find(named: &Path) -> anyhow::Result<PathBuf> {
 /// `28.5.2`, as the program itself reports it.
 fn version(directory: Option<&Path>) -> anyhow::Result<String> {
     let program = directory.map_or_else(|| "dockerd".into(), |found| found.join("dockerd"));
-    let output = Command::new(&program).arg("--version").env("PATH", PROGRAM_PATH).output();
+    let output = installed(&program).arg("--version").output();
     let output = output.with_context(|| format!("cannot start {}", program.display()))?;
     let printed = String::from_utf8_lossy(&output.stdout);
     version_in(&printed).with_context(|| format!("{} has no version: {printed}", program.display()))

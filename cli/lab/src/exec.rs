@@ -14,7 +14,7 @@ use nix::unistd::Pid;
 
 use super::cgroup;
 use super::init::HOST_PATH;
-use super::names::{HostName, LabName};
+use super::names::HostName;
 use super::paths::Paths;
 use super::process::ProcessRef;
 use super::state::{Lab, Power};
@@ -24,20 +24,13 @@ const FOREIGN: [&str; 5] =
     ["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH", "SWARMCTL_HOST"];
 
 /// Runs `lab exec`; the exit code is the command's, or 128 and the signal that ended it.
-pub(super) fn run(
-    paths: &Paths,
-    name: &LabName,
-    host: &HostName,
-    command: &[String],
-) -> anyhow::Result<ExitCode> {
-    let lab = Lab::load_known(paths, name)?;
+pub(super) fn run(paths: &Paths, host: &HostName, command: &[String]) -> anyhow::Result<ExitCode> {
+    let lab = Lab::load_known(paths)?;
     let found = lab.host(host)?;
     if matches!(found.power, Power::Paused(_)) {
         bail!("{host} is paused; `swarmctl lab resume {host}` resumes it");
     }
-    let init = found
-        .init()
-        .with_context(|| format!("{host} is off; `swarmctl lab start {host}` starts it"))?;
+    let init = &found.live_boot()?.init;
     let shell = [String::from("bash")];
     let command = match command {
         [] if std::io::stdin().is_terminal() => &shell[..],
@@ -49,8 +42,7 @@ pub(super) fn run(
     if directory.is_ok_and(|same| env::set_current_dir(same).is_err()) {
         env::set_current_dir("/")?;
     }
-    let outcome = run_child(command)?;
-    Ok(ExitCode::from(outcome))
+    run_child(command).map(ExitCode::from)
 }
 
 /// Moves this process into the host; its next child is a process of the host's pid namespace too.
@@ -88,8 +80,9 @@ fn run_child(command: &[String]) -> anyhow::Result<u8> {
     let passed_on = [Signal::SIGTERM, Signal::SIGHUP];
     let others = [Signal::SIGINT, Signal::SIGQUIT, Signal::SIGCHLD];
     let ours: SigSet = passed_on.into_iter().chain(others).collect();
+    let path = env::var("PATH").map_or(HOST_PATH.into(), |own| format!("{HOST_PATH}:{own}"));
     let mut child = Command::new(&command[0]);
-    child.args(&command[1..]).env("PATH", path());
+    child.args(&command[1..]).env("PATH", path);
     for name in FOREIGN {
         child.env_remove(name);
     }
@@ -114,14 +107,6 @@ fn run_child(command: &[String]) -> anyhow::Result<u8> {
         {
             let _ = kill(pid, signal);
         }
-    }
-}
-
-/// The caller's own, after the agent's directory.
-fn path() -> String {
-    match env::var("PATH") {
-        Ok(own) => format!("{HOST_PATH}:{own}"),
-        Err(_) => HOST_PATH.into(),
     }
 }
 

@@ -5,19 +5,17 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::path::Path;
 
 use anyhow::Context;
 
 use super::Usage;
-use super::names::LabName;
 use super::paths::Paths;
 use super::state::{Lab, VERSION};
 
 impl Lab {
     /// Reads a lab; `None` when there is none of this name.
-    pub(super) fn load(paths: &Paths, name: &LabName) -> anyhow::Result<Option<Self>> {
-        let file = paths.lab_file(name);
+    pub(super) fn load(paths: &Paths) -> anyhow::Result<Option<Self>> {
+        let (name, file) = (&paths.name, paths.lab_file());
         let text = match fs::read(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             other => other.with_context(|| format!("cannot read {}", file.display()))?,
@@ -34,34 +32,30 @@ impl Lab {
     }
 
     /// Reads a lab that must be there.
-    pub(super) fn load_known(paths: &Paths, name: &LabName) -> anyhow::Result<Self> {
-        Self::load(paths, name)?.ok_or_else(|| {
-            let known: Vec<_> = paths.labs().iter().map(ToString::to_string).collect();
-            let known = if known.is_empty() {
-                "there is none; `swarmctl lab up` makes one".into()
-            } else {
-                format!("known: {}", known.join(", "))
+    pub(super) fn load_known(paths: &Paths) -> anyhow::Result<Self> {
+        Self::load(paths)?.ok_or_else(|| {
+            let names = Vec::from_iter(paths.labs().iter().map(|it| it.name.to_string()));
+            let known = match names[..] {
+                [] => "there is none; `swarmctl lab up` makes one".into(),
+                _ => format!("known: {}", names.join(", ")),
             };
-            Usage(format!("no lab is named `{name}` ({known})")).into()
+            Usage(format!("no lab is named `{}` ({known})", paths.name)).into()
         })
     }
 
     /// Writes the lab; afterwards the file is the old or the new one, never half of either.
     pub(super) fn save(&self, paths: &Paths) -> anyhow::Result<()> {
-        let file = paths.lab_file(&self.name);
-        let text = serde_json::to_vec_pretty(self)?;
-        write_atomically(&file, &text).with_context(|| format!("cannot write {}", file.display()))
+        let file = paths.lab_file();
+        let fresh = file.with_extension("json.new");
+        fs::write(&fresh, serde_json::to_vec_pretty(self)?)
+            .and_then(|()| fs::rename(&fresh, &file))
+            .with_context(|| format!("cannot write {}", file.display()))
     }
-}
-
-fn write_atomically(file: &Path, text: &[u8]) -> std::io::Result<()> {
-    let fresh = file.with_extension("json.new");
-    fs::write(&fresh, text)?;
-    fs::rename(&fresh, file)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::names::LabName;
     use super::super::process::ProcessRef;
     use super::super::state::{Boot, Cut, HostRole, Power, Programs};
     use super::*;
@@ -74,33 +68,32 @@ mod tests {
     #[test]
     fn a_saved_lab_is_read_back_the_same() {
         let dir = tempfile::tempdir().expect("a directory");
-        let paths = Paths::new(dir.path().to_owned());
+        let paths = Paths::new(dir.path().to_owned(), LabName::default());
         let mut lab = lab();
         lab.grow(HostRole::Manager, 2).expect("grows");
         let init = ProcessRef { pid: 42, started_ticks: 7, boot: "b".into() };
         let boot = Boot { init, programs: Programs::default(), agent_build: "1".into() };
         lab.hosts[0].power = Power::On(boot);
         lab.cuts.insert(Cut { from: lab.hosts[0].name.clone(), to: lab.hosts[1].name.clone() });
-        fs::create_dir_all(paths.lab_state(&lab.name)).expect("a directory");
+        fs::create_dir_all(paths.lab_state()).expect("a directory");
         lab.save(&paths).expect("saves");
-        assert_eq!(Lab::load(&paths, &lab.name).expect("loads"), Some(lab));
+        assert_eq!(Lab::load(&paths).expect("loads"), Some(lab));
     }
 
     #[test]
     fn a_damaged_file_is_an_error_that_says_how_to_go_on() {
         let dir = tempfile::tempdir().expect("a directory");
-        let paths = Paths::new(dir.path().to_owned());
-        let name = LabName::default();
-        fs::create_dir_all(paths.lab_state(&name)).expect("a directory");
-        fs::write(paths.lab_file(&name), "{").expect("writes");
-        let error = Lab::load(&paths, &name).expect_err("damaged").to_string();
+        let paths = Paths::new(dir.path().to_owned(), LabName::default());
+        fs::create_dir_all(paths.lab_state()).expect("a directory");
+        fs::write(paths.lab_file(), "{").expect("writes");
+        let error = Lab::load(&paths).expect_err("damaged").to_string();
         assert!(error.contains("swarmctl lab down --name lab"), "{error}");
     }
 
     #[test]
     fn a_lab_of_an_earlier_release_is_read() {
         let dir = tempfile::tempdir().expect("a directory");
-        let paths = Paths::new(dir.path().to_owned());
+        let paths = Paths::new(dir.path().to_owned(), LabName::default());
         let mut lab = lab();
         lab.grow(HostRole::Manager, 1).expect("grows");
         let init = ProcessRef { pid: 42, started_ticks: 7, boot: "b".into() };
@@ -118,8 +111,8 @@ mod tests {
             }],
             "cuts": [], "cgroups": []
         }"#;
-        fs::create_dir_all(paths.lab_state(&lab.name)).expect("a directory");
-        fs::write(paths.lab_file(&lab.name), before).expect("writes");
-        assert_eq!(Lab::load(&paths, &lab.name).expect("loads"), Some(lab));
+        fs::create_dir_all(paths.lab_state()).expect("a directory");
+        fs::write(paths.lab_file(), before).expect("writes");
+        assert_eq!(Lab::load(&paths).expect("loads"), Some(lab));
     }
 }

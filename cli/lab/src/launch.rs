@@ -6,14 +6,14 @@
 
 use std::env;
 use std::fs::{self, OpenOptions};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::names::HostName;
 use super::paths::{HostPaths, Paths};
-use super::process::ProcessRef;
+use super::process::{ProcessRef, feed};
 use super::state::{Boot, Lab, LabHost, Programs};
 use super::{cgroup, copy, disk, net};
 
@@ -50,10 +50,16 @@ pub(super) struct HostSpec {
     pub own_directory: PathBuf,
 }
 
+impl HostSpec {
+    pub(super) fn from_stdin() -> anyhow::Result<Self> {
+        serde_json::from_reader(std::io::stdin().lock()).context("this is for internal use")
+    }
+}
+
 /// Powers a host on; returns as soon as its init runs.
 pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Result<Boot> {
-    let place = paths.host(&lab.name, &host.name);
-    let switch = paths.switch(&lab.name);
+    let place = paths.host(&host.name);
+    let switch = paths.switch();
     remove_remains(lab, host)?;
     ensure_disk(&place, lab, host).context("cannot create the host's disk")?;
     clear_run(&place).context("cannot clear the host's /run")?;
@@ -98,32 +104,18 @@ pub(super) fn agent_build(programs: &Programs) -> String {
 
 /// Returns the pid of the host's init.
 fn launch(spec: &HostSpec) -> anyhow::Result<i32> {
-    let mut launcher = Command::new(SELF)
-        .arg0("swarmctl")
-        .args(["lab", "host-launch"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .context("cannot start the launcher")?;
-    let sent = serde_json::to_vec(spec)?;
-    // If it exits before reading all input, its own message is more useful than a broken pipe.
-    let _ = launcher.stdin.take().expect("it was piped").write_all(&sent);
-    let output = launcher.wait_with_output()?;
-    if !output.status.success() {
-        bail!(
-            "{}",
-            String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("swarmctl: ")
-        );
-    }
+    let mut launcher = Command::new(SELF);
+    launcher.arg0("swarmctl").args(["lab", "host-launch"]);
+    let output =
+        feed(&mut launcher, &serde_json::to_vec(spec)?).context("cannot start the launcher")?;
+    let printed = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "{}", printed.trim().trim_start_matches("swarmctl: "));
     serde_json::from_slice(&output.stdout).context("the launcher gave no answer")
 }
 
 /// `swarmctl lab host-launch`: a host on standard input, its init's number on standard output.
 pub(super) fn host_launch() -> anyhow::Result<ExitCode> {
-    let mut text = Vec::new();
-    std::io::stdin().read_to_end(&mut text)?;
-    let spec: HostSpec = serde_json::from_slice(&text).context("this is for internal use")?;
+    let spec = HostSpec::from_stdin()?;
     // Do not start a host if the caller is gone and cannot record it.
     set_pdeathsig(Signal::SIGKILL).context("cannot follow the caller")?;
     anyhow::ensure!(getppid().as_raw() == spec.caller, "the caller has ended");
@@ -139,7 +131,7 @@ pub(super) fn host_launch() -> anyhow::Result<ExitCode> {
         | CloneFlags::CLONE_NEWIPC
         | CloneFlags::CLONE_NEWCGROUP;
     unshare(namespaces).context("cannot create namespaces")?;
-    net::ip(net::In::Here, &spec.network)?;
+    net::ip(&spec.network)?;
     // Last: from here on the next child is the new pid namespace's init.
     unshare(CloneFlags::CLONE_NEWPID).context("cannot create a pid namespace")?;
     let log = spec.var.join("log/init.log");
@@ -156,7 +148,7 @@ pub(super) fn host_launch() -> anyhow::Result<ExitCode> {
         .spawn()
         .context("cannot start the host's init")?;
     println!("{}", init.id());
-    init.stdin.take().expect("it was piped").write_all(&text)?;
+    init.stdin.take().expect("it was piped").write_all(&serde_json::to_vec(&spec)?)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -187,10 +179,9 @@ fn ensure_disk(place: &HostPaths, lab: &Lab, host: &LabHost) -> anyhow::Result<(
         fs::create_dir_all(&place.disk)?;
         copy_etc(&etc)?;
     }
-    for directory in ["lib", "log", "cache", "spool"] {
+    for directory in ["lib", "log", "cache", "spool", "tmp"] {
         fs::create_dir_all(var.join(directory))?;
     }
-    fs::create_dir_all(var.join("tmp"))?;
     fs::set_permissions(var.join("tmp"), fs::Permissions::from_mode(0o1777))?;
     for (link, target) in [("run", "/run"), ("lock", "/run/lock")] {
         if var.join(link).symlink_metadata().is_err() {
@@ -205,9 +196,7 @@ fn ensure_disk(place: &HostPaths, lab: &Lab, host: &LabHost) -> anyhow::Result<(
 /// A host starts with the machine's configuration, but without its machine-specific parts.
 fn copy_etc(etc: &Path) -> anyhow::Result<()> {
     let half = etc.with_extension("new");
-    if half.exists() {
-        fs::remove_dir_all(&half)?;
-    }
+    disk::remove_directory(&half)?;
     copy::tree("/etc".as_ref(), &half)?;
     for foreign in ["docker/daemon.json", "swarmctl/agent.toml"] {
         let _ = fs::remove_file(half.join(foreign));
@@ -234,16 +223,11 @@ fn write_etc(etc: &Path, file: &str, text: &str) -> anyhow::Result<()> {
 /// Gives every host that is on the names of all hosts; the others get them when they start.
 pub(super) fn refresh_hosts_files(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     let text = net::hosts_file(lab);
-    for host in lab.hosts.iter().filter(|host| host.init().is_some()) {
-        write_etc(&paths.host(&lab.name, &host.name).etc(), "hosts", &text)?;
-    }
-    Ok(())
+    lab.running().try_for_each(|host| write_etc(&paths.host(&host.name).etc(), "hosts", &text))
 }
 
 fn clear_run(place: &HostPaths) -> anyhow::Result<()> {
-    if place.run.exists() {
-        fs::remove_dir_all(&place.run)?;
-    }
+    disk::remove_directory(&place.run)?;
     for directory in ["lab/bin", "lab/agent", "lab/engine", "lock"] {
         fs::create_dir_all(place.run.join(directory))?;
     }

@@ -38,9 +38,10 @@ mod up;
 
 use std::process::ExitCode;
 
+use args::LabCommand;
 use cgroup::Motion;
 
-pub use args::{LabArgs, LabCommand};
+pub use args::LabArgs;
 pub use check::find_agent;
 pub use paths::manager_socket;
 
@@ -64,32 +65,30 @@ pub fn run(args: LabArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn dispatch(args: LabArgs) -> anyhow::Result<ExitCode> {
-    let paths = paths::Paths::new(args.state_dir);
-    let name = args.name.clone().unwrap_or_default();
-    match args.command {
-        LabCommand::HostLaunch => return launch::host_launch(),
-        LabCommand::HostInit => return init::run(),
-        _ => check::is_root()?,
+    let paths = paths::Paths::new(args.state_dir, args.name.clone().unwrap_or_default());
+    if !matches!(args.command, LabCommand::HostLaunch | LabCommand::HostInit) {
+        check::is_root()?;
     }
     match args.command {
-        LabCommand::Up(up) => up::run(&paths, &name, up),
-        LabCommand::Ls { format } => ls::run(&paths, args.name.as_ref(), format),
-        LabCommand::Exec { host, command } => return exec::run(&paths, &name, &host, &command),
-        LabCommand::Kill { hosts } => power::kill(&paths, &name, &hosts),
-        LabCommand::Start { hosts } => power::start(&paths, &name, &hosts),
-        LabCommand::Wipe { hosts } => power::wipe(&paths, &name, &hosts),
-        LabCommand::Pause { hosts } => power::set_motion(&paths, &name, &hosts, Motion::Frozen),
-        LabCommand::Resume { hosts } => power::set_motion(&paths, &name, &hosts, Motion::Free),
-        LabCommand::Restart(restart) => power::restart(&paths, &name, &restart),
-        LabCommand::Partition { hosts } => cuts::partition(&paths, &name, &hosts),
+        LabCommand::Up(up) => up::run(&paths, up),
+        LabCommand::Ls { format } => ls::run(&paths, args.name.is_none(), format),
+        LabCommand::Exec { host, command } => return exec::run(&paths, &host, &command),
+        LabCommand::Kill(it) => power::kill(&paths, &it.hosts),
+        LabCommand::Start(it) => power::start(&paths, &it.hosts),
+        LabCommand::Wipe(it) => power::wipe(&paths, &it.hosts),
+        LabCommand::Pause(it) => power::set_motion(&paths, &it.hosts, Motion::Frozen),
+        LabCommand::Resume(it) => power::set_motion(&paths, &it.hosts, Motion::Free),
+        LabCommand::Restart(restart) => power::restart(&paths, &restart),
+        LabCommand::Partition(it) => cuts::change(&paths, |lab| cuts::partition(lab, &it.hosts)),
         LabCommand::Cut { from, to, one_way } => {
-            cuts::cut(&paths, &name, &from, &to, one_way.into())
+            cuts::change(&paths, |lab| cuts::cut(lab, state::Cut { from, to }, one_way))
         }
-        LabCommand::Heal { hosts } => cuts::heal(&paths, &name, &hosts),
-        LabCommand::Load(load) => load::run(&paths, &name, load),
-        LabCommand::Logs(logs) => logs::run(&paths, &name, &logs),
-        LabCommand::Down { all } => down::run(&paths, name, all),
-        LabCommand::HostLaunch | LabCommand::HostInit => unreachable!("handled above"),
+        LabCommand::Heal { hosts } => cuts::change(&paths, |lab| cuts::heal(lab, &hosts)),
+        LabCommand::Load(load) => load::run(&paths, load),
+        LabCommand::Logs(logs) => logs::run(&paths, &logs),
+        LabCommand::Down { all } => down::run(&paths, all),
+        LabCommand::HostLaunch => return launch::host_launch(),
+        LabCommand::HostInit => return init::run(),
     }?;
     Ok(ExitCode::SUCCESS)
 }

@@ -8,31 +8,24 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::Context;
-use nix::errno::Errno;
-use nix::fcntl::{Flock, FlockArg};
 
-use super::names::LabName;
 use super::paths::Paths;
 use super::state::Lab;
 
 /// Held as long as a command changes a lab.
-pub(super) struct Lock {
-    _held: Flock<File>,
-}
+pub(super) type Lock = File;
 
 /// Locks one lab; prints a message if it has to wait.
-pub(super) fn lab(paths: &Paths, name: &LabName) -> anyhow::Result<Lock> {
-    let waiting = format!("waiting for another command on lab `{name}`");
-    directory(&paths.lab_run(name), Some(&waiting))
+pub(super) fn lab(paths: &Paths) -> anyhow::Result<Lock> {
+    let waiting = format!("waiting for another command on lab `{}`", paths.name);
+    directory(&paths.lab_run(), Some(&waiting))
 }
 
 /// Locks an existing lab and loads its state.
-pub(super) fn known(paths: &Paths, name: &LabName) -> anyhow::Result<(Lock, Lab)> {
+pub(super) fn known(paths: &Paths) -> anyhow::Result<(Lock, Lab)> {
     // Before the lock, which creates a directory.
-    Lab::load_known(paths, name)?;
-    let lock = lab(paths, name)?;
-    let lab = Lab::load_known(paths, name)?;
-    Ok((lock, lab))
+    Lab::load_known(paths)?;
+    Ok((lab(paths)?, Lab::load_known(paths)?))
 }
 
 /// The lock on giving out address ranges.
@@ -45,29 +38,15 @@ fn directory(path: &Path, waiting: Option<&str>) -> anyhow::Result<Lock> {
         fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
         let Ok(directory) = File::open(path) else { continue };
         let inode = directory.metadata()?.ino();
-        let held = match Flock::lock(directory, FlockArg::LockExclusiveNonblock) {
-            Ok(held) => held,
-            Err((directory, Errno::EWOULDBLOCK)) => {
-                if let Some(waiting) = waiting {
-                    eprintln!("{waiting}");
-                }
-                lock_patiently(directory)?
+        if directory.try_lock().is_err() {
+            if let Some(waiting) = waiting {
+                eprintln!("{waiting}");
             }
-            Err((_, error)) => return Err(error).context("cannot lock a directory"),
-        };
+            directory.lock().context("cannot lock a directory")?;
+        }
         // The former holder may have removed what we have locked.
         if fs::metadata(path).is_ok_and(|now| now.ino() == inode) {
-            return Ok(Lock { _held: held });
-        }
-    }
-}
-
-fn lock_patiently(mut directory: File) -> anyhow::Result<Flock<File>> {
-    loop {
-        match Flock::lock(directory, FlockArg::LockExclusive) {
-            Ok(held) => return Ok(held),
-            Err((same, Errno::EINTR)) => directory = same,
-            Err((_, error)) => return Err(error).context("cannot lock a directory"),
+            return Ok(directory);
         }
     }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::args::{LogSource, LogsArgs};
-use super::names::LabName;
 use super::paths::Paths;
 use super::state::Lab;
 
@@ -16,15 +15,15 @@ use super::state::Lab;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `lab logs`.
-pub(super) fn run(paths: &Paths, name: &LabName, args: &LogsArgs) -> anyhow::Result<()> {
-    let lab = Lab::load_known(paths, name)?;
+pub(super) fn run(paths: &Paths, args: &LogsArgs) -> anyhow::Result<()> {
+    let lab = Lab::load_known(paths)?;
     let host = lab.host(&args.host)?;
     let of = match args.what {
         LogSource::Agent => "agent",
         LogSource::Engine => "engine",
         LogSource::Init => "init",
     };
-    let file = paths.host(name, &host.name).log(of);
+    let file = paths.host(&host.name).log(of);
     let mut log = File::open(&file)
         .with_context(|| format!("{} has no log of its {of} ({})", host.name, file.display()))?;
     let mut text = Vec::new();

@@ -19,7 +19,8 @@ pub(super) struct HostRow {
     pub name: HostName,
     pub role: HostRole,
     pub address: Ipv4Addr,
-    pub state: HostState,
+    /// `off`, `paused`, `running`, or `starting` while its engine does not answer.
+    pub state: &'static str,
     /// The init, and with it the whole host, as a process of the machine.
     pub pid: Option<i32>,
     /// The version of an engine that answers.
@@ -28,66 +29,44 @@ pub(super) struct HostRow {
     pub cluster_socket: PathBuf,
 }
 
-/// How a host is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum HostState {
-    /// On, and its engine answers.
-    Running,
-    /// On, and its engine does not answer.
-    Starting,
-    /// Frozen.
-    Paused,
-    /// Off.
-    Off,
-}
-
-/// Runs `lab ls`: one lab when it is named, else all.
-pub(super) fn run(paths: &Paths, name: Option<&LabName>, format: LabFormat) -> anyhow::Result<()> {
-    let load = |name| {
+/// Runs `lab ls`.
+pub(super) fn run(paths: &Paths, all: bool, format: LabFormat) -> anyhow::Result<()> {
+    if !all {
+        return print(&rows(paths, &Lab::load_known(paths)?), format);
+    }
+    let of_lab = |paths: &Paths| {
         // Half removed: nothing to list, `down` takes care of the rest.
-        Lab::load(paths, &name).inspect_err(|error| eprintln!("swarmctl: {error:#}")).ok()?
+        let lab = Lab::load(paths).inspect_err(|error| eprintln!("swarmctl: {error:#}")).ok()??;
+        Some(rows(paths, &lab))
     };
-    let labs = match name {
-        Some(name) => vec![Lab::load_known(paths, name)?],
-        None => paths.labs().into_iter().filter_map(load).collect(),
-    };
-    let rows: Vec<HostRow> = labs.iter().flat_map(|lab| rows(paths, lab)).collect();
-    print(&rows, format)
+    print(&Vec::from_iter(paths.labs().iter().filter_map(of_lab).flatten()), format)
 }
 
 /// How every host of a lab is now.
 pub(super) fn rows(paths: &Paths, lab: &Lab) -> Vec<HostRow> {
-    lab.hosts
-        .iter()
-        .map(|host| {
-            let place = paths.host(&lab.name, &host.name);
-            let (state, engine) = state(host, &EngineApi::at(place.engine_socket()));
-            HostRow {
-                lab: lab.name.clone(),
-                name: host.name.clone(),
-                role: host.role,
-                address: host.address,
-                state,
-                pid: host.init().map(|init| init.pid),
-                engine,
-                engine_socket: place.engine_socket(),
-                cluster_socket: place.cluster_socket(),
-            }
-        })
-        .collect()
-}
-
-/// With the version of an engine that answers.
-fn state(host: &LabHost, engine: &EngineApi) -> (HostState, Option<String>) {
-    match (host.init(), &host.power) {
-        (None, _) => (HostState::Off, None),
-        (Some(_), Power::Paused(_)) => (HostState::Paused, None),
-        (Some(_), _) => match engine.version() {
-            Ok(version) => (HostState::Running, Some(version)),
-            Err(_) => (HostState::Starting, None),
-        },
-    }
+    let row = |host: &LabHost| {
+        let place = paths.host(&host.name);
+        let (state, engine) = match (host.init(), &host.power) {
+            (None, _) => ("off", None),
+            (Some(_), Power::Paused(_)) => ("paused", None),
+            (Some(_), _) => match EngineApi::at(place.engine_socket()).version() {
+                Ok(version) => ("running", Some(version)),
+                Err(_) => ("starting", None),
+            },
+        };
+        HostRow {
+            lab: lab.name.clone(),
+            name: host.name.clone(),
+            role: host.role,
+            address: host.address,
+            state,
+            pid: host.init().map(|init| init.pid),
+            engine,
+            engine_socket: place.engine_socket(),
+            cluster_socket: place.cluster_socket(),
+        }
+    };
+    lab.hosts.iter().map(row).collect()
 }
 
 /// Prints rows to standard output.
@@ -103,19 +82,13 @@ pub(super) fn print(rows: &[HostRow], format: LabFormat) -> anyhow::Result<()> {
 fn table(rows: &[HostRow]) -> Table {
     let mut table = Table::new(&["LAB", "NAME", "ROLE", "ADDRESS", "STATE", "SOCKETS", "ENGINE"]);
     for row in rows {
-        let state = match row.state {
-            HostState::Running => "running",
-            HostState::Starting => "starting",
-            HostState::Paused => "paused",
-            HostState::Off => "off",
-        };
         let folder = row.engine_socket.parent().unwrap_or(&row.engine_socket).display();
         table.row([
             &row.lab.to_string(),
             &row.name.to_string(),
             &row.role.to_string(),
             &row.address.to_string(),
-            state,
+            row.state,
             &format!("{folder}/{{docker.sock,swarmctl/docker.sock}}"),
             &row.engine.clone().unwrap_or_else(|| "-".into()),
         ]);
@@ -133,7 +106,7 @@ mod tests {
             name: "m1".parse().expect("a name"),
             role: HostRole::Manager,
             address: Ipv4Addr::new(10, 210, 0, 11),
-            state: HostState::Running,
+            state: "running",
             pid: Some(42),
             engine: Some("28.5.2".into()),
             engine_socket: "/run/swarmctl-lab/lab/m1/docker.sock".into(),
@@ -155,12 +128,8 @@ mod tests {
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
-        let off = HostRow {
-            state: HostState::Off,
-            engine: None,
-            name: "w10".parse().expect("a name"),
-            ..row()
-        };
+        let off =
+            HostRow { state: "off", engine: None, name: "w10".parse().expect("a name"), ..row() };
         assert_eq!(
             table(&[row(), off]).render(),
             "\

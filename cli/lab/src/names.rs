@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 /// Lower-case letters, digits and inner dashes, at most 32: safe as host name and as file name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[serde(try_from = "String")]
 pub struct HostName(String);
 
 /// The name of a lab, of the same form as a host's.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[serde(try_from = "String")]
 pub(super) struct LabName(String);
 
 impl Default for LabName {
@@ -68,12 +68,6 @@ macro_rules! name {
 
             fn try_from(text: String) -> Result<Self, String> {
                 text.parse()
-            }
-        }
-
-        impl From<$name> for String {
-            fn from(name: $name) -> Self {
-                name.0
             }
         }
     };

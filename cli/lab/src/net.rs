@@ -5,18 +5,18 @@
 //! among them) may apply to bridged frames too.
 
 use std::fs::{self, File};
-use std::io::Write;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 
 use super::address::{HostRoute, parse_routes};
 use super::names::LabName;
 use super::paths::Paths;
+use super::process::feed;
 use super::state::{Lab, LabHost};
 
 /// The switch's port to the machine.
@@ -24,34 +24,27 @@ pub(super) const UPLINK: &str = "uplink";
 /// The bridge.
 const BRIDGE: &str = "switch";
 
-/// A network namespace.
-#[derive(Clone, Copy)]
-pub(super) enum In<'a> {
-    /// The caller's.
-    Here,
-    /// The one mounted over this file.
-    At(&'a Path),
-}
-
 /// Creates or repairs the switch, and links it to the machine.
 ///
 /// Each step may be done already, also by an `ip` that outlived a killed command by a moment.
 pub(super) fn ensure_switch(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
-    let switch = paths.switch(&lab.name);
+    let switch = paths.switch();
     if !is_mounted(&switch)? {
-        new_namespace(&switch).context("cannot create the switch's namespace")?;
+        in_thread(|| new_namespace(&switch)).context("cannot create the switch's namespace")?;
     }
     let bridge = format!(
         "link add {BRIDGE} address 02:00:00:00:00:02 type bridge forward_delay 0 mcast_snooping 0\n"
     );
-    ensure_link(In::At(&switch), &bridge)?;
-    ip(In::At(&switch), &format!("link set lo up\nlink set {BRIDGE} up\n"))?;
-    ip(In::At(&switch), &format!("addr replace {}/24 dev {BRIDGE}\n", lab.subnet.gateway()))?;
-    // A router without routes reports other addresses as unreachable.
-    run(In::At(&switch), Command::new("tee").arg("/proc/sys/net/ipv4/ip_forward"), "1")?;
+    inside(&switch, || {
+        ensure_link(&bridge)?;
+        ip(&format!("link set lo up\nlink set {BRIDGE} up\n"))?;
+        ip(&format!("addr replace {}/24 dev {BRIDGE}\n", lab.subnet.gateway()))?;
+        // A router without routes reports other addresses as unreachable.
+        run("tee", &["/proc/sys/net/ipv4/ip_forward"], "1")
+    })?;
     let link = lab.subnet.link_name();
     let veth = format!("link add {link} type veth peer name {UPLINK} netns {}\n", switch.display());
-    ensure_link(In::Here, &veth)?;
+    ensure_link(&veth)?;
     let outside = format!(
         "link set {link} alias {}\n\
          addr replace {}/24 brd + dev {link}\n\
@@ -59,13 +52,13 @@ pub(super) fn ensure_switch(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
         alias(&lab.name),
         lab.subnet.outside(),
     );
-    ip(In::Here, &outside)?;
-    ip(In::At(&switch), &format!("link set {UPLINK} master {BRIDGE} up\n"))
+    ip(&outside)?;
+    inside(&switch, || ip(&format!("link set {UPLINK} master {BRIDGE} up\n")))
 }
 
 /// Adds a link unless one of that name exists.
-fn ensure_link(place: In<'_>, add: &str) -> anyhow::Result<()> {
-    match ip(place, add) {
+fn ensure_link(add: &str) -> anyhow::Result<()> {
+    match ip(add) {
         Err(error) if error.to_string().contains("File exists") => Ok(()),
         other => other,
     }
@@ -88,7 +81,7 @@ pub(super) fn host_batch(switch: &Path, gateway: Ipv4Addr, host: &LabHost) -> St
 
 /// Plugs a host's port into the bridge.
 pub(super) fn plug(switch: &Path, host: &LabHost) -> anyhow::Result<()> {
-    ip(In::At(switch), &format!("link set {} master {BRIDGE} up\n", host.port()))
+    inside(switch, || ip(&format!("link set {} master {BRIDGE} up\n", host.port())))
 }
 
 /// Takes the hosts' ports out of the bridge. The hosts notice nothing, and nobody hears them.
@@ -96,36 +89,32 @@ pub(super) fn silence(switch: &Path, hosts: &[LabHost]) -> anyhow::Result<()> {
     if hosts.is_empty() {
         return Ok(());
     }
-    let lines: Vec<_> =
-        hosts.iter().map(|host| format!("link set {} nomaster\n", host.port())).collect();
-    ip(In::At(switch), &lines.concat())
+    let lines = hosts.iter().map(|host| format!("link set {} nomaster\n", host.port()));
+    inside(switch, || ip(&String::from_iter(lines)))
 }
 
 /// Removes the port of a host that is off; the kernel would too, but slowly.
 pub(super) fn unplug(switch: &Path, host: &LabHost) {
-    let _ = ip(In::At(switch), &format!("link del {}\n", host.port()));
+    let _ = inside(switch, || ip(&format!("link del {}\n", host.port())));
 }
 
 /// Removes the switch and its link to the machine; absent is fine.
 ///
 /// The link is found by its mark, or by its name when its maker was killed before it was marked.
-pub(super) fn remove_switch(
-    paths: &Paths,
-    lab: &LabName,
-    link_name: Option<&str>,
-) -> anyhow::Result<()> {
+pub(super) fn remove_switch(paths: &Paths, link_name: Option<&str>) -> anyhow::Result<()> {
     for link in fs::read_dir("/sys/class/net")?.filter_map(Result::ok) {
-        let link = link.file_name().to_string_lossy().into_owned();
-        let Some(mark) = alias_of(&link) else { continue };
-        if mark == alias(lab) || (mark.is_empty() && link_name == Some(&link)) {
-            let removed = ip(In::Here, &format!("link del {link}\n"));
+        let path = link.path();
+        let Ok(mark) = fs::read_to_string(path.join("ifalias")) else { continue };
+        let (link, mark) = (link.file_name().to_string_lossy().into_owned(), mark.trim());
+        if mark == alias(&paths.name) || (mark.is_empty() && link_name == Some(&link)) {
+            let removed = ip(&format!("link del {link}\n"));
             // It also disappears with the namespace of its other end.
-            if Path::new("/sys/class/net").join(&link).exists() {
+            if path.exists() {
                 removed?;
             }
         }
     }
-    let switch = paths.switch(lab);
+    let switch = paths.switch();
     while is_mounted(&switch)? {
         umount2(&switch, MntFlags::MNT_DETACH)
             .with_context(|| format!("cannot unmount {}", switch.display()))?;
@@ -138,7 +127,7 @@ pub(super) fn remove_switch(
 /// Frames are dropped in the bridge, before any connection tracking, so established connections
 /// are cut as well.
 pub(super) fn set_cuts(switch: &Path, cuts: &[(String, String)]) -> anyhow::Result<()> {
-    run(In::At(switch), Command::new("nft").args(["-f", "-"]), &rules(cuts))
+    inside(switch, || run("nft", &["-f", "-"], &rules(cuts)))
 }
 
 /// The routes of the machine.
@@ -169,62 +158,39 @@ fn alias(lab: &LabName) -> String {
     format!("swarmctl-lab-{lab}")
 }
 
-fn alias_of(link: &str) -> Option<String> {
-    let file = Path::new("/sys/class/net").join(link).join("ifalias");
-    Some(fs::read_to_string(file).ok()?.trim().to_owned())
-}
-
 /// Runs `ip` commands, one a line; the first that fails ends it.
-pub(super) fn ip(place: In<'_>, batch: &str) -> anyhow::Result<()> {
-    run(place, Command::new("ip").args(["-batch", "-"]), batch)
+pub(super) fn ip(batch: &str) -> anyhow::Result<()> {
+    run("ip", &["-batch", "-"], batch)
 }
 
-fn run(place: In<'_>, command: &mut Command, input: &str) -> anyhow::Result<()> {
-    match place {
-        In::Here => feed(command, input),
-        // A thread of its own: the namespace belongs to the thread, and its child inherits it.
-        In::At(path) => std::thread::scope(|scope| {
-            let entered = scope.spawn(|| {
-                let namespace =
-                    File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
-                setns(namespace, CloneFlags::CLONE_NEWNET)
-                    .with_context(|| format!("cannot enter {}", path.display()))?;
-                feed(command, input)
-            });
-            entered.join().expect("nothing in this thread panics")
-        }),
-    }
-}
-
-fn feed(command: &mut Command, input: &str) -> anyhow::Result<()> {
-    let program = command.get_program().to_string_lossy().into_owned();
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
+fn run(program: &str, arguments: &[&str], input: &str) -> anyhow::Result<()> {
+    let output = feed(Command::new(program).args(arguments), input.as_bytes())
         .with_context(|| format!("cannot start {program}"))?;
-    // If it exits before reading all input, its own message is more useful than a broken pipe.
-    let _ = child.stdin.take().expect("it was piped").write_all(input.as_bytes());
-    let output = child.wait_with_output()?;
-    if !output.status.success() {
-        let printed = String::from_utf8_lossy(&output.stderr);
-        bail!("{program} failed: {}", printed.trim().replace('\n', "; "));
-    }
+    let printed = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{program} failed: {}", printed.trim().replace('\n', "; "));
     Ok(())
 }
 
+/// Does `work` in the network namespace that is mounted over `file`.
+fn inside(file: &Path, work: impl FnOnce() -> anyhow::Result<()> + Send) -> anyhow::Result<()> {
+    in_thread(|| {
+        let at = file.display();
+        let namespace = File::open(file).with_context(|| format!("cannot open {at}"))?;
+        setns(namespace, CloneFlags::CLONE_NEWNET).with_context(|| format!("cannot enter {at}"))?;
+        work()
+    })
+}
+
+/// A network namespace belongs to a thread, and its children inherit it.
+fn in_thread(work: impl FnOnce() -> anyhow::Result<()> + Send) -> anyhow::Result<()> {
+    std::thread::scope(|scope| scope.spawn(work).join().expect("nothing in this thread panics"))
+}
+
+/// Moves the calling thread into a new network namespace, and mounts that over a file.
 fn new_namespace(at: &Path) -> anyhow::Result<()> {
     File::create(at)?;
-    std::thread::scope(|scope| {
-        let created = scope.spawn(|| -> anyhow::Result<()> {
-            unshare(CloneFlags::CLONE_NEWNET)?;
-            let own = "/proc/thread-self/ns/net";
-            mount(Some(own), at, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
-            Ok(())
-        });
-        created.join().expect("nothing in this thread panics")
-    })
+    unshare(CloneFlags::CLONE_NEWNET)?;
+    Ok(mount(Some("/proc/thread-self/ns/net"), at, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
 }
 
 /// Whether a namespace is mounted over the file.

@@ -1,7 +1,9 @@
 //! The paths of a lab's files on the machine.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::names::{HostName, LabName};
 
@@ -14,22 +16,31 @@ const RUN: &str = "/run/swarmctl-lab";
 pub(super) const PROGRAM_PATH: &str =
     "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// A program of the machine, whatever the caller's search path is.
+pub(super) fn installed(program: impl AsRef<Path>) -> Command {
+    let mut command = Command::new(program.as_ref());
+    command.env("PATH", PROGRAM_PATH);
+    command
+}
+
+/// What is in a directory; nothing if it cannot be read.
+pub(super) fn entries(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
 /// The API socket of a manager in a lab that runs on this machine.
 #[must_use]
 pub fn manager_socket() -> Option<PathBuf> {
-    let entries = |folder: PathBuf| {
-        fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
-    };
-    let managers = entries(RUN.into())
-        .flat_map(entries)
-        .filter(|run| run.join("swarmctl/manager.sock").exists());
+    let managers =
+        entries(RUN).flat_map(entries).filter(|run| run.join("swarmctl/manager.sock").exists());
     let sockets = managers.map(|run| HostPaths { disk: PathBuf::new(), run }.cluster_socket());
     sockets.filter(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok()).min()
 }
 
-/// The two roots.
+/// The paths of one lab, below the two roots that all labs share.
 #[derive(Clone, Debug)]
 pub(super) struct Paths {
+    pub name: LabName,
     /// Hosts' disks and the labs' own files.
     pub state: PathBuf,
     /// Runtime directories.
@@ -37,63 +48,58 @@ pub(super) struct Paths {
 }
 
 impl Paths {
-    pub(super) fn new(state: PathBuf) -> Self {
-        Self { state, run: RUN.into() }
+    pub(super) fn new(state: PathBuf, name: LabName) -> Self {
+        Self { name, state, run: RUN.into() }
     }
 
     /// The labs of which there is a trace, sorted.
-    pub(super) fn labs(&self) -> Vec<LabName> {
-        let mut names: Vec<LabName> = [&self.state, &self.run]
-            .into_iter()
-            .filter_map(|root| fs::read_dir(root).ok())
-            .flatten()
-            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-            .collect();
-        names.retain(|name| self.has_lab_file(name) || self.lab_run(name).exists());
-        names.sort();
-        names.dedup();
-        names
+    pub(super) fn labs(&self) -> Vec<Paths> {
+        let found = entries(&self.state).chain(entries(&self.run));
+        let names = found.filter_map(|path| path.file_name()?.to_str()?.parse::<LabName>().ok());
+        let labs =
+            BTreeSet::from_iter(names).into_iter().map(|name| Paths { name, ..self.clone() });
+        labs.filter(|lab| lab.has_lab_file() || lab.lab_run().exists()).collect()
     }
 
     /// The file is the first that a lab writes and the last that it removes.
-    fn has_lab_file(&self, lab: &LabName) -> bool {
-        let file = self.lab_file(lab);
+    fn has_lab_file(&self) -> bool {
+        let file = self.lab_file();
         file.exists() || file.with_extension("json.new").exists()
     }
 
     /// Refuses a directory that has the lab's name and other files: `--state-dir` can be any.
-    pub(super) fn ensure_own(&self, lab: &LabName) -> anyhow::Result<()> {
-        let state = self.lab_state(lab);
+    pub(super) fn ensure_own(&self) -> anyhow::Result<()> {
+        let state = self.lab_state();
         let is_empty = fs::read_dir(&state).is_ok_and(|mut entries| entries.next().is_none());
         anyhow::ensure!(
-            !state.exists() || is_empty || self.has_lab_file(lab),
+            !state.exists() || is_empty || self.has_lab_file(),
             "{} is not a lab and is left as it is; choose another --name or --state-dir",
             state.display()
         );
         Ok(())
     }
 
-    pub(super) fn lab_state(&self, lab: &LabName) -> PathBuf {
-        self.state.join(lab.as_str())
+    pub(super) fn lab_state(&self) -> PathBuf {
+        self.state.join(self.name.as_str())
     }
 
-    pub(super) fn lab_run(&self, lab: &LabName) -> PathBuf {
-        self.run.join(lab.as_str())
+    pub(super) fn lab_run(&self) -> PathBuf {
+        self.run.join(self.name.as_str())
     }
 
-    pub(super) fn lab_file(&self, lab: &LabName) -> PathBuf {
-        self.lab_state(lab).join("lab.json")
+    pub(super) fn lab_file(&self) -> PathBuf {
+        self.lab_state().join("lab.json")
     }
 
     /// The file over which the switch's network namespace is mounted.
-    pub(super) fn switch(&self, lab: &LabName) -> PathBuf {
-        self.lab_run(lab).join("switch")
+    pub(super) fn switch(&self) -> PathBuf {
+        self.lab_run().join("switch")
     }
 
-    pub(super) fn host(&self, lab: &LabName, host: &HostName) -> HostPaths {
+    pub(super) fn host(&self, host: &HostName) -> HostPaths {
         HostPaths {
-            disk: self.lab_state(lab).join(host.as_str()),
-            run: self.lab_run(lab).join(host.as_str()),
+            disk: self.lab_state().join(host.as_str()),
+            run: self.lab_run().join(host.as_str()),
         }
     }
 }
@@ -154,20 +160,20 @@ mod tests {
     #[test]
     fn the_longest_socket_path_fits_an_address() {
         let longest: String = "x".repeat(32);
-        let host = Paths::new("/nowhere".into())
-            .host(&longest.parse().expect("a name"), &longest.parse().expect("a name"));
+        let host = Paths::new("/nowhere".into(), longest.parse().expect("a name"))
+            .host(&longest.parse().expect("a name"));
         assert!(host.cluster_socket().as_os_str().len() <= 107);
     }
 
     #[test]
     fn directory_without_a_lab_file_is_no_lab() {
         let home = tempfile::tempdir().expect("a directory");
-        let paths = Paths { state: home.path().join("state"), run: home.path().join("run") };
-        let name: LabName = "photos".parse().expect("a name");
-        assert!(paths.ensure_own(&name).is_ok());
-        fs::create_dir_all(paths.lab_state(&name).join("mine")).expect("created");
-        assert!(paths.labs().is_empty() && paths.ensure_own(&name).is_err());
-        fs::write(paths.lab_file(&name), "{").expect("written");
-        assert!(paths.labs().len() == 1 && paths.ensure_own(&name).is_ok());
+        let name = "photos".parse().expect("a name");
+        let paths = Paths { name, state: home.path().join("state"), run: home.path().join("run") };
+        assert!(paths.ensure_own().is_ok());
+        fs::create_dir_all(paths.lab_state().join("mine")).expect("created");
+        assert!(paths.labs().is_empty() && paths.ensure_own().is_err());
+        fs::write(paths.lab_file(), "{").expect("written");
+        assert!(paths.labs().len() == 1 && paths.ensure_own().is_ok());
     }
 }

@@ -13,13 +13,11 @@ use nix::sys::signal::Signal;
 use super::args::{Program, RestartArgs};
 use super::cgroup::{self, Motion};
 use super::engine::EngineApi;
-use super::names::{HostName, LabName};
+use super::names::HostName;
 use super::paths::{HostPaths, Paths};
 use super::state::{Lab, LabHost, Power};
 use super::{Usage, disk, launch, lock, net};
 
-/// How long a killed host may take to be gone.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long an engine may take to answer after its host was powered on.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a program may take to be stopped and started.
@@ -28,8 +26,8 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// `lab kill`.
-pub(super) fn kill(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
-    let (_lock, mut lab) = lock::known(paths, name)?;
+pub(super) fn kill(paths: &Paths, hosts: &[HostName]) -> anyhow::Result<()> {
+    let (_lock, mut lab) = lock::known(paths)?;
     let found = lab.find(hosts)?;
     power_off(paths, &mut lab, &found)
 }
@@ -46,56 +44,57 @@ fn power_off(paths: &Paths, lab: &mut Lab, hosts: &[LabHost]) -> anyhow::Result<
     lab.save(paths)?;
     let lab = &*lab;
     let (on, off): (Vec<_>, Vec<_>) = hosts.into_iter().partition(|host| host.init().is_some());
-    let silenced = net::silence(&paths.switch(&lab.name), &on);
+    let silenced = net::silence(&paths.switch(), &on);
     each(&on, |host| {
-        let place = paths.host(&lab.name, &host.name);
-        let set_motion = |motion| cgroup::set_motion(lab.cgroups.iter(), &host.name, motion);
+        let place = paths.host(&host.name);
+        let set_motion = |motion| cgroup::set_motion(&lab.cgroups, &host.name, motion);
         // So that no program sees its disk fail. Where nothing can freeze, one may for a moment.
         let frozen = lab.disk_size.is_some() && set_motion(Motion::Frozen).is_ok();
         // Before the host ends: unmounting its containers would sync the disk.
         let dropped = disk::cut_power(&place);
         if let Some(init) = host.init() {
-            init.signal(Signal::SIGKILL);
+            init.kill();
         }
         if frozen || matches!(host.power, Power::Paused(_)) {
             // A frozen process dies only when it is thawed.
             set_motion(Motion::Free)?;
         }
         if let Some(init) = host.init() {
-            init.wait_ended(EXIT_TIMEOUT)?;
+            init.wait_ended()?;
         }
         dropped.and(disk::remount(&place))
     })?;
     each(&off, |host| {
         launch::remove_remains(lab, host)?;
-        disk::remount(&paths.host(&lab.name, &host.name))
+        disk::remount(&paths.host(&host.name))
     })?;
     silenced.context("the hosts are off, but their links were not cut first")
 }
 
 /// `lab wipe`.
-pub(super) fn wipe(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
-    let (_lock, lab) = lock::known(paths, name)?;
+pub(super) fn wipe(paths: &Paths, hosts: &[HostName]) -> anyhow::Result<()> {
+    let (_lock, lab) = lock::known(paths)?;
     let found = lab.find(hosts)?;
     let on: Vec<_> =
         found.iter().filter(|host| host.init().is_some()).map(|host| host.name.as_str()).collect();
     if !on.is_empty() {
         bail!(Usage(format!(
-            "only hosts that are off can be wiped; run `swarmctl lab kill --name {name} {}` first",
+            "only hosts that are off can be wiped; run `swarmctl lab kill --name {} {}` first",
+            lab.name,
             on.join(" ")
         )));
     }
     for host in &found {
         launch::remove_remains(&lab, host)?;
-        disk::erase(&paths.host(name, &host.name))
+        disk::erase(&paths.host(&host.name))
             .with_context(|| format!("cannot erase the disk of {}", host.name))?;
     }
     Ok(())
 }
 
 /// `lab start`.
-pub(super) fn start(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<()> {
-    let (lock, mut lab) = lock::known(paths, name)?;
+pub(super) fn start(paths: &Paths, hosts: &[HostName]) -> anyhow::Result<()> {
+    let (lock, mut lab) = lock::known(paths)?;
     lab.find(hosts)?;
     ensure_on(paths, &mut lab, hosts)?;
     drop(lock);
@@ -103,19 +102,11 @@ pub(super) fn start(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow
 }
 
 /// `lab pause` and `lab resume`.
-pub(super) fn set_motion(
-    paths: &Paths,
-    name: &LabName,
-    hosts: &[HostName],
-    motion: Motion,
-) -> anyhow::Result<()> {
-    let (_lock, mut lab) = lock::known(paths, name)?;
+pub(super) fn set_motion(paths: &Paths, hosts: &[HostName], motion: Motion) -> anyhow::Result<()> {
+    let (_lock, mut lab) = lock::known(paths)?;
     for host in lab.find(hosts)? {
-        let boot = host.boot().filter(|boot| boot.init.is_alive()).cloned();
-        let boot = boot.with_context(|| {
-            format!("{0} is off; `swarmctl lab start {0}` starts it", host.name)
-        })?;
-        cgroup::set_motion(lab.cgroups.iter(), &host.name, motion)?;
+        let boot = host.live_boot()?.clone();
+        cgroup::set_motion(&lab.cgroups, &host.name, motion)?;
         lab.host_mut(&host.name)?.power = match motion {
             Motion::Frozen => Power::Paused(boot),
             Motion::Free => Power::On(boot),
@@ -125,28 +116,26 @@ pub(super) fn set_motion(
 }
 
 /// `lab restart`.
-pub(super) fn restart(paths: &Paths, name: &LabName, args: &RestartArgs) -> anyhow::Result<()> {
-    let lab = Lab::load_known(paths, name)?;
+pub(super) fn restart(paths: &Paths, args: &RestartArgs) -> anyhow::Result<()> {
+    let lab = Lab::load_known(paths)?;
     let hosts = lab.find(&args.hosts)?;
-    let program = match args.what {
-        Program::Agent => "agent",
-        Program::Engine => "engine",
-    };
     let signal = if args.kill { Signal::SIGKILL } else { Signal::SIGTERM };
-    each(&hosts, |host| request_restart(&paths.host(name, &host.name), host, program, signal))?;
+    each(&hosts, |host| request_restart(paths, host, args.what, signal))?;
     if args.what == Program::Engine {
-        wait_ready(paths, &lab, &args.hosts)?;
+        each(&hosts, |host| wait_for_engine(paths, host))?;
     }
     Ok(())
 }
 
 /// Returns when the new process runs.
 fn request_restart(
-    place: &HostPaths,
+    paths: &Paths,
     host: &LabHost,
-    program: &str,
+    program: Program,
     signal: Signal,
 ) -> anyhow::Result<()> {
+    let program = if program == Program::Agent { "agent" } else { "engine" };
+    let place = paths.host(&host.name);
     anyhow::ensure!(host.init().is_some(), "it is off");
     anyhow::ensure!(!matches!(host.power, Power::Paused(_)), "it is paused");
     let mut init = UnixStream::connect(place.init_socket()).context("cannot reach its init")?;
@@ -164,7 +153,7 @@ pub(super) fn ensure_up_to_date(paths: &Paths, lab: &mut Lab) -> anyhow::Result<
     let build = launch::agent_build(&lab.programs);
     let mut outdated = Vec::new();
     let mut old_agents = Vec::new();
-    for host in lab.hosts.iter().filter(|host| host.init().is_some()) {
+    for host in lab.running() {
         let boot = host.boot().expect("it has an init");
         if boot.programs != lab.programs_of(host) {
             eprintln!("{}: restarts, its flags have changed", host.name);
@@ -174,11 +163,9 @@ pub(super) fn ensure_up_to_date(paths: &Paths, lab: &mut Lab) -> anyhow::Result<
             old_agents.push(host.clone());
         }
     }
-    each(&outdated, |host| disk::sync(&paths.host(&lab.name, &host.name)))?;
+    each(&outdated, |host| disk::sync(&paths.host(&host.name)))?;
     power_off(paths, lab, &outdated)?;
-    each(&old_agents, |host| {
-        request_restart(&paths.host(&lab.name, &host.name), host, "agent", Signal::SIGTERM)
-    })?;
+    each(&old_agents, |host| request_restart(paths, host, Program::Agent, Signal::SIGTERM))?;
     for host in &old_agents {
         if let Power::On(boot) = &mut lab.host_mut(&host.name)?.power {
             boot.agent_build.clone_from(&build);
@@ -210,34 +197,28 @@ pub(super) fn ensure_on(paths: &Paths, lab: &mut Lab, names: &[HostName]) -> any
 
 /// Waits for the hosts' engines, and syncs what setting the hosts up has written.
 pub(super) fn wait_booted(paths: &Paths, lab: &Lab, names: &[HostName]) -> anyhow::Result<()> {
-    wait_ready(paths, lab, names)?;
-    each(&lab.find(names)?, |host| disk::sync(&paths.host(&lab.name, &host.name)))
+    let hosts = lab.find(names)?;
+    each(&hosts, |host| wait_for_engine(paths, host))?;
+    each(&hosts, |host| disk::sync(&paths.host(&host.name)))
 }
 
-/// Waits until the engines of the hosts answer.
-fn wait_ready(paths: &Paths, lab: &Lab, names: &[HostName]) -> anyhow::Result<()> {
-    let awake: Vec<LabHost> = lab
-        .find(names)?
-        .into_iter()
-        .filter(|host| !matches!(host.power, Power::Paused(_)))
-        .collect();
-    each(&awake, |host| {
-        let place = paths.host(&lab.name, &host.name);
-        let engine = EngineApi::at(place.engine_socket());
-        let deadline = Instant::now() + ENGINE_TIMEOUT;
-        while !engine.answers() {
-            if host.init().is_none() {
-                let [init, engine] = ["init", "engine"].map(|program| last_words(&place, program));
-                bail!("it died at once: {init}; {engine}");
-            }
-            if Instant::now() > deadline {
-                let printed = last_words(&place, "engine");
-                bail!("its engine does not answer after {} s: {printed}", ENGINE_TIMEOUT.as_secs());
-            }
-            thread::sleep(POLL_INTERVAL);
+/// Waits until the host's engine answers, unless the host is paused.
+fn wait_for_engine(paths: &Paths, host: &LabHost) -> anyhow::Result<()> {
+    let place = paths.host(&host.name);
+    let engine = EngineApi::at(place.engine_socket());
+    let deadline = Instant::now() + ENGINE_TIMEOUT;
+    while !matches!(host.power, Power::Paused(_)) && !engine.answers() {
+        if host.init().is_none() {
+            let [init, engine] = ["init", "engine"].map(|program| last_words(&place, program));
+            bail!("it died at once: {init}; {engine}");
         }
-        Ok(())
-    })
+        if Instant::now() > deadline {
+            let printed = last_words(&place, "engine");
+            bail!("its engine does not answer after {} s: {printed}", ENGINE_TIMEOUT.as_secs());
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
 }
 
 /// How many lines of a log are quoted in an error.
@@ -268,17 +249,10 @@ pub(super) fn each(
     hosts: &[LabHost],
     action: impl Fn(&LabHost) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {
-    let action = &action;
+    let failure = |host: &LabHost| action(host).err().map(|it| format!("{}: {it:#}", host.name));
     let failures: Vec<String> = thread::scope(|scope| {
-        let running: Vec<_> =
-            hosts.iter().map(|host| (host, scope.spawn(move || action(host)))).collect();
-        running
-            .into_iter()
-            .filter_map(|(host, handle)| {
-                let outcome = handle.join().expect("no action panics");
-                outcome.err().map(|error| format!("{}: {error:#}", host.name))
-            })
-            .collect()
+        let running = Vec::from_iter(hosts.iter().map(|host| scope.spawn(|| failure(host))));
+        running.into_iter().filter_map(|it| it.join().expect("no action panics")).collect()
     });
     if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("\n          ")) }
 }

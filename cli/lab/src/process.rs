@@ -1,6 +1,8 @@
-//! Identifies a process in a way that is safe against pid reuse.
+//! Runs programs, and identifies a process in a way that is safe against pid reuse.
 
 use std::fs;
+use std::io::{self, Write};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -10,6 +12,17 @@ use serde::{Deserialize, Serialize};
 
 /// The polling interval for a process's exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a killed host may take to be gone.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Runs a program to its end, with this standard input.
+pub(super) fn feed(command: &mut Command, input: &[u8]) -> io::Result<Output> {
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    // If it exits before reading all input, its own message is more useful than a broken pipe.
+    let _ = child.stdin.take().expect("it was piped").write_all(input);
+    child.wait_with_output()
+}
 
 /// A process, by number, start time and boot of the machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,23 +51,23 @@ impl ProcessRef {
             })
     }
 
-    /// Sends a signal, unless it has ended.
-    pub(super) fn signal(&self, signal: Signal) {
+    /// Kills it, unless it has ended.
+    pub(super) fn kill(&self) {
         if self.is_alive() {
-            // It may end in between; that is what most senders want anyway.
-            let _ = kill(Pid::from_raw(self.pid), signal);
+            // It may end in between; that is as good.
+            let _ = kill(Pid::from_raw(self.pid), Signal::SIGKILL);
         }
     }
 
     /// Waits until it has ended.
-    pub(super) fn wait_ended(&self, at_most: Duration) -> anyhow::Result<()> {
-        let deadline = Instant::now() + at_most;
+    pub(super) fn wait_ended(&self) -> anyhow::Result<()> {
+        let deadline = Instant::now() + EXIT_TIMEOUT;
         while self.is_alive() {
             anyhow::ensure!(
                 Instant::now() < deadline,
                 "process {} did not end within {} s",
                 self.pid,
-                at_most.as_secs()
+                EXIT_TIMEOUT.as_secs()
             );
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -102,7 +115,7 @@ mod tests {
     fn a_process_that_was_not_yet_waited_for_has_ended() {
         let mut child = std::process::Command::new("true").spawn().expect("starts");
         let process = ProcessRef::of(child.id() as i32).expect("not reaped yet");
-        process.wait_ended(Duration::from_secs(10)).expect("ends");
+        process.wait_ended().expect("ends");
         child.wait().expect("reaped");
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
+use anyhow::Context;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
@@ -122,18 +123,24 @@ impl Lab {
 
     /// The host of this name, or an error that lists the known ones.
     pub(super) fn host(&self, name: &HostName) -> anyhow::Result<&LabHost> {
-        self.hosts.iter().find(|host| host.name == *name).ok_or_else(|| self.unknown(name))
+        Ok(&self.hosts[self.index_of(name)?])
     }
 
     pub(super) fn host_mut(&mut self, name: &HostName) -> anyhow::Result<&mut LabHost> {
-        let unknown = self.unknown(name);
-        self.hosts.iter_mut().find(|host| host.name == *name).ok_or(unknown)
+        let index = self.index_of(name)?;
+        Ok(&mut self.hosts[index])
     }
 
-    fn unknown(&self, name: &HostName) -> anyhow::Error {
+    fn index_of(&self, name: &HostName) -> Result<usize, Usage> {
         let known: Vec<_> = self.hosts.iter().map(|host| host.name.as_str()).collect();
-        Usage(format!("lab `{}` has no host `{name}` (known: {})", self.name, known.join(", ")))
-            .into()
+        known.iter().position(|it| *it == name.as_str()).ok_or_else(|| {
+            Usage(format!("lab `{}` has no host `{name}` (known: {})", self.name, known.join(", ")))
+        })
+    }
+
+    /// The hosts that are on, also paused ones.
+    pub(super) fn running(&self) -> impl Iterator<Item = &LabHost> {
+        self.hosts.iter().filter(|host| host.init().is_some())
     }
 
     /// A lab without hosts.
@@ -169,7 +176,7 @@ impl Lab {
         }
         for number in present + 1..=count {
             self.hosts.push(LabHost {
-                name: role.host_name(number),
+                name: HostName::numbered(if role == HostRole::Manager { 'm' } else { 'w' }, number),
                 role,
                 address: self.subnet.host(role, number),
                 power: Power::Off,
@@ -205,6 +212,12 @@ impl LabHost {
         }
     }
 
+    /// Like [`Self::boot`], for a host that must be on.
+    pub(super) fn live_boot(&self) -> anyhow::Result<&Boot> {
+        let boot = self.boot().filter(|boot| boot.init.is_alive());
+        boot.with_context(|| format!("{0} is off; `swarmctl lab start {0}` starts it", self.name))
+    }
+
     /// The host's port on the switch.
     pub(super) fn port(&self) -> String {
         format!("p{}", self.address.octets()[3])
@@ -224,13 +237,6 @@ impl HostRole {
         match self {
             Self::Manager => 90,
             Self::Worker => 150,
-        }
-    }
-
-    fn host_name(self, number: u8) -> HostName {
-        match self {
-            Self::Manager => HostName::numbered('m', number),
-            Self::Worker => HostName::numbered('w', number),
         }
     }
 }

@@ -5,28 +5,26 @@ use std::os::unix::fs::PermissionsExt;
 
 use anyhow::Context;
 
+use super::address::{Subnet, free_subnet};
 use super::args::{LabFormat, UpArgs};
-use super::names::LabName;
 use super::paths::Paths;
 use super::state::{ClusterMode, HostRole, Lab, Power};
-use super::{
-    Usage, address, cgroup, check, cluster, cuts, engine_dir, launch, lock, ls, net, power,
-};
+use super::{Usage, cgroup, check, cluster, cuts, engine_dir, launch, lock, ls, net, power};
 
 /// The default number of hosts.
 const DEFAULT_MANAGERS: u8 = 1;
 const DEFAULT_WORKERS: u8 = 2;
 
 /// Runs `lab up`.
-pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<()> {
+pub(super) fn run(paths: &Paths, args: UpArgs) -> anyhow::Result<()> {
     check::has_programs()?;
     check::has_cgroups()?;
-    paths.ensure_own(name)?;
-    let lock = lock::lab(paths, name)?;
-    let outcome = bring_up(paths, name, args);
-    if outcome.is_err() && !paths.lab_file(name).exists() {
+    paths.ensure_own()?;
+    let lock = lock::lab(paths)?;
+    let outcome = bring_up(paths, args);
+    if outcome.is_err() && !paths.lab_file().exists() {
         // Refused before there was anything: leave no empty directory behind.
-        let _ = fs::remove_dir(paths.lab_run(name));
+        let _ = fs::remove_dir(paths.lab_run());
         let _ = fs::remove_dir(&paths.run);
     }
     let lab = outcome?;
@@ -34,8 +32,8 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result
     print(paths, &lab)
 }
 
-fn bring_up(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
-    let mut lab = plan(paths, name, args)?;
+fn bring_up(paths: &Paths, args: UpArgs) -> anyhow::Result<Lab> {
+    let mut lab = plan(paths, args)?;
     net::ensure_switch(paths, &lab)?;
     cuts::apply(paths, &lab)?;
     launch::refresh_hosts_files(paths, &lab)?;
@@ -50,23 +48,19 @@ fn bring_up(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> 
 }
 
 /// Records the lab's desired state; creates nothing yet.
-fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
+fn plan(paths: &Paths, args: UpArgs) -> anyhow::Result<Lab> {
+    let name = &paths.name;
     let agent = match (args.no_cluster, args.agent) {
         (true, None) => None,
         (_, named) => Some(check::find_agent(named)?),
     };
     // No other command may choose a range until this lab is recorded.
     let addresses = lock::addresses(paths)?;
-    let mut lab = match Lab::load(paths, name)? {
-        Some(lab) => match args.subnet {
-            Some(other) if other != lab.subnet => {
-                anyhow::bail!(Usage(format!(
-                    "lab `{name}` has the range {}; another one needs `swarmctl lab down` first",
-                    lab.subnet
-                )));
-            }
-            Some(_) | None => lab,
-        },
+    let mut lab = match Lab::load(paths)? {
+        Some(lab) if args.subnet.is_none_or(|subnet| subnet == lab.subnet) => lab,
+        Some(Lab { subnet, .. }) => anyhow::bail!(Usage(format!(
+            "lab `{name}` has the range {subnet}; another one needs `swarmctl lab down` first"
+        ))),
         None => Lab::empty(name.clone(), choose_subnet(paths, args.subnet)?),
     };
     if lab.hosts.is_empty() {
@@ -100,44 +94,28 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
     if let Some(flags) = args.engine_flags {
         lab.programs.engine_flags = flags.split_whitespace().map(str::to_owned).collect();
     }
-    if let Some(store) = args.image_store {
-        lab.programs.image_store = store;
-    }
+    lab.programs.image_store = args.image_store.unwrap_or(lab.programs.image_store);
     engine_dir::choose(&mut lab, &args.engine)?;
     engine_dir::check_image_store(&lab)?;
     lab.cgroups.extend(cgroup::bases(name)?);
-    make_root(paths, name)?;
+    let state = paths.lab_state();
+    fs::create_dir_all(&state).with_context(|| format!("cannot create {}", state.display()))?;
+    // Hosts' disks hold copies of `/etc/shadow` and of secrets.
+    fs::set_permissions(&state, fs::Permissions::from_mode(0o700))?;
     lab.save(paths)?;
     drop(addresses);
     Ok(lab)
 }
 
-fn make_root(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
-    let state = paths.lab_state(name);
-    fs::create_dir_all(&state).with_context(|| format!("cannot create {}", state.display()))?;
-    // Hosts' disks hold copies of `/etc/shadow` and of secrets.
-    fs::set_permissions(&state, fs::Permissions::from_mode(0o700))?;
-    Ok(())
-}
-
-fn choose_subnet(
-    paths: &Paths,
-    requested: Option<address::Subnet>,
-) -> anyhow::Result<address::Subnet> {
+fn choose_subnet(paths: &Paths, requested: Option<Subnet>) -> anyhow::Result<Subnet> {
     // An unreadable lab must not block another one.
-    let labs = paths.labs().into_iter().filter_map(|other| Lab::load(paths, &other).ok()?);
+    let labs = paths.labs().into_iter().filter_map(|other| Lab::load(&other).ok()?);
     let taken: Vec<_> = labs.map(|lab| lab.subnet).collect();
     let routes = net::routes()?;
     match requested {
-        Some(subnet) => {
-            let in_use = taken.contains(&subnet)
-                || routes.iter().any(|route| address::conflicts(subnet, *route));
-            if in_use {
-                anyhow::bail!(Usage(format!("the range {subnet} is in use on this machine")));
-            }
-            Ok(subnet)
-        }
-        None => address::free_subnet(&taken, &routes)
+        Some(subnet) if subnet.is_free(&taken, &routes) => Ok(subnet),
+        Some(used) => anyhow::bail!(Usage(format!("the range {used} is in use on this machine"))),
+        None => free_subnet(&taken, &routes)
             .context("every range 10.210.N.0/24 is in use on this machine; name one with --subnet"),
     }
 }
@@ -146,7 +124,7 @@ fn print(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     ls::print(&ls::rows(paths, lab), LabFormat::Table)?;
     let on = lab.hosts.iter().find(|host| host.power != Power::Off);
     if let Some(host) = on {
-        let place = paths.host(&lab.name, &host.name);
+        let place = paths.host(&host.name);
         let socket = match lab.cluster {
             ClusterMode::Formed => place.cluster_socket(),
             ClusterMode::Bare => place.engine_socket(),

@@ -17,6 +17,7 @@ const AUTOCLEAR: u32 = 4;
 const NO_LOG_FLUSH: u32 = 2;
 
 /// `struct loop_config` of `linux/loop.h`; the fields that stay zero are not spelled out.
+#[derive(Default)]
 #[repr(C)]
 struct LoopConfig {
     fd: i32,
@@ -39,12 +40,7 @@ pub(super) struct LoopDevice {
 pub(super) fn attach(image: &File) -> anyhow::Result<LoopDevice> {
     let control =
         File::open(LOOP_CONTROL).with_context(|| format!("cannot open {LOOP_CONTROL}"))?;
-    let config = LoopConfig {
-        fd: image.as_raw_fd(),
-        before_flags: [0; 14],
-        flags: AUTOCLEAR,
-        after_flags: [0; 30],
-    };
+    let config = LoopConfig { fd: image.as_raw_fd(), flags: AUTOCLEAR, ..LoopConfig::default() };
     // Each further round means that somebody else took the device first.
     for _ in 0..1000 {
         // SAFETY: the descriptor is open, and the call takes no argument.
@@ -54,10 +50,10 @@ pub(super) fn attach(image: &File) -> anyhow::Result<LoopDevice> {
         let device = device.with_context(|| format!("cannot open {}", path.display()))?;
         // SAFETY: both descriptors are open, and `config` has the kernel's layout.
         match unsafe { loop_configure(device.as_raw_fd(), &raw const config) } {
-            Ok(_) => return Ok(LoopDevice { path, _open: device }),
             Err(Errno::EBUSY) => {}
-            Err(error) => {
-                return Err(error).with_context(|| format!("cannot set up {}", path.display()));
+            configured => {
+                configured.with_context(|| format!("cannot set up {}", path.display()))?;
+                return Ok(LoopDevice { path, _open: device });
             }
         }
     }

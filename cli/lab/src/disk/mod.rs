@@ -11,7 +11,6 @@ use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -21,7 +20,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 pub(super) use ioctl::LOOP_CONTROL;
 pub(super) use size::DiskSize;
 
-use super::paths::{HostPaths, PROGRAM_PATH};
+use super::paths::{HostPaths, installed};
 
 /// How long an image may stay in use after it was unmounted.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -40,10 +39,9 @@ pub(super) fn ensure_image(place: &HostPaths, size: DiskSize) -> anyhow::Result<
     file.set_len(0)?;
     file.set_len(size.bytes())?;
     // A sparse file reads as zeros, so nothing needs initialising. No blocks are kept for root.
-    let output = Command::new("mkfs.ext4")
+    let output = installed("mkfs.ext4")
         .args(["-q", "-b", "4096", "-m", "0", "-E", "lazy_itable_init=1,lazy_journal_init=1"])
         .arg(&half)
-        .env("PATH", PROGRAM_PATH)
         // It holds the lock, also if it outlives this command.
         .stdin(file)
         .output()
@@ -119,10 +117,7 @@ fn release(place: &HostPaths) -> anyhow::Result<Option<File>> {
         other => other.with_context(|| format!("cannot open {}", place.image().display()))?,
     };
     let at = place.disk.display();
-    match umount2(&place.disk, MntFlags::MNT_DETACH) {
-        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
-        Err(error) => return Err(error).with_context(|| format!("cannot unmount {at}")),
-    }
+    unmount(&place.disk)?;
     // Removing a mount point also detaches the copies that other mount namespaces have of it.
     if place.disk.exists() {
         fs::remove_dir(&place.disk).with_context(|| format!("cannot remove {at}"))?;
@@ -143,6 +138,14 @@ fn lock(image: &File, place: &HostPaths) -> anyhow::Result<()> {
             ),
             Err(TryLockError::WouldBlock) => std::thread::sleep(POLL_INTERVAL),
         }
+    }
+}
+
+/// Fine if nothing is mounted there, or no longer.
+pub(super) fn unmount(at: &Path) -> anyhow::Result<()> {
+    match umount2(at, MntFlags::MNT_DETACH) {
+        Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
+        other => other.with_context(|| format!("cannot unmount {}", at.display())),
     }
 }
 

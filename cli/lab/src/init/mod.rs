@@ -6,8 +6,7 @@ mod restart;
 mod services;
 
 use std::fs;
-use std::io::Read;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::ExitCode;
 
 use anyhow::Context;
 use nix::sys::prctl::set_name;
@@ -15,7 +14,7 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 use nix::unistd::sethostname;
 
 use super::launch::HostSpec;
-use super::paths::PROGRAM_PATH;
+use super::paths::installed;
 use super::state::ImageStore;
 use restart::Policy;
 use services::LabService;
@@ -34,9 +33,7 @@ const OPEN_FILES: u64 = 1_048_576;
 
 /// `swarmctl lab host-init`: a host on standard input; does not return while the host is on.
 pub(super) fn run() -> anyhow::Result<ExitCode> {
-    let mut text = Vec::new();
-    std::io::stdin().read_to_end(&mut text)?;
-    let spec: HostSpec = serde_json::from_slice(&text).context("this is for internal use")?;
+    let spec = HostSpec::from_stdin()?;
     anyhow::ensure!(std::process::id() == 1, "this is for internal use");
     // It was started as `/proc/self/exe` and would be listed as `exe`.
     let _ = set_name(c"lab-init");
@@ -52,51 +49,48 @@ pub(super) fn run() -> anyhow::Result<ExitCode> {
 }
 
 fn services(spec: &HostSpec, driver: &str) -> Vec<LabService> {
-    let engine =
-        LabService::new("engine", "dockerd", engine_arguments(spec, driver), Policy::Always);
+    let engine = LabService::new("engine", engine_command(spec, driver), Policy::Always);
     let agent = spec.programs.agent.as_ref().map(|agent| {
         let file = agent.file_name().unwrap_or_default().to_string_lossy();
         let program = format!("{AGENT_DIRECTORY}/{file}");
-        let mut arguments = vec!["--advertise-addr".into(), spec.address.to_string()];
-        arguments.extend(spec.programs.agent_flags.iter().cloned());
-        LabService::new("agent", &program, arguments, Policy::UnlessItEndsWell)
+        let mut command = vec![program, "--advertise-addr".into(), spec.address.to_string()];
+        command.extend(spec.programs.agent_flags.iter().cloned());
+        LabService::new("agent", command, Policy::UnlessItEndsWell)
     });
     std::iter::once(engine).chain(agent).collect()
 }
 
-fn engine_arguments(spec: &HostSpec, driver: &str) -> Vec<String> {
+fn engine_command(spec: &HostSpec, driver: &str) -> Vec<String> {
     let fixed = [
+        "dockerd",
         "--host=unix:///run/docker.sock",
         "--data-root=/var/lib/docker",
         "--exec-root=/run/docker",
         "--pidfile=/run/docker.pid",
         "--log-level=warn",
     ];
-    let mut arguments: Vec<String> = fixed.map(String::from).into();
+    let mut command: Vec<String> = fixed.map(String::from).into();
     let flags = &spec.programs.engine_flags;
     if !flags.iter().any(|flag| flag.starts_with("--storage-driver")) {
-        arguments.push(format!("--storage-driver={driver}"));
+        command.push(format!("--storage-driver={driver}"));
     }
     if spec.programs.image_store == ImageStore::Containerd {
-        arguments.push("--feature=containerd-snapshotter=true".into());
+        command.push("--feature=containerd-snapshotter=true".into());
     }
     if spec.programs.engine.is_some() {
         // The search path alone is not enough: the machine's own, in `/usr/libexec`, would be first.
-        arguments.push(format!("--init-path={ENGINE_DIRECTORY}/docker-init"));
-        arguments.push(format!("--userland-proxy-path={ENGINE_DIRECTORY}/docker-proxy"));
+        command.push(format!("--init-path={ENGINE_DIRECTORY}/docker-init"));
+        command.push(format!("--userland-proxy-path={ENGINE_DIRECTORY}/docker-proxy"));
     }
-    arguments.extend(flags.iter().cloned());
-    arguments
+    command.extend(flags.iter().cloned());
+    command
 }
 
 /// Sets the forwarding policy to drop, as the engine does on normal hosts when it enables
 /// forwarding. Here the agent may have enabled it first.
 fn close_forwarding() -> anyhow::Result<()> {
-    let status = Command::new("iptables")
-        .args(["-w", "-P", "FORWARD", "DROP"])
-        .env("PATH", PROGRAM_PATH)
-        .status()
-        .context("cannot start iptables")?;
+    let status = installed("iptables").args(["-w", "-P", "FORWARD", "DROP"]).status();
+    let status = status.context("cannot start iptables")?;
     anyhow::ensure!(status.success(), "iptables cannot close the FORWARD chain: {status}");
     Ok(())
 }
@@ -107,13 +101,8 @@ fn close_forwarding() -> anyhow::Result<()> {
 fn choose_iptables() {
     let works = |program: &str| {
         ["-N", "-X"].iter().all(|action| {
-            Command::new(program)
-                .args(["-t", "nat", action, "lab-probe"])
-                .env("PATH", PROGRAM_PATH)
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .status()
-                .is_ok_and(|status| status.success())
+            let probe = installed(program).args(["-t", "nat", action, "lab-probe"]).output();
+            probe.is_ok_and(|probe| probe.status.success())
         })
     };
     if works("iptables") || !works("iptables-legacy") {

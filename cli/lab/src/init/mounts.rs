@@ -3,13 +3,13 @@
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context;
-use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use super::super::cgroup::{self, Hierarchy};
+use super::super::disk::unmount;
 use super::super::launch::HostSpec;
 use super::super::state::ImageStore;
 
@@ -21,8 +21,7 @@ pub(super) fn ensure_all(spec: &HostSpec) -> anyhow::Result<()> {
     // Nothing we mount is seen outside, but what is unmounted outside goes away here too.
     mount(NONE, "/", NONE, MsFlags::MS_SLAVE | MsFlags::MS_REC, NONE)
         .context("cannot make the mounts private")?;
-    let logs = spec.var.join("log");
-    let_go(&[needed(spec), vec![&logs]].concat())?;
+    let_go(spec)?;
     for (directory, at) in programs(spec) {
         show_programs(directory, &spec.run.join(at))?;
     }
@@ -45,21 +44,12 @@ pub(super) fn ensure_all(spec: &HostSpec) -> anyhow::Result<()> {
 /// The image store's driver for overlays where the file system below can carry them, else the one
 /// that always works.
 pub(super) fn storage_driver(data_root: &Path, store: ImageStore) -> anyhow::Result<&'static str> {
-    fs::create_dir_all(data_root)?;
     let probe = data_root.join(".lab-probe");
-    let part = |name: &str| -> anyhow::Result<PathBuf> {
-        let path = probe.join(name);
-        fs::create_dir_all(&path)?;
-        Ok(path)
-    };
-    let (lower, upper, work, merged) =
-        (part("lower")?, part("upper")?, part("work")?, part("merged")?);
-    let options = format!(
-        "lowerdir={},upperdir={},workdir={}",
-        lower.display(),
-        upper.display(),
-        work.display()
-    );
+    for part in ["lower", "upper", "work", "merged"] {
+        fs::create_dir_all(probe.join(part))?;
+    }
+    let (at, merged) = (probe.display(), probe.join("merged"));
+    let options = format!("lowerdir={at}/lower,upperdir={at}/upper,workdir={at}/work");
     let overlay = Some("overlay");
     let works = mount(overlay, &merged, overlay, MsFlags::empty(), Some(options.as_str())).is_ok();
     if works {
@@ -72,12 +62,6 @@ pub(super) fn storage_driver(data_root: &Path, store: ImageStore) -> anyhow::Res
         (ImageStore::Containerd, true) => "overlayfs",
         (ImageStore::Containerd, false) => "native",
     })
-}
-
-/// The directories of the machine that a host is made of.
-fn needed(spec: &HostSpec) -> Vec<&Path> {
-    let own = [spec.etc.as_path(), &spec.var, &spec.run];
-    own.into_iter().chain(programs(spec).map(|(directory, _)| directory)).collect()
 }
 
 /// Directories with programs, and where in `/run` a host finds them.
@@ -99,16 +83,12 @@ fn show_programs(directory: &Path, at: &Path) -> anyhow::Result<()> {
 
 /// Our copies of the machine's mounts would keep what is mounted there busy for as long as this
 /// host runs: other labs' switches, containers of the machine's own engine, a user's disk.
-fn let_go(needed: &[&Path]) -> anyhow::Result<()> {
+fn let_go(spec: &HostSpec) -> anyhow::Result<()> {
+    let logs = spec.var.join("log");
+    let mut needed = vec![spec.etc.as_path(), &spec.var, &spec.run, &logs];
+    needed.extend(programs(spec).map(|(directory, _)| directory));
     let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot read mountinfo")?;
-    for at in useless(&mounts, needed) {
-        match umount2(at, MntFlags::MNT_DETACH) {
-            // Its owner has unmounted or removed it meanwhile.
-            Ok(()) | Err(Errno::ENOENT | Errno::EINVAL) => {}
-            Err(error) => return Err(error).with_context(|| format!("cannot unmount {at}")),
-        }
-    }
-    Ok(())
+    useless(&mounts, &needed).into_iter().try_for_each(|at| unmount(at.as_ref()))
 }
 
 /// Mounted namespaces, and what a host's own directories will hide; the last mounted first.
@@ -152,13 +132,8 @@ fn mount_cgroups(hierarchies: &[Hierarchy]) -> anyhow::Result<()> {
             fresh("cgroup2", &at, "")?;
             continue;
         }
-        let named = hierarchy.controllers.starts_with("name=");
-        let options = if named {
-            format!("none,{}", hierarchy.controllers)
-        } else {
-            hierarchy.controllers.clone()
-        };
-        fresh("cgroup", &at, &options)?;
+        let none = if hierarchy.controllers.starts_with("name=") { "none," } else { "" };
+        fresh("cgroup", &at, &format!("{none}{}", hierarchy.controllers))?;
         link_controllers(hierarchy)?;
     }
     fs::set_permissions(root, fs::Permissions::from_mode(0o555))?;
@@ -167,12 +142,9 @@ fn mount_cgroups(hierarchies: &[Hierarchy]) -> anyhow::Result<()> {
 
 /// `cpu,cpuacct` is also found as `cpu` and as `cpuacct`.
 fn link_controllers(hierarchy: &Hierarchy) -> anyhow::Result<()> {
-    let (Some(parent), Some(directory)) = (hierarchy.mount.parent(), hierarchy.mount.file_name())
-    else {
-        return Ok(());
-    };
+    let Some(directory) = hierarchy.mount.file_name() else { return Ok(()) };
     for controller in hierarchy.controllers.split(',').filter(|name| !name.contains('=')) {
-        let link = parent.join(controller);
+        let link = hierarchy.mount.with_file_name(controller);
         if !link.exists() {
             symlink(directory, link)?;
         }

@@ -25,25 +25,18 @@ pub(super) enum End {
     Signal(i32),
 }
 
-/// The action after an exit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
-    StayDown,
-    /// Start again after this pause, with this many quick failures in a row.
-    Start {
-        pause: Duration,
-        failures: u32,
-    },
-}
-
-/// Decides what to do after an unexpected exit.
-pub(super) fn next(policy: Policy, end: End, lived: Duration, failures: u32) -> Next {
+/// The pause after an unexpected exit; `None` to stay down. Counts quick `failures` in a row.
+pub(super) fn pause(
+    policy: Policy,
+    end: End,
+    ran: Duration,
+    failures: &mut u32,
+) -> Option<Duration> {
     if policy == Policy::UnlessItEndsWell && end == End::Code(0) {
-        return Next::StayDown;
+        return None;
     }
-    let failures = if lived >= STABLE_AFTER { 1 } else { failures + 1 };
-    let doubled = INITIAL_BACKOFF * 2u32.pow((failures - 1).min(10));
-    Next::Start { pause: doubled.min(MAX_BACKOFF), failures }
+    *failures = if ran >= STABLE_AFTER { 1 } else { *failures + 1 };
+    Some(MAX_BACKOFF.min(INITIAL_BACKOFF * 2u32.pow((*failures - 1).min(10))))
 }
 
 #[cfg(test)]
@@ -54,8 +47,8 @@ mod tests {
 
     #[test]
     fn an_agent_that_ends_well_stays_down_and_an_engine_does_not() {
-        assert_eq!(next(Policy::UnlessItEndsWell, End::Code(0), MOMENT, 0), Next::StayDown);
-        assert_ne!(next(Policy::Always, End::Code(0), MOMENT, 0), Next::StayDown);
+        assert_eq!(pause(Policy::UnlessItEndsWell, End::Code(0), MOMENT, &mut 0), None);
+        assert_ne!(pause(Policy::Always, End::Code(0), MOMENT, &mut 0), None);
     }
 
     #[test]
@@ -63,20 +56,16 @@ mod tests {
         let mut failures = 0;
         let mut pauses = Vec::new();
         for _ in 0..8 {
-            let Next::Start { pause, failures: now } =
-                next(Policy::UnlessItEndsWell, End::Signal(9), MOMENT, failures)
-            else {
-                panic!("must start again")
-            };
-            failures = now;
-            pauses.push(pause.as_millis());
+            let pause = pause(Policy::UnlessItEndsWell, End::Signal(9), MOMENT, &mut failures);
+            pauses.push(pause.expect("must start again").as_millis());
         }
         assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
     }
 
     #[test]
     fn a_long_life_is_forgiven() {
-        let next = next(Policy::Always, End::Code(1), STABLE_AFTER, 7);
-        assert_eq!(next, Next::Start { pause: INITIAL_BACKOFF, failures: 1 });
+        let mut failures = 7;
+        let pause = pause(Policy::Always, End::Code(1), STABLE_AFTER, &mut failures);
+        assert_eq!((pause, failures), (Some(INITIAL_BACKOFF), 1));
     }
 }

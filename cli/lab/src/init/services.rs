@@ -19,7 +19,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
 use super::HOST_PATH;
-use super::restart::{End, Next, Policy, next};
+use super::restart::{End, Policy, pause};
 
 /// Where requests come in.
 const SOCKET: &str = "/run/lab/init.sock";
@@ -31,8 +31,8 @@ const MAX_START_FAILURES: u32 = 5;
 /// A supervised program and its state.
 pub(super) struct LabService {
     name: &'static str,
-    program: String,
-    arguments: Vec<String>,
+    /// The program and its arguments.
+    command: Vec<String>,
     policy: Policy,
     state: ServiceState,
     failures: u32,
@@ -47,21 +47,9 @@ enum ServiceState {
 }
 
 impl LabService {
-    pub(super) fn new(
-        name: &'static str,
-        program: &str,
-        arguments: Vec<String>,
-        policy: Policy,
-    ) -> Self {
-        Self {
-            name,
-            program: program.into(),
-            arguments,
-            policy,
-            state: ServiceState::Due { at: Instant::now() },
-            failures: 0,
-            waiters: Vec::new(),
-        }
+    pub(super) fn new(name: &'static str, command: Vec<String>, policy: Policy) -> Self {
+        let state = ServiceState::Due { at: Instant::now() };
+        Self { name, command, policy, state, failures: 0, waiters: Vec::new() }
     }
 
     fn start(&mut self) {
@@ -73,23 +61,21 @@ impl LabService {
                 ServiceState::Up { pid, since: Instant::now() }
             }
             Err(error) => {
-                eprintln!("cannot start {}: {error:#}", self.program);
+                eprintln!("cannot start {}: {error:#}", self.command[0]);
                 self.after(End::Code(127), Duration::ZERO)
             }
         };
     }
 
     fn spawn(&self) -> anyhow::Result<Pid> {
-        let log = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(format!("/var/log/{}.log", self.name))?;
+        let log = format!("/var/log/{}.log", self.name);
+        let log = OpenOptions::new().create(true).append(true).open(log)?;
         if self.name == "engine" {
             // Left by an engine that was killed; another process may have its number now.
             let _ = fs::remove_file("/run/docker.pid");
         }
-        let child = Command::new(&self.program)
-            .args(&self.arguments)
+        let child = Command::new(&self.command[0])
+            .args(&self.command[1..])
             .env_clear()
             .env("PATH", HOST_PATH)
             .env("HOME", "/root")
@@ -112,13 +98,12 @@ impl LabService {
     }
 
     fn after(&mut self, end: End, lived: Duration) -> ServiceState {
-        match next(self.policy, end, lived, self.failures) {
-            Next::StayDown => ServiceState::Down,
-            Next::Start { pause, failures } => {
-                self.failures = failures;
-                ServiceState::Due { at: Instant::now() + pause }
-            }
-        }
+        let pause = pause(self.policy, end, lived, &mut self.failures);
+        pause.map_or(ServiceState::Down, |pause| ServiceState::Due { at: Instant::now() + pause })
+    }
+
+    fn due(&self) -> Option<Instant> {
+        if let ServiceState::Due { at } = self.state { Some(at) } else { None }
     }
 
     fn is_hopeless(&self) -> bool {
@@ -130,13 +115,10 @@ impl LabService {
     /// Stops the process; the loop restarts it and responds.
     fn restart(&mut self, signal: Signal, client: UnixStream) {
         self.waiters.push(client);
-        match self.state {
-            ServiceState::Up { pid, .. } => {
-                let _ = kill(pid, signal);
-            }
-            ServiceState::Down | ServiceState::Due { .. } => {
-                self.state = ServiceState::Due { at: Instant::now() }
-            }
+        if let ServiceState::Up { pid, .. } = self.state {
+            let _ = kill(pid, signal);
+        } else {
+            self.state = ServiceState::Due { at: Instant::now() };
         }
     }
 }
@@ -153,28 +135,26 @@ pub(super) fn supervise(mut services: Vec<LabService>) -> anyhow::Result<ExitCod
         // lost, so children are polled afterwards.
         child_ended.thread_unblock()?;
         let now = Instant::now();
-        for service in &mut services {
-            if matches!(service.state, ServiceState::Due { at } if at <= now) {
-                service.start();
-            }
-        }
+        let due = services.iter_mut().filter(|service| service.due().is_some_and(|at| at <= now));
+        due.for_each(LabService::start);
         child_ended.thread_block()?;
         reap(&mut services);
         if let Some(service) = services.iter().find(|service| service.is_hopeless()) {
             bail!("{} does not start, see its log", service.name);
         }
-        let mut events = [
-            PollFd::new(signals.as_fd(), PollFlags::POLLIN),
-            PollFd::new(requests.as_fd(), PollFlags::POLLIN),
-        ];
+        let mut events =
+            [signals.as_fd(), requests.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         match poll(&mut events, until_due(&services)) {
             Ok(_) | Err(nix::errno::Errno::EINTR) => {}
             Err(error) => return Err(error).context("cannot wait for events"),
         }
         let waiters = events[1].any().unwrap_or(false);
         while signals.read_signal()?.is_some() {}
-        if waiters && let Ok((client, _)) = requests.accept() {
-            take_request(&mut services, client);
+        if waiters && let Ok((mut client, _)) = requests.accept() {
+            match read_request(&mut services, &client) {
+                Ok((service, signal)) => service.restart(signal, client),
+                Err(error) => _ = writeln!(client, "{error:#}"),
+            }
         }
     }
 }
@@ -198,43 +178,24 @@ fn reap(services: &mut [LabService]) {
 }
 
 fn until_due(services: &[LabService]) -> PollTimeout {
-    let earliest = services
-        .iter()
-        .filter_map(|service| match service.state {
-            ServiceState::Due { at } => Some(at),
-            ServiceState::Down | ServiceState::Up { .. } => None,
-        })
-        .min();
-    match earliest {
-        None => PollTimeout::NONE,
-        // Rounded up, so that the loop does not spin through the last fraction.
-        Some(at) => {
-            let wait = at.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
-            PollTimeout::try_from(wait).unwrap_or(PollTimeout::MAX)
-        }
-    }
+    let Some(at) = services.iter().filter_map(LabService::due).min() else {
+        return PollTimeout::NONE;
+    };
+    // Rounded up, so that the loop does not spin through the last fraction.
+    let wait = at.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
+    PollTimeout::try_from(wait).unwrap_or(PollTimeout::MAX)
 }
 
-fn take_request(services: &mut [LabService], mut client: UnixStream) {
-    match read_request(&client) {
-        Ok((name, signal)) => match services.iter_mut().find(|service| service.name == name) {
-            Some(service) => service.restart(signal, client),
-            None => {
-                let _ = writeln!(client, "this host has no {name}");
-            }
-        },
-        Err(error) => {
-            let _ = writeln!(client, "{error:#}");
-        }
-    }
-}
-
-fn read_request(client: &UnixStream) -> anyhow::Result<(String, Signal)> {
+fn read_request<'a>(
+    services: &'a mut [LabService],
+    client: &UnixStream,
+) -> anyhow::Result<(&'a mut LabService, Signal)> {
     client.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     let mut line = String::new();
     BufReader::new(client).read_line(&mut line)?;
-    match line.split_whitespace().collect::<Vec<_>>()[..] {
-        ["restart", name, signal] => Ok((name.to_owned(), signal.parse()?)),
-        _ => bail!("not understood: {}", line.trim()),
-    }
+    let ["restart", name, signal] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        bail!("not understood: {}", line.trim())
+    };
+    let service = services.iter_mut().find(|service| service.name == name);
+    Ok((service.with_context(|| format!("this host has no {name}"))?, signal.parse()?))
 }
