@@ -3,11 +3,9 @@
 //! This overrides the other managers on the assumption that they are lost, so they are contacted
 //! first. While a majority responds, a forced start would only split the cluster.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use openraft::BasicNode;
 use serde_json::{Value, json};
 
 use super::history::{History, LINEAGE, LogHandshake, REPLACED_BY};
@@ -26,40 +24,27 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 pub(super) async fn begin(
     store: &Store,
     snapshots: &Snapshots,
-    (history, peers): (&Arc<History>, &RaftPeers),
-    (node, address): (Voter, &str),
+    history: &History,
+    peers: &RaftPeers,
+    node: Voter,
+    address: &str,
 ) -> Result<(), OpenError> {
     let wrong = |source| OpenError::Members { source };
     let members = match store.members().map_err(wrong)? {
-        Some(members) => Some(members),
-        None => snapshots
-            .current()
-            .map_err(wrong)?
-            .map(|(meta, _)| meta.last_membership.membership().clone()),
+        Some(members) => members,
+        None => match snapshots.current().map_err(wrong)? {
+            Some((meta, _)) => meta.last_membership.membership().clone(),
+            None => return Ok(()),
+        },
     };
-    let Some(members) = members else { return Ok(()) };
-    let voters: Vec<(Voter, BasicNode)> = members
-        .voter_ids()
-        .filter_map(|id| members.get_node(&id).map(|known| (id, known.clone())))
-        .collect();
-    let own = history.lineage();
-    let handshake = LogHandshake {
-        level: Some(store.level()),
-        lineage: own.clone(),
-        last: store.last(),
-        committed: None,
-        leads: None,
-        held: history.held_by().is_some(),
-    };
-    let others = voters.iter().filter(|(id, _)| *id != node);
+    let manager =
+        |id: Voter| Some(Leader { node: id.0, address: members.get_node(&id)?.addr.clone() });
+    let voters: Vec<Leader> = members.voter_ids().filter_map(manager).collect();
+    let (own, handshake) = (history.lineage(), history.handshake());
+    let others: Vec<&Leader> = voters.iter().filter(|it| it.node != node.0).collect();
     let answers =
-        join_all(others.map(|(id, known)| {
-            let (manager, handshake) =
-                (Leader { node: id.0, address: known.addr.clone() }, &handshake);
-            async move {
-                (peers.exchange_handshake(&manager, handshake, TIME_LIMIT).await, manager.address)
-            }
-        }));
+        join_all(others.iter().map(|it| peers.exchange_handshake(it, &handshake, TIME_LIMIT)))
+            .await;
     let takes_part = |answer: &Option<LogHandshake>| match answer {
         Some(other) => {
             other.lineage.incarnation == own.incarnation && other.last.is_some() && !other.held
@@ -67,11 +52,9 @@ pub(super) async fn begin(
         // A manager of the first release.
         None => own == Lineage::default(),
     };
-    let present: Vec<String> = answers
-        .await
-        .into_iter()
-        .filter(|(answer, _)| answer.as_ref().is_ok_and(takes_part))
-        .map(|(_, address)| address)
+    let present: Vec<&str> = std::iter::zip(others, answers)
+        .filter(|(_, answer)| answer.as_ref().is_ok_and(takes_part))
+        .map(|(manager, _)| &*manager.address)
         .collect();
     if !present.is_empty() && (present.len() + 1) * 2 > voters.len() {
         let (answer, all) = (present.len() + 1, voters.len());

@@ -26,16 +26,13 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    /// `None` for a manager that may take part in elections.
-    pub(super) fn in_folder(folder: &Path, log_is_new: bool) -> io::Result<Option<CatchUp>> {
+    pub(super) fn in_folder(folder: &Path, log_is_new: bool) -> io::Result<CatchUp> {
         let file = folder.join(FILE);
         if log_is_new {
             File::create(&file)?.sync_all()?;
             File::open(folder)?.sync_all()?;
         }
-        Ok(file
-            .try_exists()?
-            .then(|| CatchUp { folder: folder.to_owned(), admitted: AtomicBool::new(false) }))
+        Ok(CatchUp { folder: folder.to_owned(), admitted: AtomicBool::new(!file.try_exists()?) })
     }
 
     /// Removes the file.
@@ -56,31 +53,29 @@ impl CatchUp {
 impl<M: StateMachine> LogInner<M> {
     /// Lets this manager stand for elections, if it was a learner.
     pub(super) fn admit(&self) {
-        if let Some(catch_up) = &self.catch_up {
-            CatchUp::forget(&catch_up.folder);
-            catch_up.admitted.store(true, Ordering::Relaxed);
+        if !self.is_admitted() {
+            CatchUp::forget(&self.catch_up.folder);
+            self.catch_up.admitted.store(true, Ordering::Relaxed);
             self.allow_elections();
         }
     }
 
     /// Whether it may stand for elections.
     pub(super) fn is_admitted(&self) -> bool {
-        self.catch_up.as_ref().is_none_or(|catch_up| catch_up.admitted.load(Ordering::Relaxed))
+        self.catch_up.admitted.load(Ordering::Relaxed)
     }
 }
 
 /// Admits a learner once its log reaches the commit index read after it joined.
 pub(super) async fn catch_up<M: StateMachine>(log: Weak<LogInner<M>>) {
-    loop {
-        let Some(inner) = log.upgrade() else { return };
-        let pause = inner.timing.election_max;
-        let log_here = Log(inner);
-        if log_here.read().await.is_ok() {
+    while let Some(log) = log.upgrade().map(Log) {
+        let pause = log.0.timing.election_max;
+        if log.read().await.is_ok() {
             tracing::info!("caught up; this manager may vote and be elected from now on");
-            log_here.0.admit();
+            log.0.admit();
             return;
         }
-        drop(log_here);
+        drop(log);
         sleep(pause).await;
     }
 }

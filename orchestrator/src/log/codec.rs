@@ -95,10 +95,7 @@ pub(crate) fn with_header<T: Serialize>(header: &T) -> io::Result<Vec<u8>> {
 
 /// Reads the header at the front of `rest` and advances past it.
 pub(crate) fn header<T: for<'de> Deserialize<'de>>(rest: &mut Bytes) -> io::Result<T> {
-    if rest.len() < 4 {
-        return Err(bad("no header"));
-    }
-    let length = rest.get_u32() as usize;
+    let length = rest.try_get_u32().map_err(|_| bad("no header"))? as usize;
     if rest.len() < length {
         return Err(bad("a header is shorter than its declared length"));
     }

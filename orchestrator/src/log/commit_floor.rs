@@ -21,7 +21,7 @@ use super::lineage::Relation;
 use super::state_machine::StateMachine;
 use super::time::{Instant, sleep};
 use super::types::LogId;
-use super::{Leader, Log, LogInner, MemberRole};
+use super::{Leader, Log, LogInner};
 
 /// Under this name the store keeps the floor.
 const FLOOR: &str = "floor";
@@ -34,13 +34,10 @@ pub(super) struct CommitFloor {
 }
 
 impl CommitFloor {
-    pub(super) fn new(floor: Option<LogId>) -> CommitFloor {
-        CommitFloor { floor: Mutex::new(floor), asked: latest::Sender::new(false) }
-    }
-
     /// The floor that a store keeps.
-    pub(super) fn kept(store: &super::store::Store) -> std::io::Result<Option<LogId>> {
-        Ok(store.kept(FLOOR)?.flatten())
+    pub(super) fn open(store: &super::store::Store) -> std::io::Result<CommitFloor> {
+        let floor = Mutex::new(store.kept(FLOOR)?.flatten());
+        Ok(CommitFloor { floor, asked: latest::Sender::new(false) })
     }
 }
 
@@ -112,19 +109,16 @@ impl<M: StateMachine> LogInner<M> {
 pub(super) async fn ask<M: StateMachine>(log: Weak<LogInner<M>>) {
     let Some(inner) = log.upgrade() else { return };
     let timing = inner.timing;
-    let members = Log(inner.clone()).members().into_iter();
-    let others = members.filter(|m| m.member_role == MemberRole::Voter && m.node != inner.node);
+    let others = Log(inner.clone()).voters().filter(|voter| voter.node != inner.node);
     let mut others: Vec<Leader> =
         others.map(|member| Leader { node: member.node, address: member.address }).collect();
     // Elections wait for this. Of managers that answer at all nearly every one does sooner.
     let deadline = Instant::now() + timing.election_max * 2;
     drop(inner);
-    loop {
-        let Some(inner) = log.upgrade() else { return };
+    while let Some(inner) = log.upgrade() {
         let own = inner.handshake();
-        let asked = others
-            .iter()
-            .map(|other| inner.peers.exchange_handshake(other, &own, timing.heartbeat));
+        let asked =
+            others.iter().map(|it| inner.peers.exchange_handshake(it, &own, timing.heartbeat));
         let answers = join_all(asked).await;
         let mut silent = Vec::new();
         for (other, answer) in others.into_iter().zip(answers) {

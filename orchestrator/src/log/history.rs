@@ -19,7 +19,6 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use model::{FeatureLevel, NodeId};
-use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -48,7 +47,7 @@ pub(super) struct History {
     /// It has been replaced in this life, and is about to be reopened.
     is_ending: AtomicBool,
     /// Managers that are refused here, or refuse this one.
-    history_mismatches: Mutex<BTreeMap<NodeId, HistoryMismatch>>,
+    mismatches: Mutex<BTreeMap<NodeId, HistoryMismatch>>,
     /// Peers to greet because they rejected a message.
     refused: mpsc::Sender<Leader>,
 }
@@ -104,7 +103,7 @@ impl History {
             lineage: RwLock::new(lineage),
             held_by,
             is_ending: AtomicBool::new(false),
-            history_mismatches: Mutex::default(),
+            mismatches: Mutex::default(),
             refused,
         };
         Ok((Arc::new(history), waiting))
@@ -118,6 +117,17 @@ impl History {
         self.held_by.as_ref()
     }
 
+    /// The summary of this log, without what only a running Raft knows.
+    pub(super) fn handshake(&self) -> LogHandshake {
+        LogHandshake {
+            lineage: self.lineage(),
+            last: self.store.last(),
+            held: self.held_by.is_some(),
+            level: Some(self.store.level()),
+            ..LogHandshake::default()
+        }
+    }
+
     /// The path of the route `name` in this history.
     pub(super) fn path(&self, name: &str) -> String {
         match self.lineage().incarnation {
@@ -128,12 +138,12 @@ impl History {
 
     /// Why a manager takes no part, if that is so.
     pub(super) fn history_mismatch(&self, node: NodeId) -> Option<HistoryMismatch> {
-        self.history_mismatches.lock().get(&node).copied()
+        self.mismatches.lock().get(&node).copied()
     }
 
     /// A manager has taken a message of this history.
     pub(super) fn note_accepted(&self, node: NodeId) {
-        self.history_mismatches.lock().remove(&node);
+        self.mismatches.lock().remove(&node);
     }
 
     /// A manager has refused a message.
@@ -155,10 +165,8 @@ impl History {
             *self.lineage.write() = other.clone();
             return Ok(false);
         }
-        if self.held_by.as_ref().is_some_and(|by| by.incarnation == other.incarnation) {
-            return Ok(false);
-        }
-        if self.is_ending.swap(true, Ordering::Relaxed) {
+        let is_known = self.held_by.as_ref().is_some_and(|by| by.incarnation == other.incarnation);
+        if is_known || self.is_ending.swap(true, Ordering::Relaxed) {
             return Ok(false);
         }
         self.store.keep(REPLACED_BY, other).await?;
@@ -177,26 +185,18 @@ pub(super) const LEFT_BEHIND: &str = "This host's manager is not part of the clu
 impl<M: StateMachine> LogInner<M> {
     /// The summary of this log for peers.
     pub(super) fn handshake(&self) -> LogHandshake {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.metrics.borrow();
         LogHandshake {
-            lineage: self.history.lineage(),
-            last: self.store.last(),
             committed: metrics.cluster_committed.max(metrics.last_applied),
             leads: metrics.state.is_leader().then_some(metrics.vote),
-            held: self.history.held_by.is_some(),
-            level: Some(self.store.level()),
+            ..self.history.handshake()
         }
     }
 
     /// Handles a peer's greeting or its reply. Only a manager known to this log can supersede it; a
     /// removed one cannot.
     pub(super) async fn meet(self: &Arc<Self>, node: NodeId, handshake: &LogHandshake) {
-        let known = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.nodes().any(|(id, _)| id.0 == node)
-        };
+        let known = self.metrics.borrow().membership_config.nodes().any(|(id, _)| id.0 == node);
         if !known && !self.store.is_new() {
             return;
         }
@@ -219,11 +219,8 @@ impl<M: StateMachine> LogInner<M> {
 
     /// Greets a manager that refuses this one's messages, and remembers why it does.
     async fn exchange_handshake(self: &Arc<Self>, manager: &Leader) {
-        let history_mismatch = match self
-            .peers
-            .exchange_handshake(manager, &self.handshake(), self.timing.lease_wait())
-            .await
-        {
+        let (own, wait) = (self.handshake(), self.timing.lease_wait());
+        let history_mismatch = match self.peers.exchange_handshake(manager, &own, wait).await {
             Err(_) => return,
             Ok(None) => HistoryMismatch::Outdated,
             Ok(Some(answer)) => {
@@ -236,9 +233,8 @@ impl<M: StateMachine> LogInner<M> {
                 }
             }
         };
-        if self.history.history_mismatches.lock().insert(manager.node, history_mismatch)
-            != Some(history_mismatch)
-        {
+        let before = self.history.mismatches.lock().insert(manager.node, history_mismatch);
+        if before != Some(history_mismatch) {
             tracing::warn!(node = %manager.node, address = manager.address, ?history_mismatch, "a manager has a different log history");
         }
     }

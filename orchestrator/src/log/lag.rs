@@ -5,7 +5,6 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 
 use super::LogInner;
@@ -36,14 +35,14 @@ impl Lag {
 /// Samples the last log index while it changes, until the log closes.
 pub(super) async fn watch<M: StateMachine>(log: Weak<LogInner<M>>) {
     while let Some(inner) = log.upgrade() {
-        let last = inner.raft.metrics().borrow_watched().last_log_index;
+        let last = inner.metrics.borrow().last_log_index;
         let (is_steady, mut metrics) = (inner.lag.note(last.unwrap_or(0)), inner.raft.metrics());
         drop(inner);
         if !is_steady {
             sleep(SAMPLE_INTERVAL).await;
             continue;
         }
-        while metrics.borrow_watched().last_log_index == last {
+        while metrics.borrow().last_log_index == last {
             if metrics.changed().await.is_err() {
                 return;
             }

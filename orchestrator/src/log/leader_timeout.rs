@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use model::NodeId;
-use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 
 use super::open::RaftTiming;
@@ -25,8 +24,8 @@ use super::time::{Instant, timeout};
 use super::{Leader, Log, LogInner};
 
 /// When the leader was last seen, and whether this manager waits for it.
+#[derive(Default)]
 pub(super) struct LeaderTimeout {
-    began: Instant,
     /// `None` until a leader is seen, and after the last one stepped down.
     heard: Mutex<Option<Instant>>,
     /// The leader that was seen then.
@@ -47,28 +46,23 @@ enum LeaderContact {
 }
 
 impl LeaderTimeout {
-    pub(super) fn new() -> LeaderTimeout {
-        LeaderTimeout {
-            began: Instant::now(),
-            heard: Mutex::default(),
-            sender: Mutex::default(),
-            awaited: AtomicBool::new(false),
-        }
-    }
-
     /// A message of a leader has come.
     pub(super) fn note_heard(&self, leader: NodeId) {
         *self.heard.lock() = Some(Instant::now());
         *self.sender.lock() = Some(leader);
     }
-
-    /// Since a leader was last seen, or this manager started.
-    pub(super) fn lasts(&self) -> Duration {
-        self.heard.lock().unwrap_or(self.began).elapsed()
-    }
 }
 
 impl<M: StateMachine> Log<M> {
+    /// Whether the leader that this manager knows has been seen recently; also true while this one
+    /// leads. One that fell silent is kept as the last known until another is elected, which
+    /// without a quorum never happens.
+    #[must_use]
+    pub fn hears_leader(&self) -> bool {
+        let heard = self.0.silence.heard.lock().unwrap_or(self.0.began);
+        self.leadership().is_leading || heard.elapsed() < self.0.timing.lease_wait()
+    }
+
     /// The leader that this manager followed last, and how long it has been silent. Returned once,
     /// because afterwards that manager may be a healthy follower, which sends nothing either.
     pub fn take_predecessor(&self) -> Option<(NodeId, Duration)> {
@@ -102,28 +96,16 @@ impl<M: StateMachine> LogInner<M> {
         self.raft.runtime_config().elect(may_stand);
     }
 
-    fn is_elected(&self) -> bool {
-        self.raft.metrics().borrow_watched().state.is_leader()
-    }
-
     fn who_leads(&self) -> LeaderContact {
-        if self.is_elected() {
+        if self.metrics.borrow().state.is_leader() {
             return LeaderContact::Own;
         }
         let leader = self.leadership.borrow().leader.clone();
-        let heard = *self.silence.heard.lock();
-        match (leader.filter(|leader| leader.node != self.node), heard) {
-            (Some(leader), Some(heard)) => {
-                let silent = heard.elapsed();
-                if silent < self.timing.doubt() {
-                    LeaderContact::Heard(silent)
-                } else if silent < self.timing.lease_wait() {
-                    LeaderContact::Silent(leader)
-                } else {
-                    LeaderContact::Nobody
-                }
-            }
-            (Some(_) | None, _) => LeaderContact::Nobody,
+        let silent = self.silence.heard.lock().map(|at| at.elapsed());
+        match leader.filter(|leader| leader.node != self.node).zip(silent) {
+            Some((_, silent)) if silent < self.timing.doubt() => LeaderContact::Heard(silent),
+            Some((it, silent)) if silent < self.timing.lease_wait() => LeaderContact::Silent(it),
+            Some(_) | None => LeaderContact::Nobody,
         }
     }
 }
@@ -138,8 +120,7 @@ impl RaftTiming {
 /// Monitors the leader, or sends its heartbeats, until the log closes. Runs on Raft's thread.
 pub(super) async fn watch<M: StateMachine>(log: Weak<LogInner<M>>) {
     let Some(mut leadership) = log.upgrade().map(|inner| inner.leadership.clone()) else { return };
-    loop {
-        let Some(inner) = log.upgrade() else { return };
+    while let Some(inner) = log.upgrade() {
         let (timing, peers, leads) = (inner.timing, inner.peers.clone(), inner.who_leads());
         let raft = inner.raft.clone();
         drop(inner);

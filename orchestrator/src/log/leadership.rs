@@ -7,14 +7,11 @@
 //! brief delay would. Reads use a stricter check.
 
 use model::NodeId;
-use openraft::async_runtime::WatchReceiver as _;
 
-use super::Raft;
-use super::latest::Sender;
+use super::latest::{Receiver, Sender};
 use super::open::RaftTiming;
-use super::state_machine::StateMachine;
 use super::time::sleep;
-use super::types::TypeConfig;
+use super::types::Metrics;
 
 /// A manager that leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,18 +32,15 @@ pub struct Leadership {
     pub is_leading: bool,
 }
 
-type Metrics = openraft::RaftMetrics<TypeConfig>;
-
 /// Follows Raft's metrics until it ends. Runs on Raft's thread.
-pub(super) async fn follow<M: StateMachine>(
-    raft: Raft<M>,
+pub(super) async fn follow(
+    mut metrics: Receiver<Metrics>,
     timing: RaftTiming,
     told: Sender<Leadership>,
 ) {
-    let mut metrics = raft.metrics();
     loop {
         let (now, running, acked) = {
-            let metrics = metrics.borrow_watched();
+            let metrics = metrics.borrow();
             (judge(&metrics, timing), metrics.running_state.is_ok(), metrics.last_quorum_acked)
         };
         let leading = now.is_leading;
@@ -64,8 +58,7 @@ pub(super) async fn follow<M: StateMachine>(
             changed
         });
         if !running {
-            told.send_if_modified(resign);
-            return;
+            break;
         }
         // A lease expires without an event.
         let left = acked.map(|at| timing.lease_wait().saturating_sub(at.elapsed()));
@@ -73,18 +66,15 @@ pub(super) async fn follow<M: StateMachine>(
         tokio::select! {
             biased;
             changed = metrics.changed() => if changed.is_err() {
-                told.send_if_modified(resign);
-                return;
+                break;
             },
             () = sleep(pause), if leading => {}
         }
     }
-}
-
-/// The log has ended.
-fn resign(last: &mut Leadership) -> bool {
-    last.is_leading = false;
-    true
+    told.send_if_modified(|last| {
+        last.is_leading = false;
+        true
+    });
 }
 
 fn judge(metrics: &Metrics, timing: RaftTiming) -> Leadership {

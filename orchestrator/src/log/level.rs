@@ -11,7 +11,6 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::StatusCode;
 use model::FeatureLevel;
-use openraft::async_runtime::WatchReceiver as _;
 use transport::backoff::Backoff;
 
 use super::history::{GREETING, LogHandshake};
@@ -135,7 +134,7 @@ async fn raise<M: StateMachine>(
 ) -> io::Result<bool> {
     let covers = move |id: Option<LogId>| id.is_some_and(|id| id.index >= position);
     let wait = log.raft.wait(Some(wait));
-    if !covers(log.raft.metrics().borrow_watched().snapshot) {
+    if !covers(log.metrics.borrow().snapshot) {
         log.raft.trigger().snapshot().await.map_err(io::Error::other)?;
     }
     if wait.metrics(|now| covers(now.snapshot), "snapshot").await.is_err() {

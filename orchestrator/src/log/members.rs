@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::NodeId;
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 
@@ -75,41 +74,31 @@ impl<M: StateMachine> Log<M> {
     /// The managers in the log, by the newest membership that this manager knows.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.0.metrics.borrow();
         let voters: BTreeSet<Voter> = metrics.membership_config.voter_ids().collect();
-        let matched = |id: &Voter| {
-            if id.0 == self.0.node {
-                return metrics.last_log_index;
-            }
-            let replication = metrics.replication.as_ref()?;
-            replication.get(id)?.as_ref().map(|log_id| log_id.index)
-        };
-        let silent_for = |id: &Voter| {
-            if id.0 == self.0.node {
-                return Some(Duration::ZERO);
-            }
-            metrics.heartbeat.as_ref()?.get(id)?.as_ref().map(|at| at.elapsed())
-        };
-        let behind = |id: &Voter, history_mismatch: Option<HistoryMismatch>| match matched(id) {
-            // Nothing of the log reaches it.
-            _ if history_mismatch.is_some() => Some(self.0.lag.of(0)),
-            matched => matched.map(|at| self.0.lag.of(at)),
-        };
-        let history_mismatch = |id: &Voter| {
-            let leads = metrics.replication.is_some();
-            self.0.history.history_mismatch(id.0).filter(|_| leads && id.0 != self.0.node)
-        };
-        let member = |(id, node): (&Voter, &BasicNode)| Member {
-            behind: behind(id, history_mismatch(id)),
-            history_mismatch: history_mismatch(id),
-            node: id.0,
-            address: node.addr.clone(),
-            member_role: if voters.contains(id) { MemberRole::Voter } else { MemberRole::Learner },
-            matched: matched(id),
-            silent_for: silent_for(id),
+        let member = |(id, node): (&Voter, &BasicNode)| {
+            let (matched, silent_for, history_mismatch) = if id.0 == self.0.node {
+                (metrics.last_log_index, Some(Duration::ZERO), None)
+            } else {
+                let matched = metrics.replication.as_ref().and_then(|all| all.get(id)?.as_ref());
+                let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(id)?.as_ref());
+                let leads = metrics.replication.is_some();
+                let mismatch = self.0.history.history_mismatch(id.0).filter(|_| leads);
+                (matched.map(|it| it.index), heard.map(|at| at.elapsed()), mismatch)
+            };
+            // Nothing of the log reaches a manager of another history.
+            let received = if history_mismatch.is_some() { Some(0) } else { matched };
+            let behind = received.map(|at| self.0.lag.of(at));
+            let member_role =
+                if voters.contains(id) { MemberRole::Voter } else { MemberRole::Learner };
+            let (node, address) = (id.0, node.addr.clone());
+            Member { node, address, member_role, matched, silent_for, behind, history_mismatch }
         };
         metrics.membership_config.nodes().map(member).collect()
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = Member> + use<M> {
+        self.members().into_iter().filter(|member| member.member_role == MemberRole::Voter)
     }
 
     /// Adds `node` as a learner. It must be reachable at `address`.
@@ -117,7 +106,7 @@ impl<M: StateMachine> Log<M> {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn add_learner(&self, node: NodeId, address: &str) -> Result<(), MembershipError> {
-        if self.member(node).is_some() {
+        if self.member(node).is_ok() {
             return Ok(());
         }
         let nodes = BTreeMap::from([(Voter(node), BasicNode::new(address))]);
@@ -129,15 +118,11 @@ impl<M: StateMachine> Log<M> {
     /// # Errors
     /// See [`MembershipError`]; a change that is not in the log yet can be retried.
     pub async fn move_to(&self, node: NodeId, address: &str) -> Result<(), MembershipError> {
-        match self.member(node) {
-            None => {
-                let why = format!("manager {node} is not in the log");
-                return Err(MembershipError::Refused { why });
-            }
-            Some(member) if member.address == address => return Ok(()),
-            // Raft keeps its existing connections, even to replicate this change.
-            Some(_) => self.0.peers.moved(node, address),
+        if self.member(node)?.address == address {
+            return Ok(());
         }
+        // Raft keeps its existing connections, even to replicate this change.
+        self.0.peers.moved(node, address);
         let nodes = BTreeMap::from([(Voter(node), BasicNode::new(address))]);
         self.change(ChangeMembers::SetNodes(nodes), true).await
     }
@@ -147,15 +132,11 @@ impl<M: StateMachine> Log<M> {
     /// # Errors
     /// [`MembershipError::Behind`] or [`MembershipError::Newcomer`] until it has.
     pub async fn promote(&self, node: NodeId) -> Result<(), MembershipError> {
-        let refused = |why: String| Err(MembershipError::Refused { why });
-        let Some(member) = self.member(node) else {
-            return refused(format!("manager {node} is not in the log"));
-        };
+        let member = self.member(node)?;
         if member.member_role == MemberRole::Voter {
             return Ok(());
         }
-        let last = self.0.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
-        let entries = last.saturating_sub(member.matched.unwrap_or(0));
+        let entries = self.extent().last.saturating_sub(member.matched.unwrap_or(0));
         if member.matched.is_none() || entries > MAX_PROMOTION_LAG {
             return Err(MembershipError::Behind { node, entries });
         }
@@ -170,11 +151,10 @@ impl<M: StateMachine> Log<M> {
     /// # Errors
     /// The last voter cannot be demoted.
     pub async fn demote(&self, node: NodeId) -> Result<(), MembershipError> {
-        match self.member(node) {
-            None => return Ok(()),
-            Some(member) if member.member_role == MemberRole::Learner => return Ok(()),
-            Some(_) => self.not_the_last(node)?,
+        if self.voters().all(|voter| voter.node != node) {
+            return Ok(());
         }
+        self.not_the_last(node)?;
         self.change(ChangeMembers::RemoveVoters(BTreeSet::from([Voter(node)])), true).await
     }
 
@@ -186,7 +166,7 @@ impl<M: StateMachine> Log<M> {
     /// The last voter cannot be removed.
     pub async fn remove(&self, node: NodeId) -> Result<(), MembershipError> {
         let ids = BTreeSet::from([Voter(node)]);
-        match self.member(node).map(|m| m.member_role) {
+        match self.member(node).ok().map(|m| m.member_role) {
             None => Ok(()),
             Some(MemberRole::Learner) => self.change(ChangeMembers::RemoveNodes(ids), false).await,
             Some(MemberRole::Voter) => {
@@ -210,7 +190,7 @@ impl<M: StateMachine> Log<M> {
             return Ok(());
         }
         // Raft would wait for it forever, and write nothing meanwhile.
-        if self.member(node).is_none_or(|member| member.member_role != MemberRole::Voter) {
+        if self.voters().all(|voter| voter.node != node) {
             return Err(MembershipError::Refused { why: format!("manager {node} has no vote") });
         }
         self.0.handed_over.fetch_max(before.term, Ordering::Relaxed);
@@ -225,13 +205,13 @@ impl<M: StateMachine> Log<M> {
         }
     }
 
-    fn member(&self, node: NodeId) -> Option<Member> {
-        self.members().into_iter().find(|m| m.node == node)
+    fn member(&self, node: NodeId) -> Result<Member, MembershipError> {
+        let found = self.members().into_iter().find(|m| m.node == node);
+        found.ok_or(MembershipError::Refused { why: format!("manager {node} is not in the log") })
     }
 
     fn not_the_last(&self, node: NodeId) -> Result<(), MembershipError> {
-        let others =
-            self.members().iter().any(|m| m.member_role == MemberRole::Voter && m.node != node);
+        let others = self.voters().any(|voter| voter.node != node);
         let why = format!("manager {node} is the last one with a vote");
         if others { Ok(()) } else { Err(MembershipError::Refused { why }) }
     }

@@ -50,7 +50,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{Millis, NodeId};
 use openraft::ReadPolicy;
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{
     ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
 };
@@ -70,7 +69,7 @@ pub use self::watch::{StateWatch, WatchEvent};
 
 use self::state_machine::{Driver, Publisher};
 use self::time::{Instant, timeout};
-use self::types::{ApplyReply, Text, TypeConfig};
+use self::types::{Text, TypeConfig};
 use crate::counters::{COMMITTED, PROPOSED};
 
 /// Largest entry, bytes of JSON. Secrets and configs are at most 500 KB each; a plan is cut below.
@@ -86,6 +85,7 @@ pub struct Log<M: StateMachine>(Arc<LogInner<M>>);
 
 struct LogInner<M: StateMachine> {
     raft: Raft<M>,
+    metrics: latest::Receiver<types::Metrics>,
     group_commit: group_commit::GroupCommit,
     node: NodeId,
     timing: RaftTiming,
@@ -102,7 +102,7 @@ struct LogInner<M: StateMachine> {
     history: Arc<history::History>,
     commit_floor: commit_floor::CommitFloor,
     lag: lag::Lag,
-    catch_up: Option<catch_up::CatchUp>,
+    catch_up: catch_up::CatchUp,
     threads: threads::RaftThreads,
 }
 
@@ -175,7 +175,13 @@ impl<M: StateMachine> Log<M> {
             let left = self.0.timing.propose.saturating_sub(started.elapsed());
             let write = timeout(left, self.0.group_commit.write(text.clone())).await;
             match write.ok().flatten() {
-                Some(Ok(written)) => return done(written.log_id.index, written.data),
+                Some(Ok(written)) => {
+                    // An entry that was replaced by a snapshot is in the state, but its outcome is
+                    // not known.
+                    let applied = written.data.applied.and_then(|any| any.downcast().ok());
+                    let applied = applied.ok_or(LogProposeError::Unknown { waited_ms: 0 })?;
+                    return Ok(CommittedEntry { position: written.log_id.index, applied });
+                }
                 Some(Err(ClientWriteError::ForwardToLeader(forward))) => {
                     if forward.reason == ForwardReason::LeaseExpired
                         && started.elapsed() < self.0.timing.lease_wait()
@@ -226,7 +232,7 @@ impl<M: StateMachine> Log<M> {
     /// call. Free while its lease holds; otherwise a quorum is asked.
     pub async fn confirm_leadership(&self, term: u64) -> bool {
         let is_leader = self.leads_for_sure() || self.own_read_position().await.is_ok();
-        is_leader && self.0.raft.metrics().borrow_watched().current_term == term
+        is_leader && self.0.metrics.borrow().current_term == term
     }
 
     /// The local state. May be stale, but never goes backwards.
@@ -244,8 +250,7 @@ impl<M: StateMachine> Log<M> {
     /// How far this manager's log has come.
     #[must_use]
     pub fn extent(&self) -> LogExtent {
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.0.metrics.borrow();
         LogExtent {
             last: metrics.last_log_index.unwrap_or(0),
             applied: metrics.last_applied.map_or(0, |id| id.index),
@@ -259,14 +264,6 @@ impl<M: StateMachine> Log<M> {
         self.0.leadership.borrow().clone()
     }
 
-    /// Whether the leader that this manager knows has been seen recently; also true while this one
-    /// leads. One that fell silent is kept as the last known until another is elected, which
-    /// without a quorum never happens.
-    #[must_use]
-    pub fn hears_leader(&self) -> bool {
-        self.leadership().is_leading || self.0.silence.lasts() < self.0.timing.lease_wait()
-    }
-
     /// A watch on the current leader.
     #[must_use]
     pub fn watch_leadership(&self) -> latest::Receiver<Leadership> {
@@ -276,17 +273,13 @@ impl<M: StateMachine> Log<M> {
     /// Hands the leadership over, if this manager leads and another can. Takes at most a few
     /// election times.
     pub async fn hand_over(&self) {
-        if self.leadership().is_leading {
-            let others = self
-                .members()
-                .into_iter()
-                .filter(|m| m.member_role == MemberRole::Voter && m.node != self.0.node);
-            // The most up-to-date voter takes over fastest.
-            if let Some(next) = others.max_by_key(|m| m.matched)
-                && let Err(error) = self.transfer_leader(next.node).await
-            {
-                tracing::warn!(%error, "the leadership could not be transferred; the others will elect a leader");
-            }
+        let others = self.voters().filter(|voter| voter.node != self.0.node);
+        // The most up-to-date voter takes over fastest.
+        if self.leadership().is_leading
+            && let Some(next) = others.max_by_key(|m| m.matched)
+            && let Err(error) = self.transfer_leader(next.node).await
+        {
+            tracing::warn!(%error, "the leadership could not be transferred; the others will elect a leader");
         }
     }
 
@@ -319,11 +312,6 @@ impl<M: StateMachine> Log<M> {
         while leadership.changed().await.is_ok() {}
     }
 
-    /// The routes that other managers call; to be reachable for managers only.
-    pub fn routes(&self) -> axum::Router {
-        routes::routes(self.clone())
-    }
-
     /// The runtime on which Raft runs, for serving its RPCs.
     ///
     /// `None` once the log has stopped.
@@ -341,8 +329,7 @@ impl<M: StateMachine> Log<M> {
         if !self.0.leadership.borrow().is_leading {
             return false;
         }
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.0.metrics.borrow();
         if metrics.membership_config.voter_ids().all(|id| id.0 == self.0.node) {
             return metrics.state.is_leader();
         }
@@ -355,7 +342,7 @@ impl<M: StateMachine> Log<M> {
     /// Waits for a quorum's next acknowledgement, at most for a heartbeat. Between distant managers
     /// the lease holds only briefly after each, and a fixed pause could miss it every time.
     async fn lease_renewal(&self) {
-        let before = self.0.raft.metrics().borrow_watched().last_quorum_acked;
+        let before = self.0.metrics.borrow().last_quorum_acked;
         let wait = self.0.raft.wait(Some(self.0.timing.heartbeat));
         // The caller tries again in any case.
         let _ = wait.metrics(|now| now.last_quorum_acked != before, "lease renewal").await;
@@ -388,9 +375,7 @@ impl<M: StateMachine> Log<M> {
     }
 
     fn leader_of(&self, forward: ForwardToLeader<TypeConfig>) -> Option<Leader> {
-        let node = forward.leader_id?.0;
-        let address = forward.leader_node?.addr;
-        Some(Leader { node, address })
+        Some(Leader { node: forward.leader_id?.0, address: forward.leader_node?.addr })
     }
 }
 
@@ -405,15 +390,4 @@ fn count<A>(took: Duration, outcome: &Result<CommittedEntry<A>, LogProposeError>
         Err(LogProposeError::Unknown { .. }) => "unknown",
     };
     PROPOSED.add(&[outcome], 1);
-}
-
-fn done<A: Send + Sync + 'static>(
-    position: u64,
-    reply: ApplyReply,
-) -> Result<CommittedEntry<A>, LogProposeError> {
-    let applied = reply.0.and_then(|any| any.downcast::<A>().ok());
-    // An entry that was replaced by a snapshot is in the state, but its outcome is not known.
-    applied
-        .map(|applied| CommittedEntry { position, applied })
-        .ok_or(LogProposeError::Unknown { waited_ms: 0 })
 }

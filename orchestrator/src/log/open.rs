@@ -26,8 +26,7 @@ use super::state_machine::{Driver, Publisher, StateMachine};
 use super::store::Store;
 use super::threads::RaftThreads;
 use super::types::Voter;
-use super::{Log, LogInner, Raft, SNAPSHOTS};
-use super::{alone, latest};
+use super::{Log, LogInner, Raft, SNAPSHOTS, alone, latest};
 use crate::transport::{Carrier, Pool};
 
 /// Where and how to open the log.
@@ -155,7 +154,7 @@ impl<M: StateMachine> Log<M> {
         let file = folder.join("log.redb");
         let store =
             Store::open(&file, seal.clone()).map_err(|source| OpenError::Store { file, source })?;
-        let threads = RaftThreads::start().map_err(|e| OpenError::Raft(e.to_string()))?;
+        let threads = RaftThreads::start().map_err(in_raft)?;
         Log::begin(config, LogParts { seal, store, threads, carrier: Arc::new(pool) }).await
     }
 
@@ -172,39 +171,30 @@ impl<M: StateMachine> Log<M> {
         let (mut history, mut refused) = History::open(&store).await.map_err(in_store)?;
         if let Some(address) = alone {
             let peers = RaftPeers::new(carrier.clone(), timing, snapshots.clone(), history.clone());
-            let with = (&history, &peers);
-            alone::begin(&store, &snapshots, with, (Voter(node), &address)).await?;
+            alone::begin(&store, &snapshots, &history, &peers, Voter(node), &address).await?;
             (history, refused) = History::open(&store).await.map_err(in_store)?;
             // A forced start queries no peers.
             CatchUp::forget(&folder);
         }
-        let commit_floor = CommitFloor::new(CommitFloor::kept(&store).map_err(in_store)?);
-        let log_is_new = store.is_new();
-        let catch_up = CatchUp::in_folder(&folder, log_is_new)
+        let commit_floor = CommitFloor::open(&store).map_err(in_store)?;
+        let catch_up = CatchUp::in_folder(&folder, store.is_new())
             .map_err(|source| OpenError::Folder { folder: folder.clone(), source })?;
         let publisher = Publisher::new(store.level());
         let raft_threads = threads.handle().expect("just started");
         let peers = RaftPeers::new(carrier, timing, snapshots.clone(), history.clone());
-        let start = {
-            let mut settings = settings(timing, snapshot_every)?;
-            // Until the others have been queried.
-            settings.enable_elect = false;
-            let settings = Arc::new(settings);
-            let driver = Driver::new(snapshots.clone(), publisher.clone());
-            let (peers, store) = (peers.clone(), store.clone());
-            async move { Raft::new(Voter(node), settings, peers, store, driver).await }
-        };
-        let started =
-            raft_threads.spawn(start).await.map_err(|e| OpenError::Raft(e.to_string()))?;
-        let raft = started.map_err(|e| OpenError::Raft(e.to_string()))?;
+        let settings = Arc::new(settings(timing, snapshot_every)?);
+        let driver = Driver::new(snapshots.clone(), publisher.clone());
+        let start = Raft::new(Voter(node), settings, peers.clone(), store.clone(), driver);
+        let raft = raft_threads.spawn(start).await.map_err(in_raft)?.map_err(in_raft)?;
         // Raft knows no members until it runs, and a response proves that it does. Otherwise a
         // forced start could appear to have peers and would not begin its history.
-        raft.is_initialized().await.map_err(|e| OpenError::Raft(e.to_string()))?;
+        raft.is_initialized().await.map_err(in_raft)?;
         let (told, leadership) = latest::channel(Leadership::default());
-        raft_threads.spawn(leadership::follow(raft.clone(), timing, told));
+        raft_threads.spawn(leadership::follow(raft.metrics(), timing, told));
         let (group_commit, submit) = GroupCommit::new(raft.clone(), publisher.position.subscribe());
         raft_threads.spawn(submit);
         let log = Log(Arc::new(LogInner {
+            metrics: raft.metrics(),
             raft,
             group_commit,
             node,
@@ -212,7 +202,7 @@ impl<M: StateMachine> Log<M> {
             publisher,
             leadership,
             began: super::time::Instant::now(),
-            silence: LeaderTimeout::new(),
+            silence: LeaderTimeout::default(),
             handed_over: AtomicU64::new(0),
             peers,
             store,
@@ -227,10 +217,12 @@ impl<M: StateMachine> Log<M> {
         raft_threads.spawn(level::follow(Arc::downgrade(&log.0)));
         raft_threads.spawn(lag::watch(Arc::downgrade(&log.0)));
         raft_threads.spawn(commit_floor::ask(Arc::downgrade(&log.0)));
-        if log.0.catch_up.is_some() {
+        if !log.0.is_admitted() {
             raft_threads.spawn(catch_up::catch_up(Arc::downgrade(&log.0)));
-        } else {
-            log.hurry_if_alone().await;
+        } else if log.voters().map(|voter| voter.node).eq([node]) {
+            // A sole voter need not wait for an election timeout. If Raft stops here, the
+            // leadership watch reports it.
+            let _ = log.0.raft.trigger().elect(false).await;
         }
         raft_threads.spawn(leader_timeout::watch(Arc::downgrade(&log.0)));
         Ok(log)
@@ -248,7 +240,7 @@ impl<M: StateMachine> Log<M> {
         match self.0.raft.initialize(members).await {
             Ok(()) => Ok(()),
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(OpenError::InCluster),
-            Err(error) => Err(OpenError::Raft(error.to_string())),
+            Err(error) => Err(in_raft(error)),
         }
     }
 
@@ -256,16 +248,10 @@ impl<M: StateMachine> Log<M> {
     pub async fn is_new(&self) -> bool {
         self.0.raft.is_initialized().await.is_ok_and(|yes| !yes)
     }
+}
 
-    /// A sole voter need not wait for an election timeout.
-    async fn hurry_if_alone(&self) {
-        let members = self.members();
-        let voters = members.iter().filter(|m| m.member_role == super::MemberRole::Voter);
-        if voters.map(|m| m.node).eq([self.0.node]) {
-            // If Raft stops here, the leadership watch reports it.
-            let _ = self.0.raft.trigger().elect(false).await;
-        }
-    }
+fn in_raft(error: impl ToString) -> OpenError {
+    OpenError::Raft(error.to_string())
 }
 
 fn settings(timing: RaftTiming, snapshot_every: u64) -> Result<openraft::Config, OpenError> {
@@ -291,6 +277,8 @@ fn settings(timing: RaftTiming, snapshot_every: u64) -> Result<openraft::Config,
         enable_leader_restore: Some(false),
         // `leader_timeout` triggers the heartbeats.
         enable_tick: false,
+        // Until the others have been queried.
+        enable_elect: false,
         backoff: Some("50ms 100ms ..500ms".to_owned()),
         ..openraft::Config::default()
     };

@@ -10,7 +10,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use futures_util::StreamExt as _;
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{StreamAppendError, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
 
@@ -25,22 +24,25 @@ use crate::transport::ManagerPeer;
 /// Largest question that is not a stream, bytes.
 const MAX_QUESTION: usize = 1 << 20;
 
-pub(super) fn routes<M: StateMachine>(log: Log<M>) -> Router {
-    let of_raft = Router::new()
-        .route("/append", post(append::<M>))
-        .route("/vote", post(vote::<M>))
-        .route("/pre-vote", post(pre_vote::<M>))
-        .route("/transfer-leader", post(transfer_leader::<M>))
-        .route("/snapshot", post(snapshot::<M>))
-        .route("/read-position", post(read_position::<M>))
-        .route("/admitted", post(admitted::<M>));
-    Router::new()
-        .route(GREETING, post(handshake::<M>))
-        .nest("/raft", of_raft.clone())
-        .nest("/raft/{incarnation}", of_raft)
-        .layer(from_fn_with_state(log.clone(), refuse_others::<M>))
-        .layer(DefaultBodyLimit::max(MAX_QUESTION))
-        .with_state(log)
+impl<M: StateMachine> Log<M> {
+    /// The routes that other managers call; to be reachable for managers only.
+    pub fn routes(&self) -> Router {
+        let of_raft = Router::new()
+            .route("/append", post(append::<M>))
+            .route("/vote", post(vote::<M>))
+            .route("/pre-vote", post(pre_vote::<M>))
+            .route("/transfer-leader", post(transfer_leader::<M>))
+            .route("/snapshot", post(snapshot::<M>))
+            .route("/read-position", post(read_position::<M>))
+            .route("/admitted", post(admitted::<M>));
+        Router::new()
+            .route(GREETING, post(handshake::<M>))
+            .nest("/raft", of_raft.clone())
+            .nest("/raft/{incarnation}", of_raft)
+            .layer(from_fn_with_state(self.clone(), refuse_others::<M>))
+            .layer(DefaultBodyLimit::max(MAX_QUESTION))
+            .with_state(self.clone())
+    }
 }
 
 async fn handshake<M: StateMachine>(
@@ -57,9 +59,7 @@ async fn append<M: StateMachine>(State(log): State<Log<M>>, request: Request) ->
     let messages = frames(request.into_body()).map(|frame| frame.and_then(decode_append));
     // A message that does not read ends the stream; the leader begins another.
     let heard = log.clone();
-    let messages = messages
-        .take_while(|m| std::future::ready(m.is_ok()))
-        .filter_map(|m| async { m.ok() })
+    let messages = tokio_stream::StreamExt::map_while(messages, Result::ok)
         .inspect(move |m| heard.0.silence.note_heard(m.vote.leader_id.node_id.0));
     let results = log.0.raft.stream_append(messages).map(|result| {
         let result = result.map_err(io::Error::other)?.map_err(StreamAppendError::from);
@@ -72,7 +72,7 @@ async fn vote<M: StateMachine>(
     State(log): State<Log<M>>,
     Json(message): Json<VoteMessage>,
 ) -> Response {
-    let request = message.into_request(log.0.raft.metrics().borrow_watched().vote);
+    let request = message.into_request(log.0.metrics.borrow().vote);
     // A lease that was given before a restart is forgotten, and a leader may still read by it.
     sleep_until(log.0.began + log.0.timing.read_lease()).await;
     if let Err(why) = log.0.supports(request.last_log_id).await {

@@ -4,12 +4,11 @@
 
 use std::cell::RefCell;
 use std::convert::Infallible;
-use std::future::Future;
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, TryRng};
+use rand::{Rng, TryRng};
 
 use super::time;
 
@@ -91,10 +90,7 @@ impl AsyncRuntime for Runtime {
         Runtime(Tokio::new(threads))
     }
 
-    fn block_on<F, T>(&mut self, future: F) -> T
-    where
-        F: Future<Output = T>,
-    {
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         self.0.block_on(future)
     }
 }
@@ -102,28 +98,25 @@ impl AsyncRuntime for Runtime {
 /// Chance of the calling thread.
 pub(crate) struct SeededRng;
 
+fn with_rng<T>(draw: impl FnOnce(&mut dyn Rng) -> T) -> T {
+    SEEDED.with_borrow_mut(|seeded| match seeded {
+        Some(seeded) => draw(seeded),
+        None => draw(&mut rand::rng()),
+    })
+}
+
 impl TryRng for SeededRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok(SEEDED.with_borrow_mut(|seeded| match seeded {
-            Some(seeded) => seeded.next_u32(),
-            None => rand::rng().next_u32(),
-        }))
+        with_rng(|rng| rng.try_next_u32())
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(SEEDED.with_borrow_mut(|seeded| match seeded {
-            Some(seeded) => seeded.next_u64(),
-            None => rand::rng().next_u64(),
-        }))
+        with_rng(|rng| rng.try_next_u64())
     }
 
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
-        SEEDED.with_borrow_mut(|seeded| match seeded {
-            Some(seeded) => seeded.fill_bytes(bytes),
-            None => rand::rng().fill_bytes(bytes),
-        });
-        Ok(())
+        with_rng(|rng| rng.try_fill_bytes(bytes))
     }
 }

@@ -106,10 +106,7 @@ impl Seal {
             .cipher
             .encrypt(&XNonce::from(nonce), Payload { msg: plain, aad: place })
             .expect("values are far below the cipher's limit of 256 GiB");
-        let mut value = Vec::with_capacity(NONCE_BYTES + sealed.len());
-        value.extend_from_slice(&nonce);
-        value.extend_from_slice(&sealed);
-        value
+        [&nonce[..], &sealed].concat()
     }
 
     /// Decrypts a value that was sealed for `place`.

@@ -7,7 +7,7 @@
 //! two newest are kept, and a damaged one is set aside at start.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Cursor, Read, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::seal::Seal;
-use super::types::SnapshotMeta;
+use super::types::{SnapshotMeta, TypeConfig};
 
 /// Plain bytes of one piece.
 const PIECE_BYTES: usize = 1 << 20;
@@ -39,6 +39,9 @@ pub(crate) struct Snapshots {
     /// Whether the directory has been closed. Held during every change to it.
     closed: RwLock<bool>,
 }
+
+/// A snapshot as Raft passes it around.
+pub(crate) type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
 /// One snapshot on disk. One that was never [`Snapshots::keep`]ed is removed when it is dropped.
 #[derive(Debug)]
@@ -82,13 +85,8 @@ impl Snapshots {
             next: AtomicU64::new(0),
             closed: RwLock::new(false),
         };
-        for entry in fs::read_dir(folder)? {
-            let path = entry?.path();
-            if path.extension().is_some_and(|e| e == "part") {
-                fs::remove_file(path)?;
-            }
-        }
-        for path in snapshots.files()? {
+        snapshots.files("part")?.into_iter().try_for_each(fs::remove_file)?;
+        for path in snapshots.files("snapshot")? {
             match snapshots.verify(&path) {
                 Ok(()) => break,
                 // Intact, but written by another version: falling back to an older snapshot would
@@ -167,7 +165,7 @@ impl Snapshots {
             file.path = path;
             File::open(&self.folder)?.sync_all()?;
         }
-        for old in self.files()?.into_iter().skip(RETAINED_SNAPSHOTS) {
+        for old in self.files("snapshot")?.into_iter().skip(RETAINED_SNAPSHOTS) {
             fs::remove_file(old)?;
         }
         Ok(())
@@ -175,7 +173,7 @@ impl Snapshots {
 
     /// The newest snapshot.
     pub(crate) fn current(&self) -> io::Result<Option<(SnapshotMeta, SnapshotFile)>> {
-        let Some(path) = self.files()?.into_iter().next() else { return Ok(None) };
+        let Some(path) = self.files("snapshot")?.into_iter().next() else { return Ok(None) };
         let meta = self.reader(&path)?.meta;
         Ok(Some((meta, SnapshotFile { path, temporary: false })))
     }
@@ -187,7 +185,7 @@ impl Snapshots {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             Ok((name, self.reader(&path)?.meta, File::open(&path)?))
         };
-        self.files()?.into_iter().map(open).collect()
+        self.files("snapshot")?.into_iter().map(open).collect()
     }
 
     /// Reads a snapshot's content, every piece verified before it is handed out.
@@ -216,8 +214,7 @@ impl Snapshots {
             digest: Sha256::digest(&line).into(),
             meta: header.meta,
             number: 0,
-            piece: Vec::new(),
-            used: 0,
+            piece: Cursor::default(),
             ended: false,
         })
     }
@@ -226,12 +223,12 @@ impl Snapshots {
         io::copy(&mut self.reader(path)?, &mut io::sink()).map(|_| ())
     }
 
-    /// The kept snapshots, newest first.
-    fn files(&self) -> io::Result<Vec<PathBuf>> {
+    /// The files of one kind; of kept snapshots, the newest is first.
+    fn files(&self, extension: &str) -> io::Result<Vec<PathBuf>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
             let path = entry?.path();
-            if path.extension().is_some_and(|e| e == "snapshot") {
+            if path.extension().is_some_and(|e| e == extension) {
                 files.push(path);
             }
         }
@@ -293,8 +290,7 @@ pub(crate) struct PieceReader {
     digest: [u8; 32],
     pub(crate) meta: SnapshotMeta,
     number: u64,
-    piece: Vec<u8>,
-    used: usize,
+    piece: Cursor<Vec<u8>>,
     ended: bool,
 }
 
@@ -309,11 +305,8 @@ impl PieceReader {
         }
         let mut sealed = vec![0; length];
         self.input.read_exact(&mut sealed)?;
-        self.piece = self
-            .seal
-            .unseal(&place(&self.digest, self.number, last == 1), &sealed)
-            .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))?;
-        self.used = 0;
+        let piece = self.seal.unseal(&place(&self.digest, self.number, last == 1), &sealed);
+        self.piece = Cursor::new(piece.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?);
         self.number += 1;
         self.ended = last == 1;
         Ok(())
@@ -322,24 +315,15 @@ impl PieceReader {
 
 impl Read for PieceReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.used == self.piece.len() {
-            if self.ended {
-                return Ok(0);
-            }
+        while !self.ended && self.piece.fill_buf()?.is_empty() {
             self.next_piece()?;
         }
-        let given = buffer.len().min(self.piece.len() - self.used);
-        buffer[..given].copy_from_slice(&self.piece[self.used..self.used + given]);
-        self.used += given;
-        Ok(given)
+        self.piece.read(buffer)
     }
 }
 
 fn place(digest: &[u8; 32], number: u64, last: bool) -> Vec<u8> {
-    let mut place = digest.to_vec();
-    place.extend_from_slice(&number.to_be_bytes());
-    place.push(u8::from(last));
-    place
+    [&digest[..], &number.to_be_bytes(), &[u8::from(last)]].concat()
 }
 
 fn damaged(what: &str) -> io::Error {

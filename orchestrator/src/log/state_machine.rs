@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{broadcast, oneshot};
 
-use super::snapshot::{SnapshotFile, Snapshots};
+use super::snapshot::{Snapshot, SnapshotFile, Snapshots};
 use super::time::blocking;
 use super::types::{ApplyReply, Entry, LogId, SnapshotMeta, StoredMembers, Text, TypeConfig};
 use super::{codec, latest};
@@ -134,8 +134,8 @@ impl<M: StateMachine> Publisher<M> {
 /// The machine, as Raft drives it.
 pub(crate) struct Driver<M: StateMachine> {
     machine: M,
-    last_applied: Option<LogId>,
-    members: StoredMembers,
+    /// The last entry and the last membership that have been applied.
+    meta: SnapshotMeta,
     snapshots: Arc<Snapshots>,
     publisher: Arc<Publisher<M>>,
 }
@@ -143,13 +143,8 @@ pub(crate) struct Driver<M: StateMachine> {
 impl<M: StateMachine> Driver<M> {
     /// A machine before its first entry; Raft brings it up to date from snapshot and log.
     pub(crate) fn new(snapshots: Arc<Snapshots>, publisher: Arc<Publisher<M>>) -> Driver<M> {
-        Driver {
-            machine: M::empty(publisher.current.load().state.level()),
-            last_applied: None,
-            members: StoredMembers::default(),
-            snapshots,
-            publisher,
-        }
+        let machine = M::empty(publisher.current.load().state.level());
+        Driver { machine, meta: SnapshotMeta::default(), snapshots, publisher }
     }
 
     /// Applies a batch, publishes, answers.
@@ -158,24 +153,22 @@ impl<M: StateMachine> Driver<M> {
         let mut applied = Vec::new();
         for (entry, responder) in batch {
             let position = entry.log_id.index;
-            let reply = match entry.payload {
-                EntryPayload::Blank => ApplyReply(None),
+            let outcome = match entry.payload {
+                EntryPayload::Blank => None,
                 EntryPayload::Membership(members) => {
-                    self.members = StoredMembers::new(Some(entry.log_id), members);
-                    ApplyReply(None)
+                    self.meta.last_membership = StoredMembers::new(Some(entry.log_id), members);
+                    None
                 }
                 EntryPayload::Normal(text) => {
                     let outcome =
                         Arc::new(self.machine.apply(position, parse::<M>(position, &text)?));
                     applied.push((position, outcome.clone()));
-                    ApplyReply(Some(outcome))
+                    Some(outcome as Arc<dyn std::any::Any + Send + Sync>)
                 }
             };
-            self.last_applied = Some(entry.log_id);
+            self.meta.last_log_id = Some(entry.log_id);
             self.publisher.reached(position, &self.machine);
-            if let Some(responder) = responder {
-                answers.push((responder, reply));
-            }
+            answers.extend(responder.map(|responder| (responder, ApplyReply { applied: outcome })));
         }
         let after = self.publisher.publish(self.position(), &self.machine);
         if !applied.is_empty() {
@@ -203,14 +196,11 @@ impl<M: StateMachine> Driver<M> {
     /// Replaces the state with that of a snapshot.
     fn install(&mut self, meta: SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
         let open = self.snapshots.hold()?;
-        let machine = M::load(
-            &mut BufReader::new(self.snapshots.reader(&snapshot.path)?),
-            self.machine.level(),
-        )?;
+        let mut input = BufReader::new(self.snapshots.reader(&snapshot.path)?);
+        let machine = M::load(&mut input, self.machine.level())?;
         self.snapshots.keep(&meta, snapshot)?;
         drop(open);
-        self.last_applied = meta.last_log_id;
-        self.members = meta.last_membership;
+        self.meta = meta;
         self.reset(machine);
         Ok(())
     }
@@ -249,7 +239,7 @@ impl<M: StateMachine> Driver<M> {
     }
 
     pub(super) fn position(&self) -> u64 {
-        self.last_applied.map_or(0, |id| id.index)
+        self.meta.last_log_id.map_or(0, |id| id.index)
     }
 }
 
@@ -265,11 +255,11 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Driver<M> {
     type SnapshotData = SnapshotFile;
     type SnapshotBuilder = Builder<M>;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembers), io::Error> {
-        Ok((self.last_applied, self.members.clone()))
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembers)> {
+        Ok((self.meta.last_log_id, self.meta.last_membership.clone()))
     }
 
-    async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
@@ -287,31 +277,22 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Driver<M> {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<M> {
-        Builder {
-            machine: Some(self.machine.clone()),
-            meta: SnapshotMeta {
-                last_log_id: self.last_applied,
-                last_membership: self.members.clone(),
-            },
-            snapshots: self.snapshots.clone(),
-        }
+        let (meta, snapshots) = (self.meta.clone(), self.snapshots.clone());
+        Builder { machine: Some(self.machine.clone()), meta, snapshots }
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
         snapshot: SnapshotFile,
-    ) -> Result<(), io::Error> {
+    ) -> io::Result<()> {
         let meta = meta.clone();
         self.off_thread(|driver| driver.install(meta, snapshot)).await
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>>, io::Error>
-    {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let current = self.snapshots.current()?;
-        Ok(current.map(|(meta, snapshot)| openraft::storage::Snapshot { meta, snapshot }))
+        Ok(current.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
@@ -326,9 +307,7 @@ pub(crate) struct Builder<M: StateMachine> {
 impl<M: StateMachine> RaftSnapshotBuilder<TypeConfig> for Builder<M> {
     type SnapshotData = SnapshotFile;
 
-    async fn build_snapshot(
-        &mut self,
-    ) -> Result<openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>, io::Error> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let machine = self.machine.take().ok_or_else(|| io::Error::other("built already"))?;
         let (meta, snapshots) = (self.meta.clone(), self.snapshots.clone());
         let write = move || {
@@ -343,6 +322,6 @@ impl<M: StateMachine> RaftSnapshotBuilder<TypeConfig> for Builder<M> {
             current.ok_or_else(|| io::Error::other("the snapshot is gone as soon as written"))
         };
         let (meta, snapshot) = blocking(write).await??;
-        Ok(openraft::storage::Snapshot { meta, snapshot })
+        Ok(Snapshot { meta, snapshot })
     }
 }

@@ -13,13 +13,10 @@ const NICENESS: i32 = -10;
 
 /// Raft's own runtime. Dropping it does not wait for its threads, so that it can be dropped from
 /// within a task.
-pub(super) struct RaftThreads(Mutex<Option<RuntimeOwnership>>);
-
-enum RuntimeOwnership {
-    Own(Runtime),
-    /// Owned and shut down elsewhere: in a simulation all managers share one.
-    #[cfg(test)]
-    Lent(Handle),
+pub(super) struct RaftThreads {
+    handle: Mutex<Option<Handle>>,
+    /// `None` in a simulation, where all managers share one.
+    owned: Mutex<Option<Runtime>>,
 }
 
 impl RaftThreads {
@@ -30,27 +27,25 @@ impl RaftThreads {
             .on_thread_start(hurry)
             .enable_all()
             .build()?;
-        Ok(RaftThreads(Mutex::new(Some(RuntimeOwnership::Own(runtime)))))
+        let handle = Mutex::new(Some(runtime.handle().clone()));
+        Ok(RaftThreads { handle, owned: Mutex::new(Some(runtime)) })
     }
 
     /// Those of the runtime that the caller is on.
     #[cfg(test)]
     pub(super) fn lent() -> RaftThreads {
-        RaftThreads(Mutex::new(Some(RuntimeOwnership::Lent(Handle::current()))))
+        RaftThreads { handle: Mutex::new(Some(Handle::current())), owned: Mutex::default() }
     }
 
     /// `None` once they have ended.
     pub(super) fn handle(&self) -> Option<Handle> {
-        self.0.lock().as_ref().map(|held| match held {
-            RuntimeOwnership::Own(runtime) => runtime.handle().clone(),
-            #[cfg(test)]
-            RuntimeOwnership::Lent(handle) => handle.clone(),
-        })
+        self.handle.lock().clone()
     }
 
     pub(super) fn end(&self) {
-        let held = self.0.lock().take();
-        if let Some(RuntimeOwnership::Own(runtime)) = held {
+        *self.handle.lock() = None;
+        let owned = self.owned.lock().take();
+        if let Some(runtime) = owned {
             runtime.shutdown_background();
         }
     }

@@ -5,10 +5,9 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use pin_project_lite::pin_project;
@@ -143,12 +142,8 @@ impl Future for Sleep {
 
 /// Sleeps for this duration.
 pub(crate) fn sleep(duration: Duration) -> Sleep {
-    if is_virtual() {
-        // Far enough in the future to mean "never".
-        let until = Instant::now() + duration.min(Duration::from_secs(1 << 30));
-        return Sleep::Virtual { timer: Timer { until, number: None } };
-    }
-    Sleep::Real { sleep: tokio::time::sleep(duration) }
+    // Far enough in the future to mean "never".
+    sleep_until(Instant::now() + duration.min(Duration::from_secs(1 << 30)))
 }
 
 /// Waits until then.
@@ -177,8 +172,7 @@ impl<F: Future> Future for Timeout<F> {
         if let Poll::Ready(output) = this.future.poll(context) {
             return Poll::Ready(Ok(output));
         }
-        ready!(this.end.poll(context));
-        Poll::Ready(Err(Elapsed))
+        this.end.poll(context).map(|()| Err(Elapsed))
     }
 }
 

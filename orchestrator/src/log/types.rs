@@ -52,10 +52,7 @@ impl fmt::Debug for Text {
 
 impl Serialize for Text {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match std::str::from_utf8(&self.0) {
-            Ok(text) => serializer.serialize_str(text),
-            Err(e) => Err(serde::ser::Error::custom(e)),
-        }
+        serializer.serialize_str(str::from_utf8(&self.0).map_err(serde::ser::Error::custom)?)
     }
 }
 
@@ -68,25 +65,10 @@ impl<'de> Deserialize<'de> for Text {
 /// The result of `apply`, on its way to the proposer in this process.
 ///
 /// openraft wants responses that could be sent; ours never are, so they are written as nothing.
-#[derive(Clone, Default)]
-pub(crate) struct ApplyReply(pub(crate) Option<Arc<dyn Any + Send + Sync>>);
-
-impl fmt::Debug for ApplyReply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "Reply(Some)" } else { "Reply(None)" })
-    }
-}
-
-impl Serialize for ApplyReply {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_unit()
-    }
-}
-
-impl<'de> Deserialize<'de> for ApplyReply {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        <()>::deserialize(deserializer).map(|()| ApplyReply(None))
-    }
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ApplyReply {
+    #[serde(skip)]
+    pub(crate) applied: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 openraft::declare_raft_types!(
@@ -98,6 +80,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = super::runtime::Runtime,
 );
 
+pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 pub(crate) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;

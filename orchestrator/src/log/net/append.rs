@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{RaftPeer, frames, rpc_error};
+use super::{RaftPeer, frames, rpc_error, within};
 use crate::log::codec::{self, EntryHeader};
 use crate::log::time::{Instant, timeout};
 use crate::log::types::{LogId, TypeConfig, Vote};
@@ -123,8 +123,8 @@ impl RaftPeer {
         let open = call(&*self.peers.carrier, &target, &path, Body::from_stream(messages));
         // The first use may have to connect, which a heartbeat's time is too short for.
         let wait = option.hard_ttl().max(self.time_limit());
-        let opened = timeout(wait, open).await.unwrap_or(Err(CallError::Timeout { waited: wait }));
-        self.peers.note(&target, opened.as_ref().err());
+        let opened = within(wait, open).await;
+        self.peers.note(self.node, &target.address, opened.as_ref().err());
         let response = opened.map_err(rpc_error)?;
         let state = Some((frames(response.into_body()), pending, self.time_limit()));
         let results = stream::unfold(state, |state| async {

@@ -5,7 +5,6 @@
 pub(super) mod append;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::io::{self, Read as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +22,6 @@ use openraft::network::{
 use openraft::raft::{
     SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::type_config::alias::SnapshotOf;
 use openraft::{BasicNode, OptionalSend};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -34,7 +32,7 @@ use tokio_util::io::StreamReader;
 use super::history::{GREETING, History, LogHandshake};
 use super::leadership::Leader;
 use super::open::RaftTiming;
-use super::snapshot::{SnapshotFile, Snapshots};
+use super::snapshot::{Snapshot, SnapshotFile, Snapshots};
 use super::time::{blocking, timeout};
 use super::types::{SnapshotMeta, TypeConfig, Vote, Voter};
 use crate::transport::{
@@ -63,7 +61,7 @@ pub(super) struct RaftPeers {
 
 /// One other manager.
 pub(super) struct RaftPeer {
-    target: ManagerTarget,
+    node: NodeId,
     peers: RaftPeers,
     /// The stream of the last heartbeat, if that succeeded.
     idle_stream: Option<append::IdleStream>,
@@ -114,27 +112,19 @@ impl RaftPeers {
     }
 
     /// Logs when a manager stops or begins to be reachable; between the two, nothing.
-    fn note(&self, target: &ManagerTarget, failed: Option<&CallError>) {
-        let Some(node) = target.node else { return };
-        match failed {
-            None => self.history.note_accepted(node),
-            Some(CallError::Refused { .. }) => {
-                self.history.note_refused(Leader { node, address: target.address.clone() });
+    fn note(&self, node: NodeId, address: &str, failed: Option<&CallError>) {
+        let Some(error) = failed else {
+            self.history.note_accepted(node);
+            if self.unreached.lock().remove(&node) {
+                tracing::info!(%node, address, "a manager is reachable again");
             }
-            Some(_) => {}
+            return;
+        };
+        if let CallError::Refused { .. } = error {
+            self.history.note_refused(Leader { node, address: address.to_owned() });
         }
-        let mut unreached = self.unreached.lock();
-        match failed {
-            Some(error) => {
-                if unreached.insert(node) {
-                    tracing::warn!(%node, address = target.address, %error, "a manager is unreachable");
-                }
-            }
-            None => {
-                if unreached.remove(&node) {
-                    tracing::info!(%node, address = target.address, "a manager is reachable again");
-                }
-            }
+        if self.unreached.lock().insert(node) {
+            tracing::warn!(%node, address, %error, "a manager is unreachable");
         }
     }
 
@@ -150,7 +140,7 @@ impl RaftPeers {
         handshake: &LogHandshake,
         wait: Duration,
     ) -> Result<Option<LogHandshake>, CallError> {
-        match self.leader(manager).ask_at(GREETING, handshake, wait).await {
+        match within(wait, call_json(&*self.carrier, &api_of(manager), GREETING, handshake)).await {
             Ok(answer) => Ok(Some(answer)),
             Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
@@ -160,69 +150,55 @@ impl RaftPeers {
     /// The read position of `leader`, confirmed by its quorum.
     pub(super) async fn read_position(&self, leader: &Leader) -> Option<u64> {
         let wait = self.timing.lease_wait() * 2;
-        let answer = self.leader(leader).ask("read-position", &(), wait).await;
+        let answer = self.ask(api_of(leader), "read-position", &(), wait).await;
         answer.ok().map(|ReadPosition { position }| position)
     }
 
     /// Queries whether a manager may stand for election.
     pub(super) async fn is_admitted(&self, node: NodeId, address: &str) -> bool {
-        let manager = Leader { node, address: address.to_owned() };
-        let wait = self.timing.lease_wait();
-        self.leader(&manager).ask("admitted", &(), wait).await.unwrap_or(false)
+        let target = ManagerTarget::new(node, address, ConnectionClass::Api);
+        self.ask(target, "admitted", &(), self.timing.lease_wait()).await.unwrap_or(false)
     }
 
     /// Whether the host of `leader` accepts connections for it within `wait`.
     pub(super) async fn accepts_connections(&self, leader: &Leader, wait: Duration) -> bool {
-        let target = self.leader(leader).target;
-        timeout(wait, self.carrier.is_accepted(&target)).await.unwrap_or(false)
+        timeout(wait, self.carrier.is_accepted(&api_of(leader))).await.unwrap_or(false)
     }
 
-    /// The leader, on the connection for non-Raft requests.
-    fn leader(&self, leader: &Leader) -> RaftPeer {
-        let target = ManagerTarget::new(leader.node, &leader.address, ConnectionClass::Api);
-        RaftPeer { target, peers: self.clone(), idle_stream: None }
-    }
-}
-
-impl RaftPeer {
-    /// Where it is now.
-    fn target(&self) -> ManagerTarget {
-        let mut target = self.target.clone();
-        if target.class == ConnectionClass::Raft
-            && let Some(node) = target.node
-        {
-            let addresses = self.peers.addresses.lock();
-            if let Some(address) = addresses.get(&node) {
-                target.address.clone_from(address);
-            }
-        }
-        target
-    }
-
-    /// Like [`RaftPeer::ask_at`], for managers of this history.
+    /// Sends `question` as JSON to a manager of this history, and reads the answer as JSON.
     async fn ask<Q: Serialize, A: DeserializeOwned>(
         &self,
+        target: ManagerTarget,
         name: &str,
         question: &Q,
         wait: Duration,
     ) -> Result<A, CallError> {
-        let answer = self.ask_at(&self.peers.history.path(name), question, wait).await;
-        if let (Err(CallError::Refused { .. }), Some(node)) = (&answer, self.target.node) {
-            self.peers.history.note_refused(Leader { node, address: self.target().address });
+        let path = self.history.path(name);
+        let answer = within(wait, call_json(&*self.carrier, &target, &path, question)).await;
+        if let (Err(CallError::Refused { .. }), Some(node)) = (&answer, target.node) {
+            self.history.note_refused(Leader { node, address: target.address });
         }
         answer
     }
+}
 
-    /// Sends `question` as JSON and reads the answer as JSON.
-    async fn ask_at<Q: Serialize, A: DeserializeOwned>(
-        &self,
-        path: &str,
-        question: &Q,
-        wait: Duration,
-    ) -> Result<A, CallError> {
-        let target = self.target();
-        let ask = call_json(&*self.peers.carrier, &target, path, question);
-        timeout(wait, ask).await.unwrap_or(Err(CallError::Timeout { waited: wait }))
+/// A manager, on the connection for non-Raft requests.
+fn api_of(manager: &Leader) -> ManagerTarget {
+    ManagerTarget::new(manager.node, &manager.address, ConnectionClass::Api)
+}
+
+async fn within<T>(
+    wait: Duration,
+    call: impl Future<Output = Result<T, CallError>>,
+) -> Result<T, CallError> {
+    timeout(wait, call).await.unwrap_or(Err(CallError::Timeout { waited: wait }))
+}
+
+impl RaftPeer {
+    /// Where it is now. `new_client` has noted an address, and none is ever removed.
+    fn target(&self) -> ManagerTarget {
+        let addresses = self.peers.addresses.lock();
+        ManagerTarget::new(self.node, &addresses[&self.node], ConnectionClass::Raft)
     }
 }
 
@@ -231,8 +207,7 @@ impl RaftNetworkFactory<TypeConfig> for RaftPeers {
 
     async fn new_client(&mut self, target: Voter, node: &BasicNode) -> RaftPeer {
         self.moved(target.0, &node.addr);
-        let target = ManagerTarget::new(target.0, &node.addr, ConnectionClass::Raft);
-        RaftPeer { target, peers: self.clone(), idle_stream: None }
+        RaftPeer { node: target.0, peers: self.clone(), idle_stream: None }
     }
 }
 
@@ -250,7 +225,7 @@ impl NetVote<TypeConfig> for RaftPeer {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let leadership_transfer = rpc.leadership_transfer_from.is_some();
         let message = VoteMessage { request: rpc, leadership_transfer };
-        self.ask("vote", &message, option.hard_ttl()).await.map_err(rpc_error)
+        self.peers.ask(self.target(), "vote", &message, option.hard_ttl()).await.map_err(rpc_error)
     }
 
     async fn pre_vote(
@@ -258,7 +233,7 @@ impl NetVote<TypeConfig> for RaftPeer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask("pre-vote", &rpc, option.hard_ttl()).await.map_err(rpc_error)
+        self.peers.ask(self.target(), "pre-vote", &rpc, option.hard_ttl()).await.map_err(rpc_error)
     }
 }
 
@@ -268,7 +243,10 @@ impl NetTransferLeader<TypeConfig> for RaftPeer {
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask("transfer-leader", &rpc, option.hard_ttl()).await.map_err(rpc_error)
+        self.peers
+            .ask(self.target(), "transfer-leader", &rpc, option.hard_ttl())
+            .await
+            .map_err(rpc_error)
     }
 }
 
@@ -278,11 +256,10 @@ impl NetSnapshot<TypeConfig> for RaftPeer {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: SnapshotOf<TypeConfig, SnapshotFile>,
+        Snapshot { meta, snapshot }: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let SnapshotOf::<TypeConfig, SnapshotFile> { meta, snapshot } = snapshot;
         let header = SnapshotHeader { vote, meta };
         let broken = |e: io::Error| StreamingError::from(rpc_error(CallError::broken(&e)));
         let head = frame(&serde_json::to_vec(&header).map_err(io::Error::from).map_err(broken)?);
@@ -300,17 +277,12 @@ impl NetSnapshot<TypeConfig> for RaftPeer {
         let path = self.peers.history.path("snapshot");
         let send = async {
             let body = Body::from_stream(body);
-            let sent = call(&*self.peers.carrier, &target, &path, body);
-            let response = sent.await?;
-            read_json(response).await
+            read_json(call(&*self.peers.carrier, &target, &path, body).await?).await
         };
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = timeout(option.soft_ttl(), send) => match sent {
-                Ok(answer) => answer.map_err(|e| rpc_error(e).into()),
-                Err(_) => Err(rpc_error(CallError::Timeout { waited: option.soft_ttl() }).into()),
-            },
+            sent = within(option.soft_ttl(), send) => sent.map_err(|e| rpc_error(e).into()),
         }
     }
 }

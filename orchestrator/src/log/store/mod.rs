@@ -255,10 +255,6 @@ impl Store {
 }
 
 impl SharedStore {
-    fn close(&self) {
-        *self.db.write() = None;
-    }
-
     /// Entries from `start` to before `end`, from the file, at most `limit` bytes (but one entry).
     fn from_file(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let db = self.db.read();
@@ -304,7 +300,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + std::fmt::Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> io::Result<Vec<Entry>> {
         let start = match range.start_bound() {
             Bound::Included(start) => *start,
             Bound::Excluded(start) => start + 1,
@@ -318,15 +314,11 @@ impl RaftLogReader<TypeConfig> for LogReader {
         self.read(start, end, usize::MAX).await
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read(start, end, READ_LIMIT).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
         Ok(self.shared.tail.lock().vote)
     }
 }
@@ -334,7 +326,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
 impl RaftLogStorage<TypeConfig> for Store {
     type LogReader = LogReader;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let tail = self.shared.tail.lock();
         Ok(LogState { last_purged_log_id: tail.purged, last_log_id: tail.last })
     }
@@ -343,27 +335,23 @@ impl RaftLogStorage<TypeConfig> for Store {
         LogReader { shared: self.shared.clone() }
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.keep("vote", vote).await?;
         self.shared.tail.lock().vote = Some(*vote);
         Ok(())
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let mut tail = self.shared.tail.lock();
         tail.committed = committed.or(tail.committed);
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.shared.tail.lock().committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: IOFlushed<TypeConfig>,
-    ) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -373,7 +361,7 @@ impl RaftLogStorage<TypeConfig> for Store {
         self.jobs.send(LogChange::Append(entries), Flushed::Raft(callback))
     }
 
-    async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
+    async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let from = last_log_id.map_or(0, |id| id.index + 1);
         self.shared.tail.lock().truncate(from, last_log_id);
         self.run(LogChange::Truncate(from)).await?;
@@ -382,7 +370,7 @@ impl RaftLogStorage<TypeConfig> for Store {
         Ok(())
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         self.shared.tail.lock().purge(log_id);
         self.run(LogChange::Purge(log_id)).await
     }

@@ -58,10 +58,8 @@ impl Tail {
 
     /// Forgets everything from `from` on; `last` is what remains.
     pub(super) fn truncate(&mut self, from: u64, last: Option<LogId>) {
-        while self.entries.back().is_some_and(|e| e.log_id.index >= from) {
-            if let Some(entry) = self.entries.pop_back() {
-                self.bytes -= size(&entry);
-            }
+        while let Some(entry) = self.entries.pop_back_if(|e| e.log_id.index >= from) {
+            self.bytes -= size(&entry);
         }
         if self.entries.is_empty() {
             self.first = self.first.min(from);

@@ -128,7 +128,7 @@ impl LogWriter {
             }
             let ends = result.is_err() || changes.iter().any(|c| matches!(c, LogChange::Close));
             if ends {
-                self.shared.close();
+                *self.shared.db.write() = None;
             }
             waiters.into_iter().for_each(|waiter| report(waiter, &result));
             if ends {
