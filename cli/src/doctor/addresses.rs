@@ -4,28 +4,20 @@ use std::net::Ipv4Addr;
 
 use model::object::Subnet;
 
-use super::Check;
 use super::host::HostFacts;
+use super::{Check, Topic, found_or};
 
-const NAME: &str = "addresses";
+const TOPIC: Topic = Topic("addresses");
 /// Interfaces of the engine's and the cluster's own networks.
 const CONTAINER_INTERFACES: &[&str] = &["docker", "br-", "ob"];
 
-/// The inputs of the address checks.
-#[derive(Debug)]
-pub(super) struct AddressFacts {
-    /// The interface and subnet of each non-default route, or the read error.
-    pub routes: Result<Vec<(String, Subnet)>, String>,
-    /// Networks of the cluster.
-    pub networks: Vec<(String, Subnet)>,
-}
-
-impl AddressFacts {
-    pub(super) fn gather(host: &HostFacts) -> AddressFacts {
-        let routes = std::fs::read_to_string("/proc/net/route").map_err(|error| error.to_string());
-        let routes = routes.map(|text| text.lines().skip(1).filter_map(route).collect());
-        AddressFacts { routes, networks: host.networks.clone() }
-    }
+pub(super) fn check(host: &HostFacts) -> Vec<Check> {
+    let networks = host.orders.networks.values().map(|it| (it.name.clone(), it.subnet));
+    let routes: Vec<_> = match std::fs::read_to_string("/proc/net/route") {
+        Ok(text) => text.lines().skip(1).filter_map(route).collect(),
+        Err(why) => return vec![TOPIC.unknown(format!("no routes can be read: {why}"))],
+    };
+    judge(&routes, &Vec::from_iter(networks))
 }
 
 /// A line of `/proc/net/route`: addresses are numbers in the host's byte order.
@@ -40,38 +32,28 @@ fn route(line: &str) -> Option<(String, Subnet)> {
     (prefix > 0).then(|| ((*columns[0]).to_owned(), subnet))
 }
 
-pub(super) fn judge(facts: &AddressFacts) -> Vec<Check> {
-    let routes = match &facts.routes {
-        Ok(routes) => routes,
-        Err(why) => return vec![Check::unknown(NAME, format!("no routes can be read: {why}"))],
-    };
+/// Compares the host's routes, by interface, with each other and with the cluster's networks.
+fn judge(routes: &[(String, Subnet)], networks: &[(String, Subnet)]) -> Vec<Check> {
     let is_ours = |name: &str| CONTAINER_INTERFACES.iter().any(|prefix| name.starts_with(prefix));
-    let (ours, hosts): (Vec<_>, Vec<_>) = routes.iter().partition(|(name, _)| is_ours(name));
+    let (mut ours, hosts): (Vec<_>, Vec<_>) = routes.iter().partition(|(name, _)| is_ours(name));
+    // The cluster's own networks are reported under their names.
+    ours.retain(|(_, subnet)| networks.iter().all(|(_, known)| known != subnet));
     let mut checks = Vec::new();
     for (link, route) in &hosts {
-        for (name, subnet) in facts.networks.iter().filter(|(_, subnet)| subnet.overlaps(*route)) {
-            checks.push(Check::problem(
-                NAME,
+        for (name, subnet) in networks.iter().filter(|(_, subnet)| subnet.overlaps(*route)) {
+            checks.push(TOPIC.problem(
                 format!("network {name} ({subnet}) covers addresses that this host reaches by {link} ({route})"),
                 "recreate the network with a --subnet that no host uses; for new clusters: swarmctl init --default-addr-pool",
             ));
         }
         for (name, subnet) in ours.iter().filter(|(_, subnet)| subnet.overlaps(*route)) {
-            // The cluster's own networks are reported above.
-            if facts.networks.iter().any(|(_, known)| known == subnet) {
-                continue;
-            }
-            checks.push(Check::problem(
-                NAME,
+            checks.push(TOPIC.problem(
                 format!("the engine's {name} ({subnet}) covers addresses that this host reaches by {link} ({route})"),
                 "set \"bip\" and \"default-address-pools\" in daemon.json to ranges that are free, and restart the engine",
             ));
         }
     }
-    if checks.is_empty() {
-        checks.push(Check::ok(NAME, "networks of containers and of the host do not collide"));
-    }
-    checks
+    found_or(checks, TOPIC.ok("networks of containers and of the host do not collide"))
 }
 
 #[cfg(test)]
@@ -88,8 +70,10 @@ mod tests {
     #[test]
     fn a_network_over_the_host_s_own_is_a_problem() {
         let with = |routes, networks| {
-            let facts = AddressFacts { routes: Ok(named(routes)), networks: named(networks) };
-            judge(&facts).into_iter().map(|check| check.state).collect::<Vec<_>>()
+            judge(&named(routes), &named(networks))
+                .into_iter()
+                .map(|check| check.state)
+                .collect::<Vec<_>>()
         };
         let usual = [("eth0", "192.168.1.0/24"), ("docker0", "172.17.0.0/16")];
         assert_eq!(with(&usual, &[("web", "10.0.1.0/24")]), [CheckState::Ok]);

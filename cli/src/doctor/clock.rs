@@ -11,10 +11,10 @@ use rustls::ClientConfig;
 use transport::client::{error_chain, full, open_http2};
 use transport::{Endpoint, tls};
 
-use super::Check;
 use super::host::HostFacts;
+use super::{Check, Topic, found_or};
 
-const NAME: &str = "clock";
+const TOPIC: Topic = Topic("clock");
 /// The timeout for a manager's response.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The skew in seconds at which logs and events of two hosts become confusing.
@@ -40,16 +40,11 @@ pub(super) enum ClockError {
 
 pub(super) async fn gather(host: &HostFacts) -> Vec<ManagerClock> {
     let trust = trust(&host.data_dir.join(CA_CERT));
-    let requests = host.managers.iter().map(|manager| {
-        let trust = trust.clone();
-        async move {
-            let times = match trust {
-                Ok(trust) => tokio::time::timeout(TIMEOUT, read_clock(manager, trust)).await,
-                Err(why) => Ok(Err(ClockError::Other(why))),
-            };
-            let silent = || Err(ClockError::Other("it does not answer".to_owned()));
-            ManagerClock { manager: manager.clone(), times: times.unwrap_or_else(|_| silent()) }
-        }
+    let requests = host.managers.iter().map(async |manager| {
+        let read = async { read_clock(manager, trust.clone().map_err(ClockError::Other)?).await };
+        let silent = Err(ClockError::Other("it does not answer".to_owned()));
+        let times = tokio::time::timeout(TIMEOUT, read).await.unwrap_or(silent);
+        ManagerClock { manager: manager.clone(), times }
     });
     join_all(requests).await
 }
@@ -91,38 +86,31 @@ async fn read_clock(manager: &str, trust: Arc<ClientConfig>) -> Result<(u64, u64
 pub(super) fn judge(clocks: &[ManagerClock]) -> Vec<Check> {
     let cure =
         "let a time service set the clocks of all hosts: apt install chrony, then chronyc makestep";
-    let mut checks = Vec::new();
-    for ManagerClock { manager, times } in clocks {
-        match times {
-            Err(ClockError::NotValid) => checks.push(Check::problem(
-                NAME,
-                format!(
-                    "by this host's clock the certificate of the manager at {manager} is not valid"
-                ),
-                cure,
-            )),
-            Err(ClockError::Other(why)) => {
-                checks.push(Check::unknown(NAME, format!("of the manager at {manager}: {why}")));
-            }
-            Ok((there, here)) => {
-                let apart = there.abs_diff(*here);
-                let direction = if here > there { "ahead of" } else { "behind" };
-                let text = format!("{apart} s {direction} that of the manager at {manager}");
-                match apart {
-                    PROBLEM_SKEW.. => checks.push(Check::problem(NAME, text, cure)),
-                    WARNING_SKEW.. => checks.push(Check::warning(NAME, text, cure)),
-                    _ => {}
-                }
+    if clocks.is_empty() {
+        return vec![TOPIC.unknown("there is no other manager to compare it with")];
+    }
+    let found = clocks.iter().filter_map(|ManagerClock { manager, times }| match times {
+        Err(ClockError::NotValid) => Some(TOPIC.problem(
+            format!(
+                "by this host's clock the certificate of the manager at {manager} is not valid"
+            ),
+            cure,
+        )),
+        Err(ClockError::Other(why)) => {
+            Some(TOPIC.unknown(format!("of the manager at {manager}: {why}")))
+        }
+        Ok((there, here)) => {
+            let apart = there.abs_diff(*here);
+            let direction = if here > there { "ahead of" } else { "behind" };
+            let text = format!("{apart} s {direction} that of the manager at {manager}");
+            match apart {
+                PROBLEM_SKEW.. => Some(TOPIC.problem(text, cure)),
+                WARNING_SKEW.. => Some(TOPIC.warning(text, cure)),
+                _ => None,
             }
         }
-    }
-    if checks.is_empty() {
-        checks.push(match clocks.len() {
-            0 => Check::unknown(NAME, "there is no other manager to compare it with"),
-            _ => Check::ok(NAME, "agrees with the managers'"),
-        });
-    }
-    checks
+    });
+    found_or(found, TOPIC.ok("agrees with the managers'"))
 }
 
 #[cfg(test)]

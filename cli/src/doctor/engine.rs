@@ -3,13 +3,13 @@
 
 use serde_json::Value;
 
-use super::Check;
 use super::host::HostFacts;
+use super::{Check, Topic, found_or};
 
 /// The oldest engine that is tested.
 const MIN_VERSION: (u32, u32) = (20, 10);
-const NAME: &str = "engine";
-const SETTINGS: &str = "engine settings";
+const TOPIC: Topic = Topic("engine");
+const SETTINGS: Topic = Topic("engine settings");
 
 /// The inputs of the engine checks.
 #[derive(Debug)]
@@ -67,76 +67,62 @@ pub(super) fn judge(facts: &EngineFacts) -> Vec<Check> {
         Ok(info) => info,
         Err(why) => {
             let cure = "systemctl start docker; why it stopped: journalctl -u docker";
-            return vec![Check::problem(NAME, format!("does not answer: {why}"), cure)];
+            return vec![TOPIC.problem(format!("does not answer: {why}"), cure)];
         }
     };
     let version = info.get("ServerVersion").and_then(Value::as_str).unwrap_or_default();
     let mut numbers = version.split('.').map(|part| part.parse().unwrap_or(0));
     let short: (u32, u32) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    let mut checks = vec![if short < MIN_VERSION {
-        Check::problem(NAME, format!("Docker {version} is too old"), "install 20.10 or later")
+    let engine = if short < MIN_VERSION {
+        TOPIC.problem(format!("Docker {version} is too old"), "install 20.10 or later")
     } else {
-        Check::ok(NAME, format!("Docker {version}"))
-    }];
-    let options = info.get("SecurityOptions").and_then(Value::as_array);
-    let has = |name: &str| {
-        let mut all = options.into_iter().flatten().filter_map(Value::as_str);
-        all.any(|option| {
-            option.strip_prefix("name=").and_then(|o| o.split(',').next()) == Some(name)
-        })
+        TOPIC.ok(format!("Docker {version}"))
     };
-    let before = checks.len();
+    let options = info["SecurityOptions"].as_array().into_iter().flatten();
+    let options = options.filter_map(|it| it.as_str()?.strip_prefix("name=")?.split(',').next());
+    let has = |name: &str| options.clone().any(|option| option == name);
+    let mut checks = Vec::new();
     if has("rootless") {
-        checks.push(Check::problem(
-            SETTINGS,
+        checks.push(SETTINGS.problem(
             "the engine is rootless: it cannot use the cluster's networks",
             "run the system's engine; with \"userns-remap\" in daemon.json root of a container is nobody on the host there too",
         ));
     }
-    if let Some("active" | "pending" | "error" | "locked") =
-        info.pointer("/Swarm/LocalNodeState").and_then(Value::as_str)
-    {
-        checks.push(Check::problem(
-            SETTINGS,
+    let swarm = info["Swarm"]["LocalNodeState"].as_str();
+    if matches!(swarm, Some("active" | "pending" | "error" | "locked")) {
+        checks.push(SETTINGS.problem(
             "the engine itself is in a Docker swarm, which uses the same ports",
             "move its services with `swarmctl takeover`, which uses other ports, and end it with `--finish` (docs/migrating-from-swarm.md)",
         ));
     }
     if info["MemoryLimit"] == false {
-        checks.push(Check::warning(
-            SETTINGS,
+        checks.push(SETTINGS.warning(
             "the kernel has no memory cgroup: memory is neither limited nor measured",
             "add cgroup_enable=memory to the kernel's command line, and reboot",
         ));
     }
     if facts.is_set("iptables", false) {
-        checks.push(Check::warning(
-            SETTINGS,
+        checks.push(SETTINGS.warning(
             "\"iptables\": false: containers reach nothing outside the cluster unless you write the rules yourself",
             "remove it from daemon.json and restart the engine",
         ));
     }
     if facts.is_set("init", true) {
-        checks.push(Check::warning(
-            SETTINGS,
+        checks.push(SETTINGS.warning(
             "\"init\": true has no effect on tasks with a network of the cluster",
             "write `init: true` in the services that need it, and remove it from daemon.json",
         ));
     }
     if let Err(why) = &facts.file {
-        checks.push(Check::unknown(SETTINGS, format!("cannot be read: {why}")));
+        checks.push(SETTINGS.unknown(format!("cannot be read: {why}")));
     }
-    if checks.len() == before {
-        let on = info.get("LiveRestoreEnabled").and_then(Value::as_bool) == Some(true);
-        let restart = if on {
-            "containers keep running while the engine restarts (live-restore)"
-        } else {
-            "a restart of the engine restarts its containers: drain the node first, or set live-restore"
-        };
-        let remap = if has("userns") { "; userns-remap is supported" } else { "" };
-        checks.push(Check::ok(SETTINGS, format!("{restart}{remap}")));
-    }
-    checks
+    let restart = if info["LiveRestoreEnabled"] == true {
+        "containers keep running while the engine restarts (live-restore)"
+    } else {
+        "a restart of the engine restarts its containers: drain the node first, or set live-restore"
+    };
+    let remap = if has("userns") { "; userns-remap is supported" } else { "" };
+    [vec![engine], found_or(checks, SETTINGS.ok(format!("{restart}{remap}")))].concat()
 }
 
 #[cfg(test)]

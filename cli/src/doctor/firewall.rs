@@ -7,10 +7,10 @@ use std::process::{Command, Stdio};
 
 use model::wire::mesh::{Generation, MeshPorts};
 
-use super::Check;
+use super::{Check, Topic};
 use crate::manager_address::MANAGER_PORT;
 
-const NAME: &str = "firewall";
+const TOPIC: Topic = Topic("firewall");
 /// The first lines of the data plane's tables that name our ports.
 const OWN_TABLES: [&str; 3] = ["inet swarmctl {", "inet swarmctl-mesh", "ip swarmctl-offload {"];
 
@@ -27,7 +27,7 @@ pub(super) struct FirewallFacts {
 }
 
 impl FirewallFacts {
-    pub(super) fn gather(port: u16) -> FirewallFacts {
+    pub(super) fn gather(port: u16, manager_port: Option<u16>) -> FirewallFacts {
         let list = Command::new("nft").args(["list", "ruleset"]).stdin(Stdio::null()).output();
         let rules = match list {
             Ok(output) if output.status.success() => {
@@ -40,45 +40,31 @@ impl FirewallFacts {
             Err(error) => Err(format!("nft: {error}")),
         };
         let legacy = std::fs::read_to_string("/proc/net/ip_tables_names").unwrap_or_default();
-        FirewallFacts {
-            rules,
-            legacy: legacy.lines().any(|table| table == "filter"),
-            port,
-            manager_port: MANAGER_PORT,
-        }
+        let legacy = legacy.lines().any(|table| table == "filter");
+        FirewallFacts { rules, legacy, port, manager_port: manager_port.unwrap_or(MANAGER_PORT) }
     }
 }
 
-pub(super) fn judge(facts: &FirewallFacts) -> Vec<Check> {
+pub(super) fn judge(facts: &FirewallFacts) -> Check {
     let rules = match &facts.rules {
         Ok(rules) => rules,
-        Err(why) => return vec![Check::unknown(NAME, format!("cannot be read (as root?): {why}"))],
+        Err(why) => return TOPIC.unknown(format!("cannot be read (as root?): {why}")),
     };
     let rules = &foreign_tables(rules);
     // Whoever has opened WireGuard's ports may need no other for data.
     let wireguard = MeshPorts::below(facts.port).direct(Generation::default());
     let data = if unnamed(rules, [wireguard]).is_empty() { wireguard } else { facts.port };
-    let closed = unnamed(rules, [facts.manager_port, data]);
-    let closes = input_chains(rules).find(|chain| chain.closes);
-    match closes {
-        Some(chain) if !closed.is_empty() => vec![Check::warning(
-            NAME,
-            format!(
-                "{} drops what it does not name, port {} among it",
-                chain.name,
-                closed.join(" and ")
-            ),
+    let closed = unnamed(rules, [facts.manager_port, data]).join(" and ");
+    match closing_chain(rules) {
+        Some(chain) if !closed.is_empty() => TOPIC.warning(
+            format!("{chain} drops what it does not name, port {closed} among it"),
             cure(facts.manager_port, facts.port),
-        )],
-        _ if facts.legacy => {
-            let text =
-                "rules of iptables-legacy exist, which are not checked: iptables-legacy -S INPUT";
-            vec![Check::unknown(NAME, text)]
-        }
-        Some(chain) => {
-            vec![Check::ok(NAME, format!("{} names the ports of the cluster", chain.name))]
-        }
-        None => vec![Check::ok(NAME, "lets other hosts in")],
+        ),
+        _ if facts.legacy => TOPIC.unknown(
+            "rules of iptables-legacy exist, which are not checked: iptables-legacy -S INPUT",
+        ),
+        Some(chain) => TOPIC.ok(format!("{chain} names the ports of the cluster")),
+        None => TOPIC.ok("lets other hosts in"),
     }
 }
 
@@ -88,18 +74,10 @@ pub(super) fn judge_published(
     ports: impl IntoIterator<Item = u16>,
 ) -> Option<Check> {
     let rules = foreign_tables(facts.rules.as_ref().ok()?);
-    let (chain, closed) =
-        (input_chains(&rules).find(|chain| chain.closes)?, unnamed(&rules, ports));
-    let text = format!(
-        "{} drops what it does not name, published port {} among it",
-        chain.name,
-        closed.join(" and ")
-    );
-    Some(Check::warning(
-        NAME,
-        text,
-        format!("unless that is meant, open it, as by `ufw allow {}`", closed.first()?),
-    ))
+    let (chain, closed) = (closing_chain(&rules)?, unnamed(&rules, ports));
+    let (first, all) = (closed.first()?, closed.join(" and "));
+    let text = format!("{chain} drops what it does not name, published port {all} among it");
+    Some(TOPIC.warning(text, format!("unless that is meant, open it, as by `ufw allow {first}`")))
 }
 
 /// Our own rules only restrict tunnel senders; they do not override other tables.
@@ -113,11 +91,8 @@ fn foreign_tables(rules: &str) -> String {
 
 fn unnamed(rules: &str, ports: impl IntoIterator<Item = u16>) -> Vec<String> {
     let words = || rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    ports
-        .into_iter()
-        .map(|port| port.to_string())
-        .filter(|port| !words().any(|word| word == port))
-        .collect()
+    let ports = ports.into_iter().map(|port| port.to_string());
+    ports.filter(|port| !words().any(|word| word == port)).collect()
 }
 
 fn cure(manager: u16, data: u16) -> String {
@@ -128,17 +103,9 @@ fn cure(manager: u16, data: u16) -> String {
     )
 }
 
-/// An input chain.
-struct Chain {
-    /// Table and chain.
-    name: String,
-    /// Whether unmatched packets are dropped.
-    closes: bool,
-}
-
-fn input_chains(rules: &str) -> impl Iterator<Item = Chain> {
+/// The table and name of the first input chain that drops unmatched packets.
+fn closing_chain(rules: &str) -> Option<String> {
     let (mut table, mut chain) = ("", "");
-    let mut found: Vec<Chain> = Vec::new();
     let mut is_input = false;
     for line in rules.lines().map(str::trim) {
         if let Some(name) = line.strip_prefix("table ") {
@@ -146,19 +113,15 @@ fn input_chains(rules: &str) -> impl Iterator<Item = Chain> {
         } else if let Some(name) = line.strip_prefix("chain ") {
             chain = name.trim_end_matches([' ', '{']);
             is_input = false;
-        } else if line.starts_with("type filter hook input") {
-            is_input = true;
-            let closes = line.contains("policy drop");
-            found.push(Chain { name: format!("{table} {chain}"), closes });
-        } else if is_input
-            && is_catch_all(line)
-            && let Some(last) = found.last_mut()
-        {
-            // firewalld uses such a final rule with an accept policy.
-            last.closes = true;
+        }
+        let is_hook = line.starts_with("type filter hook input");
+        is_input |= is_hook;
+        // firewalld has a final rule for all packets, and an accept policy.
+        if (is_hook && line.contains("policy drop")) || (is_input && is_catch_all(line)) {
+            return Some(format!("{table} {chain}"));
         }
     }
-    found.into_iter()
+    None
 }
 
 /// Whether a rule matches every packet.
@@ -180,7 +143,6 @@ mod tests {
             port: 4789,
             manager_port: 2377,
         })
-        .remove(0)
         .state
     }
 
@@ -197,7 +159,7 @@ mod tests {
         let half = format!("{DROP}\t\ttcp dport 2377 accept\n\t}}\n}}\n");
         let facts =
             FirewallFacts { rules: Ok(half), legacy: false, port: 4789, manager_port: 2377 };
-        let text = judge(&facts).remove(0).text;
+        let text = judge(&facts).text;
         assert_eq!(text, "inet filter input drops what it does not name, port 4789 among it");
     }
 
@@ -230,7 +192,7 @@ mod tests {
             port: 4789,
             manager_port: 2377,
         };
-        assert_eq!(judge(&facts).remove(0).state, CheckState::Unknown);
+        assert_eq!(judge(&facts).state, CheckState::Unknown);
     }
 
     #[test]

@@ -3,17 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use model::wire::orders::Orders;
 use serde_json::Value;
 
-use super::Check;
+use super::{Check, Topic};
 use crate::client::{CallError, Client};
 use crate::endpoint::environment;
 use crate::manager_address::with_port;
-
-/// The data path port: VXLAN over UDP, relayed connections over TCP.
-pub(super) const DATA_PORT: u16 = model::wire::start::DATA_PATH_PORT;
 
 /// The inputs shared by all checks.
 #[derive(Debug)]
@@ -23,7 +21,7 @@ pub(super) struct HostFacts {
     pub data_dir: PathBuf,
     /// The engine's `GET /info`, from the engine itself.
     pub engine: Result<Value, String>,
-    /// The data path port.
+    /// The data path port: VXLAN over UDP, relayed connections over TCP.
     pub port: u16,
     /// Whether it is a node of a cluster.
     pub is_member: bool,
@@ -33,8 +31,6 @@ pub(super) struct HostFacts {
     pub managers: Vec<String>,
     /// The nodes that this one sends overlay traffic to outside WireGuard, by name.
     pub peers: BTreeMap<String, IpAddr>,
-    /// The cluster networks on this host, with their subnets.
-    pub networks: Vec<(String, model::object::Subnet)>,
     /// As the agent last saved them in full.
     pub orders: Orders,
 }
@@ -63,31 +59,22 @@ impl HostFacts {
         );
         managers.sort();
         managers.dedup();
-        let peer = |peer: &model::wire::orders::PeerOrder| {
-            Some((peer.hostname.clone(), peer.address.parse().ok()?))
-        };
-        let info =
-            tokio::time::timeout(std::time::Duration::from_secs(5), client.get::<Value>("/info"))
-                .await;
+        let peers = orders.peers.values().filter(|it| it.alive && !orders.encrypts([]));
+        let peers = peers.filter_map(|it| Some((it.hostname.clone(), it.address.parse().ok()?)));
+        let info = tokio::time::timeout(Duration::from_secs(5), client.get::<Value>("/info")).await;
         let info = info.ok().and_then(Result::ok).unwrap_or_default();
         HostFacts {
             agent,
             engine: fetch_info(&engine).await,
             data_dir,
             port: match orders.cluster.data_path_port {
-                0 => DATA_PORT,
+                0 => model::wire::start::DATA_PATH_PORT,
                 port => port,
             },
             is_member: member.is_some(),
             session_error: info["Swarm"]["Error"].as_str().unwrap_or_default().to_owned(),
             managers,
-            peers: orders
-                .peers
-                .values()
-                .filter(|p| p.alive && !orders.encrypts([]))
-                .filter_map(peer)
-                .collect(),
-            networks: orders.networks.values().map(|n| (n.name.clone(), n.subnet)).collect(),
+            peers: peers.collect(),
             orders,
         }
     }
@@ -95,24 +82,23 @@ impl HostFacts {
     /// Checks the agent and the cluster membership.
     pub(super) fn judge(&self) -> Vec<Check> {
         let agent = match &self.agent {
-            Ok(()) => Check::ok("agent", "answers"),
-            Err(why) => Check::problem(
-                "agent",
+            Ok(()) => Topic("agent").ok("answers"),
+            Err(why) => Topic("agent").problem(
                 format!("does not answer: {why}"),
                 "systemctl start swarmctl-agent; why it stopped: journalctl -u swarmctl-agent",
             ),
         };
-        if self.is_member && !self.session_error.is_empty() {
-            let cure =
-                "see `swarmctl status` on a manager, and `journalctl -u swarmctl-agent` here";
-            return vec![agent, Check::problem("cluster", &self.session_error, cure)];
-        }
-        let cluster = if self.is_member {
-            "this host is a node"
-        } else {
-            "this host is in none yet (`swarmctl init` or `join`)"
+        let cluster = match (self.is_member, &*self.session_error) {
+            (false, _) => {
+                Topic("cluster").ok("this host is in none yet (`swarmctl init` or `join`)")
+            }
+            (true, "") => Topic("cluster").ok("this host is a node"),
+            (true, error) => Topic("cluster").problem(
+                error,
+                "see `swarmctl status` on a manager, and `journalctl -u swarmctl-agent` here",
+            ),
         };
-        vec![agent, Check::ok("cluster", cluster)]
+        vec![agent, cluster]
     }
 }
 

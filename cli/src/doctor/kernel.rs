@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::Check;
+use super::{Check, Topic, found_or};
 
-const NAME: &str = "kernel";
+const TOPIC: Topic = Topic("kernel");
 /// Modules by their names in `/proc/modules`, and what needs them.
 const MODULES: &[(&str, &str)] = &[
     ("vxlan", "networks across hosts"),
@@ -63,18 +63,9 @@ fn find(name: &str, loaded: &str, known: Option<&str>) -> KernelPart {
         return KernelPart::Here;
     }
     let Some(known) = known else { return KernelPart::Unknown };
-    let file = |line: &str| {
-        let path = line.split(':').next().unwrap_or_default();
-        path.rsplit('/')
-            .next()
-            .and_then(|file| file.split(".ko").next())
-            .map(|n| n.replace('-', "_"))
-    };
-    if known.lines().any(|line| file(line).as_deref() == Some(name)) {
-        KernelPart::Here
-    } else {
-        KernelPart::Missing
-    }
+    let modules = known.lines().filter_map(|it| it.split(':').next()?.rsplit('/').next());
+    let mut modules = modules.filter_map(|file| Some(file.split(".ko").next()?.replace('-', "_")));
+    if modules.any(|module| module == name) { KernelPart::Here } else { KernelPart::Missing }
 }
 
 pub(super) fn judge(facts: &KernelFacts) -> Vec<Check> {
@@ -82,28 +73,19 @@ pub(super) fn judge(facts: &KernelFacts) -> Vec<Check> {
     for (name, what) in MODULES {
         match facts.parts.get(name) {
             Some(KernelPart::Here) => {}
-            Some(KernelPart::Missing) => checks.push(Check::problem(
-                NAME,
+            Some(KernelPart::Missing) => checks.push(TOPIC.problem(
                 format!("{} has no module {name}: no {what}", facts.release),
                 "install the distribution's full kernel (Debian: linux-image-amd64 instead of -cloud-; Ubuntu: linux-modules-extra) and reboot",
             )),
-            Some(KernelPart::Unknown) | None => checks.push(Check::unknown(
-                NAME,
+            Some(KernelPart::Unknown) | None => checks.push(TOPIC.unknown(
                 format!("module {name} is not loaded, and /lib/modules does not say whether it could be"),
             )),
         }
     }
     if !facts.nft {
-        checks.push(Check::problem(
-            NAME,
-            "the program `nft` is not installed",
-            "apt install nftables",
-        ));
+        checks.push(TOPIC.problem("the program `nft` is not installed", "apt install nftables"));
     }
-    if checks.is_empty() {
-        checks.push(Check::ok(NAME, format!("{} has vxlan, bridge and nftables", facts.release)));
-    }
-    checks
+    found_or(checks, TOPIC.ok(format!("{} has vxlan, bridge and nftables", facts.release)))
 }
 
 #[cfg(test)]

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use model::wire::mesh::{DIRECTORY, MeshPath, MeshPorts, PATHS_REQUEST, PathState, SOCKET};
 
-use super::Check;
 use super::host::HostFacts;
+use super::{Check, Topic};
 use crate::screen::printable;
 
-const NAME: &str = "WireGuard";
+const TOPIC: Topic = Topic("WireGuard");
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn check(host: &HostFacts) -> Vec<Check> {
@@ -18,10 +18,9 @@ pub(super) fn check(host: &HostFacts) -> Vec<Check> {
         return Vec::new();
     }
     match paths(host) {
-        Ok(paths) if paths.is_empty() => vec![Check::ok(NAME, "no other node has a key yet")],
+        Ok(paths) if paths.is_empty() => vec![TOPIC.ok("no other node has a key yet")],
         Ok(paths) => paths.iter().map(|path| judge(path, host.port)).collect(),
-        Err(error) => vec![Check::problem(
-            NAME,
+        Err(error) => vec![TOPIC.problem(
             format!("the data plane does not answer: {error}"),
             "journalctl -u swarmctl-agent says why",
         )],
@@ -38,7 +37,7 @@ fn paths(host: &HostFacts) -> io::Result<Vec<MeshPath>> {
 fn judge(path: &MeshPath, port: u16) -> Check {
     let text = printable(&path.to_string());
     match path.state {
-        PathState::Direct | PathState::Relayed => Check::ok(NAME, text),
-        PathState::Unreachable => Check::problem(NAME, text, MeshPorts::below(port).remedy()),
+        PathState::Direct | PathState::Relayed => TOPIC.ok(text),
+        PathState::Unreachable => TOPIC.problem(text, MeshPorts::below(port).remedy()),
     }
 }

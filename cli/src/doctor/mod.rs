@@ -72,23 +72,35 @@ pub struct Check {
     pub cure: String,
 }
 
+/// What checks are about: the name that they are shown with.
+#[derive(Clone, Copy)]
+struct Topic(&'static str);
+
+impl Topic {
+    fn ok(self, text: impl Into<String>) -> Check {
+        Check { check: self.0, state: CheckState::Ok, text: text.into(), cure: String::new() }
+    }
+
+    fn unknown(self, text: impl Into<String>) -> Check {
+        Check { state: CheckState::Unknown, ..self.ok(text) }
+    }
+
+    fn warning(self, text: impl Into<String>, cure: impl Into<String>) -> Check {
+        Check { state: CheckState::Warning, cure: cure.into(), ..self.ok(text) }
+    }
+
+    fn problem(self, text: impl Into<String>, cure: impl Into<String>) -> Check {
+        Check { state: CheckState::Problem, cure: cure.into(), ..self.ok(text) }
+    }
+}
+
+/// What was found, or else the check that says that nothing was.
+fn found_or(found: impl IntoIterator<Item = Check>, otherwise: Check) -> Vec<Check> {
+    let found = Vec::from_iter(found);
+    if found.is_empty() { vec![otherwise] } else { found }
+}
+
 impl Check {
-    fn ok(check: &'static str, text: impl Into<String>) -> Check {
-        Check { check, state: CheckState::Ok, text: text.into(), cure: String::new() }
-    }
-
-    fn unknown(check: &'static str, text: impl Into<String>) -> Check {
-        Check { state: CheckState::Unknown, ..Check::ok(check, text) }
-    }
-
-    fn warning(check: &'static str, text: impl Into<String>, cure: impl Into<String>) -> Check {
-        Check { state: CheckState::Warning, cure: cure.into(), ..Check::ok(check, text) }
-    }
-
-    fn problem(check: &'static str, text: impl Into<String>, cure: impl Into<String>) -> Check {
-        Check { state: CheckState::Problem, cure: cure.into(), ..Check::ok(check, text) }
-    }
-
     fn is_wrong(&self) -> bool {
         matches!(self.state, CheckState::Warning | CheckState::Problem)
     }
@@ -121,18 +133,16 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     let mut checks = host.judge();
     checks.extend(certificate::check(&host));
     checks.extend(engine::judge(&engine::EngineFacts::gather(&host)));
-    let mut firewall = firewall::FirewallFacts::gather(host.port);
     let mut managers = host.orders.cluster.managers.values();
-    if let Some(port) = managers.find_map(|it| it.rsplit_once(':')?.1.parse().ok()) {
-        firewall.manager_port = port;
-    }
+    let manager_port = managers.find_map(|it| it.rsplit_once(':')?.1.parse().ok());
+    let firewall = firewall::FirewallFacts::gather(host.port, manager_port);
     checks.extend(kernel::judge(&kernel::KernelFacts::gather(firewall.rules.is_ok())));
-    checks.extend(firewall::judge(&firewall));
+    checks.push(firewall::judge(&firewall));
     let published =
         host.orders.services.values().flat_map(|it| &it.ports).filter(|it| it.host_ip.is_empty());
     checks.extend(firewall::judge_published(&firewall, published.map(|it| it.published_port)));
-    checks.extend(addresses::judge(&addresses::AddressFacts::gather(&host)));
-    checks.extend(disk::judge(&disk::gather(&host)));
+    checks.extend(addresses::check(&host));
+    checks.extend(disk::check(&host));
     checks.extend(programs::check());
     let (ports, mtu, clock, names) = tokio::join!(
         ports::PortFacts::gather(&host),
@@ -158,9 +168,9 @@ pub(crate) fn warn_of_host(client: &Client) {
     if !client.host().starts_with("unix://") {
         return;
     }
-    let firewall = firewall::FirewallFacts::gather(host::DATA_PORT);
+    let firewall = firewall::FirewallFacts::gather(model::wire::start::DATA_PATH_PORT, None);
     let mut checks = kernel::judge(&kernel::KernelFacts::gather(firewall.rules.is_ok()));
-    checks.extend(firewall::judge(&firewall));
+    checks.push(firewall::judge(&firewall));
     let wrong: Vec<Check> = checks.into_iter().filter(Check::is_wrong).collect();
     for check in &wrong {
         eprintln!("warning: {}: {}\n  {}", check.check, check.text, check.cure);
@@ -200,14 +210,11 @@ fn render(checks: &[Check]) -> String {
     }
     let count = |state| checks.iter().filter(|check| check.state == state).count();
     let (problems, warnings) = (count(CheckState::Problem), count(CheckState::Warning));
-    text += &match (problems, warnings, count(CheckState::Unknown)) {
+    text + &match (problems, warnings, count(CheckState::Unknown)) {
         (0, 0, 0) => String::from("\nNo problems found.\n"),
-        (0, 0, unknown) => {
-            format!("\nNo problems found; {unknown} checks could not run.\n")
-        }
+        (0, 0, unknown) => format!("\nNo problems found; {unknown} checks could not run.\n"),
         _ => format!("\nProblems: {problems}, warnings: {warnings}.\n"),
-    };
-    text
+    }
 }
 
 #[cfg(test)]
@@ -216,11 +223,11 @@ mod tests {
 
     #[test]
     fn each_check_has_its_cure_below_it_and_the_last_line_says_how_it_is() {
-        let fine = [Check::ok("engine", "28.5"), Check::unknown("clock", "no manager is known")];
+        let fine = [Topic("engine").ok("28.5"), Topic("clock").unknown("no manager is known")];
         let text = render(&fine);
         assert!(text.contains("unknown  clock: no manager is known\n"), "{text}");
         assert!(text.ends_with("\nNo problems found; 1 checks could not run.\n"), "{text}");
-        let ill = [Check::problem("disk", "is full", "free some")];
+        let ill = [Topic("disk").problem("is full", "free some")];
         let expected =
             "problem  disk: is full\n         -> free some\n\nProblems: 1, warnings: 0.\n";
         assert_eq!(render(&ill), expected);

@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use nix::sys::socket::{getsockopt, sockopt::IpMtu};
 
-use super::Check;
 use super::host::HostFacts;
+use super::{Check, Topic, found_or};
 
-const NAME: &str = "MTU";
+const TOPIC: Topic = Topic("MTU");
 /// How long a router may take to report that a packet is too large.
 const ICMP_TIMEOUT: Duration = Duration::from_millis(500);
 /// The size of the IPv4 and UDP headers in bytes.
@@ -26,12 +26,11 @@ pub(super) struct PathMtu {
 }
 
 pub(super) async fn gather(host: &HostFacts) -> Vec<PathMtu> {
-    let paths = host.peers.iter().filter(|(_, address)| address.is_ipv4()).map(
-        |(name, address)| async move {
-            let sizes = measure(*address, host.port).await.map_err(|error| error.to_string());
-            PathMtu { to: format!("{name} ({address})"), sizes }
-        },
-    );
+    let peers = host.peers.iter().filter(|(_, address)| address.is_ipv4());
+    let paths = peers.map(async |(name, address)| {
+        let sizes = measure(*address, host.port).await.map_err(|error| error.to_string());
+        PathMtu { to: format!("{name} ({address})"), sizes }
+    });
     futures_util::stream::iter(paths).buffered(CONCURRENCY).collect().await
 }
 
@@ -49,33 +48,22 @@ async fn measure(address: IpAddr, port: u16) -> std::io::Result<(usize, usize)> 
 }
 
 pub(super) fn judge(paths: &[PathMtu]) -> Vec<Check> {
-    let mut checks = Vec::new();
-    for PathMtu { to, sizes } in paths {
-        match sizes {
-            Err(why) => checks.push(Check::unknown(NAME, format!("to {to}: {why}"))),
-            Ok((link, path)) if path < link => checks.push(Check::problem(
-                NAME,
-                format!("the way to {to} takes packets of {path} octets, this host's interface sends {link}"),
-                format!("ip link set dev INTERFACE mtu {path} on both hosts, or networks with --opt com.docker.network.driver.mtu={}", path.saturating_sub(50)),
-            )),
-            Ok((_, path)) if *path < MIN_MTU => checks.push(Check::warning(
-                NAME,
-                format!("packets to {to} have {path} octets at most"),
-                "raise the interface's MTU to 1500, if the network carries that",
-            )),
-            Ok(_) => {}
-        }
+    if paths.is_empty() {
+        return vec![TOPIC.unknown("this host sends no packets of networks to others yet")];
     }
-    if checks.is_empty() {
-        checks.push(match paths.len() {
-            0 => Check::unknown(NAME, "this host sends no packets of networks to others yet"),
-            _ => Check::ok(
-                NAME,
-                "no router on the way to other nodes says that packets are too large",
-            ),
-        });
-    }
-    checks
+    let found = paths.iter().filter_map(|PathMtu { to, sizes }| match sizes {
+        Err(why) => Some(TOPIC.unknown(format!("to {to}: {why}"))),
+        Ok((link, path)) if path < link => Some(TOPIC.problem(
+            format!("the way to {to} takes packets of {path} octets, this host's interface sends {link}"),
+            format!("ip link set dev INTERFACE mtu {path} on both hosts, or networks with --opt com.docker.network.driver.mtu={}", path.saturating_sub(50)),
+        )),
+        Ok((_, path)) if *path < MIN_MTU => Some(TOPIC.warning(
+            format!("packets to {to} have {path} octets at most"),
+            "raise the interface's MTU to 1500, if the network carries that",
+        )),
+        Ok(_) => None,
+    });
+    found_or(found, TOPIC.ok("no router on the way to other nodes says that packets are too large"))
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@ use futures_util::future::join_all;
 use transport::dns;
 use transport::resolve::ResolverSettings;
 
-use super::Check;
+use super::{Check, Topic};
 
-const NAME: &str = "name servers";
+const TOPIC: Topic = Topic("name servers");
 /// The timeout for one server.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// An NS query for the root zone (RFC 1035), which reveals nothing about this host's lookups.
@@ -39,26 +39,21 @@ pub(super) fn judge(responses: &[ServerResponse]) -> Vec<Check> {
     let cure = "set working name servers in /etc/resolv.conf, or with resolvectl or netplan";
     if responses.is_empty() {
         let text = "/etc/resolv.conf has no name server, so services cannot resolve names outside the cluster";
-        return vec![Check::warning(NAME, text, cure)];
+        return vec![TOPIC.warning(text, cure)];
     }
-    let ill: Vec<String> = responses
-        .iter()
-        .filter_map(|(server, response)| {
-            let why = match response {
-                // Internal servers may resolve only their own names.
-                Ok(0 | 3 | 5) => return None,
-                Ok(code) => format!("fails (response code {code})"),
-                Err(why) => why.clone(),
-            };
-            Some(format!("{}: {why}", server.ip()))
-        })
-        .collect();
+    let ill = responses.iter().filter_map(|(server, response)| match response {
+        // Internal servers may resolve only their own names.
+        Ok(0 | 3 | 5) => None,
+        Ok(code) => Some(format!("{}: fails (response code {code})", server.ip())),
+        Err(why) => Some(format!("{}: {why}", server.ip())),
+    });
+    let ill: Vec<String> = ill.collect();
     match ill.len() {
-        0 => vec![Check::ok(NAME, format!("all {} answer", responses.len()))],
+        0 => vec![TOPIC.ok(format!("all {} answer", responses.len()))],
         some if some < responses.len() => {
-            vec![Check::warning(NAME, format!("{}; the others answer", ill.join(", ")), cure)]
+            vec![TOPIC.warning(format!("{}; the others answer", ill.join(", ")), cure)]
         }
-        _ => vec![Check::problem(NAME, ill.join(", "), cure)],
+        _ => vec![TOPIC.problem(ill.join(", "), cure)],
     }
 }
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 
-use super::Check;
 use super::host::HostFacts;
+use super::{Check, Topic, found_or};
 use crate::manager_address::MANAGER_PORT;
 
-const NAME: &str = "ports";
+const TOPIC: Topic = Topic("ports");
 /// The connect timeout. TCP retransmits a lost SYN after one second.
 const TIMEOUT: Duration = Duration::from_millis(2_500);
 /// How long to wait after sending a datagram; the only possible response is a rejection.
@@ -131,8 +131,7 @@ fn listening(table: &str, state: &str) -> Vec<u16> {
 pub(super) fn judge(facts: &PortFacts) -> Vec<Check> {
     let mut checks = Vec::new();
     for port in &facts.taken {
-        checks.push(Check::problem(
-            NAME,
+        checks.push(TOPIC.problem(
             format!("{port} is in use on this host, and the cluster needs it"),
             "ss -lntup says by whom (Docker's own swarm uses the same ports); end it, or give another: --listen-addr",
         ));
@@ -141,41 +140,29 @@ pub(super) fn judge(facts: &PortFacts) -> Vec<Check> {
         let open = format!(
             "open {port} between the hosts, in their firewalls and in the provider's security groups"
         );
-        match outcome {
-            Outcome::Open | Outcome::NotRefused => {}
+        checks.push(match outcome {
+            Outcome::Open | Outcome::NotRefused => continue,
             // No network has a task there yet, so nobody listens.
-            Outcome::Refused if port.ends_with("/udp") => {}
-            Outcome::Refused => checks.push(Check::problem(
-                NAME,
+            Outcome::Refused if port.ends_with("/udp") => continue,
+            Outcome::Refused => TOPIC.problem(
                 format!("{host} refuses {port}"),
                 format!(
                     "is the agent running there (systemctl status swarmctl-agent)? Else {open}"
                 ),
-            )),
-            Outcome::Silent => {
-                checks.push(Check::problem(
-                    NAME,
-                    format!("{host} does not answer at {port}"),
-                    open,
-                ));
-            }
-            Outcome::Unreachable => {
-                checks.push(Check::problem(NAME, format!("no route to {host} at {port}"), open));
-            }
-        }
-    }
-    if checks.is_empty() {
-        checks.push(match (facts.tried.len(), facts.is_member) {
-            (0, true) => Check::ok(NAME, "this host sends nothing to others yet"),
-            (0, false) => {
-                Check::ok(NAME, "free on this host; name a manager to check the way to it")
-            }
-            _ => Check::ok(NAME, "every host that this one talks to answers"),
+            ),
+            Outcome::Silent => TOPIC.problem(format!("{host} does not answer at {port}"), open),
+            Outcome::Unreachable => TOPIC.problem(format!("no route to {host} at {port}"), open),
         });
     }
+    let fine = match (facts.tried.len(), facts.is_member) {
+        (0, true) => "this host sends nothing to others yet",
+        (0, false) => "free on this host; name a manager to check the way to it",
+        _ => "every host that this one talks to answers",
+    };
+    let mut checks = found_or(checks, TOPIC.ok(fine));
     if facts.tried.iter().any(|(_, _, outcome)| *outcome == Outcome::NotRefused) {
         let text = "whether packets of networks (UDP) arrive is not to be seen from here; nothing refuses them";
-        checks.push(Check::unknown(NAME, text));
+        checks.push(TOPIC.unknown(text));
     }
     checks
 }

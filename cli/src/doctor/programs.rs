@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::Check;
+use super::{Check, Topic};
 
 /// Each with the argument that prints its version, the oldest that works, and what needs it.
 const NEEDED: [(&str, &str, (u32, u32), &str); 2] =
@@ -14,10 +14,9 @@ pub(super) fn check() -> Vec<Check> {
             Command::new(name).arg(argument).output().map(|it| it.stdout).unwrap_or_default();
         match version(&String::from_utf8_lossy(&output)) {
             Some(found) if found >= (major, minor) => {
-                Check::ok(name, format!("version {}.{}", found.0, found.1))
+                Topic(name).ok(format!("version {}.{}", found.0, found.1))
             }
-            _ => Check::warning(
-                name,
+            _ => Topic(name).warning(
                 format!("{purpose} of volumes need {name} {major}.{minor} or later"),
                 format!("apt install {name}"),
             ),

@@ -14,10 +14,10 @@ use model::{NetworkId, TaskId};
 use nix::sched::{CloneFlags, setns};
 use serde_json::Value;
 
-use super::Check;
 use super::host::{HostFacts, read};
+use super::{Check, Topic, found_or};
 
-const NAME: &str = "traffic";
+const TOPIC: Topic = Topic("traffic");
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Of each kind.
 const MAX_PROBES: usize = 16;
@@ -38,29 +38,18 @@ pub(super) fn check(host: &HostFacts) -> Vec<Check> {
         return Vec::new();
     }
     let (inner, outer) = (from_containers(host), to_published_ports(host));
-    let tried = Check::ok(
-        NAME,
-        format!(
-            "connections work: {} from containers, {} to published ports",
-            inner.len(),
-            outer.len()
-        ),
-    );
-    let failed: Vec<Check> = std::thread::scope(|scope| {
-        let threads =
-            Vec::from_iter(inner.iter().chain(&outer).map(|probe| scope.spawn(|| probe.failure())));
-        threads
-            .into_iter()
-            .filter_map(|thread| thread.join().expect("a probe does not panic"))
-            .collect()
-    });
-    match failed[..] {
-        [] if inner.is_empty() && outer.is_empty() => {
-            vec![Check::unknown(NAME, "there is no task or port on another node to try")]
-        }
-        [] => vec![tried],
-        _ => failed,
-    }
+    let otherwise = match (inner.len(), outer.len()) {
+        (0, 0) => TOPIC.unknown("there is no task or port on another node to try"),
+        (inner, outer) => TOPIC
+            .ok(format!("connections work: {inner} from containers, {outer} to published ports")),
+    };
+    std::thread::scope(|scope| {
+        let probes = inner.iter().chain(&outer);
+        let threads = Vec::from_iter(probes.map(|probe| scope.spawn(|| probe.failure())));
+        let failed =
+            threads.into_iter().filter_map(|it| it.join().expect("a probe does not panic"));
+        found_or(failed, otherwise)
+    })
 }
 
 impl Probe {
@@ -70,17 +59,14 @@ impl Probe {
             Ok(setns(File::open(format!("/proc/{pid}/ns/net"))?, CloneFlags::CLONE_NEWNET)?)
         };
         if let Some(Err(error)) = self.pid.map(enter) {
-            return Some(Check::unknown(
-                NAME,
-                format!("cannot try the way {}: {error}", self.what),
-            ));
+            return Some(TOPIC.unknown(format!("cannot try the way {}: {error}", self.what)));
         }
         let error = TcpStream::connect_timeout(&self.to, TIMEOUT).err()?;
         let text = format!("no connection {} ({}): {error}", self.what, self.to);
         match self.pid {
             Some(_) => (error.kind() != ErrorKind::ConnectionRefused)
-                .then(|| Check::problem(NAME, text, &self.cure)),
-            None => Some(Check::warning(NAME, text, &self.cure)),
+                .then(|| TOPIC.problem(text, &self.cure)),
+            None => Some(TOPIC.warning(text, &self.cure)),
         }
     }
 }
@@ -106,12 +92,8 @@ fn from_containers(host: &HostFacts) -> Vec<Probe> {
     for (id, pid) in processes(host) {
         let Some(network) = orders.networks.get(&id) else { continue };
         let mut add = |to, target: &str, cure| {
-            probes.push(Probe {
-                pid: Some(pid),
-                to,
-                what: format!("from a container on {} to {target}", network.name),
-                cure,
-            });
+            let what = format!("from a container on {} to {target}", network.name);
+            probes.push(Probe { pid: Some(pid), to, what, cure });
         };
         if let Some((name, address)) =
             host.peers.iter().find(|(_, it)| it.is_ipv4() && !network.internal)
