@@ -21,6 +21,11 @@ pub fn say(text: &str) {
     let _ = writeln!(std::io::stderr(), "{}", output::strip_escapes(text));
 }
 
+/// Fails with all of the problems, if there are any.
+pub fn ensure_none(problems: &[String]) -> anyhow::Result<()> {
+    if problems.is_empty() { Ok(()) } else { Err(anyhow::anyhow!(problems.join("\n"))) }
+}
+
 /// Repeats `look` until it names nothing to wait for.
 pub async fn until(
     limit: Duration,

@@ -10,7 +10,7 @@ use super::api::{self, say, text, until};
 use super::host::{Request, Socket};
 use super::journal::{InSwarm, Member};
 use super::session::Session;
-use super::snapshot::{container_of, is_running, slots};
+use super::snapshot::{container_of, is_running, is_wanted, slots};
 use super::{containers, specs};
 
 /// Removes services of the new cluster, and waits until their containers have ended.
@@ -41,15 +41,11 @@ async fn remove_services(session: &Session, is_meant: impl Fn(&str) -> bool) -> 
     for id in &meant {
         api::remove(&session.cluster, &format!("/services/{id}")).await?;
     }
-    until(session.limit, async || {
-        session
-            .find_writer(|node, labels| {
-                node_of(node) == Some(text(&labels["com.docker.swarm.node.id"]))
-                    && is_meant(text(&labels["com.docker.swarm.service.name"]))
-            })
-            .await
-    })
-    .await
+    let is_writer = |node: &str, labels: &serde_json::Value| {
+        node_of(node) == Some(text(&labels["com.docker.swarm.node.id"]))
+            && is_meant(text(&labels["com.docker.swarm.service.name"]))
+    };
+    until(session.limit, async || session.find_writer(is_writer).await).await
 }
 
 pub async fn remove_added(session: &Session) -> anyhow::Result<()> {
@@ -62,18 +58,15 @@ pub async fn remove_added(session: &Session) -> anyhow::Result<()> {
 pub async fn relocate(session: &mut Session, group: usize) -> anyhow::Result<()> {
     let hosts = &session.journal.hosts;
     for member in &mut session.journal.groups[group].services {
-        if api::service(&session.swarm, &member.id)
-            .await?
-            .is_some_and(|it| specs::is_stopped(&it.spec))
-        {
+        let old = api::service(&session.swarm, &member.id).await?;
+        if old.is_some_and(|it| specs::is_stopped(&it.spec)) {
             member.in_swarm = InSwarm::Stopped;
         }
         let moved = api::service(&session.cluster, member.name()).await?;
         if let Some(service) = moved.filter(|it| !specs::is_stopped(&it.spec)) {
             let tasks = api::tasks(&session.cluster, &[&service.id]).await?;
-            for (slot, task) in
-                slots(&tasks, &service.id).into_iter().filter(|(_, it)| container_of(it).is_some())
-            {
+            let slots = slots(&tasks, &service.id).into_iter();
+            for (slot, task) in slots.filter(|(_, it)| container_of(it).is_some()) {
                 let host = hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&task.node_id));
                 member.homes.extend(host.map(|(id, _)| (slot, id.clone())));
             }
@@ -105,23 +98,19 @@ pub async fn start_in_swarm(session: &mut Session, group: usize) -> anyhow::Resu
     session.save()?;
     // As on the way here, the next step reports a failure.
     let _ = containers::connect(session, group, Socket::Engine).await;
-    let mut members = session.journal.groups[group].services.clone();
-    for member in members.iter().filter(|it| it.in_swarm == InSwarm::Untouched) {
+    let group = &session.journal.groups[group];
+    for member in group.members(InSwarm::Untouched) {
         unname_volumes(session, member).await?;
     }
-    members.retain(|it| {
-        it.in_swarm == InSwarm::Returned
-            && session.snapshot.services.iter().any(|old| old.id == it.id)
-    });
+    let mut members: Vec<Member> = group.members(InSwarm::Returned).cloned().collect();
+    members.retain(|it| session.snapshot.has_service(&it.id));
     let placed = place(session, &members).await;
     session.pause_nodes(|_| true).await?;
     placed?;
     // Twice, so that `docker service rollback` does not return to the stopped spec.
     for member in members.iter().chain(&members) {
-        api::update_service(&session.swarm, &member.id, |_| {
-            Some(member.returned(&session.journal.salt))
-        })
-        .await?;
+        let spec = member.returned(&session.journal.salt);
+        api::update_service(&session.swarm, &member.id, |_| Some(spec.clone())).await?;
     }
     Ok(())
 }
@@ -133,8 +122,7 @@ async fn unname_volumes(session: &Session, member: &Member) -> anyhow::Result<()
             && link.ask::<Option<u64>>(Request::Inode(it.volume.clone())).await?.is_some()
         {
             let from = member.volume_name(&session.journal.salt, &it.target, Some(it.slot));
-            link.ask::<()>(Request::MoveData { from, to: it.volume.clone(), inode: it.inode })
-                .await?;
+            link.move_data(&from, &it.volume, it.inode).await?;
         }
     }
     Ok(())
@@ -167,7 +155,7 @@ async fn place(session: &mut Session, members: &[Member]) -> anyhow::Result<()> 
         let mut open = members;
         let assigned = until(session.limit, async || {
             let tasks = api::tasks(&session.swarm, &Vec::from_iter(open.iter().map(|it| &*it.id))).await?;
-            let is_placed = |it: &Task| it.slot == slot && !it.node_id.is_empty() && matches!(&*it.desired_state, "ready" | "running");
+            let is_placed = |it: &Task| it.slot == slot && !it.node_id.is_empty() && is_wanted(it);
             open.retain(|member| !tasks.iter().any(|it| it.service_id == member.id && is_placed(it)));
             Ok(open.first().map(|it| format!("Swarm does not place {}.{slot} on {}, which has its data (`docker service ps {0}`)", it.name(), session.journal.host_name(node))))
         })
@@ -186,9 +174,7 @@ pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::R
     session.await_tasks(&session.swarm.clone(), group).await?;
     let journal = &session.journal;
     let tasks: Vec<Task> = session.swarm.get("/tasks").await?;
-    for member in
-        journal.groups[group].services.iter().filter(|it| it.in_swarm == InSwarm::Returned)
-    {
+    for member in journal.groups[group].members(InSwarm::Returned) {
         let name = member.name();
         if !member.anonymous.is_empty() {
             say(&format!(
@@ -197,9 +183,8 @@ pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::R
         }
         let has_data =
             member.returned(&journal.salt).task_template.mounts().any(|it| it.is_writable_data());
-        for task in
-            tasks.iter().filter(|it| has_data && it.service_id == member.id && is_running(it))
-        {
+        let running = tasks.iter().filter(|it| it.service_id == member.id && is_running(it));
+        for task in running.filter(|_| has_data) {
             if let Some(home) = member.homes.get(&task.slot).filter(|it| **it != task.node_id) {
                 session.strays.push(format!(
                     "Swarm has restarted {name}.{} on {}, but its data is on {}; give it a constraint",

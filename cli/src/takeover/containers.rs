@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::api::{items, text};
+use super::api::{ensure_none, items, text};
 use super::host::Socket;
 use super::journal::Attachment;
 use super::session::Session;
@@ -47,12 +47,10 @@ pub async fn locate(session: &mut Session, group: usize, side: Socket) -> anyhow
         let Some(network) = Network::find(session, in_swarm).await? else { continue };
         for (node, link) in &session.links {
             let all = link.get(Socket::Engine, "/containers/json?all=1").await?;
-            for listed in
-                items(&all).filter(|it| it["Labels"]["com.docker.swarm.task.id"].is_null())
-            {
+            let plain = items(&all).filter(|it| it["Labels"]["com.docker.swarm.task.id"].is_null());
+            for listed in plain {
                 let container = text(&listed["Id"]).to_owned();
-                let details =
-                    link.get(Socket::Engine, &format!("/containers/{container}/json")).await?;
+                let details = link.container(&container).await?;
                 let Some((_, old)) = network.endpoint(&details, side) else { continue };
                 let mut endpoint = json!({"Aliases": old["Aliases"]});
                 // An address can only have been asked for in a subnet that was.
@@ -61,12 +59,8 @@ pub async fn locate(session: &mut Session, group: usize, side: Socket) -> anyhow
                         json!({"IPv4Address": text(&old["IPAMConfig"]["IPv4Address"])});
                 }
                 if !found.iter().any(|it| it.container == container && it.network == *in_swarm) {
-                    found.push(Attachment {
-                        node: node.clone(),
-                        container,
-                        network: in_swarm.clone(),
-                        endpoint,
-                    });
+                    let (node, network) = (node.clone(), in_swarm.clone());
+                    found.push(Attachment { node, container, network, endpoint });
                 }
             }
         }
@@ -93,14 +87,12 @@ async fn set_all(
     let mut problems = Vec::new();
     for it in &session.journal.groups[group].containers {
         if let Err(error) = set(session, it, side, is_wanted).await {
-            problems.push(format!(
-                "cannot move container {:.12}; restart or remove it: {error:#}",
-                it.container
-            ));
+            let id = &it.container;
+            problems
+                .push(format!("cannot move container {id:.12}; restart or remove it: {error:#}"));
         }
     }
-    anyhow::ensure!(problems.is_empty(), "{}", problems.join("\n"));
-    Ok(())
+    ensure_none(&problems)
 }
 
 async fn set(
@@ -110,12 +102,9 @@ async fn set(
     is_wanted: bool,
 ) -> anyhow::Result<()> {
     let id = &it.network;
-    let (Some(link), Some(found)) =
-        (session.links.get(&it.node), Network::find(session, id).await?)
-    else {
-        return Ok(());
-    };
-    let details = link.get(Socket::Engine, &format!("/containers/{}/json", it.container)).await?;
+    let Some(found) = Network::find(session, id).await? else { return Ok(()) };
+    let Some(link) = session.links.get(&it.node) else { return Ok(()) };
+    let details = link.container(&it.container).await?;
     let is_running = details["State"]["Running"] == true;
     // By the name, the engine might find our bridge. But it cannot disconnect a stopped container that
     // was connected by id.
@@ -127,12 +116,8 @@ async fn set(
         }
         Some((key, _)) if !is_wanted => {
             let network = if is_running || matches!(side, Socket::Agent) { network } else { key };
-            link.post(
-                side,
-                &format!("/networks/{network}/disconnect"),
-                json!({"Container": it.container, "Force": !is_running}),
-            )
-            .await
+            let body = json!({"Container": it.container, "Force": !is_running});
+            link.post(side, &format!("/networks/{network}/disconnect"), body).await
         }
         _ => Ok(()),
     }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use model::api::{Backup, Task};
+use model::api::{Backup, Service};
 use model::spec::{Mount, Role, ServiceSpec};
 use model::takeover;
 
 use super::journal::{InSwarm, Journal, Member};
-use super::snapshot::{Snapshot, has_ended};
+use super::snapshot::{Snapshot, live};
 use super::specs;
 
 #[derive(Debug, Default)]
@@ -53,14 +53,11 @@ impl Findings {
     pub fn unplanned_tasks(&mut self, journal: &Journal, swarm: &Snapshot) {
         for service in &swarm.services {
             let member = journal.members().find(|it| it.id == service.id);
-            let is_due = |it: &Task| {
-                it.service_id == service.id && !has_ended(it) && it.desired_state != "shutdown"
-            };
             let is_unplanned = match member {
                 Some(member) => {
                     member.in_swarm == InSwarm::Completed
                         && !journal.paused.is_empty()
-                        && (swarm.tasks.iter().any(is_due)
+                        && (live(&swarm.tasks, &service.id).next().is_some()
                             || service.job_status.as_ref().map(|it| it.job_iteration.index)
                                 != member.job_iteration)
                 }
@@ -77,23 +74,29 @@ impl Findings {
 
     /// What the Swarm has got since the plan.
     pub fn left_in_swarm(&mut self, journal: &Journal, swarm: &Snapshot) {
-        let services = swarm.services.iter().map(|it| ("service", &it.id, &it.spec.name));
-        let secrets = swarm.secrets.iter().map(|it| ("secret", &it.id, &it.spec.name));
-        let configs = swarm.configs.iter().map(|it| ("config", &it.id, &it.spec.name));
-        let networks = swarm.networks.iter().filter(|it| it.driver == "overlay");
-        let networks = networks.map(|it| ("network", &it.id, &it.name));
-        for (kind, id, name) in services.chain(secrets).chain(configs).chain(networks) {
-            if !journal.known.contains(id) {
+        for (kind, id, name) in swarm.objects() {
+            let is_other_network = swarm.network(id).is_some_and(|it| it.driver != "overlay");
+            if !journal.known.contains(id) && !is_other_network {
                 self.lose(kind, name, "it was created in the Swarm after the takeover began");
             }
         }
         for node in swarm.nodes.iter().filter(|it| !journal.hosts.contains_key(&it.id)) {
             if swarm.is_ready(&node.id) {
-                self.lose(
-                    "node",
-                    &node.description.hostname,
-                    "it is only in the Swarm; run `docker swarm leave` there",
-                );
+                let what = "it is only in the Swarm; run `docker swarm leave` there";
+                self.lose("node", &node.description.hostname, what);
+            }
+        }
+    }
+
+    /// Services that ran in the Swarm, and do not now. `moved` are those of the new cluster.
+    pub fn not_running(&mut self, journal: &Journal, moved: &[Service]) {
+        let stopped = journal.members().filter(|it| it.in_swarm == InSwarm::Stopped);
+        for name in stopped.filter(|it| it.spec.is_some() && it.running > 0).map(Member::name) {
+            let service = moved.iter().find(|it| it.spec.name == name);
+            let status = service.and_then(|it| it.service_status.as_ref());
+            if status.is_none_or(|it| it.running_tasks == 0 && it.desired_tasks > 0) {
+                let what = "it ran in the Swarm, and does not run in the new cluster";
+                self.lose("service", name, what);
             }
         }
     }
@@ -104,7 +107,7 @@ impl Findings {
         for spec in cluster.services.iter().map(|it| &it.spec) {
             match journal.members().find(|it| it.name() == spec.name) {
                 None => self.lose("service", &spec.name, ADDED),
-                Some(member) if swarm.services.iter().all(|it| it.id != member.id) => {
+                Some(member) if !swarm.has_service(&member.id) => {
                     self.lose("service", &spec.name, "it was removed from the Swarm");
                 }
                 Some(member) if has_changed(journal, member, spec) => self.lose(
@@ -115,19 +118,12 @@ impl Findings {
                 Some(_) => {}
             }
         }
-        for spec in &cluster.secrets {
-            if swarm.secrets.iter().all(|it| it.spec.name != spec.name) {
-                self.lose("secret", &spec.name, ADDED);
-            }
-        }
-        for spec in &cluster.configs {
-            if swarm.configs.iter().all(|it| it.spec.name != spec.name) {
-                self.lose("config", &spec.name, ADDED);
-            }
-        }
-        for spec in cluster.networks.iter().filter(|it| !it.ingress) {
-            if swarm.networks.iter().all(|it| it.name != spec.name) {
-                self.lose("network", &spec.name, ADDED);
+        let secrets = cluster.secrets.iter().map(|it| ("secret", &it.name));
+        let configs = cluster.configs.iter().map(|it| ("config", &it.name));
+        let networks = cluster.networks.iter().filter(|it| !it.ingress);
+        for (kind, name) in secrets.chain(configs).chain(networks.map(|it| ("network", &it.name))) {
+            if !swarm.objects().any(|(old_kind, _, old)| (old_kind, old) == (kind, name)) {
+                self.lose(kind, name, ADDED);
             }
         }
         for spec in &cluster.repositories {

@@ -67,7 +67,7 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
         if has_ended(task) {
             continue;
         }
-        let details = link.get(Socket::Engine, &format!("/containers/{container}/json")).await?;
+        let details = link.container(container).await?;
         for mount in items(&details["Mounts"]).filter(|it| it["Type"] == "volume") {
             let (volume, target) =
                 (text(&mount["Name"]).to_owned(), text(&mount["Destination"]).to_owned());
@@ -82,13 +82,8 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
                 Some(known) => Some(known.inode),
                 None => link.ask(Request::Inode(volume.clone())).await?,
             };
-            anonymous.extend(inode.map(|inode| AnonymousVolume {
-                node: node.clone(),
-                slot,
-                target,
-                volume,
-                inode,
-            }));
+            let Some(inode) = inode else { continue };
+            anonymous.push(AnonymousVolume { node: node.clone(), slot, target, volume, inode });
         }
     }
     member.anonymous = anonymous;
@@ -98,23 +93,11 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
 pub async fn name_volumes(session: &Session, group: usize) -> anyhow::Result<()> {
     for member in &session.journal.groups[group].services {
         for it in &member.anonymous {
-            let (link, to) = (
-                session.link(&it.node)?,
-                member.volume_name(&session.journal.salt, &it.target, Some(it.slot)),
-            );
+            let (name, link) = (member.name(), session.link(&it.node)?);
+            let to = member.volume_name(&session.journal.salt, &it.target, Some(it.slot));
             link.post(Socket::Engine, "/volumes/create", json!({"Name": to})).await?;
-            link.ask::<()>(Request::MoveData {
-                from: it.volume.clone(),
-                to: to.clone(),
-                inode: it.inode,
-            })
-            .await?;
-            say(&format!(
-                "  {} of {} on {} is now the volume {to}",
-                it.target,
-                member.name(),
-                link.name
-            ));
+            link.move_data(&it.volume, &to, it.inode).await?;
+            say(&format!("  {} of {name} on {} is now the volume {to}", it.target, link.name));
         }
     }
     Ok(())
@@ -140,7 +123,7 @@ pub async fn await_swarm_stop(session: &Session, group: usize) -> anyhow::Result
     members.retain(|it| matches!(it.in_swarm, InSwarm::Stopped | InSwarm::Completed));
     let ids: Vec<&str> = members.iter().map(|it| &*it.id).collect();
     let mut listed = ids.clone();
-    listed.retain(|id| session.snapshot.services.iter().any(|it| it.id == *id));
+    listed.retain(|id| session.snapshot.has_service(id));
     until(session.limit, async || {
         let tasks = api::tasks(&session.swarm, &listed).await?;
         let may_run = |it: &&Task| {
@@ -153,11 +136,8 @@ pub async fn await_swarm_stop(session: &Session, group: usize) -> anyhow::Result
         if let Some(task) = tasks.iter().find(may_run) {
             let name =
                 members.iter().find(|it| it.id == task.service_id).map_or("", |it| it.name());
-            return Ok(Some(format!(
-                "Swarm's task of {name} on {} is {}",
-                session.journal.host_name(&task.node_id),
-                task.status.state
-            )));
+            let host = session.journal.host_name(&task.node_id);
+            return Ok(Some(format!("Swarm's task of {name} on {host} is {}", task.status.state)));
         }
         session
             .find_writer(|_, labels| ids.contains(&text(&labels["com.docker.swarm.service.id"])))
@@ -190,10 +170,8 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
         }
         if spec.task_template.mounts().any(|it| it.is_writable_data()) {
             let slots = member.homes.iter().filter_map(|(slot, node)| {
-                Some(SlotNode {
-                    slot: *slot,
-                    node_id: journal.hosts.get(node)?.node.as_ref()?.parse().ok()?,
-                })
+                let node_id = journal.hosts.get(node)?.node.as_ref()?.parse().ok()?;
+                Some(SlotNode { slot: *slot, node_id })
             });
             let path = format!("/cluster-volumes/claim?service={}", spec.name);
             cluster.post::<_, Value>(&path, &VolumeClaims { slots: slots.collect() }).await?;

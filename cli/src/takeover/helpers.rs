@@ -84,11 +84,8 @@ impl Helpers {
         say(&format!(
             "On {name}, run `sudo swarmctl takeover --helper` and paste this ticket, which works once:\n\n{ticket}\n"
         ));
-        let stream = tokio::time::timeout(self.limit, arrival).await;
-        Ok(Link::remote(
-            name,
-            stream.ok().with_context(|| format!("no helper was started on {name}"))??,
-        ))
+        let stream = tokio::time::timeout(self.limit, arrival).await.ok();
+        Ok(Link::remote(name, stream.with_context(|| format!("no helper was started on {name}"))??))
     }
 
     async fn start_in(&self, place: &Place<'_>, image: &str) -> anyhow::Result<Link> {
@@ -96,26 +93,21 @@ impl Helpers {
         let name = format!("swarmctl-takeover-{:.12}", link::random()?);
         let secret = json!({"Name": name, "Labels": {HELPER_LABEL: ""}, "Data": BASE64.encode(ticket.as_bytes())});
         let secret: Value = self.swarm.post("/secrets/create", &secret).await?;
-        let service: Value = self
-            .swarm
-            .post("/services/create", &spec(place, image, &name, text(&secret["ID"]))?)
-            .await?;
+        let spec = spec(place, image, &name, text(&secret["ID"]))?;
+        let service: Value = self.swarm.post("/services/create", &spec).await?;
         let id = text(&service["ID"]);
-        let watch =
-            until(self.limit, async || match api::tasks(&self.swarm, &[id]).await?.first() {
+        let watch = until(self.limit, async || {
+            let state = match api::tasks(&self.swarm, &[id]).await?.into_iter().next() {
                 Some(task) if task.status.err.contains("bind source path does not exist") => {
                     anyhow::bail!("install the package of swarmctl there ({})", task.status.err)
                 }
-                Some(task) if has_ended(task) => anyhow::bail!(
-                    "{}",
-                    self.output(id).await.unwrap_or_else(|| task.status.err.clone())
-                ),
-                task => Ok(Some(format!(
-                    "the helper on {} is {}",
-                    place.name,
-                    task.map_or("new", |it| &it.status.state)
-                ))),
-            });
+                Some(task) if has_ended(&task) => {
+                    anyhow::bail!(self.output(id).await.unwrap_or(task.status.err))
+                }
+                task => task.map_or("new".to_owned(), |it| it.status.state),
+            };
+            Ok(Some(format!("the helper on {} is {state}", place.name)))
+        });
         tokio::select! {
             stream = arrival => Ok(Link::remote(place.name, stream?)),
             Err(error) = watch => Err(error),

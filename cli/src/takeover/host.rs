@@ -162,11 +162,9 @@ pub fn any(is_ipv6: bool) -> IpAddr {
 async fn probe(address: IpAddr, port: Port) -> Option<()> {
     let peer = SocketAddr::new(address, port.number);
     if !port.is_udp {
-        return timeout(Duration::from_secs(7), transport::resolve::connect(&peer.to_string()))
-            .await
-            .ok()?
-            .ok()
-            .map(drop);
+        let peer = peer.to_string();
+        let connect = transport::resolve::connect(&peer);
+        return timeout(Duration::from_secs(7), connect).await.ok()?.ok().map(drop);
     }
     let socket = UdpSocket::bind((any(address.is_ipv6()), 0)).await.ok()?;
     for seconds in [1, 2, 4] {

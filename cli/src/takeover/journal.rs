@@ -1,14 +1,13 @@
 //! What a takeover has planned, seen and done, in one file. It has no secret's value, token or login.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{DirBuilder, File};
-use std::io::Write as _;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use model::spec::{NetworkSpec, NodeSpec, PortConfig, ServiceSpec};
 use serde::{Deserialize, Serialize};
+use transport::disk;
 
 use super::steps::Progress;
 
@@ -116,6 +115,12 @@ pub struct Attachment {
     pub endpoint: serde_json::Value,
 }
 
+impl Group {
+    pub fn members(&self, in_swarm: InSwarm) -> impl Iterator<Item = &Member> {
+        self.services.iter().filter(move |it| it.in_swarm == in_swarm)
+    }
+}
+
 impl Journal {
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.groups.iter().flat_map(|it| &it.services)
@@ -127,10 +132,8 @@ impl Journal {
 
     pub fn read(directory: &Path) -> anyhow::Result<Option<Journal>> {
         let path = directory.join(FILE);
-        let text = match std::fs::read(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            read => read.with_context(|| format!("cannot read {}", path.display()))?,
-        };
+        let text = disk::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let Some(text) = text else { return Ok(None) };
         serde_json::from_slice(&text).with_context(|| {
             format!("{} is damaged, or of another version of swarmctl", path.display())
         })
@@ -145,8 +148,7 @@ pub struct Store {
 
 impl Store {
     pub fn lock(directory: &Path) -> anyhow::Result<Store> {
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-        let lock = made.and_then(|()| File::open(directory));
+        let lock = disk::make_dir(directory).and_then(|()| File::open(directory));
         let lock = lock.with_context(|| format!("cannot open {}", directory.display()))?;
         anyhow::ensure!(
             lock.try_lock().is_ok(),
@@ -156,14 +158,8 @@ impl Store {
     }
 
     pub fn save(&self, journal: &Journal) -> anyhow::Result<()> {
-        let write = || -> anyhow::Result<()> {
-            let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
-            file.write_all(&serde_json::to_vec(journal)?)?;
-            file.as_file().sync_all()?;
-            file.persist(self.directory.join(FILE))?;
-            Ok(self.lock.sync_all()?)
-        };
-        write().with_context(|| format!("cannot write the journal in {}", self.directory.display()))
+        disk::write(&self.directory.join(FILE), &serde_json::to_vec(journal)?, disk::Care::Durable)
+            .with_context(|| format!("cannot write the journal in {}", self.directory.display()))
     }
 
     pub fn remove(&self) -> anyhow::Result<()> {

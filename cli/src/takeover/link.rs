@@ -75,24 +75,19 @@ async fn receive(stream: &mut Stream, limit: u32) -> anyhow::Result<Vec<u8>> {
 /// The helper's side: answers until the takeover ends.
 pub async fn serve(ticket: &str, mut host: LocalHost) -> anyhow::Result<()> {
     let ticket = BASE64.decode(ticket.trim().as_bytes()).ok();
-    let ticket: Ticket = ticket
+    let Ticket { version, address, certificate, token } = ticket
         .and_then(|it| serde_json::from_slice(&it).ok())
         .context("that is not a ticket of `swarmctl takeover`")?;
-    anyhow::ensure!(
-        ticket.version == VERSION,
-        "this host has swarmctl {VERSION}, and the manager {}",
-        ticket.version
-    );
-    let roots = tls::roots(&[BASE64.decode(ticket.certificate.as_bytes())?.into()])?;
-    let (address, config) = (ticket.address.to_string(), Arc::new(tls::client(roots, None)?));
-    let endpoint = Endpoint::Tls { address, name: SERVER_NAME.to_owned(), config };
+    if version != VERSION {
+        anyhow::bail!("this host has swarmctl {VERSION}, and the manager {version}");
+    }
+    let roots = tls::roots(&[BASE64.decode(certificate.as_bytes())?.into()])?;
+    let (name, config) = (SERVER_NAME.to_owned(), Arc::new(tls::client(roots, None)?));
+    let endpoint = Endpoint::Tls { address: address.to_string(), name, config };
     let mut stream = endpoint.connect(HANDSHAKE_TIMEOUT).await.with_context(|| {
-        format!(
-            "cannot reach {}; open that port, or choose another with --helper-port",
-            ticket.address
-        )
+        format!("cannot reach {address}; open that port, or choose another with --helper-port")
     })?;
-    send(&mut stream, ticket.token.into_bytes()).await?;
+    send(&mut stream, token.into_bytes()).await?;
     receive(&mut stream, 0).await.context("the ticket is used up")?;
     while let Ok(request) = timeout(IDLE_TIMEOUT, receive(&mut stream, MAX_MESSAGE)).await? {
         let answer = host.answer(serde_json::from_slice(&request)?).await;
@@ -138,27 +133,17 @@ impl Listener {
                     timeout(HANDSHAKE_TIMEOUT, admit(acceptor.clone(), stream, tokens.clone()));
                 async { drop(admitted.await) }
             }));
-        Ok(Listener {
-            address,
-            certificate: BASE64.encode(own.cert.der()),
-            expected,
-            _task: AbortOnDropHandle::new(task),
-        })
+        let certificate = BASE64.encode(own.cert.der());
+        Ok(Listener { address, certificate, expected, _task: AbortOnDropHandle::new(task) })
     }
 
     /// A ticket, and the connection of whoever shows it.
     pub fn invite(&self) -> anyhow::Result<(String, oneshot::Receiver<Stream>)> {
         let (token, (sender, receiver)) = (random()?, oneshot::channel());
-        self.expected
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(Sha256::digest(&token).to_vec(), sender);
-        let ticket = Ticket {
-            version: VERSION.to_owned(),
-            address: self.address,
-            certificate: self.certificate.clone(),
-            token,
-        };
+        let hash = Sha256::digest(&token).to_vec();
+        self.expected.lock().unwrap_or_else(PoisonError::into_inner).insert(hash, sender);
+        let (address, certificate) = (self.address, self.certificate.clone());
+        let ticket = Ticket { version: VERSION.to_owned(), address, certificate, token };
         Ok((BASE64.encode(&serde_json::to_vec(&ticket)?), receiver))
     }
 }
@@ -221,6 +206,15 @@ impl Link {
 
     pub async fn get(&self, socket: Socket, path: &str) -> anyhow::Result<Value> {
         self.ask(Request::Get(socket, path.to_owned())).await
+    }
+
+    /// Null if there is none.
+    pub async fn container(&self, id: &str) -> anyhow::Result<Value> {
+        self.get(Socket::Engine, &format!("/containers/{id}/json")).await
+    }
+
+    pub async fn move_data(&self, from: &str, to: &str, inode: u64) -> anyhow::Result<()> {
+        self.ask(Request::MoveData { from: from.to_owned(), to: to.to_owned(), inode }).await
     }
 
     pub async fn post(&self, socket: Socket, path: &str, body: Value) -> anyhow::Result<()> {

@@ -66,8 +66,7 @@ pub async fn check_hosts(session: &Session) -> anyhow::Result<()> {
     for link in session.links.values() {
         link.ask::<()>(Request::Listen { ports: Vec::new(), is_ipv6: false }).await?;
     }
-    anyhow::ensure!(problems.is_empty(), "{}", problems.join("\n"));
-    Ok(())
+    api::ensure_none(&problems)
 }
 
 /// Whether this host is in the takeover's cluster. Any other cluster is an error.
@@ -143,9 +142,8 @@ pub async fn form(session: &mut Session) -> anyhow::Result<()> {
             let votes = |it: &Node| {
                 it.manager_status.as_ref().is_some_and(|it| it.reachability == "reachable")
             };
-            let is_ready = nodes
-                .iter()
-                .any(|it| it.id == own && it.status.state == "ready" && (!is_manager || votes(it)));
+            let mut ready = nodes.iter().filter(|it| it.status.state == "ready");
+            let is_ready = ready.any(|it| it.id == own && (!is_manager || votes(it)));
             Ok((!is_ready).then(|| format!("{} is not ready", host.name)))
         })
         .await?;
@@ -190,12 +188,8 @@ pub async fn dissolve(session: &mut Session) -> anyhow::Result<()> {
 /// Ends the Swarm. This host goes last, so that an interrupted run still has a manager.
 pub async fn leave_swarm(session: &Session) -> anyhow::Result<()> {
     let (swarm, local) = (&session.swarm, &session.snapshot.local);
-    let mut managers: Vec<&Node> = session
-        .snapshot
-        .nodes
-        .iter()
-        .filter(|it| it.id != *local && it.manager_status.is_some())
-        .collect();
+    let mut managers = Vec::from_iter(&session.snapshot.nodes);
+    managers.retain(|it| it.id != *local && it.manager_status.is_some());
     managers.sort_by_key(|it| session.snapshot.is_ready(&it.id));
     for node in managers {
         api::update_node(swarm, &node.id, |it| it.role = Role::Worker).await?;

@@ -42,7 +42,7 @@ use crate::commands::login::Logins;
 use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};
 use findings::Findings;
 use host::LocalHost;
-use journal::{InSwarm, Journal, Ports, Store};
+use journal::{Journal, Ports, Store};
 use session::Session;
 use snapshot::Snapshot;
 use steps::{Direction, Progress, Step};
@@ -128,10 +128,8 @@ pub fn run(endpoint: &EndpointArgs, args: &TakeoverArgs) -> anyhow::Result<ExitC
 #[must_use]
 pub fn unfinished(client: &Client) -> Option<ClusterProblem> {
     let journal = Journal::read(Path::new(journal::DIRECTORY)).ok()??;
-    journal
-        .progress
-        .current()
-        .filter(|_| LocalHost::new().is_ok_and(|it| it.agent.host() == client.host()))?;
+    journal.progress.current()?;
+    LocalHost::new().ok().filter(|it| it.agent.host() == client.host())?;
     let paused = journal.progress.paused_group().and_then(|it| journal.groups.get(it));
     let down = paused.map(|it| format!("; {} may be down", report::title(&journal, it)));
     let flag = match journal.progress.direction {
@@ -231,7 +229,12 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
         return refuse(why);
     }
     let Some(store) = store else { return output::print("Nothing was changed.\n") };
-    confirm(args)?;
+    if !args.yes {
+        if !std::io::stdin().is_terminal() {
+            return refuse("there is no terminal to ask for confirmation; add --yes");
+        }
+        anyhow::ensure!(crate::prompt::confirm("Go on?")?, "cancelled; nothing was changed");
+    }
     journal.hosts.retain(|id, _| snapshot.is_ready(id));
     let address = SocketAddr::new(info.node_addr.parse()?, journal.ports.helper);
     let (listener, limit) = (link::Listener::open(address).await?, args.timeout);
@@ -274,28 +277,21 @@ async fn review(
     if journal.progress.direction != Direction::Back {
         found.unplanned_tasks(journal, swarm);
     }
-    let titles = |order: Vec<usize>| -> String {
-        order
-            .into_iter()
-            .map(|it| {
-                format!("  group {}: {}\n", it + 1, report::title(journal, &journal.groups[it]))
-            })
-            .collect()
+    let title = |it: usize| {
+        format!("  group {}: {}\n", it + 1, report::title(journal, &journal.groups[it]))
     };
+    let titles: String = progress.open_groups().into_iter().map(title).collect();
     match progress.direction {
         Direction::Forward => {
             let absent = journal.hosts.iter().filter(|(id, _)| !swarm.is_ready(id));
             found.obstacles.extend(absent.map(|(_, it)| {
                 format!("node {} is down in the Swarm; bring it back, or use --back", it.name)
             }));
-            Ok(format!("The takeover goes on. Still to move:\n{}", titles(progress.open_groups())))
+            Ok(format!("The takeover goes on. Still to move:\n{titles}"))
         }
         Direction::Back => {
-            found.absent_nodes(
-                journal,
-                swarm,
-                "Power it off first: its tasks start elsewhere, without its volumes",
-            );
+            let advice = "Power it off first: its tasks start elsewhere, without its volumes";
+            found.absent_nodes(journal, swarm, advice);
             match cluster.get("/backup").await {
                 Ok(backup) => found.left_in_cluster(journal, swarm, &backup),
                 // It may be half formed, or half removed.
@@ -303,46 +299,17 @@ async fn review(
                 Err(error) => return Err(error).context("cannot read the new cluster"),
             }
             Ok(format!(
-                "The new cluster is removed. Before that, each of these pauses and returns to the Swarm:\n{}",
-                titles(progress.open_groups())
+                "The new cluster is removed. Before that, each of these pauses and returns to the Swarm:\n{titles}"
             ))
         }
         Direction::Finish => {
             if journal.progress.direction == Direction::Forward {
                 found.absent_nodes(journal, swarm, "Run `docker swarm leave --force` there later");
                 found.left_in_swarm(journal, swarm);
-                let moved: Vec<Service> = cluster
-                    .get("/services?status=true")
-                    .await
-                    .context("cannot read the new cluster")?;
-                for member in journal.members().filter(|it| {
-                    it.spec.is_some() && it.in_swarm == InSwarm::Stopped && it.running > 0
-                }) {
-                    let status = moved
-                        .iter()
-                        .find(|it| it.spec.name == member.name())
-                        .and_then(|it| it.service_status.as_ref());
-                    if status.is_none_or(|it| it.running_tasks == 0 && it.desired_tasks > 0) {
-                        found.lose(
-                            "service",
-                            member.name(),
-                            "it ran in the Swarm, and does not run in the new cluster",
-                        );
-                    }
-                }
+                let moved = cluster.get::<Vec<Service>>("/services?status=true").await;
+                found.not_running(journal, &moved.context("cannot read the new cluster")?);
             }
             Ok("Every host leaves the Swarm, which is deleted. No task stops. There is no way back afterwards.\n".to_owned())
         }
     }
-}
-
-fn confirm(args: &TakeoverArgs) -> anyhow::Result<()> {
-    if args.yes {
-        return Ok(());
-    }
-    if !std::io::stdin().is_terminal() {
-        return refuse("there is no terminal to ask for confirmation; add --yes");
-    }
-    anyhow::ensure!(crate::prompt::confirm("Go on?")?, "cancelled; nothing was changed");
-    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Copies networks, secrets and configs, and checks that the new cluster accepts every service.
 
 use anyhow::Context as _;
-use model::api::{Backup, BackupService, Node, RestoreReply};
+use model::api::{Backup, BackupService, RestoreReply};
 use model::spec::{Availability, Role, SecretSpec};
 use serde_json::Value;
 
@@ -34,10 +34,8 @@ pub async fn copy(session: &Session) -> anyhow::Result<()> {
         let reader =
             reader(session, secrets.iter().map(|it| (&*it.id, &*it.spec.name)).collect()).await?;
         for secret in secrets {
-            let spec = SecretSpec {
-                data: reader.ask(Request::Secret(secret.id.clone())).await?,
-                ..secret.spec.clone()
-            };
+            let data = reader.ask(Request::Secret(secret.id.clone())).await?;
+            let spec = SecretSpec { data, ..secret.spec.clone() };
             create(cluster, "secret", &spec.name, &spec).await?;
         }
     }
@@ -57,13 +55,9 @@ pub async fn copy(session: &Session) -> anyhow::Result<()> {
 /// Swarm gives secrets only to tasks, in a tmpfs. A manager has them all anyway, so it is preferred.
 async fn reader(session: &Session, secrets: Vec<(&str, &str)>) -> anyhow::Result<Link> {
     let Session { snapshot, journal, .. } = session;
-    let mut nodes: Vec<&Node> = snapshot
-        .nodes
-        .iter()
-        .filter(|it| {
-            journal.hosts.contains_key(&it.id) && it.spec.availability == Availability::Active
-        })
-        .collect();
+    let mut nodes =
+        Vec::from_iter(snapshot.nodes.iter().filter(|it| journal.hosts.contains_key(&it.id)));
+    nodes.retain(|it| it.spec.availability == Availability::Active);
     nodes.sort_by_key(|it| (it.id != snapshot.local, it.spec.role != Role::Manager));
     let mut failure = anyhow::anyhow!("no node is active");
     for node in nodes {
@@ -78,11 +72,8 @@ async fn reader(session: &Session, secrets: Vec<(&str, &str)>) -> anyhow::Result
                 "  no manager can run a task, so the secrets pass through the memory of {name}"
             ));
         }
-        match session
-            .helpers
-            .start(&Place { node: &node.id, name, images, secrets: secrets.clone() })
-            .await
-        {
+        let place = Place { node: &node.id, name, images, secrets: secrets.clone() };
+        match session.helpers.start(&place).await {
             Ok((link, _)) => return Ok(link),
             Err(error) => failure = error,
         }

@@ -10,7 +10,7 @@ use model::takeover;
 
 use super::findings::Findings;
 use super::journal::{Host, InSwarm, Journal, Member, Ports};
-use super::snapshot::{Snapshot, container_of, has_ended, slots};
+use super::snapshot::{Snapshot, container_of, has_ended, image_of, live, slots};
 use super::steps::Progress;
 use super::{groups, specs};
 
@@ -27,14 +27,11 @@ pub fn plan(swarm: &Snapshot, ports: Ports, salt: String) -> (Journal, Findings)
         found.lose("login", registry, "Swarm does not give it out, so nodes could not pull; `docker login` here, and add --with-registry-auth");
     }
     if swarm.cluster.spec.ca_config.extra.get("ExternalCAs").is_some_and(|it| !it.is_null()) {
-        found.lose(
-            "setting",
-            "external-ca",
-            "the new cluster has a certificate authority of its own",
-        );
+        let what = "the new cluster has a certificate authority of its own";
+        found.lose("setting", "external-ca", what);
     }
     let members = swarm.services.iter().map(|it| member(swarm, it, &mut found)).collect();
-    journal.known.extend(swarm.services.iter().map(|it| it.id.clone()));
+    journal.known = swarm.objects().map(|(_, id, _)| id.clone()).collect();
     journal.groups = groups::of(swarm, members);
     journal.progress = Progress::new(journal.groups.len());
     (journal, found)
@@ -51,11 +48,8 @@ fn nodes(swarm: &Snapshot, journal: &mut Journal, found: &mut Findings) {
                     node.id
                 ));
             } else {
-                found.lose(
-                    "node",
-                    name,
-                    "it is down, so it is left out with its volumes; it can join later",
-                );
+                let what = "it is down, so it is left out with its volumes; it can join later";
+                found.lose("node", name, what);
             }
         } else if node.description.platform.os != "linux" {
             found.obstacles.push(format!("node {name} does not run Linux; drain and remove it"));
@@ -98,7 +92,6 @@ fn networks(swarm: &Snapshot, journal: &mut Journal, found: &mut Findings) {
         .map(|it| Subnet { address: (u32::from(it) & !0xff).into(), prefix: 24 })
         .collect();
     for network in &swarm.networks {
-        journal.known.insert(network.id.clone());
         let name = &network.name;
         if network.ingress || network.labels.contains_key("com.docker.swarm.predefined") {
             continue;
@@ -124,23 +117,26 @@ fn networks(swarm: &Snapshot, journal: &mut Journal, found: &mut Findings) {
         let mut config = network.ipam.config.clone();
         config.retain(|it| is_chosen && it.subnet.parse::<Subnet>().is_ok());
         if is_chosen && subnets(network).any(|own| hosts.iter().any(|it| it.overlaps(own))) {
-            found.lose(
-                "subnet",
-                name,
-                "it overlaps the hosts' addresses, so the network gets another",
-            );
+            let what = "it overlaps the hosts' addresses, so the network gets another";
+            found.lose("subnet", name, what);
             config.clear();
         } else if config.len() > 1 {
             found.lose("subnet", name, "the network keeps only its first subnet");
             config.truncate(1);
+        }
+        // Swarm adds the default gateway to what the user wrote.
+        for it in &mut config {
+            let default = it.subnet.parse::<Subnet>().ok().and_then(|it| it.nth(1));
+            if default == it.gateway.parse().ok() {
+                it.gateway.clear();
+            }
         }
         let mut options = network.options.clone().unwrap_or_default();
         options.remove("com.docker.network.driver.overlay.vxlanid_list");
         let spec = NetworkSpec {
             name: name.clone(),
             driver: network.driver.clone(),
-            ipam: (!config.is_empty())
-                .then(|| Ipam { config: without_default_gateway(config), ..Ipam::default() }),
+            ipam: (!config.is_empty()).then(|| Ipam { config, ..Ipam::default() }),
             internal: network.internal,
             attachable: network.attachable,
             options,
@@ -154,12 +150,8 @@ fn networks(swarm: &Snapshot, journal: &mut Journal, found: &mut Findings) {
     let has_room = |it: &Subnet| {
         1usize << size.saturating_sub(it.prefix.into()) > 2 * journal.networks.len() + 16
     };
-    let free = pools
-        .iter()
-        .chain([&DEFAULT_POOL])
-        .filter_map(|it| largest_free(*it, &used))
-        .find(has_room);
-    match free {
+    pools.push(DEFAULT_POOL);
+    match pools.iter().filter_map(|it| largest_free(*it, &used)).find(has_room) {
         Some(pool) => {
             journal.address_pool = pool.to_string();
             journal.subnet_size = if pool.prefix <= 10 { size.min(20) } else { size };
@@ -168,35 +160,18 @@ fn networks(swarm: &Snapshot, journal: &mut Journal, found: &mut Findings) {
     }
 }
 
-/// Swarm adds it to what the user wrote.
-fn without_default_gateway(
-    mut config: Vec<model::spec::IpamConfig>,
-) -> Vec<model::spec::IpamConfig> {
-    for it in &mut config {
-        if it.subnet.parse::<Subnet>().ok().and_then(|it| it.nth(1)) == it.gateway.parse().ok() {
-            it.gateway.clear();
-        }
-    }
-    config
-}
-
 fn files(swarm: &Snapshot, journal: &mut Journal, found: &mut Findings) {
     for secret in &swarm.secrets {
-        journal.known.insert(secret.id.clone());
         if secret.spec.driver.is_some() {
             found.lose("secret", &secret.spec.name, "secret drivers are not supported");
         } else if secret.spec.templating.is_some() {
-            found.lose(
-                "secret",
-                &secret.spec.name,
-                "it is a template, and Swarm gives out only what it expands to",
-            );
+            let what = "it is a template, and Swarm gives out only what it expands to";
+            found.lose("secret", &secret.spec.name, what);
         } else {
             journal.files.insert(secret.id.clone());
         }
     }
     journal.files.extend(swarm.configs.iter().map(|it| it.id.clone()));
-    journal.known.extend(journal.files.clone());
 }
 
 fn is_one_shot(spec: &ServiceSpec) -> bool {
@@ -207,16 +182,11 @@ fn is_one_shot(spec: &ServiceSpec) -> bool {
 pub fn busy(service: &Service, tasks: &[Task]) -> Option<String> {
     let (spec, name) = (&service.spec, &service.spec.name);
     let update = service.update_status.as_ref().map_or("", |it| &it.state);
-    let live = || {
-        tasks.iter().filter(|it| {
-            it.service_id == service.id && !has_ended(it) && it.desired_state != "shutdown"
-        })
-    };
-    let image = |task| super::snapshot::image_of(task);
+    let live = || live(tasks, &service.id);
     if matches!(update, "updating" | "rollback_started") {
         Some(format!("service {name} is being updated; wait for that"))
     } else if update.ends_with("paused")
-        && live().any(|it| image(&it.spec) != image(&spec.task_template))
+        && live().any(|it| image_of(&it.spec) != image_of(&spec.task_template))
     {
         Some(format!(
             "the update of service {name} is paused, and all tasks would get the new image; complete it or roll it back"
@@ -249,24 +219,22 @@ fn member(swarm: &Snapshot, service: &Service, found: &mut Findings) -> Member {
     }
     data(swarm, service, found);
     let is_completed = has_completed(service, &swarm.tasks);
-    let is_done = |it: &Task| it.service_id == service.id && it.status.state == "complete";
+    let is_done = |it: &Task| {
+        it.service_id == service.id
+            && it.status.state == "complete"
+            && it.spec.container_spec == spec.task_template.container_spec
+            && !has_successor(it, &swarm.tasks)
+    };
     if specs::is_cron_job(&spec) {
         if spec.mode.replicated.is_none() {
             found.lose("completion", name, "it may run once outside its schedule");
         }
     } else if !is_completed
         && Schedule::runs_to_completion(&spec)
-        && swarm.tasks.iter().any(|it| {
-            is_done(it)
-                && it.spec.container_spec == spec.task_template.container_spec
-                && !has_successor(it, &swarm.tasks)
-        })
+        && swarm.tasks.iter().any(is_done)
     {
-        found.lose(
-            "completion",
-            name,
-            "some of its tasks have completed, and would run again with the others",
-        );
+        let what = "some of its tasks have completed, and would run again with the others";
+        found.lose("completion", name, what);
     }
     for port in &service.endpoint.ports {
         if port.protocol == Protocol::Sctp && !port.publish_mode.is_host() {
@@ -348,10 +316,8 @@ fn data(swarm: &Snapshot, service: &Service, found: &mut Findings) {
     }
     let is_away = |it: &&Task| container_of(it).is_some() && !swarm.is_ready(&it.node_id);
     if spec.task_template.mounts().any(Mount::is_writable_data) && slots.values().any(is_away) {
-        found.lose(
-            "volume",
-            name,
-            "a task last ran on a node that is down, and may start elsewhere without its data",
-        );
+        let what =
+            "a task last ran on a node that is down, and may start elsewhere without its data";
+        found.lose("volume", name, what);
     }
 }

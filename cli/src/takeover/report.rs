@@ -1,7 +1,6 @@
 //! The plan as users read it. Pure.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 use model::spec::Availability;
 
@@ -36,8 +35,9 @@ pub fn plan(journal: &Journal, swarm: &Snapshot) -> String {
         } else {
             ""
         };
-        let _ = writeln!(text, "  {}: {}{note}", host.name, host.spec.role.name());
+        text += &format!("  {}: {}{note}\n", host.name, host.spec.role.name());
     }
+    let secrets = swarm.secrets.iter().filter(|it| journal.files.contains(&it.id));
     let encrypts = journal.networks.values().any(|it| it.requests_encryption());
     let networks = journal.networks.values().map(|it| {
         match it.ipam.as_ref().and_then(|it| it.config.first()) {
@@ -45,46 +45,30 @@ pub fn plan(journal: &Journal, swarm: &Snapshot) -> String {
             None => it.name.clone(),
         }
     });
-    let _ = writeln!(
-        text,
+    text += &format!(
         "  ports between hosts: {manager}/tcp, {data}/tcp, {data}/udp{}; to this host during the takeover: {helper}/tcp\n\n\
-         Copied while everything runs:\n  networks: {}; new subnets are from {}\n  secrets: {}\n  configs: {}",
+         Copied while everything runs:\n  networks: {}; new subnets are from {}\n  secrets: {}\n  configs: {}\n",
         if encrypts { format!(", {}-{}/udp", data - 2, data - 1) } else { String::new() },
         list(networks),
         journal.address_pool,
-        list(
-            swarm
-                .secrets
-                .iter()
-                .filter(|it| journal.files.contains(&it.id))
-                .map(|it| &it.spec.name)
-        ),
+        list(secrets.map(|it| &it.spec.name)),
         list(swarm.configs.iter().map(|it| &it.spec.name)),
     );
     let width = journal.members().map(|it| it.name().len()).max().unwrap_or(0);
     for (index, group) in journal.groups.iter().enumerate() {
-        let _ = writeln!(
-            text,
-            "\nGroup {} ({}) pauses while its tasks stop and start:",
-            index + 1,
-            title(journal, group)
-        );
+        let (number, title) = (index + 1, title(journal, group));
+        text += &format!("\nGroup {number} ({title}) pauses while its tasks stop and start:\n");
         for member in &group.services {
-            let _ =
-                writeln!(text, "  {:width$}  {}", member.name(), service(journal, swarm, member));
+            text += &format!("  {:width$}  {}\n", member.name(), service(journal, swarm, member));
         }
         for task in &swarm.attachments {
-            for network in task
-                .networks_attachments
-                .iter()
-                .filter(|it| group.networks.contains(&it.network.id))
-            {
-                let _ = writeln!(
-                    text,
-                    "  container {:.12} on {} keeps running, and is connected to the new {}",
+            let networks = task.networks_attachments.iter().map(|it| &it.network);
+            for network in networks.filter(|it| group.networks.contains(&it.id)) {
+                text += &format!(
+                    "  container {:.12} on {} keeps running, and is connected to the new {}\n",
                     attached_container(task),
                     journal.host_name(&task.node_id),
-                    network.network.spec.name
+                    network.spec.name
                 );
             }
         }
@@ -119,11 +103,8 @@ fn service(journal: &Journal, swarm: &Snapshot, member: &Member) -> String {
 pub fn losses(found: &Findings, accepted: &[String]) -> String {
     let mut text = String::from(if found.losses.is_empty() { "" } else { "\nWould be lost:\n" });
     for (name, what) in &found.losses {
-        let _ = writeln!(
-            text,
-            "  {name}{}: {what}",
-            if accepted.contains(name) { " (accepted)" } else { "" }
-        );
+        let note = if accepted.contains(name) { " (accepted)" } else { "" };
+        text += &format!("  {name}{note}: {what}\n");
     }
     text
 }

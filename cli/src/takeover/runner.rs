@@ -37,12 +37,8 @@ pub async fn run(
                 if let Step::Locate(it) | Step::Relocate(it) = step { Some(it) } else { paused };
             if let Some(index) = group.filter(|it| announced.replace(*it) != Some(*it)) {
                 let groups = &session.journal.groups;
-                say(&format!(
-                    "Group {} of {}: {}",
-                    index + 1,
-                    groups.len(),
-                    report::title(&session.journal, &groups[index])
-                ));
+                let title = report::title(&session.journal, &groups[index]);
+                say(&format!("Group {} of {}: {title}", index + 1, groups.len()));
             }
             carry_out(session, step).await?;
             session.journal.progress.advance();
@@ -65,14 +61,8 @@ pub async fn run(
     if let Err(error) = clean_up(session).await {
         say(&format!("warning: cannot clean up in the Swarm: {error:#}"));
     }
-    outcome.map_err(|error| {
-        let advice = if has_begun.get() {
-            way_out(session)
-        } else {
-            "Nothing was moved by this run.".to_owned()
-        };
-        anyhow::anyhow!("{error:#}\n{advice}")
-    })
+    let advice = if has_begun.get() { &way_out(session) } else { "Nothing was moved by this run." };
+    outcome.map_err(|error| anyhow::anyhow!("{error:#}\n{advice}"))
 }
 
 async fn clean_up(session: &mut Session) -> anyhow::Result<()> {
@@ -89,10 +79,9 @@ async fn clean_up(session: &mut Session) -> anyhow::Result<()> {
 
 fn way_out(session: &Session) -> String {
     let journal = &session.journal;
-    let down = journal
-        .progress
-        .paused_group()
-        .map(|it| format!("MAY BE DOWN: {}\n", report::title(journal, &journal.groups[it])));
+    let down = journal.progress.paused_group();
+    let down =
+        down.map(|it| format!("MAY BE DOWN: {}\n", report::title(journal, &journal.groups[it])));
     down.unwrap_or_default()
         + match journal.progress.direction {
             Direction::Forward => {

@@ -15,7 +15,7 @@ use super::helpers::{Helpers, Place};
 use super::host::{LocalHost, Port, Request, Socket};
 use super::journal::{InSwarm, Journal, Store};
 use super::link::Link;
-use super::snapshot::{Snapshot, container_of, has_ended, image_of, is_running};
+use super::snapshot::{Snapshot, container_of, has_ended, image_of, is_running, is_wanted};
 use super::specs;
 use crate::client::Client;
 use crate::commands::login::Logins;
@@ -106,15 +106,12 @@ impl Session {
                 Err(error) => problems.push(format!("{error:#}")),
             }
         }
-        anyhow::ensure!(problems.is_empty(), "{}", problems.join("\n"));
+        api::ensure_none(&problems)?;
         for (id, link) in &self.links {
             let info = link.get(Socket::Engine, "/info").await?;
-            anyhow::ensure!(
-                info["Swarm"]["NodeID"] == **id,
-                "the ticket for {} was used on {}",
-                link.name,
-                info["Name"]
-            );
+            if info["Swarm"]["NodeID"] != **id {
+                anyhow::bail!("the ticket for {} was used on {}", link.name, info["Name"]);
+            }
             self.journal.hosts.entry(id.clone()).or_default().address =
                 text(&info["Swarm"]["NodeAddr"]).to_owned();
         }
@@ -161,9 +158,8 @@ impl Session {
         }
         until(self.limit, async || {
             let tasks = api::tasks(&self.swarm, &revived).await?;
-            let is_wanted =
-                |it: &Task| !has_ended(it) && matches!(&*it.desired_state, "ready" | "running");
-            Ok(tasks.iter().any(is_wanted).then(|| "Swarm has yet to call tasks off".to_owned()))
+            let is_open = tasks.iter().any(|it| !has_ended(it) && is_wanted(it));
+            Ok(is_open.then(|| "Swarm has yet to call tasks off".to_owned()))
         })
         .await?;
         self.pause_nodes(|_| true).await
@@ -177,13 +173,8 @@ impl Session {
         let found = try_join_all(self.links.iter().map(async |(node, link)| {
             let running = link.get(Socket::Engine, "/containers/json").await?;
             let found = items(&running).find(|it| is_meant(node, &it["Labels"]));
-            anyhow::Ok(found.map(|it| {
-                format!(
-                    "{} still runs on {}",
-                    text(&it["Names"][0]).trim_start_matches('/'),
-                    link.name
-                )
-            }))
+            let name = found.map(|it| text(&it["Names"][0]).trim_start_matches('/'));
+            anyhow::Ok(name.map(|name| format!("{name} still runs on {}", link.name)))
         }));
         Ok(found.await?.into_iter().flatten().next())
     }
@@ -191,7 +182,7 @@ impl Session {
     /// Waits until the hosts have given up the group's published ports and chosen subnets.
     pub async fn await_release(&self, group: usize, driver: &str) -> anyhow::Result<()> {
         let group = &self.journal.groups[group];
-        let stopped = group.services.iter().filter(|it| it.in_swarm == InSwarm::Stopped);
+        let stopped = group.members(InSwarm::Stopped);
         let ports = stopped.flat_map(|it| &it.ports).filter(|it| !it.publish_mode.is_host());
         let ports: Vec<Port> = ports
             .map(|it| Port { number: it.published_port, is_udp: it.protocol == Protocol::Udp })
@@ -262,11 +253,8 @@ impl Session {
                     let why = last.map_or("no task yet", |it| {
                         if it.status.err.is_empty() { &it.status.message } else { &it.status.err }
                     });
-                    return Ok(Some(format!(
-                        "{} runs {} of {count} tasks: {why}",
-                        service.spec.name,
-                        good.len()
-                    )));
+                    let (name, good) = (&service.spec.name, good.len());
+                    return Ok(Some(format!("{name} runs {good} of {count} tasks: {why}")));
                 }
                 up.extend(good.into_iter().map(|it| it.id.clone()));
             }
@@ -277,10 +265,8 @@ impl Session {
                 .then(|| "tasks have only just started".to_owned()))
         })
         .await?;
-        match self.pause_began.take() {
-            Some(began) => {
-                say(&format!("  running after a pause of {:.1} s", (since - began).as_secs_f64()))
-            }
+        match self.pause_began.take().map(|began| (since - began).as_secs_f64()) {
+            Some(seconds) => say(&format!("  running after a pause of {seconds:.1} s")),
             None => say("  running"),
         }
         Ok(())

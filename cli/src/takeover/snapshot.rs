@@ -65,6 +65,15 @@ impl Snapshot {
         Ok(it)
     }
 
+    /// The kind, id and name of every service, secret, config and network.
+    pub fn objects(&self) -> impl Iterator<Item = (&'static str, &String, &String)> {
+        let services = self.services.iter().map(|it| ("service", &it.id, &it.spec.name));
+        let secrets = self.secrets.iter().map(|it| ("secret", &it.id, &it.spec.name));
+        let configs = self.configs.iter().map(|it| ("config", &it.id, &it.spec.name));
+        let networks = self.networks.iter().map(|it| ("network", &it.id, &it.name));
+        services.chain(secrets).chain(configs).chain(networks)
+    }
+
     pub fn images(&self) -> impl Iterator<Item = &str> {
         self.services.iter().map(|it| image_of(&it.spec.task_template))
     }
@@ -88,6 +97,10 @@ impl Snapshot {
         self.networks.iter().find(|it| it.id == id)
     }
 
+    pub fn has_service(&self, id: &str) -> bool {
+        self.services.iter().any(|it| it.id == id)
+    }
+
     pub fn is_ready(&self, node: &str) -> bool {
         self.nodes.iter().any(|it| it.id == node && it.status.state == "ready")
     }
@@ -101,6 +114,16 @@ pub fn has_ended(task: &Task) -> bool {
     crate::tasks::is_over(&task.status.state)
 }
 
+pub fn is_wanted(task: &Task) -> bool {
+    matches!(&*task.desired_state, "ready" | "running")
+}
+
+/// The tasks of a service that run, or are yet to.
+pub fn live<'a>(tasks: &'a [Task], service: &str) -> impl Iterator<Item = &'a Task> {
+    let own = tasks.iter().filter(move |it| it.service_id == service);
+    own.filter(|it| !has_ended(it) && it.desired_state != "shutdown")
+}
+
 pub fn is_running(task: &Task) -> bool {
     task.status.state == "running" && task.desired_state == "running"
 }
@@ -112,7 +135,7 @@ pub fn container_of(task: &Task) -> Option<&str> {
 /// For each slot of a replicated service, in order, the task that last had its data.
 pub fn slots<'a>(tasks: &'a [Task], service: &str) -> BTreeMap<u64, &'a Task> {
     let own = || tasks.iter().filter(|it| it.service_id == service && it.slot > 0);
-    let wanted = own().filter(|it| matches!(&*it.desired_state, "ready" | "running"));
+    let wanted = own().filter(|it| is_wanted(it));
     let wanted: BTreeSet<u64> = wanted.map(|it| it.slot).collect();
     let mut found: Vec<&Task> = own().filter(|it| it.desired_state != "remove").collect();
     found.retain(|it| wanted.is_empty() || wanted.contains(&it.slot));

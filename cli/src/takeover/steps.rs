@@ -47,16 +47,8 @@ pub struct Progress {
 impl Progress {
     pub fn new(groups: usize) -> Progress {
         use Step::*;
-        let moves = (0..groups).flat_map(|it| {
-            [
-                Locate(it),
-                NameVolumes(it),
-                StopInSwarm(it),
-                AwaitSwarmStop(it),
-                Start(it),
-                AwaitStart(it),
-            ]
-        });
+        let of_group = [Locate, NameVolumes, StopInSwarm, AwaitSwarmStop, Start, AwaitStart];
+        let moves = (0..groups).flat_map(|group| of_group.map(|step| step(group)));
         let steps = [FormCluster, CopyObjects].into_iter().chain(moves).chain([Fence]).collect();
         Progress { direction: Direction::Forward, steps, done: 0 }
     }
@@ -101,25 +93,21 @@ impl Progress {
     /// Where a new run in that direction begins, or why there can be none.
     pub fn resume(&self, direction: Direction) -> Result<Progress, &'static str> {
         use Direction::{Back, Finish, Forward};
-        let steps = match (self.direction, direction) {
-            (Forward, Forward) | (Back, Back) | (Finish, Finish) => return Ok(self.rewound()),
-            (Forward, Back) => self.way_back(),
-            (Forward, Finish) if self.current().is_none() => vec![Step::LeaveSwarm],
+        let begin = |steps| Ok(Progress { direction, steps, done: 0 });
+        match (self.direction, direction) {
+            (Forward, Forward) | (Back, Back) | (Finish, Finish) => Ok(self.rewound()),
+            (Forward, Back) => begin(self.way_back()),
+            (Forward, Finish) if self.current().is_none() => begin(vec![Step::LeaveSwarm]),
             (Forward, Finish) => {
-                return Err("not all services have moved; go on with `swarmctl takeover` first");
+                Err("not all services have moved; go on with `swarmctl takeover` first")
             }
             (Back, _) => {
-                return Err(
-                    "the return to Swarm has begun; complete it with `swarmctl takeover --back`",
-                );
+                Err("the return to Swarm has begun; complete it with `swarmctl takeover --back`")
             }
-            (Finish, _) => {
-                return Err(
-                    "the hosts have begun to leave the Swarm; go on with `swarmctl takeover --finish`",
-                );
-            }
-        };
-        Ok(Progress { direction, steps, done: 0 })
+            (Finish, _) => Err(
+                "the hosts have begun to leave the Swarm; go on with `swarmctl takeover --finish`",
+            ),
+        }
     }
 
     /// Tasks that still run may have been replaced since the last run looked at them.
@@ -137,9 +125,8 @@ impl Progress {
     fn way_back(&self) -> Vec<Step> {
         use Step::*;
         let begun = (0..).take_while(|it| self.has_begun(Locate(*it))).count();
-        let returns = (0..begun).rev().flat_map(|it| {
-            [Relocate(it), Remove(it), AwaitSwarmStop(it), StartInSwarm(it), AwaitSwarmStart(it)]
-        });
+        let of_group = [Relocate, Remove, AwaitSwarmStop, StartInSwarm, AwaitSwarmStart];
+        let returns = (0..begun).rev().flat_map(|group| of_group.map(|step| step(group)));
         (begun > 0).then_some(RemoveAdded).into_iter().chain(returns).chain([Dissolve]).collect()
     }
 }

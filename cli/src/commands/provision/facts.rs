@@ -77,11 +77,9 @@ impl Facts {
                 ("systemd", _) => facts.has_systemd = true,
                 ("no_wireguard", _) => facts.lacks_wireguard = true,
                 ("free_kib", _) => facts.free_kib = value.parse().unwrap_or(0),
-                ("address", _) => facts.addresses.extend(
-                    value
-                        .split_once(' ')
-                        .and_then(|(link, it)| Some((link.to_owned(), it.parse().ok()?))),
-                ),
+                ("address", _) if let Some((link, address)) = value.split_once(' ') => {
+                    facts.addresses.extend(address.parse().map(|it| (link.to_owned(), it)));
+                }
                 ("firewall", "ufw") => facts.firewall = Firewall::Ufw,
                 ("firewall", "firewalld") => facts.firewall = Firewall::Firewalld,
                 ("firewall", _) => {
@@ -91,10 +89,8 @@ impl Facts {
                 ("docker", _) => facts.docker = Docker::Other,
                 ("swarm_files", _) => facts.is_in_swarm = true,
                 ("engine", _) => {
-                    facts.is_in_swarm |= !matches!(
-                        swarm(value)["LocalNodeState"].as_str(),
-                        None | Some("" | "inactive")
-                    );
+                    let state = &swarm(value)["LocalNodeState"];
+                    facts.is_in_swarm |= !matches!(state.as_str(), None | Some("" | "inactive"));
                 }
                 ("package", _) => facts.package = Some(owned),
                 ("checksum", _) => facts.checksum = Some(owned),
@@ -127,6 +123,9 @@ impl Facts {
         nodes.iter().find(|node| self.agent.as_ref().is_some_and(|it| it.node_id == node.id))
     }
 }
+
+/// The headline of problems that were found before any change.
+pub(super) const REFUSED: &str = "nothing was changed, because of these problems:";
 
 /// Problems with hosts, which are reported together.
 #[derive(Debug, Default)]

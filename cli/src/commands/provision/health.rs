@@ -10,18 +10,19 @@ use transport::backoff::Backoff;
 use super::facts::Facts;
 
 /// Fails unless the managers see the node as ready, and a manager as caught up.
-pub(super) fn node_is_ready(node: &Node) -> anyhow::Result<()> {
+fn node_is_ready(node: &Node) -> anyhow::Result<()> {
     let name = &node.description.hostname;
     ensure!(node.status.state == "ready", "node {name} is {}", node.status.state);
-    let is_voting = node
-        .manager_status
-        .as_ref()
-        .is_some_and(|it| it.reachability == "reachable" && it.behind == 0);
-    ensure!(
-        is_voting || node.spec.role != Role::Manager,
-        "manager {name} is unreachable or behind"
-    );
+    if node.spec.role == Role::Manager {
+        let status = node.manager_status.as_ref().filter(|it| it.reachability == "reachable");
+        ensure!(status.is_some_and(|it| it.behind == 0), "manager {name} is unreachable or behind");
+    }
     Ok(())
+}
+
+/// What is wrong with each manager that is not ready.
+pub(super) fn unready_managers(nodes: &[Node]) -> impl Iterator<Item = anyhow::Error> {
+    nodes.iter().filter(|it| it.manager_status.is_some()).filter_map(|it| node_is_ready(it).err())
 }
 
 /// Fails unless the host runs its installed programs and is ready, by its own word and the managers'.
@@ -46,14 +47,10 @@ pub(super) fn is_no_worse(before: &ClusterStatus, now: &ClusterStatus) -> anyhow
         let is_worse = now.all.saturating_sub(now.good) > before.all.saturating_sub(before.good);
         ensure!(!is_worse, "only {} of {} {what} are ready", now.good, now.all);
     }
-    for problem in now
-        .problems
-        .iter()
-        .filter(|it| it.severity == ClusterHealth::Critical && it.kind != "service")
-    {
-        let is_old = before.problems.iter().any(|it| {
-            (&it.kind, &it.id, it.severity) == (&problem.kind, &problem.id, problem.severity)
-        });
+    let [old, new] = [before, now]
+        .map(|status| status.problems.iter().filter(|it| it.severity == ClusterHealth::Critical));
+    for problem in new.filter(|it| it.kind != "service") {
+        let is_old = old.clone().any(|it| it.kind == problem.kind && it.id == problem.id);
         ensure!(is_old, "{}: {}", problem.name, problem.summary);
     }
     Ok(())

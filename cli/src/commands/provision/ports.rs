@@ -40,26 +40,26 @@ impl std::fmt::Display for Port {
 
 /// The ports that a host is about to open.
 fn needed(plan: &HostPlan, cluster: Option<&ClusterInfo>) -> Vec<Port> {
-    let port = |protocol, purpose| move |number| Port { number, protocol, purpose };
-    let becomes_manager = plan.is_promoted || plan.creates_cluster;
-    let mut ports = Vec::from_iter(
-        becomes_manager.then_some(MANAGER_PORT).map(port("tcp", PortPurpose::Encrypted)),
-    );
+    let mut ports = Vec::new();
+    let mut add = |numbers: &[u16], protocol, purpose| {
+        ports.extend(numbers.iter().map(|&number| Port { number, protocol, purpose }));
+    };
+    if plan.is_promoted || plan.creates_cluster {
+        add(&[MANAGER_PORT], "tcp", PortPurpose::Encrypted);
+    }
     if plan.new_address.is_some() {
         let data = cluster.and_then(|it| u16::try_from(it.data_path_port).ok()).unwrap_or(0);
         if cluster.is_none_or(|it| it.encryption.is_some()) {
-            ports.extend(
-                [0, 1]
-                    .map(|it| MeshPorts::below(data).direct(Generation(it)))
-                    .map(port("udp", PortPurpose::Encrypted)),
-            );
+            let wireguard = [0, 1].map(|it| MeshPorts::below(data).direct(Generation(it)));
+            add(&wireguard, "udp", PortPurpose::Encrypted);
         }
         if cluster.is_some_and(|it| !it.encryption.as_ref().is_some_and(|it| it.all)) {
-            ports.extend(["tcp", "udp"].map(|it| port(it, PortPurpose::PlainDataPath)(data)));
+            add(&[data], "tcp", PortPurpose::PlainDataPath);
+            add(&[data], "udp", PortPurpose::PlainDataPath);
         }
         let ingress =
             IngressSettings::of(&cluster.map(|it| it.spec.labels.clone()).unwrap_or_default());
-        ports.extend([ingress.http_port, ingress.https_port].map(port("tcp", PortPurpose::Routes)));
+        add(&[ingress.http_port, ingress.https_port], "tcp", PortPurpose::Routes);
     }
     ports
 }
@@ -83,13 +83,11 @@ pub(super) async fn check(
         let peer = remotes.get((index + 1) % remotes.len()).filter(|_| remotes.len() > 1);
         let mut found =
             inbound(&remotes[index], host, &address, peer, needed(plan, cluster)).await?;
-        let managers = nodes
-            .iter()
-            .flat_map(|it| &it.manager_status)
-            .filter(|it| it.reachability == "reachable");
+        let managers = nodes.iter().flat_map(|it| &it.manager_status);
         let managers =
-            managers.filter(|_| plan.new_address.is_some()).map(|it| format!("{}/tcp", it.addr));
-        for closed in probe(&remotes[index], managers.collect()).await? {
+            managers.filter(|it| plan.new_address.is_some() && it.reachability == "reachable");
+        let targets = managers.map(|it| format!("{}/tcp", it.addr)).collect();
+        for closed in probe(&remotes[index], targets).await? {
             let remedy = format!("let {address} in there, for example: ufw allow from {address}");
             found.push((true, format!("cannot reach the manager at {closed}\n{remedy}")));
         }
@@ -97,17 +95,13 @@ pub(super) async fn check(
     });
     let outcomes: Vec<_> = checks.buffered(CONCURRENCY).collect().await;
     for (host, outcome) in hosts.iter().zip(outcomes) {
-        for (is_required, text) in
-            outcome.unwrap_or_else(|error| vec![(true, format!("{error:#}"))])
-        {
+        let found = outcome.unwrap_or_else(|error| vec![(true, format!("{error:#}"))]);
+        for (is_required, text) in found {
             if is_required {
                 problems.add(&host.name, text);
             } else {
-                eprintln!(
-                    "warning: {} cannot serve routes: {}",
-                    host.name,
-                    text.replace('\n', "\n  ")
-                );
+                let text = text.replace('\n', "\n  ");
+                eprintln!("warning: {} cannot serve routes: {text}", host.name);
             }
         }
     }
@@ -138,22 +132,17 @@ async fn inbound(
     let mut found = Vec::new();
     for is_required in [true, false] {
         let among = |list: &[String]| {
-            let ports = ports
-                .iter()
-                .filter(|it| (it.purpose != PortPurpose::Routes) == is_required)
-                .filter(|it| list.contains(&target(it)));
-            Some(Vec::from_iter(ports.copied())).filter(|it| !it.is_empty())
+            let ports =
+                ports.iter().filter(|it| (it.purpose != PortPurpose::Routes) == is_required);
+            let ports = Vec::from_iter(ports.filter(|it| list.contains(&target(it))).copied());
+            (!ports.is_empty()).then(|| (joined(&ports, ", ", Port::to_string), ports))
         };
-        if let Some(ports) = among(&taken) {
-            let text = format!(
-                "another program uses {}\n`ss -lntup` there shows which",
-                joined(&ports, ", ", Port::to_string)
-            );
+        if let Some((names, _)) = among(&taken) {
+            let text = format!("another program uses {names}\n`ss -lntup` there shows which");
             found.push((is_required, text));
         }
-        if let Some((ports, peer)) = among(&closed).zip(peer) {
-            let (names, command) =
-                (joined(&ports, ", ", Port::to_string), opening(&host.firewall, &ports));
+        if let Some(((names, ports), peer)) = among(&closed).zip(peer) {
+            let command = opening(&host.firewall, &ports);
             let text = format!(
                 "{} cannot reach {names} on {address}\nopen with: {command}\nalso check your provider's firewall",
                 peer.destination
@@ -227,10 +216,8 @@ async fn listen(remote: &Remote, targets: &[String]) -> anyhow::Result<(Child, V
         taken.push(line);
     }
     let error = child.wait_with_output().await?.stderr;
-    bail!(
-        "cannot test its ports: {}\n--skip-port-check goes on without",
-        String::from_utf8_lossy(&error).trim()
-    )
+    let error = String::from_utf8_lossy(&error);
+    bail!("cannot test its ports: {}\n--skip-port-check goes on without", error.trim())
 }
 
 /// The targets that do not answer.

@@ -119,10 +119,7 @@ async fn read(source: &str, name: &str) -> anyhow::Result<Vec<u8>> {
     curl.args(["-fsSL", "--proto", "=https", "--connect-timeout", "20", "--speed-time", "60"]);
     let output =
         curl.args(["--", &url]).kill_on_drop(true).output().await.context("cannot run curl")?;
-    ensure!(
-        output.status.success(),
-        "cannot download {name}: {}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "cannot download {name}: {}", error.trim());
     Ok(output.stdout)
 }

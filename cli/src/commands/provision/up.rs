@@ -10,7 +10,7 @@ use model::spec::Labels;
 use serde_json::Value;
 
 use super::board::Board;
-use super::facts::{Docker, Facts, Problems, survey};
+use super::facts::{Docker, Facts, Problems, REFUSED, survey};
 use super::health::{host_is_ready, until};
 use super::plan::{self, HostPlan, Wishes};
 use super::ports;
@@ -22,7 +22,6 @@ use crate::endpoint::contexts::{self, Contexts};
 use crate::endpoint::environment;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(180);
-const REFUSED: &str = "nothing was changed, because of these problems:";
 const STOPPED: &str =
     "the cluster is not complete; fix this, and run the command again to continue:";
 
@@ -80,16 +79,11 @@ impl UpArgs {
         let ca = self.acme_ca.as_ref().map(read).transpose()?;
         let all = [("email", &self.acme_email), ("directory", &self.acme_directory), ("ca", &ca)];
         let prefix = format!("{INGRESS_PREFIX}acme_");
-        let labels = all
-            .into_iter()
-            .filter_map(|(key, value)| Some((format!("{prefix}{key}"), value.clone()?)))
-            .collect();
-        let errors = Vec::from_iter(
-            IngressSettings::read(&labels)
-                .1
-                .iter()
-                .map(|it| it.to_string().replace(&prefix, "--acme-")),
-        );
+        let given = all.into_iter().filter_map(|(key, value)| Some((key, value.clone()?)));
+        let labels = given.map(|(key, value)| (format!("{prefix}{key}"), value)).collect();
+        let (_, errors) = IngressSettings::read(&labels);
+        let errors =
+            Vec::from_iter(errors.iter().map(|it| it.to_string().replace(&prefix, "--acme-")));
         if errors.is_empty() { Ok(labels) } else { Err(UsageError(errors.join("\n"))) }
     }
 }
@@ -135,11 +129,8 @@ pub async fn run(args: &UpArgs) -> anyhow::Result<()> {
         // If all nodes are named, any other saved host has been removed.
         let saved =
             contexts.hosts(&args.name)?.into_iter().filter(|_| nodes.len() > args.hosts.len());
-        contexts.save_cluster(
-            &args.name,
-            &url,
-            args.hosts.iter().map(Destination::url).chain(saved),
-        )?;
+        let hosts = args.hosts.iter().map(Destination::url).chain(saved);
+        contexts.save_cluster(&args.name, &url, hosts)?;
         let client = Client::new(&url)?;
         let unreachable =
             "the cluster runs, but its API cannot be reached over ssh; sshd must allow forwarding";
@@ -238,16 +229,11 @@ impl Setup {
                 (sets_acme && index == self.manager).then(|| "set up ACME".to_owned()),
             ];
             let steps = Vec::from_iter(steps.into_iter().flatten()).join(", ");
-            println!(
-                "{:width$}  {}",
-                host.name,
-                if steps.is_empty() { "nothing to do" } else { &steps }
-            );
+            let steps = if steps.is_empty() { "nothing to do" } else { &steps };
+            println!("{:width$}  {steps}", host.name);
         }
-        println!(
-            "The context \"{context}\" would lead to {}. Nothing was changed.",
-            self.hosts[self.manager].name
-        );
+        let manager = &self.hosts[self.manager].name;
+        println!("The context \"{context}\" would lead to {manager}. Nothing was changed.");
     }
 
     /// Steps that run one at a time stop at the first failure.
@@ -296,12 +282,8 @@ impl Setup {
         let checks: Vec<Value> = remote.json(&["report", "doctor", "--format", "json"]).await?;
         board.set(index, "installed");
         let found = checks.iter().filter(|it| it["Check"] != "firewall").filter_map(|it| {
-            Some(format!(
-                "{}: {}; {}",
-                remote.destination,
-                it["Text"].as_str()?,
-                it["Cure"].as_str()?
-            ))
+            let (text, cure) = (it["Text"].as_str()?, it["Cure"].as_str()?);
+            Some(format!("{}: {text}; {cure}", remote.destination))
         });
         Ok(found.collect())
     }
@@ -357,10 +339,8 @@ impl Setup {
                     reached.filter(|path| self.hosts.iter().any(|it| it.hostname == path.hostname));
                 if named.count() + 1 < self.hosts.len() {
                     board.set(index, "waiting for WireGuard");
-                    let remedy = encryption
-                        .problems
-                        .first()
-                        .map(|it| format!("{}. {}", it.summary, it.remedy));
+                    let problem = encryption.problems.first();
+                    let remedy = problem.map(|it| format!("{}. {}", it.summary, it.remedy));
                     let remedy = remedy.as_deref().unwrap_or("see `swarmctl doctor` there");
                     anyhow::bail!("it does not reach all hosts through WireGuard\n{remedy}");
                 }
@@ -370,10 +350,8 @@ impl Setup {
         });
         let node = node.await?;
         let role = if node.manager_status.is_some() { "manager" } else { "worker" };
-        board.set(
-            index,
-            &format!("ready: {role} {} at {}", node.description.hostname, node.status.addr),
-        );
+        let (name, address) = (node.description.hostname, node.status.addr);
+        board.set(index, &format!("ready: {role} {name} at {address}"));
         Ok(())
     }
 

@@ -6,8 +6,8 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use model::api::{ClusterInfo, ClusterStatus, Node, UpgradeStatus};
 
 use super::board::Board;
-use super::facts::{Facts, Problems, survey};
-use super::health::{host_is_ready, is_no_worse, node_is_ready, until};
+use super::facts::{Facts, Problems, REFUSED, survey};
+use super::health::{host_is_ready, is_no_worse, unready_managers, until};
 use super::release::{Package, Packages, ReleaseArgs, numbers};
 use super::remote::{Destination, Remote, interruptible};
 use crate::UsageError;
@@ -16,7 +16,6 @@ use crate::endpoint::environment;
 
 /// How long an upgraded host has to stay healthy.
 const STABLE_PERIOD: Duration = Duration::from_secs(10);
-const REFUSED: &str = "nothing was changed, because of these problems:";
 
 /// `swarmctl cluster upgrade`
 #[derive(Debug, clap::Args)]
@@ -63,15 +62,9 @@ pub async fn run(api: &str, args: &UpgradeArgs) -> anyhow::Result<()> {
         .await
         .context("nothing was upgraded")?;
     let order = order(&upgrade.hosts, &nodes, &packages, &mut problems);
-    let manager = upgrade.managers(None).next().context("no manager")?;
-    if !order.is_empty()
-        && manager
-            .json::<ClusterInfo>(&["get", "/swarm"])
-            .await?
-            .spec
-            .encryption_config
-            .auto_lock_managers
-    {
+    let manager = upgrade.manager(None)?;
+    let cluster = manager.json::<ClusterInfo>(&["get", "/swarm"]);
+    if !order.is_empty() && cluster.await?.spec.encryption_config.auto_lock_managers {
         problems.add(
             "autolock",
             "each manager would wait for its key\nrun `swarmctl autolock off` for the upgrade",
@@ -88,25 +81,19 @@ pub async fn run(api: &str, args: &UpgradeArgs) -> anyhow::Result<()> {
             unnamed.join(", ")
         );
     }
+    let manager_name = &manager.destination;
     if order.is_empty() {
         println!("The hosts have this release already.");
     } else if args.plan {
-        println!(
-            "Back up the cluster's state on {}, then upgrade in this order:",
-            manager.destination
-        );
+        println!("Back up the cluster's state on {manager_name}, then upgrade in this order:");
         for (index, package) in &order {
-            println!(
-                "  {}: {} -> {}",
-                upgrade.hosts[*index].name, upgrade.hosts[*index].program, package.version
-            );
+            let Facts { name, program, .. } = &upgrade.hosts[*index];
+            println!("  {name}: {program} -> {}", package.version);
         }
     } else {
-        let file = manager
-            .run(&["back_up"])
-            .await
-            .context("the backup failed, so nothing was upgraded")?;
-        println!("Backup: {file} on {}", manager.destination);
+        let file = manager.run(&["back_up"]).await;
+        let file = file.context("the backup failed, so nothing was upgraded")?;
+        println!("Backup: {file} on {manager_name}");
         interruptible(upgrade.roll_out(&order)).await?;
     }
     if args.plan {
@@ -118,13 +105,10 @@ pub async fn run(api: &str, args: &UpgradeArgs) -> anyhow::Result<()> {
 
 fn saved_hosts(api: &str) -> anyhow::Result<Vec<Destination>> {
     let contexts = Contexts::at_home(&environment);
-    let mut hosts = Vec::new();
-    if let Some(context) =
-        contexts.list()?.iter().find(|it| it.host == api && api.starts_with("ssh://"))
-    {
-        hosts
-            .extend(contexts.hosts(&context.name)?.iter().flat_map(|it| it.parse::<Destination>()));
-    }
+    let context =
+        contexts.list()?.into_iter().find(|it| it.host == api && api.starts_with("ssh://"));
+    let saved = context.map(|it| contexts.hosts(&it.name)).transpose()?;
+    let hosts: Vec<Destination> = saved.iter().flatten().flat_map(|it| it.parse()).collect();
     ensure!(
         !hosts.is_empty(),
         UsageError("name the hosts: swarmctl cluster upgrade root@a root@b root@c".into())
@@ -145,34 +129,23 @@ pub(super) fn order<'a>(
             problems.add(&host.name, "does not have the swarmctl package\nleave it out, or add it with `swarmctl cluster up`");
             continue;
         };
-        if numbers(installed) > numbers(&package.version) {
-            problems.add(
-                &host.name,
-                format!(
-                    "has {installed}, which is newer than {}\nchoose another release with --from",
-                    package.version
-                ),
-            );
+        let version = &package.version;
+        if numbers(installed) > numbers(version) {
+            let text = format!("has {installed}, which is newer than {version}");
+            problems.add(&host.name, text + "\nchoose another release with --from");
         }
         match host_is_ready(host, nodes) {
             Err(error) => problems.add(&host.name, format!("{error}\nrepair it, or leave it out")),
             Ok(_) if package.is_on(host) => {}
-            Ok(node) => order.push((
-                (!host.is_upgrading, node.manager_status.as_ref().map(|it| it.leader)),
-                index,
-                package,
-            )),
+            Ok(node) => {
+                let rank = (!host.is_upgrading, node.manager_status.as_ref().map(|it| it.leader));
+                order.push((rank, index, package));
+            }
         }
     }
-    for error in nodes
-        .iter()
-        .filter(|it| it.manager_status.is_some())
-        .filter_map(|it| node_is_ready(it).err())
-    {
-        problems.add(
-            "the quorum",
-            format!("{error}\nrepair or demote it, because each other manager will restart"),
-        );
+    for error in unready_managers(nodes) {
+        let text = format!("{error}\nrepair or demote it, because each other manager will restart");
+        problems.add("the quorum", text);
     }
     order.sort_by_key(|it| it.0);
     order.into_iter().map(|(_, index, package)| (index, package)).collect()
@@ -180,16 +153,14 @@ pub(super) fn order<'a>(
 
 impl Upgrade {
     /// The host that is being upgraded comes last: it is the worst witness of itself.
-    fn managers(&self, subject: Option<usize>) -> impl Iterator<Item = &Remote> {
+    fn manager(&self, subject: Option<usize>) -> anyhow::Result<&Remote> {
         let others = (0..self.hosts.len()).filter(move |it| Some(*it) != subject);
-        others.chain(subject).filter(|it| self.hosts[*it].is_manager()).map(|it| &self.remotes[it])
+        let index = others.chain(subject).find(|it| self.hosts[*it].is_manager());
+        Ok(&self.remotes[index.context("none of the hosts is a running manager; name one too")?])
     }
 
     async fn observe(&self, subject: Option<usize>) -> anyhow::Result<(Vec<Node>, ClusterStatus)> {
-        let manager = self
-            .managers(subject)
-            .next()
-            .context("none of the hosts is a running manager; name one too")?;
+        let manager = self.manager(subject)?;
         let nodes = manager.json(&["get", "/nodes"]).await?;
         let [status] =
             manager.json::<[ClusterStatus; 1]>(&["report", "status", "--format", "json"]).await?;
@@ -200,12 +171,10 @@ impl Upgrade {
     async fn recover(&mut self, is_plan: bool) -> anyhow::Result<()> {
         for index in Vec::from_iter((0..self.hosts.len()).filter(|it| self.hosts[*it].is_upgrading))
         {
-            eprintln!(
-                "{}: its upgrade was interrupted; checking its health",
-                self.hosts[index].name
-            );
+            let name = self.hosts[index].name.clone();
+            eprintln!("{name}: its upgrade was interrupted; checking its health");
             if !is_plan && let Err(error) = self.refresh(index).await {
-                eprintln!("{}: rolling back: {error}", self.hosts[index].name);
+                eprintln!("{name}: rolling back: {error}");
                 self.remotes[index].run(&["restore_previous"]).await?;
                 self.refresh(index).await?;
             }
@@ -247,8 +216,7 @@ impl Upgrade {
         package.send(remote).await?;
         let before = until(self.timeout, async || {
             let (nodes, status) = self.observe(Some(index)).await?;
-            nodes.iter().filter(|it| it.manager_status.is_some()).try_for_each(node_is_ready)?;
-            Ok(status)
+            unready_managers(&nodes).next().map_or(Ok(status), Err)
         });
         let before = before.await?;
         remote.run(&["save_previous"]).await?;
