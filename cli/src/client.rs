@@ -119,6 +119,11 @@ impl CallError {
     }
 }
 
+/// Whether the error is that of a call which may succeed later.
+pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(CallError::is_transient)
+}
+
 /// A client for one API address.
 #[derive(Clone, Debug)]
 pub struct Client {

@@ -28,7 +28,6 @@ pub use lab;
 #[cfg(not(target_os = "linux"))]
 pub use not_linux::{doctor, lab, takeover};
 pub use output;
-mod poller;
 mod private_file;
 mod prompt;
 mod screen;

@@ -1,30 +1,32 @@
-//! Waits for services to converge, shows their progress, and explains failures.
+//! Waits for the cluster, shows its progress, and explains failures.
+//!
+//! Every wait is a call of [`until`]. This file waits for services to converge, `operation` for
+//! operations, and `removal` for tasks to stop.
 //!
 //! A deploy's operation has the verdict. Without one, the client applies the same rule,
 //! [`model::wait`], to what `/services/{id}/progress` says.
 
 mod failure;
+pub(crate) mod operation;
 mod progress;
 mod removal;
 mod timeout;
+mod waiter;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use model::api::{OperationStatus, Progress};
+use model::api::{OperationStatus, Progress, StackAction, StackChange};
 use model::object::{Goal, OperationPhase};
 use model::wait::{OVERTAKEN, ServiceStatus, Tracker, WaitState};
 use model::{Millis, Timestamp};
 
 pub(crate) use self::failure::{NotConverged, last_lines, log_tail};
-use crate::client::{CallError, Client, encoded};
-use crate::poller::Poller;
+use crate::client::{Client, encoded, is_transient};
 use failure::explained;
 use progress::ProgressDisplay;
 pub use removal::until_stopped;
 use timeout::{Timeout, TimeoutParser};
-
-/// How often progress is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) use waiter::{Waiter, retry, until};
 
 /// How a command waits.
 #[derive(Clone, Debug, clap::Args)]
@@ -67,12 +69,6 @@ impl WaitArgs {
     pub(crate) fn awaits_record(&self) -> bool {
         self.verify.is_none()
     }
-
-    /// How long to wait at most.
-    #[must_use]
-    pub fn timeout(&self) -> Duration {
-        self.timeout.span
-    }
 }
 
 /// `90s`, `5m`, or a number of seconds.
@@ -87,43 +83,17 @@ pub fn span(text: &str) -> Result<Duration, String> {
     u64::try_from(nanos).map(Duration::from_nanos).map_err(|_| "must not be negative".to_owned())
 }
 
-/// A service to wait for, and its goal.
-#[derive(Clone, Debug)]
-pub struct WaitTarget {
-    id: String,
-    goal: Goal,
-}
+/// The id of a service to wait for, and its goal.
+pub type WaitTarget = (String, Goal);
 
-impl WaitTarget {
-    /// A job whose run was just started.
-    #[must_use]
-    pub fn run(id: String) -> WaitTarget {
-        WaitTarget { id, goal: Goal::Run }
-    }
-
-    /// A service whose spec was just written.
-    #[must_use]
-    pub fn spec(id: String) -> WaitTarget {
-        WaitTarget { id, goal: Goal::Spec }
-    }
-
-    /// A service whose rollback was just requested.
-    #[must_use]
-    pub fn rollback(id: String) -> WaitTarget {
-        WaitTarget { id, goal: Goal::Rollback }
-    }
-
-    /// A service of a stack that was just rolled back.
-    #[must_use]
-    pub fn restored(id: String) -> WaitTarget {
-        WaitTarget { id, goal: Goal::Restored }
-    }
-
-    /// A service that was left as it was.
-    #[must_use]
-    pub fn unchanged(id: String) -> WaitTarget {
-        WaitTarget { id, goal: Goal::Rest }
-    }
+/// The services that a deploy or a restore leaves. Those that it has changed get `goal`.
+pub(crate) fn targets(changes: &[StackChange], goal: Goal) -> Vec<WaitTarget> {
+    let target = |change: &StackChange| match change.action {
+        StackAction::Remove => None,
+        StackAction::Keep => Some((change.id.clone(), Goal::Rest)),
+        StackAction::Create | StackAction::Update => Some((change.id.clone(), goal)),
+    };
+    changes.iter().filter(|change| change.kind == "service").filter_map(target).collect()
 }
 
 /// Returns when every service has converged.
@@ -150,19 +120,15 @@ pub(crate) async fn deployed(
     if args.detach || services.is_empty() {
         return Ok(());
     }
-    let mut shown = ProgressDisplay::new(args.quiet);
     let deciding = operation.filter(|_| args.awaits_record());
     tokio::select! {
-        outcome = watch(client, services, deciding, args, &mut shown) => outcome,
-        _ = tokio::signal::ctrl_c() => {
-            shown.end();
-            anyhow::bail!(interrupted(operation))
-        }
+        outcome = watch(client, services, deciding, args) => outcome,
+        _ = tokio::signal::ctrl_c() => anyhow::bail!(interrupted(operation)),
     }
 }
 
 /// What is said after Ctrl-C.
-pub(crate) fn interrupted(operation: Option<u64>) -> String {
+fn interrupted(operation: Option<u64>) -> String {
     let command = match operation {
         Some(id) => format!("swarmctl operation wait {id}"),
         None => "swarmctl ps, swarmctl service ps".to_owned(),
@@ -175,112 +141,82 @@ async fn watch(
     services: &[WaitTarget],
     operation: Option<u64>,
     args: &WaitArgs,
-    shown: &mut ProgressDisplay,
 ) -> anyhow::Result<()> {
-    let began = Instant::now();
-    let (mut deadline, mut most_done) = (began + args.timeout(), 0);
+    let mut display = ProgressDisplay::new(args.quiet);
     let mut trackers = vec![Tracker::default(); services.len()];
-    let mut trouble;
-    let mut poller = Poller::new(POLL_INTERVAL);
-    let mut statuses: Vec<ServiceStatus> = Vec::new();
-    loop {
-        let retry_timeout = deadline.saturating_duration_since(Instant::now());
-        let polled = poller
-            .poll(retry_timeout, async || {
-                poll(client, services, operation, args, &mut trackers, began).await
-            })
-            .await;
-        let now = Instant::now();
-        match polled {
-            Ok((verdict, seen)) => {
-                (statuses, trouble) = (seen, None);
-                let phase = verdict.as_ref().map(|it| it.phase);
-                if phase == Some(OperationPhase::Done) {
-                    statuses.iter_mut().for_each(|it| it.state = WaitState::Converged);
-                }
-                let may_fail = phase.is_none_or(|it| it > OperationPhase::Done);
-                shown.show(&statuses);
-                if let Some(at) = trackers.iter().position(|it| may_fail && it.is_overtaken) {
-                    shown.end();
-                    let name = &statuses[at].progress.name;
-                    anyhow::bail!(
-                        "{name}: {OVERTAKEN}\n\
-                         more: swarmctl events; swarmctl explain service {name}"
-                    );
-                }
-                let done: u64 = statuses.iter().map(|status| status.progress.done).sum();
-                if args.timeout.is_default && done > most_done {
-                    (deadline, most_done) = (now + args.timeout(), done);
-                }
-                let failed: Vec<&ServiceStatus> =
-                    statuses.iter().filter(|l| l.state == WaitState::Failed).collect();
-                if may_fail && !failed.is_empty() {
-                    shown.end();
-                    return Err(explained(client, &failed, "").await.into());
-                }
-                if let Some(OperationStatus { error, stack, .. }) = verdict.filter(|_| may_fail) {
-                    shown.end();
-                    anyhow::bail!("{error}\nmore: swarmctl stack history {stack}");
-                }
-                // When the time is up, only the managers' record may be missing.
-                let awaits_record = args.awaits_record() && now < deadline;
-                let is_done = match phase.filter(|_| awaits_record) {
-                    Some(phase) => phase == OperationPhase::Done,
-                    None => statuses.iter().all(|it| it.is_done(awaits_record)),
-                };
-                if is_done {
-                    shown.end();
-                    for Progress { name, warnings, .. } in
-                        statuses.iter().map(|status| &status.progress)
-                    {
-                        warnings.iter().for_each(|warning| eprintln!("warning: {name}: {warning}"));
-                    }
-                    return Ok(());
-                }
-            }
-            Err(error) if error.is_transient() => trouble = Some(error),
-            Err(error) => return Err(error.into()),
+    let (mut statuses, mut most_done) = (Vec::<ServiceStatus>::new(), 0);
+    let in_time = until(Some(args.timeout.span), async |waiter| {
+        // First, so that the services show what has led to it. Only so many are kept after their end.
+        let verdict: Option<OperationStatus> = match operation {
+            Some(id) => client.find(&format!("/operations/{id}")).await?,
+            None => None,
+        };
+        let mut seen = Vec::with_capacity(services.len());
+        for ((id, goal), tracker) in services.iter().zip(&mut trackers) {
+            let query = tracker.revision.map(|it| format!("?revision={it}")).unwrap_or_default();
+            let progress =
+                client.get(&format!("/services/{}/progress{query}", encoded(id))).await?;
+            let now = Timestamp(Millis::from(waiter.elapsed()).0);
+            seen.push(tracker.see(*goal, progress, args.verify, now));
         }
-        if now >= deadline {
-            shown.end();
-            let after = format!(" after {}", humane(args.timeout()));
-            let late: Vec<&ServiceStatus> =
-                statuses.iter().filter(|l| l.state != WaitState::Converged).collect();
-            let mut error = explained(client, &late, &after).await;
-            if let Some(trouble) = trouble {
-                error.text += &format!("the cluster does not answer now: {trouble}");
-            }
-            return Err(error.into());
+        statuses = seen;
+        let phase = verdict.as_ref().map(|it| it.phase);
+        if phase == Some(OperationPhase::Done) {
+            statuses.iter_mut().for_each(|it| it.state = WaitState::Converged);
         }
-    }
+        display.show(&statuses);
+        if phase.is_none_or(|it| it > OperationPhase::Done) {
+            check(client, &statuses, &trackers, verdict).await?;
+        }
+        let done: u64 = statuses.iter().map(|status| status.progress.done).sum();
+        if args.timeout.is_default && done > most_done {
+            (waiter.timeout, most_done) = (Some(waiter.elapsed() + args.timeout.span), done);
+        }
+        let is_late = waiter.is_late();
+        // When the time is up, only the managers' record may be missing.
+        let awaits_record = args.awaits_record() && !is_late;
+        let is_done = match phase.filter(|_| awaits_record) {
+            Some(phase) => phase == OperationPhase::Done,
+            None => statuses.iter().all(|it| it.is_done(awaits_record)),
+        };
+        Ok((is_done || is_late).then_some(is_done))
+    });
+    let trouble = match in_time.await {
+        Ok(true) => {
+            for Progress { name, warnings, .. } in statuses.iter().map(|it| &it.progress) {
+                warnings.iter().for_each(|warning| eprintln!("warning: {name}: {warning}"));
+            }
+            return Ok(());
+        }
+        Ok(false) => String::new(),
+        Err(error) if is_transient(&error) => format!("the cluster does not answer now: {error}"),
+        Err(error) => return Err(error),
+    };
+    let late = statuses.iter().filter(|it| it.state != WaitState::Converged).collect();
+    let mut error = explained(client, late, &format!(" after {}", humane(args.timeout.span))).await;
+    error.text += &trouble;
+    Err(error.into())
 }
 
-async fn poll(
+/// Fails with the most specific cause, if there is one.
+async fn check(
     client: &Client,
-    services: &[WaitTarget],
-    operation: Option<u64>,
-    args: &WaitArgs,
-    trackers: &mut [Tracker],
-    began: Instant,
-) -> Result<(Option<OperationStatus>, Vec<ServiceStatus>), CallError> {
-    // First, so that the services show what has led to it.
-    let verdict = match operation {
-        Some(id) => match client.get(&format!("/operations/{id}")).await {
-            // Only so many are kept after their end.
-            Err(error) if error.is_not_found() => None,
-            found => Some(found?),
-        },
-        None => None,
-    };
-    let mut statuses = Vec::with_capacity(services.len());
-    for (service, tracker) in services.iter().zip(trackers) {
-        let query = tracker.revision.map(|it| format!("?revision={it}")).unwrap_or_default();
-        let path = format!("/services/{}/progress{query}", encoded(&service.id));
-        let progress: Progress = client.get(&path).await?;
-        let now = Timestamp(Millis::from(began.elapsed()).0);
-        statuses.push(tracker.see(service.goal, progress, args.verify, now));
+    statuses: &[ServiceStatus],
+    trackers: &[Tracker],
+    failed_deploy: Option<OperationStatus>,
+) -> anyhow::Result<()> {
+    if let Some(at) = trackers.iter().position(|it| it.is_overtaken) {
+        let name = &statuses[at].progress.name;
+        anyhow::bail!(
+            "{name}: {OVERTAKEN}\nmore: swarmctl events; swarmctl explain service {name}"
+        );
     }
-    Ok((verdict, statuses))
+    let failed = Vec::from_iter(statuses.iter().filter(|it| it.state == WaitState::Failed));
+    if !failed.is_empty() {
+        return Err(explained(client, failed, "").await.into());
+    }
+    let Some(OperationStatus { error, stack, .. }) = failed_deploy else { return Ok(()) };
+    anyhow::bail!("{error}\nmore: swarmctl stack history {stack}")
 }
 
 /// `90s`, `5m`.

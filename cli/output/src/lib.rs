@@ -157,6 +157,19 @@ pub fn counted(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// In powers of 1024, as `df -h` prints them.
+#[must_use]
+pub fn bytes(mut number: f64) -> String {
+    for unit in ["", "K", "M", "G", "T"] {
+        if number < 999.5 {
+            let decimals = usize::from(number < 9.95 && !unit.is_empty());
+            return format!("{number:.decimals$}{unit}");
+        }
+        number /= 1024.0;
+    }
+    format!("{number:.1}P")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,6 +182,14 @@ mod tests {
         assert_eq!(
             table.render(),
             "ID   NAME          X\n1    a long name\n23   b             y\n"
+        );
+    }
+
+    #[test]
+    fn sizes_have_at_most_four_characters() {
+        assert_eq!(
+            [0.0, 999.0, 1_000.0, 10_230.0, 67_108_864.0].map(bytes),
+            ["0", "999", "1.0K", "10K", "64M"]
         );
     }
 }

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use http_body_util::BodyExt as _;
 use model::api::{BACKUP_FORMAT, Backup, DISK_PATH, LOG_INDEX_HEADER, RestoreReply, StackAction};
+use model::object::Goal;
 use transport::sealed;
 
 use self::file::Output;
 use crate::UsageError;
 use crate::client::Client;
-use crate::wait::{self, WaitTarget};
+use crate::wait;
 
 /// `swarmctl backup`
 #[derive(Debug, clap::Args)]
@@ -184,16 +185,7 @@ pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> 
     if reply.dry_run {
         return Ok(());
     }
-    let services: Vec<WaitTarget> = reply
-        .changes
-        .iter()
-        .filter(|c| c.kind == "service" && c.action != StackAction::Remove)
-        .map(|c| match c.action {
-            StackAction::Keep => WaitTarget::unchanged(c.id.clone()),
-            _ => WaitTarget::spec(c.id.clone()),
-        })
-        .collect();
-    wait::converged(client, &services, &args.wait).await
+    wait::converged(client, &wait::targets(&reply.changes, Goal::Spec), &args.wait).await
 }
 
 pub(super) fn report(reply: &RestoreReply) {

@@ -1,17 +1,18 @@
 //! `ca`: shows and rotates the cluster's certificate authority.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use model::api::{Node, Swarm, TlsInfo};
+use model::api::{ClusterInfo, Node, TlsInfo};
+use model::spec::ClusterSpec;
 
-use super::operations::{conclude, update_cluster};
+use super::cluster::Swarm;
 use super::service::nanoseconds;
-use crate::client::{CallError, Client};
+use crate::client::{Client, is_transient};
 use crate::output;
-use crate::poller::{Poller, RETRY_TIMEOUT};
+use crate::wait::operation::settled;
+use crate::wait::{Waiter, retry};
 
 /// `swarmctl ca`
 #[derive(Debug, Args)]
@@ -41,23 +42,26 @@ pub struct CaArgs {
     quiet: bool,
 }
 
-/// How often a rotation's progress is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
-
 /// Prints the root certificate that nodes trust, after rotating it if requested.
 ///
 /// # Errors
 /// When a file cannot be read or an API call fails.
 pub async fn ca(client: &Client, args: &CaArgs) -> anyhow::Result<()> {
-    if args.rotate {
-        let operation = rotate(client, args).await?;
-        if args.detach {
-            return Ok(());
-        }
-        conclude(client, operation, follow(client, args.quiet)).await?;
+    let read = async || client.get::<ClusterInfo>("/swarm").await;
+    if !args.rotate {
+        return output::print(&read().await?.tls_info.trust_root);
     }
-    let swarm: Swarm = client.get("/swarm").await?;
-    output::print(&swarm.info.tls_info.trust_root)
+    let operation = rotate(client, args).await?;
+    if args.detach {
+        return Ok(());
+    }
+    match settled(client, operation, None, async |it| observe(client, it, args.quiet).await).await {
+        Ok(()) => output::print(&retry(read).await?.tls_info.trust_root),
+        Err(error) if is_transient(&error) && operation.is_none() => {
+            Err(error.context("no longer waiting; the rotation continues"))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<Option<u64>> {
@@ -68,49 +72,28 @@ async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<Option<u64>> {
         (Some(cert), Some(key)) => Some((read(cert)?, read(key)?)),
         _ => None,
     };
-    let swarm: Swarm = client.get("/swarm").await?;
-    let mut spec = swarm.info.spec;
+    let mut swarm: Swarm<ClusterSpec> = client.get("/swarm").await?;
+    let config = &mut swarm.spec.ca_config;
     match given {
-        Some((cert, key)) => {
-            spec.ca_config.signing_ca_cert = cert;
-            spec.ca_config.signing_ca_key = key;
-        }
-        None => spec.ca_config.force_rotate += 1,
+        Some(pair) => (config.signing_ca_cert, config.signing_ca_key) = pair,
+        None => config.force_rotate += 1,
     }
-    if let Some(expiry) = args.cert_expiry {
-        spec.ca_config.node_cert_expiry = expiry;
-    }
-    update_cluster(client, swarm.info.version.index, &spec).await
+    config.node_cert_expiry = args.cert_expiry.unwrap_or(config.node_cert_expiry);
+    swarm.update(client, "").await
 }
 
-/// Waits until every node has rotated, printing the remaining nodes whenever they change.
-async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
-    let mut printed = String::new();
-    let mut poller = Poller::new(POLL_INTERVAL);
-    loop {
-        let polled = poller.poll(RETRY_TIMEOUT, async || poll(client).await).await;
-        let (swarm, nodes) =
-            anyhow::Context::context(polled, "no longer waiting; the rotation continues")?;
-        let rotating = swarm.info.root_rotation_in_progress;
-        let behind: Vec<&Node> = nodes
-            .iter()
-            .filter(|node| {
-                !has_followed(&node.description.tls_info, &swarm.info.tls_info, rotating)
-            })
-            .collect();
-        if !rotating && behind.is_empty() {
-            return Ok(());
-        }
-        let line = progress(nodes.len(), &behind, rotating);
-        if !quiet && line != printed {
-            eprint!("{line}");
-            printed = line;
-        }
+/// Shows the nodes that are behind. Returns whether the rotation is complete.
+async fn observe(client: &Client, waiter: &mut Waiter, quiet: bool) -> anyhow::Result<bool> {
+    let cluster: ClusterInfo = client.get("/swarm").await?;
+    let nodes: Vec<Node> = client.get("/nodes").await?;
+    let (wanted, rotating) = (&cluster.tls_info, cluster.root_rotation_in_progress);
+    let is_behind = |node: &&Node| !has_followed(&node.description.tls_info, wanted, rotating);
+    let behind: Vec<&Node> = nodes.iter().filter(is_behind).collect();
+    let is_complete = !rotating && behind.is_empty();
+    if !is_complete && !quiet {
+        waiter.show(progress(nodes.len(), &behind, rotating));
     }
-}
-
-async fn poll(client: &Client) -> Result<(Swarm, Vec<Node>), CallError> {
-    Ok((client.get("/swarm").await?, client.get("/nodes").await?))
+    Ok(is_complete)
 }
 
 /// During the rotation a node needs a new certificate; afterwards it must drop the old root.

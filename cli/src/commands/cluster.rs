@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 
 use clap::Args;
-use model::api::{Index, JoinBody, JoinTokens};
+use model::api::{Index, JoinBody, JoinTokens, OPERATION_HEADER};
 use model::spec::{Availability, ClusterSpec, EncryptionScope, NetworkEncryption, Role};
 use serde::{Deserialize, Serialize};
 
@@ -116,16 +116,17 @@ struct InitRequest<'a> {
     force_new_cluster: bool,
 }
 
+/// The cluster, with its spec as plain JSON or as a [`ClusterSpec`].
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Swarm {
+pub(super) struct Swarm<Spec = serde_json::Value> {
     version: Index,
-    pub(super) spec: serde_json::Value,
+    pub(super) spec: Spec,
     #[serde(default)]
     join_tokens: JoinTokens,
 }
 
-impl Swarm {
+impl<Spec: Serialize> Swarm<Spec> {
     fn token(&self, role: Role) -> &str {
         match role {
             Role::Worker => &self.join_tokens.worker,
@@ -134,9 +135,12 @@ impl Swarm {
     }
 
     /// Writes the spec over the version that was read. `query` has further `&name=value`.
-    pub(super) async fn update(&self, client: &Client, query: &str) -> Result<(), CallError> {
+    /// Returns the operation that this has begun, from level 4 on.
+    pub(super) async fn update(&self, client: &Client, query: &str) -> anyhow::Result<Option<u64>> {
         let path = format!("/swarm/update?version={}{query}", self.version.index);
-        client.post::<_, serde_json::Value>(&path, &self.spec).await.map(drop)
+        let body = serde_json::to_vec(&self.spec)?;
+        let response = client.send(http::Method::POST, &path, &[], body.into()).await?;
+        Ok(response.headers().get(OPERATION_HEADER).and_then(|it| it.to_str().ok()?.parse().ok()))
     }
 }
 

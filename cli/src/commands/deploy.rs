@@ -3,13 +3,14 @@
 use std::process::ExitCode;
 
 use model::api::{StackAction, StackChange, StackReply};
+use model::object::Goal;
 
 use super::files::{ComposeFiles, InvalidFiles};
 use super::impact::DataLossArgs;
 use super::plan::{self, ChangedFiles, DeployOptions, Prune};
 use super::{build, digest, impact};
 use crate::client::{CallError, Client, encoded};
-use crate::wait::{self, WaitTarget};
+use crate::wait;
 
 /// `swarmctl deploy`
 #[derive(Debug, clap::Args)]
@@ -202,17 +203,8 @@ pub async fn finish(
     }
     let is_rollback =
         !wait.is_detached() && super::deployed::is_rollback(client, stack, &reply).await?;
-    let gone = |action| matches!(action, StackAction::Remove);
-    let services: Vec<WaitTarget> = reply
-        .changes
-        .iter()
-        .filter(|c| c.kind == "service" && !gone(c.action))
-        .map(|c| match c.action {
-            StackAction::Keep => WaitTarget::unchanged(c.id.clone()),
-            _ if is_rollback => WaitTarget::restored(c.id.clone()),
-            _ => WaitTarget::spec(c.id.clone()),
-        })
-        .collect();
+    let services =
+        wait::targets(&reply.changes, if is_rollback { Goal::Restored } else { Goal::Spec });
     if let Some(revision) = reply.revision {
         println!("stack {stack} is at revision {revision}");
     }

@@ -6,8 +6,7 @@ use model::api::{IngressStatus, StackAction, StackReply, StackRevisionSummary};
 use model::object::DeployOutcome;
 
 use crate::client::{Client, encoded};
-use crate::poller::retry;
-use crate::wait::NotConverged;
+use crate::wait::{NotConverged, retry};
 
 fn revisions_path(stack: &str) -> String {
     format!("/stacks/{}/revisions", encoded(stack))

@@ -19,9 +19,9 @@ use nix::unistd::{Pid, geteuid};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
-use transport::backoff::Backoff;
 
 use crate::client::{Client, DockerError};
+use crate::wait;
 use data_dir::DataDir;
 
 /// `swarmctl dev`
@@ -64,8 +64,6 @@ const NODE_LABEL: &str = "com.docker.swarm.node.id";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the agent may take to exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pauses while the agent's socket does not respond yet.
-const START_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 /// Runs `dev`.
 ///
@@ -178,19 +176,11 @@ fn start(args: &DevArgs, agent: &Path, log: &Path) -> anyhow::Result<Child> {
 
 /// Creates the cluster and prints how to use it. Never returns unless it fails.
 async fn cluster(args: &DevArgs, client: &Client, address: &str) -> anyhow::Result<()> {
-    let served = async {
-        let mut backoff = START_BACKOFF;
-        loop {
-            match client.get::<Value>("/info").await {
-                Ok(info) => return info,
-                Err(_) => backoff.pause().await,
-            }
-        }
-    };
+    let served = wait::until(None, async |_| Ok(client.get::<Value>("/info").await.ok()));
     let info = tokio::time::timeout(START_TIMEOUT, served).await;
     let info = info.with_context(|| {
         format!("the agent does not serve {address}; is an engine at {}?", args.engine)
-    })?;
+    })??;
     if info["Swarm"]["LocalNodeState"] == "inactive" {
         let listen = args.listen_addr.to_string();
         let request =

@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use model::api::ServiceUpdated;
 use model::diff::{Lists, differences};
 use model::json::{Readable, unknown_keys};
+use model::object::Goal;
 use model::spec::{ClusterSpec, NodeSpec, STACK_LABEL, ServiceSpec};
 use serde::Serialize;
 use serde_json::Value;
@@ -14,7 +15,7 @@ use serde_json::Value;
 use super::common::find_object;
 use crate::client::{Client, DockerError};
 use crate::endpoint::environment;
-use crate::wait::{self, WaitTarget};
+use crate::wait;
 use crate::{UsageError, names};
 
 /// `swarmctl edit`
@@ -63,7 +64,7 @@ pub async fn run(client: &Client, args: &EditArgs) -> anyhow::Result<()> {
         Ok(true) if kind == "service" => {
             drop(file);
             let id = object["ID"].as_str().unwrap_or("").to_owned();
-            wait::converged(client, &[WaitTarget::spec(id)], &args.wait).await
+            wait::converged(client, &[(id, Goal::Spec)], &args.wait).await
         }
         Ok(_) => Ok(()),
         Err(error) => {

@@ -2,17 +2,16 @@
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::attach::{self, NOT_RUN};
-use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
-use crate::names;
+use crate::{names, wait};
 
 /// `swarmctl exec`
 #[derive(Debug, Args)]
@@ -60,12 +59,6 @@ struct CreatedExec {
     id: String,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct FinishedExec {
-    exit_code: Option<i64>,
-}
-
 /// Runs `exec` and returns the command's exit code.
 ///
 /// # Errors
@@ -106,7 +99,7 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
     let start = format!("/exec/{}/start", created.id);
     let how = json!({"Detach": args.detach, "Tty": args.tty});
     if args.detach {
-        let _: serde_json::Value = client.post(&start, &how).await?;
+        let _: Value = client.post(&start, &how).await?;
         return Ok(ExitCode::SUCCESS);
     }
     let stream = attach::open(client, &start, Bytes::from(how.to_string())).await?;
@@ -118,16 +111,13 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
 
 /// A stream that breaks ends like any other, but its command has no exit code yet.
 async fn exit_code(client: &Client, id: &str) -> anyhow::Result<i64> {
-    let (began, mut backoff) = (Instant::now(), BACKOFF);
-    loop {
-        let exec: FinishedExec = client.get(&format!("/exec/{id}/json")).await?;
-        if let Some(code) = exec.exit_code {
-            return Ok(code);
-        }
+    wait::until(Some(EXIT_TIMEOUT), async |waiter| {
+        let code = client.get::<Value>(&format!("/exec/{id}/json")).await?["ExitCode"].as_i64();
         anyhow::ensure!(
-            began.elapsed() < EXIT_TIMEOUT,
+            code.is_some() || !waiter.is_late(),
             "the connection was lost while the command runs; the output is incomplete"
         );
-        backoff.pause().await;
-    }
+        Ok(code)
+    })
+    .await
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use model::api::RebalanceReply;
 use model::automation::REBALANCE_LABEL;
+use model::object::Goal;
 use serde_json::Value;
 
 use crate::client::{Client, encoded};
@@ -85,8 +86,7 @@ pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
         print("nothing to move\n")?;
     }
     let moved: BTreeSet<&String> = reply.moves.iter().map(|it| &it.service_id).collect();
-    let moved: Vec<WaitTarget> =
-        moved.into_iter().map(|id| WaitTarget::unchanged(id.clone())).collect();
+    let moved: Vec<WaitTarget> = moved.into_iter().map(|id| (id.clone(), Goal::Rest)).collect();
     if !args.plan && !moved.is_empty() {
         wait::converged(client, &moved, &args.wait).await?;
     }

@@ -5,13 +5,13 @@ use model::api::{OperationPlan, RecoveredData, RecoveryRequest};
 use model::object::OperationPhase;
 
 use super::backup;
-use super::operations::Follower;
 use super::repository::AccessArgs;
 use crate::ago::ago_within;
 use crate::client::{Client, DockerError};
 use crate::output::{Table, print};
-use crate::poller::retry;
 use crate::screen::printable;
+use crate::wait::operation::Follower;
+use crate::wait::retry;
 
 /// `swarmctl recover`
 #[derive(Debug, clap::Args)]

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use model::api::Progress;
+use model::object::Goal;
 use serde_json::Value;
 
 use super::common::needs_newer_managers;
@@ -9,7 +10,7 @@ use crate::client::{Client, encoded};
 use crate::names;
 use crate::output::{Format, Table, print, printed};
 use crate::service_name;
-use crate::wait::{self, WaitArgs, WaitTarget};
+use crate::wait::{self, WaitArgs};
 
 /// `swarmctl rollout`
 #[derive(Debug, Subcommand)]
@@ -62,8 +63,8 @@ pub async fn run(client: &Client, command: &RolloutCommand) -> anyhow::Result<()
     let Progress { id, update, .. } = progress(client, &args.service).await?;
     act(client, &args.service, action).await?;
     let goes_back = action == "abort" || update.is_some_and(|u| u.state.starts_with("rollback"));
-    let target = if goes_back { WaitTarget::rollback(id) } else { WaitTarget::spec(id) };
-    wait::converged(client, &[target], &args.wait).await
+    let goal = if goes_back { Goal::Rollback } else { Goal::Spec };
+    wait::converged(client, &[(id, goal)], &args.wait).await
 }
 
 async fn act(client: &Client, service: &str, action: &str) -> anyhow::Result<()> {

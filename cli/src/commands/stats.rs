@@ -9,7 +9,7 @@ use super::common::{find_object, needs_newer_managers};
 use super::watch::WatchArgs;
 use crate::client::Client;
 use crate::names;
-use crate::output::{Format, Table, printed};
+use crate::output::{Format, Table, bytes, printed};
 
 /// Characters of a chart; with its figures it fits 80 columns.
 const CHART_WIDTH: u64 = 30;
@@ -150,18 +150,6 @@ pub(super) fn memory(row: &UsageRow) -> String {
     )
 }
 
-/// In powers of 1024, as `df -h` prints them.
-pub(super) fn bytes(mut number: f64) -> String {
-    for unit in ["", "K", "M", "G", "T"] {
-        if number < 999.5 {
-            let decimals = usize::from(number < 9.95 && !unit.is_empty());
-            return format!("{number:.decimals$}{unit}");
-        }
-        number /= 1024.0;
-    }
-    format!("{number:.1}P")
-}
-
 fn charts(points: &[UsagePoint], range: &str) -> String {
     type Figure = (&'static str, fn(&UsageSample) -> f32, fn(f64) -> String);
     let rate = |number| bytes(number) + "/s";
@@ -208,14 +196,6 @@ fn sparkline(values: &[(u64, f32)], span: u64, peak: f32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_have_at_most_four_characters() {
-        assert_eq!(
-            [0.0, 999.0, 1_000.0, 10_230.0, 67_108_864.0].map(bytes),
-            ["0", "999", "1.0K", "10K", "64M"]
-        );
-    }
 
     #[test]
     fn a_chart_tells_zero_from_unknown() {

@@ -17,6 +17,7 @@ use super::common::{InspectArgs, label};
 use super::operations;
 use crate::client::Client;
 use crate::names::{self, NameKind};
+use crate::wait::operation;
 
 /// `swarmctl volume`
 #[derive(Debug, Subcommand)]
@@ -116,7 +117,7 @@ pub async fn run(client: &Client, command: &VolumeCommand) -> anyhow::Result<()>
         VolumeCommand::Snapshots(args) => backups::snapshots(client, args).await?,
         VolumeCommand::Restore(args) => backups::restore(client, args).await?,
         VolumeCommand::Operations(args) => operations::list(client, args).await?,
-        VolumeCommand::Wait { id } => operations::wait(client, *id).await?,
+        VolumeCommand::Wait { id } => operation::finished(client, *id).await?,
         VolumeCommand::Cancel { id } => operations::cancel(client, *id).await?,
     }
     Ok(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::backoff::BACKOFF;
-use crate::client::CallError;
+use crate::client::is_transient;
 use crate::output::print;
 use crate::screen::{self, AlternateScreen};
 
@@ -63,7 +63,7 @@ pub async fn repeat(
             tokio::time::sleep(INTERVAL).await;
             match command().await {
                 Ok(_) => backoff = BACKOFF,
-                Err(error) if error.downcast_ref().is_some_and(CallError::is_transient) => {
+                Err(error) if is_transient(&error) => {
                     screen::draw("");
                     eprintln!("swarmctl: {error}\nretrying");
                     backoff.pause().await;

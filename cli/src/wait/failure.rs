@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use http::Method;
 use http_body_util::BodyExt as _;
-use model::api::{FailedTask, Progress, Verdict, WaitingTask};
+use model::api::{FailedTask, Verdict, WaitingTask};
 use model::wait::{ServiceStatus, headline};
 
 use crate::ago::ago_within;
@@ -25,21 +25,21 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// Builds the full error message.
 pub(super) async fn explained(
     client: &Client,
-    statuses: &[&ServiceStatus],
+    mut statuses: Vec<&ServiceStatus>,
     after: &str,
 ) -> NotConverged {
     let mut text = String::new();
     // Services that wait for a failed one report its tasks too.
     let mut shown = BTreeSet::new();
     // The cause comes before the services that it has held up.
-    let mut statuses = statuses.to_vec();
     statuses
         .sort_by_key(|it| (it.progress.blocked.is_some(), it.progress.verdict == Verdict::Waiting));
     for status in &statuses {
         let progress = &status.progress;
         text += &headline(progress, after);
         let canary = progress.canary.iter().flat_map(|canary| &canary.sentences);
-        for line in canary.chain(&reasons(progress)).chain(&progress.warnings) {
+        let reasons = Vec::from_iter(progress.waiting.iter().map(waiting));
+        for line in canary.chain(&reasons).chain(&progress.warnings) {
             text += &format!("\n  {line}");
         }
         for (i, (failed, times)) in distinct(&progress.failures).into_iter().enumerate() {
@@ -78,11 +78,6 @@ impl std::fmt::Display for NotConverged {
 }
 
 impl std::error::Error for NotConverged {}
-
-/// One line per waiting task, those with their own reason first.
-fn reasons(progress: &Progress) -> Vec<String> {
-    progress.waiting.iter().map(waiting).collect()
-}
 
 /// `web.2 on w1: pending: no suitable node (…)`
 pub(super) fn waiting(task: &WaitingTask) -> String {
@@ -131,7 +126,7 @@ pub(crate) async fn last_lines(client: &Client, task: &str) -> Vec<String> {
 pub(crate) async fn log_tail(client: &Client, task: &str, count: usize) -> Vec<String> {
     let path = format!("/tasks/{task}/logs?stdout=1&stderr=1&tail={count}");
     let read = async {
-        let response = client.send(Method::GET, &path, &[], Bytes::new()).await.ok()?;
+        let response = client.open(Method::GET, &path).await.ok()?;
         let mut buffer = BytesMut::from(&response.into_body().collect().await.ok()?.to_bytes()[..]);
         let mut lines = Vec::new();
         while let Some((_, line)) = next_frame(&mut buffer) {

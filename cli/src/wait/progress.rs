@@ -1,5 +1,6 @@
 //! Progress on standard error: redrawn lines on a terminal, a line for each change elsewhere.
 
+use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 
 use anstyle::{AnsiColor, Style};
@@ -17,73 +18,46 @@ const MAX_REASONS: usize = 3;
 const BAR_WIDTH: u64 = 20;
 
 pub(super) struct ProgressDisplay {
-    kind: DisplayKind,
+    quiet: bool,
     /// The last printed status of each service.
-    last: Vec<ServiceStatus>,
+    last: BTreeMap<String, ServiceStatus>,
     /// The lines currently on the terminal.
     lines: Vec<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum DisplayKind {
-    Terminal,
-    Plain,
-    Quiet,
-}
-
 impl ProgressDisplay {
     pub(super) fn new(quiet: bool) -> ProgressDisplay {
-        let kind = match (quiet, std::io::stderr().is_terminal()) {
-            (true, _) => DisplayKind::Quiet,
-            (false, true) => DisplayKind::Terminal,
-            (false, false) => DisplayKind::Plain,
-        };
-        ProgressDisplay { kind, last: Vec::new(), lines: Vec::new() }
+        ProgressDisplay { quiet, last: BTreeMap::new(), lines: Vec::new() }
     }
 
     pub(super) fn show(&mut self, statuses: &[ServiceStatus]) {
-        match self.kind {
-            DisplayKind::Quiet => {}
-            DisplayKind::Terminal => self.redraw(statuses),
-            DisplayKind::Plain => {
-                for status in statuses {
-                    let old = self.last.iter().position(|l| l.progress.id == status.progress.id);
-                    if old.is_some_and(|at| is_known(&self.last[at], status)) {
-                        continue;
-                    }
-                    // Keep waiting even if the pipe is closed.
-                    let _ =
-                        writeln!(std::io::stderr(), "{}", output::strip_escapes(&plain(status)));
-                    match old {
-                        Some(at) => self.last[at] = status.clone(),
-                        None => self.last.push(status.clone()),
-                    }
-                }
+        if self.quiet {
+            return;
+        }
+        if std::io::stderr().is_terminal() {
+            return self.redraw(statuses);
+        }
+        for status in statuses {
+            if !self.last.get(&status.progress.id).is_some_and(|old| is_known(old, status)) {
+                // Keep waiting even if the pipe is closed.
+                let _ = writeln!(std::io::stderr(), "{}", output::strip_escapes(&plain(status)));
+                self.last.insert(status.progress.id.clone(), status.clone());
             }
         }
     }
 
-    /// Keeps the current lines and continues below them.
-    pub(super) fn end(&mut self) {
-        self.lines.clear();
-    }
-
     fn redraw(&mut self, statuses: &[ServiceStatus]) {
-        let (height, width) = size();
-        let mut lines = Vec::new();
+        let (height, width) = crate::terminal::size().unwrap_or((24, 80));
         let name = statuses.iter().map(|l| l.progress.name.chars().count()).max().unwrap_or(0);
         // Converged services are collapsed when not all fit.
-        let room = height.saturating_sub(2).max(1);
+        let room = usize::from(height).saturating_sub(2).max(1);
         let folded = statuses.len() > room;
-        for status in
-            statuses.iter().filter(|l| !folded || l.state != WaitState::Converged).take(room)
-        {
-            lines.push(line(status, name));
-        }
+        let listed = statuses.iter().filter(|l| !folded || l.state != WaitState::Converged);
+        let mut lines: Vec<String> = listed.take(room).map(|status| line(status, name)).collect();
         for status in statuses.iter().filter(|l| l.state == WaitState::Waiting) {
             for task in status.progress.waiting.iter().take(MAX_REASONS) {
                 if lines.len() < room {
-                    lines.push(cut(&format!("    {}", printable(&waiting(task))), width));
+                    lines.push(cut(&format!("    {}", printable(&waiting(task))), width.into()));
                 }
             }
         }
@@ -197,12 +171,6 @@ fn phase(status: &ServiceStatus) -> &'static str {
         WaitState::Waiting if job || status.progress.waiting.is_empty() => "working",
         WaitState::Waiting => "starting",
     }
-}
-
-/// Rows and columns of the terminal.
-fn size() -> (usize, usize) {
-    let size = crate::terminal::size().unwrap_or((24, 80));
-    (usize::from(size.0), usize::from(size.1))
 }
 
 fn cut(text: &str, width: usize) -> String {

@@ -1,13 +1,12 @@
 //! Waits until all tasks of removed services have stopped.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use model::api::{Node, Service, Task};
 
-use super::{POLL_INTERVAL, humane};
-use crate::client::{Client, filters};
-use crate::poller::Poller;
+use super::{humane, until};
+use crate::client::{Client, is_transient};
 use crate::tasks::is_over;
 use crate::tasks::name_of;
 
@@ -26,49 +25,31 @@ pub async fn until_stopped(
 ) -> anyhow::Result<()> {
     let names: BTreeMap<&str, &str> =
         removed.iter().map(|s| (s.id.as_str(), s.spec.name.as_str())).collect();
-    let path = format!("/tasks?filters={}", filters(&[("label", label)]));
-    let began = Instant::now();
-    let mut printed: BTreeMap<&str, usize> = BTreeMap::new();
-    let (after, mut poller) = (humane(timeout), Poller::new(POLL_INTERVAL));
-    loop {
-        let retry_timeout = timeout.saturating_sub(began.elapsed());
-        let mut left: Vec<Task> =
-            match poller.poll(retry_timeout, async || client.get(&path).await).await {
-                Err(error) if error.is_transient() => {
-                    anyhow::bail!("the cluster does not answer after {after}: {error}")
-                }
-                tasks => tasks?,
-            };
+    let (after, mut printed) = (humane(timeout), BTreeMap::new());
+    let stopped = until(Some(timeout), async |waiter| {
+        let mut left: Vec<Task> = client.list("/tasks", &[("label", label)]).await?;
         // Others may have been deployed under the same name meanwhile.
-        left.retain(|task| {
-            names.contains_key(task.service_id.as_str()) && !is_over(&task.status.state)
-        });
-        print_changes(&names, &left, &mut printed);
-        if left.is_empty() {
-            return Ok(());
+        left.retain(|it| names.contains_key(&*it.service_id) && !is_over(&it.status.state));
+        for (&id, name) in &names {
+            let count = left.iter().filter(|task| task.service_id == id).count();
+            if printed.insert(id, count) != Some(count) {
+                match count {
+                    0 => eprintln!("{name}: stopped"),
+                    1 => eprintln!("{name}: 1 task is stopping"),
+                    _ => eprintln!("{name}: {count} tasks are stopping"),
+                }
+            }
         }
-        if began.elapsed() >= timeout {
+        if !left.is_empty() && waiter.is_late() {
             anyhow::bail!("{}", late(client, &names, &left, &after).await);
         }
-    }
-}
-
-/// Prints a line for each service whose remaining task count has changed.
-fn print_changes<'a>(
-    names: &BTreeMap<&'a str, &'a str>,
-    left: &[Task],
-    printed: &mut BTreeMap<&'a str, usize>,
-) {
-    for (id, name) in names {
-        let count = left.iter().filter(|task| task.service_id == *id).count();
-        if printed.insert(id, count) == Some(count) {
-            continue;
+        Ok(left.is_empty().then_some(()))
+    });
+    match stopped.await {
+        Err(error) if is_transient(&error) => {
+            anyhow::bail!("the cluster does not answer after {after}: {error}")
         }
-        match count {
-            0 => eprintln!("{name}: stopped"),
-            1 => eprintln!("{name}: 1 task is stopping"),
-            _ => eprintln!("{name}: {count} tasks are stopping"),
-        }
+        outcome => outcome,
     }
 }
 

@@ -21,6 +21,6 @@ impl ClusterLabels {
     /// Fails if the cluster has been changed since it was read.
     pub async fn write(mut self, client: &Client) -> anyhow::Result<()> {
         self.cluster.spec["Labels"] = serde_json::to_value(self.labels)?;
-        Ok(self.cluster.update(client, "").await?)
+        self.cluster.update(client, "").await.map(drop)
     }
 }

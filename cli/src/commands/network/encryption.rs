@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 use model::FeatureLevel;
-use model::api::{ClusterInfo, EncryptionState, Node, SwarmInfo, UpgradeStatus};
-use model::spec::{EncryptionScope, NetworkEncryption};
-use serde_json::Value;
+use model::api::{ClusterInfo, EncryptionState, Node, UpgradeStatus};
+use model::spec::{ClusterSpec, EncryptionScope, NetworkEncryption};
 
-use crate::client::Client;
-use crate::commands::operations::{conclude, update_cluster};
+use crate::client::{CallError, Client};
+use crate::commands::cluster::Swarm;
+use crate::commands::node::Info;
 use crate::output::{Format, print};
-use crate::poller::Poller;
 use crate::screen::printable;
+use crate::wait::operation::settled;
+use crate::wait::{Waiter, retry};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long nodes must report a problem before it counts. A port that was opened just before the
 /// command shows at WireGuard's next handshake.
 const PROBLEM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -92,12 +92,7 @@ pub(super) async fn run(client: &Client, command: &EncryptionCommand) -> anyhow:
         EncryptionCommand::Status { node: Some(node), format } => {
             status::show_paths(client, node, format).await
         }
-        EncryptionCommand::Enable { requested: true, wait } => {
-            enable(client, EncryptionScope::Requested, wait).await
-        }
-        EncryptionCommand::Enable { requested: false, wait } => {
-            enable(client, EncryptionScope::All, wait).await
-        }
+        EncryptionCommand::Enable { requested, wait } => enable(client, *requested, wait).await,
         EncryptionCommand::Disable { force, wait } => {
             let (cluster, nodes) = read(client).await?;
             let behind =
@@ -125,11 +120,13 @@ pub(super) async fn run(client: &Client, command: &EncryptionCommand) -> anyhow:
     }
 }
 
-async fn enable(client: &Client, scope: EncryptionScope, wait: &WaitArgs) -> anyhow::Result<()> {
+async fn enable(client: &Client, requested: bool, wait: &WaitArgs) -> anyhow::Result<()> {
+    let mut scope = EncryptionScope::All;
     let widen = |settings: &mut NetworkEncryption| {
-        if settings.scope != EncryptionScope::All {
-            settings.scope = scope;
+        if requested && settings.scope != EncryptionScope::All {
+            scope = EncryptionScope::Requested;
         }
+        settings.scope = scope;
     };
     let operation = change(client, widen).await?;
     let Err(error) = follow(client, operation, wait).await else {
@@ -138,8 +135,10 @@ async fn enable(client: &Client, scope: EncryptionScope, wait: &WaitArgs) -> any
         );
         return Ok(());
     };
+    let ClusterInfo { spec, encryption, .. } = read(client).await?.0;
+    let is_replaced = spec.network_encryption.is_some_and(|it| it.scope != scope);
     // Left as it is, it would switch at some later time that nobody has chosen.
-    if read(client).await?.0.encryption.is_some_and(|it| it.state == EncryptionState::Checking) {
+    if !is_replaced && encryption.is_some_and(|it| it.state == EncryptionState::Checking) {
         change(client, |settings| settings.scope = EncryptionScope::New).await?;
         bail!("{error}\nEncryption was not turned on, and traffic flows as before.");
     }
@@ -151,14 +150,12 @@ async fn change(
     edit: impl FnOnce(&mut NetworkEncryption),
 ) -> anyhow::Result<Option<u64>> {
     // A leader of an older release would store the setting and ignore it.
-    let has_mesh = match client.get::<UpgradeStatus>("/swarm/upgrade").await {
-        Err(error) if error.is_not_found() => false,
-        upgrade => upgrade?.level >= FeatureLevel::V3,
-    };
+    let upgrade: Option<UpgradeStatus> = client.find("/swarm/upgrade").await?;
+    let has_mesh = upgrade.is_some_and(|it| it.level >= FeatureLevel::V3);
     ensure!(has_mesh, "encryption needs a finished upgrade: see `swarmctl cluster status`");
-    let ClusterInfo { version, mut spec, .. } = client.get("/swarm").await?;
-    edit(spec.network_encryption.get_or_insert_default());
-    update_cluster(client, version.index, &spec).await
+    let mut swarm: Swarm<ClusterSpec> = client.get("/swarm").await?;
+    edit(swarm.spec.network_encryption.get_or_insert_default());
+    swarm.update(client, "").await
 }
 
 async fn follow(client: &Client, operation: Option<u64>, wait: &WaitArgs) -> anyhow::Result<()> {
@@ -166,49 +163,40 @@ async fn follow(client: &Client, operation: Option<u64>, wait: &WaitArgs) -> any
         return print("Started. `swarmctl network encryption status` shows the progress.\n");
     }
     eprintln!("The cluster goes on if you interrupt this command.");
-    conclude(client, operation, show_stages(client, wait)).await
-}
-
-/// Prints each stage until the change is complete.
-async fn show_stages(client: &Client, wait: &WaitArgs) -> anyhow::Result<()> {
-    let (started, mut poller) = (Instant::now(), Poller::new(POLL_INTERVAL));
-    let (mut shown, mut fine_at) = (None, started);
-    loop {
-        let both = async || Ok((client.get("/swarm").await?, client.get("/nodes").await?));
-        let (cluster, nodes): (ClusterInfo, Vec<Node>) =
-            poller.poll(wait.timeout.saturating_sub(started.elapsed()), both).await?;
-        let state = cluster.encryption.as_ref().map(|it| it.state).unwrap_or_default();
-        let Some(stage) = status::stage(state) else {
-            let away = names(&nodes, |node| node.status.state != "ready");
-            if !away.is_empty() {
-                eprintln!(
-                    "warning: nodes that are down follow when they are back, unchecked: {away}"
-                );
-            }
-            return print(&status::summary(client, &cluster).await?);
+    let both = async || -> Result<(ClusterInfo, Vec<Node>), CallError> {
+        Ok((client.get("/swarm").await?, client.get("/nodes").await?))
+    };
+    let mut fine_at = Instant::now();
+    let observe = async |waiter: &mut Waiter| {
+        let (cluster, nodes) = both().await?;
+        let Some(stage) = cluster.encryption.and_then(|it| status::stage(it.state)) else {
+            return Ok(true);
         };
-        if shown.replace(state) != Some(state) {
-            eprintln!("{stage} ...");
-        }
+        waiter.show(format!("{stage} ..."));
         let problems = status::problems(nodes.iter().filter(|node| is_pending(node)));
         if problems.is_empty() {
             fine_at = Instant::now();
         }
-        if fine_at.elapsed() >= PROBLEM_TIMEOUT || started.elapsed() >= wait.timeout {
-            bail!(
-                "{}",
-                format!("gave up waiting for {}\n{problems}", names(&nodes, is_pending)).trim_end()
-            );
+        if fine_at.elapsed() >= PROBLEM_TIMEOUT || waiter.is_late() {
+            let text = format!("gave up waiting for {}\n{problems}", names(&nodes, is_pending));
+            bail!("{}", text.trim_end());
         }
+        Ok(false)
+    };
+    settled(client, operation, Some(wait.timeout), observe).await?;
+    let (cluster, nodes) = retry(both).await?;
+    let away = names(&nodes, |node| node.status.state != "ready");
+    if !away.is_empty() {
+        eprintln!("warning: nodes that are down follow when they are back, unchecked: {away}");
     }
+    print(&status::summary(client, &cluster).await?)
 }
 
 /// Without `/swarm`, which has the join tokens and is closed to readers.
 async fn read(client: &Client) -> anyhow::Result<(ClusterInfo, Vec<Node>)> {
     let nodes = client.get("/nodes").await?;
-    let info: SwarmInfo =
-        serde_json::from_value(client.get::<Value>("/info").await?["Swarm"].take())?;
-    let Some(cluster) = info.cluster else { bail!("this host's manager does not answer") };
+    let Info { swarm } = client.get("/info").await?;
+    let Some(cluster) = swarm.cluster else { bail!("this host's manager does not answer") };
     Ok((cluster, nodes))
 }
 

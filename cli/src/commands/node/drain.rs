@@ -8,15 +8,12 @@ use model::api::{
 };
 use model::object::OperationPhase;
 
-use crate::client::{CallError, Client, DockerError};
+use crate::client::{Client, DockerError};
 use crate::commands::impact::warn;
-use crate::commands::operations::{Follower, with_pauses};
 use crate::commands::volume::moves::evacuate;
-use crate::poller::{Poller, retry};
 use crate::tasks::is_over;
-
-/// How often a draining node is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+use crate::wait::operation::{Follower, with_pauses};
+use crate::wait::{retry, until};
 
 /// How long after the node is empty a service that is starting elsewhere is reported as down.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,14 +30,12 @@ pub(super) async fn with_data(
     let upgrade: Option<UpgradeStatus> = client.find("/swarm/upgrade").await?;
     let is_current = upgrade.is_some_and(|it| it.level >= FeatureLevel::V4);
     let request = DrainRequest { nodes: ids.clone(), dry_run: is_plan || !is_current };
-    let plan =
-        match retry(async || client.post::<_, OperationPlan>("/operations/drain", &request).await)
-            .await
-        {
-            Err(error) if error.is(DockerError::UnknownPath) => None,
-            Err(error) if !error.is_transient() => anyhow::bail!("{error}\nnothing was changed"),
-            plan => Some(plan?),
-        };
+    let begin = async || client.post::<_, OperationPlan>("/operations/drain", &request).await;
+    let plan = match retry(begin).await {
+        Err(error) if error.is(DockerError::UnknownPath) => None,
+        Err(error) if !error.is_transient() => anyhow::bail!("{error}\nnothing was changed"),
+        plan => Some(plan?),
+    };
     let Some(OperationPlan { operation, planned, .. }) = plan.filter(|_| is_current) else {
         return evacuate(client, &ids, is_plan).await.map(|()| is_plan);
     };
@@ -69,26 +64,27 @@ pub(super) async fn wait(
     id: &str,
     timeout: Duration,
 ) -> anyhow::Result<()> {
-    let begin = Instant::now();
-    let mut poller = Poller::new(POLL_INTERVAL);
     let mut empty_since: Option<Instant> = None;
     let mut shown: Vec<Impact> = Vec::new();
-    loop {
-        let retry_timeout = timeout.saturating_sub(begin.elapsed());
-        let (left, impacts) = poller.poll(retry_timeout, async || poll(client, id).await).await?;
-        let is_late = begin.elapsed() >= timeout;
+    until(Some(timeout), async |waiter| {
+        let tasks: Vec<Task> = client.list("/tasks", &[("node", id)]).await?;
+        let left = tasks.iter().filter(|task| !is_over(&task.status.state)).count();
+        // Older managers lack the route.
+        let impacts = client.find(&format!("/nodes/{id}/impact")).await?;
+        let impacts: Vec<Impact> = impacts.unwrap_or_default();
         if left == 0 {
             let waited = empty_since.get_or_insert_with(Instant::now).elapsed();
             let is_starting = impacts.iter().any(|impact| impact.kind == ImpactKind::Starting);
-            if !is_starting || is_late || waited >= START_TIMEOUT {
+            if !is_starting || waiter.is_late() || waited >= START_TIMEOUT {
                 warn(&impacts);
                 println!("{name}: {}", outcome(&impacts));
-                return Ok(());
+                return Ok(Some(()));
             }
-        } else if is_late {
+        } else if waiter.is_late() {
             let why: Explanation = client.get(&format!("/explain/node/{id}")).await?;
             anyhow::bail!(
-                "{name} still has {left} tasks; it stays drained\n  {}\nmore: swarmctl node ps {name}",
+                "{name} still has {left} tasks; it stays drained\n  {}\n\
+                 more: swarmctl node ps {name}",
                 why.sentences.join("\n  ")
             );
         }
@@ -99,15 +95,9 @@ pub(super) async fn wait(
                 shown.push(impact);
             }
         }
-    }
-}
-
-/// How many tasks are left, and what the drain costs now.
-async fn poll(client: &Client, node: &str) -> Result<(usize, Vec<Impact>), CallError> {
-    let tasks: Vec<Task> = client.list("/tasks", &[("node", node)]).await?;
-    // Older managers lack the route.
-    let impacts = client.find(&format!("/nodes/{node}/impact")).await?.unwrap_or_default();
-    Ok((tasks.iter().filter(|task| !is_over(&task.status.state)).count(), impacts))
+        Ok(None)
+    })
+    .await
 }
 
 fn outcome(impacts: &[Impact]) -> String {

@@ -1,6 +1,6 @@
 //! Steers and follows the temporary job of a one-off command.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
 use http::Method;
@@ -9,8 +9,8 @@ use model::object::OneOff;
 use tokio::time::{sleep, timeout};
 
 use crate::client::{CallError, Client, DockerError, encoded};
-use crate::poller::retry;
 use crate::tasks::is_over;
+use crate::wait::{Waiter, retry, until};
 
 /// Polls begin at the first interval, and slow down to the second as a wait gets longer.
 const MIN_POLL: Duration = Duration::from_millis(50);
@@ -47,15 +47,15 @@ impl<'a> OneOffJob<'a> {
 
     /// Waits until the container exists, and returns its id.
     pub(super) async fn prepared(&self, limit: Duration) -> anyhow::Result<String> {
-        let mut wait = StartWait::new(limit);
-        loop {
-            let status = retry(async || self.status().await).await?.unwrap_or_default();
+        until(None, async |waiter| {
+            let status = self.status().await?.unwrap_or_default();
             ensure!(!is_over(&status.state), "the command was not run: {}", reason(&status));
             match &status.container_status {
-                Some(it) if status.state == "ready" => return Ok(it.container_id.clone()),
-                Some(_) | None => wait.pause(&status).await?,
+                Some(it) if status.state == "ready" => Ok(Some(it.container_id.clone())),
+                Some(_) | None => not_started(waiter, limit, &status).map(|()| None),
             }
-        }
+        })
+        .await
     }
 
     pub(super) async fn start(&self) -> anyhow::Result<()> {
@@ -64,26 +64,27 @@ impl<'a> OneOffJob<'a> {
 
     /// Waits until the command runs or has ended.
     pub(super) async fn running(&self) -> anyhow::Result<()> {
-        self.until(|state| state == "running" || is_over(state)).await.map(drop)
+        self.reach(|state| state == "running" || is_over(state)).await.map(drop)
     }
 
     /// Fails if the output may never end: the container does not start, or its node is lost.
     /// Managers that do not answer are no reason to give the command up.
     pub(super) async fn watch(&self, start_limit: Duration) -> anyhow::Result<()> {
-        let mut wait = StartWait::new(start_limit);
-        loop {
+        until(None, async |waiter| {
             match self.status().await {
                 Ok(None) => bail!(REMOVED),
-                Ok(Some(status)) if status.state == "ready" => wait.pause(&status).await?,
-                Ok(Some(status)) if is_over(&status.state) => return exit_code(&status).map(drop),
-                Ok(Some(_)) | Err(_) => sleep(MAX_POLL).await,
+                Ok(Some(it)) if it.state == "ready" => not_started(waiter, start_limit, &it)?,
+                Ok(Some(it)) if is_over(&it.state) => return exit_code(&it).map(|_| Some(())),
+                Ok(Some(_)) | Err(_) => waiter.interval = MAX_POLL,
             }
-        }
+            Ok(None)
+        })
+        .await
     }
 
     /// Waits for the command's end.
     pub(super) async fn exit_code(&self) -> anyhow::Result<u8> {
-        exit_code(&self.until(is_over).await?)
+        exit_code(&self.reach(is_over).await?)
     }
 
     /// Renews the job until it is gone.
@@ -103,15 +104,13 @@ impl<'a> OneOffJob<'a> {
         let _ = timeout(CALL_TIMEOUT, self.client.delete(&format!("/services/{}", self.id))).await;
     }
 
-    async fn until(&self, is_reached: fn(&str) -> bool) -> anyhow::Result<TaskStatus> {
-        let began = Instant::now();
-        loop {
-            let Some(status) = retry(async || self.status().await).await? else { bail!(REMOVED) };
-            if is_reached(&status.state) {
-                return Ok(status);
-            }
-            sleep(poll_interval(began)).await;
-        }
+    async fn reach(&self, is_reached: fn(&str) -> bool) -> anyhow::Result<TaskStatus> {
+        until(None, async |waiter| {
+            let Some(status) = self.status().await? else { bail!(REMOVED) };
+            slow_down(waiter);
+            Ok(is_reached(&status.state).then_some(status))
+        })
+        .await
     }
 
     /// `None` before the task is created, and after it is removed.
@@ -128,32 +127,19 @@ impl<'a> OneOffJob<'a> {
     }
 }
 
-/// A limited wait for the start, which prints each new reason.
-struct StartWait {
-    began: Instant,
-    limit: Duration,
-    printed: String,
+/// Limits the wait for the start, and prints each new reason.
+fn not_started(waiter: &mut Waiter, limit: Duration, status: &TaskStatus) -> anyhow::Result<()> {
+    let (waited, why) = (waiter.elapsed(), reason(status));
+    ensure!(waited < limit, "the command did not start within --start-timeout: {why}");
+    if waited >= QUIET_PERIOD {
+        waiter.show(format!("swarmctl: not started yet: {why}"));
+    }
+    slow_down(waiter);
+    Ok(())
 }
 
-impl StartWait {
-    fn new(limit: Duration) -> StartWait {
-        StartWait { began: Instant::now(), limit, printed: String::new() }
-    }
-
-    async fn pause(&mut self, status: &TaskStatus) -> anyhow::Result<()> {
-        let (waited, why) = (self.began.elapsed(), reason(status));
-        ensure!(waited < self.limit, "the command did not start within --start-timeout: {why}");
-        if waited >= QUIET_PERIOD && why != self.printed {
-            eprintln!("swarmctl: not started yet: {why}");
-            self.printed = why;
-        }
-        sleep(poll_interval(self.began)).await;
-        Ok(())
-    }
-}
-
-fn poll_interval(began: Instant) -> Duration {
-    (began.elapsed() / 10).clamp(MIN_POLL, MAX_POLL)
+fn slow_down(waiter: &mut Waiter) {
+    waiter.interval = (waiter.elapsed() / 10).clamp(MIN_POLL, MAX_POLL);
 }
 
 fn reason(status: &TaskStatus) -> String {

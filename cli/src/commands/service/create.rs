@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use model::api::Created;
+use model::object::Goal;
 use model::spec::{
     ConfigReference, EndpointSpec, GenericResource, NetworkAttachmentConfig, PlacementPreference,
     SecretReference, ServiceSpec, Ulimit,
@@ -15,7 +16,7 @@ use crate::UsageError;
 use crate::client::Client;
 use crate::commands::common::label;
 use crate::commands::login::HEADER;
-use crate::wait::{self, WaitTarget};
+use crate::wait;
 
 /// `swarmctl service create`
 #[derive(Debug, Args)]
@@ -153,7 +154,7 @@ impl CreateArgs {
     /// # Errors
     /// When it does not.
     pub async fn wait_for(&self, client: &Client, id: &str) -> anyhow::Result<()> {
-        wait::converged(client, &[WaitTarget::spec(id.to_owned())], &self.common.wait).await
+        wait::converged(client, &[(id.to_owned(), Goal::Spec)], &self.common.wait).await
     }
 
     /// Whether the image or a flag shows that this is a new job.

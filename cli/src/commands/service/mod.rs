@@ -11,6 +11,7 @@ pub(super) use values::nanoseconds;
 
 use clap::Subcommand;
 use model::api::{ProposedChange, Service};
+use model::object::Goal;
 use model::spec::{ModeKind, PortConfig, ServiceSpec};
 use model::takeover::{count, set_count};
 
@@ -28,7 +29,7 @@ use crate::commands::logs;
 use crate::names::{self, NameKind};
 use crate::output::{Table, short};
 use crate::service_name;
-use crate::wait::{self, WaitTarget};
+use crate::wait;
 
 /// `swarmctl service`
 #[derive(Debug, Subcommand)]
@@ -150,7 +151,7 @@ pub async fn run(client: &Client, command: &ServiceCommand) -> anyhow::Result<()
             let found = find_exact(client, &service).await?;
             roll_back(client, &found, *data_loss).await?;
             println!("{service} rolls back");
-            wait::converged(client, &[WaitTarget::rollback(found.id)], wait).await
+            wait::converged(client, &[(found.id, Goal::Rollback)], wait).await
         }
         ServiceCommand::Update(args) => update::run(client, args).await,
         ServiceCommand::Exec(_) => unreachable!("has an exit code of its own: handled before"),
@@ -196,7 +197,7 @@ pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
         let spec = scaled(&service.spec, *replicas)?;
         write(client, &service, &spec, None, DataLossArgs::default(), &shown).await?;
         println!("{name} scaled to {replicas}");
-        ids.push(WaitTarget::spec(service.id));
+        ids.push((service.id, Goal::Spec));
     }
     wait::converged(client, &ids, &args.wait).await
 }
@@ -214,7 +215,7 @@ pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> 
         spec.task_template.force_update += 1;
         update(client, &service, &spec, None, DataLossArgs::default()).await?;
         println!("{name} is restarting");
-        ids.push(WaitTarget::spec(service.id));
+        ids.push((service.id, Goal::Spec));
     }
     wait::converged(client, &ids, &args.wait).await
 }

@@ -3,11 +3,12 @@
 use anyhow::ensure;
 use model::api::{Progress, Verdict};
 use model::automation::{Overlap, Schedule};
+use model::object::Goal;
 
 use super::{find, update};
 use crate::client::Client;
 use crate::commands::logs::LogsArgs;
-use crate::wait::{self, WaitArgs, WaitTarget};
+use crate::wait::{self, WaitArgs};
 
 /// Runs the job, and returns the arguments for the logs of this run.
 ///
@@ -29,7 +30,7 @@ pub async fn run_now(client: &Client, name: &str, wait: &WaitArgs) -> anyhow::Re
     spec.task_template.force_update += 1;
     update(client, &service, &spec, None, Default::default()).await?;
     let started = find(client, &service.id).await?.updated_at;
-    wait::converged(client, &[WaitTarget::run(service.id.clone())], wait).await?;
+    wait::converged(client, &[(service.id.clone(), Goal::Run)], wait).await?;
     Ok(LogsArgs::of(&service.id).since(started))
 }
 

@@ -4,6 +4,7 @@
 //! does not know, and concurrent changes, are not lost.
 
 use clap::Args;
+use model::object::Goal;
 use model::spec::{
     ConfigReference, GenericResource, NetworkAttachmentConfig, PlacementPreference, PortConfig,
     Protocol, SecretReference, ServiceSpec, Ulimit,
@@ -15,7 +16,7 @@ use super::settings::{Common, Number};
 use super::values::{self, Ports, Words};
 use crate::client::Client;
 use crate::commands::common::label;
-use crate::wait::{self, WaitTarget};
+use crate::wait;
 
 /// `swarmctl service update`
 #[derive(Debug, Args)]
@@ -183,7 +184,7 @@ pub async fn run(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
     if args.rollback {
         super::roll_back(client, &found, args.data_loss).await?;
         println!("{}", args.service);
-        return wait::converged(client, &[WaitTarget::rollback(found.id)], &args.common.wait).await;
+        return wait::converged(client, &[(found.id, Goal::Rollback)], &args.common.wait).await;
     }
     let mut spec = (*found.spec).clone();
     args.edit(client, &mut spec).await?;
@@ -199,7 +200,7 @@ pub async fn run(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
     }
     super::update(client, &found, &spec, login.as_deref(), args.data_loss).await?;
     println!("{}", args.service);
-    wait::converged(client, &[WaitTarget::spec(found.id)], &args.common.wait).await
+    wait::converged(client, &[(found.id, Goal::Spec)], &args.common.wait).await
 }
 
 impl UpdateArgs {

@@ -7,11 +7,11 @@ use model::object::SnapshotState;
 use crate::ago::ago;
 use crate::client::{Client, encoded};
 use crate::commands::common::needs_newer_managers;
-use crate::commands::operations::{DetachArgs, FormatArgs, follow, with_unit};
-use crate::commands::stats::bytes;
+use crate::commands::operations::{DetachArgs, FormatArgs, follow};
 use crate::names::{self, NameKind};
-use crate::output::{Table, print, printed};
+use crate::output::{Table, bytes, print, printed};
 use crate::screen::printable;
+use crate::wait::operation::with_unit;
 
 #[derive(Debug, clap::Args)]
 struct Subject {

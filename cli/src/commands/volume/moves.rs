@@ -7,8 +7,9 @@ use model::api::{MoveRequest, OperationStatus};
 use super::copies;
 use crate::client::Client;
 use crate::commands::common::needs_newer_managers;
-use crate::commands::operations::{DetachArgs, follow, with_pauses};
+use crate::commands::operations::{DetachArgs, follow};
 use crate::names::{self, NameKind};
+use crate::wait::operation::with_pauses;
 
 /// `swarmctl volume move`
 #[derive(Debug, clap::Args)]

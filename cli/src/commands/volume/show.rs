@@ -11,9 +11,8 @@ use super::copies;
 use crate::ago::ago;
 use crate::client::{CallError, Client, encoded};
 use crate::commands::common::{InspectArgs, ListOptions, needs_newer_managers};
-use crate::commands::stats::bytes;
 use crate::names::{self, NameKind};
-use crate::output::{Format, Table};
+use crate::output::{Format, Table, bytes};
 
 /// Docker's two columns come first, where scripts look for them.
 const COLUMNS: [&str; 8] =

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use data_encoding::BASE64;
 use futures_util::FutureExt as _;
 use http::Request;
@@ -17,7 +17,7 @@ use super::config::Config;
 use super::exposure::RuntimeConfig;
 use crate::client::Client;
 use crate::commands::port_forward;
-use crate::poller::Poller;
+use crate::wait;
 
 /// Begins the names of the service and its secret, and is the label that marks them as ours.
 const NAME: &str = "swarmctl-traefik-import";
@@ -120,17 +120,16 @@ impl DryRun<'_> {
         service: &str,
         judge: impl Fn(&RuntimeConfig) -> Vec<String>,
     ) -> anyhow::Result<Vec<String>> {
-        let (began, mut poller) = (Instant::now(), Poller::new(Duration::from_millis(300)));
-        let (mut last, mut since, mut trouble) = (None, began, anyhow!("it has no task"));
-        while began.elapsed() < TIMEOUT {
-            let tasks = async || self.client.list::<Task>("/tasks", &[("service", service)]).await;
-            let Some(task) = poller.poll(TIMEOUT, tasks).await?.pop() else { continue };
+        let (mut last, mut since, mut trouble) = (None, Instant::now(), anyhow!("it has no task"));
+        wait::until(Some(TIMEOUT), async |waiter| {
+            let mut tasks: Vec<Task> = self.client.list("/tasks", &[("service", service)]).await?;
+            ensure!(!waiter.is_late(), "no answer within {} s: {trouble:#}", TIMEOUT.as_secs());
+            let Some(task) = tasks.pop() else { return Ok(None) };
             if matches!(&*task.status.state, "failed" | "rejected" | "complete") {
                 bail!("it has ended: {}\n{}", task.status.err, self.errors(&task).await.join("\n"));
             }
             let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.runtime_config(&task)).await;
-            let answer = answer.context("its API does not answer").flatten();
-            match answer {
+            match answer.context("its API does not answer").flatten() {
                 Err(error) => trouble = error,
                 Ok(config) if last.as_ref() != Some(&config) => {
                     (last, since) = (Some(config), Instant::now());
@@ -138,12 +137,13 @@ impl DryRun<'_> {
                 }
                 Ok(config) => match judge(&config) {
                     found if since.elapsed() < SETTLED[usize::from(!found.is_empty())] => {}
-                    found if found.is_empty() => return Ok(found),
-                    found => return Ok([found, self.errors(&task).await].concat()),
+                    found if found.is_empty() => return Ok(Some(found)),
+                    found => return Ok(Some([found, self.errors(&task).await].concat())),
                 },
             }
-        }
-        Err(trouble.context(format!("no answer within {} s", TIMEOUT.as_secs())))
+            Ok(None)
+        })
+        .await
     }
 
     async fn runtime_config(&self, task: &Task) -> anyhow::Result<RuntimeConfig> {
@@ -155,7 +155,7 @@ impl DryRun<'_> {
 
     /// Why it skips services or files. Errors of routers are left out: they may have passed.
     async fn errors(&self, task: &Task) -> Vec<String> {
-        let lines = crate::wait::log_tail(self.client, &task.id, 1_000).await;
+        let lines = wait::log_tail(self.client, &task.id, 1_000).await;
         let describe = |line: &String| {
             let entry = serde_json::from_str(line).unwrap_or_else(|_| json!({"error": line}));
             let parts = ["container", "message", "msg", "error"].map(|key| entry[key].as_str());
