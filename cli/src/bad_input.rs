@@ -4,3 +4,10 @@
 #[derive(Debug, thiserror::Error)]
 #[error("{0}; nothing was changed")]
 pub struct UsageError(pub String);
+
+impl UsageError {
+    /// A file that the user has named cannot be used.
+    pub(crate) fn file(path: &std::path::Path, why: impl std::fmt::Display) -> UsageError {
+        UsageError(format!("{}: {why}", path.display()))
+    }
+}

@@ -180,20 +180,16 @@ impl Client {
     /// # Errors
     /// [`CallError::Address`], or when a credential file is invalid.
     pub fn at(endpoint: &ApiEndpoint) -> anyhow::Result<Client> {
-        let client = Client::new(&endpoint.host)?;
-        Ok(match (endpoint.tls()?, client.route) {
-            (Some(config), ApiRoute::Direct(Endpoint::Tcp(address))) => {
-                let name = address.rsplit_once(':').map_or(&*address, |(name, _)| name);
-                let name = name.trim_start_matches('[').trim_end_matches(']').to_owned();
-                let token = endpoint.token.clone();
-                Client {
-                    route: ApiRoute::Direct(Endpoint::Tls { address, name, config }),
-                    token,
-                    ..client
-                }
-            }
-            (_, route) => Client { route, ..client },
-        })
+        let mut client = Client::new(&endpoint.host)?;
+        if let Some(config) = endpoint.tls()?
+            && let ApiRoute::Direct(Endpoint::Tcp(address)) = client.route.clone()
+        {
+            let name = address.rsplit_once(':').map_or(&*address, |(name, _)| name);
+            let name = name.trim_start_matches('[').trim_end_matches(']').to_owned();
+            client.route = ApiRoute::Direct(Endpoint::Tls { address, name, config });
+            client.token.clone_from(&endpoint.token);
+        }
+        Ok(client)
     }
 
     /// The address as it was given.
@@ -370,12 +366,8 @@ impl Client {
         let host = self.host.clone();
         // In TLS 1.3 a client learns only after its handshake that its certificate was refused.
         if let Some((problem, advice)) = connect_help::tls(&source) {
-            return CallError::Untrusted {
-                host,
-                problem,
-                reason: client::error_chain(&source),
-                advice,
-            };
+            let reason = client::error_chain(&source);
+            return CallError::Untrusted { host, problem, reason, advice };
         }
         if source.is_parse() && matches!(self.route, ApiRoute::Direct(Endpoint::Tcp(_))) {
             return CallError::NotHttp { host };
@@ -410,12 +402,8 @@ impl Client {
         path: &str,
         response: Response<Incoming>,
     ) -> Result<T, CallError> {
-        let bytes = response
-            .into_body()
-            .collect()
-            .await
-            .map_err(|source| CallError::Broken { host: self.host.clone(), source })?
-            .to_bytes();
+        let broken = |source| CallError::Broken { host: self.host.clone(), source };
+        let bytes = response.into_body().collect().await.map_err(broken)?.to_bytes();
         let text: &[u8] = if bytes.is_empty() { b"null" } else { &bytes };
         serde_json::from_slice(text)
             .map_err(|source| CallError::Malformed { what: path.to_owned(), source })

@@ -10,6 +10,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use swarmctl::UsageError;
 use swarmctl::client::{CallError, Client};
 use swarmctl::commands::access::{audit, oidc, session, token};
+use swarmctl::commands::files::InvalidFiles;
 use swarmctl::commands::{
     backup, ca, cluster, common, completion, config, context, convert, cp, dashboard, deploy, dev,
     edit, events, exec, explain, ingress, inspect, job, lock, logs, network, node, notify,
@@ -66,7 +67,7 @@ enum Command {
     /// Print or rotate the key that unlocks managers
     UnlockKey(lock::UnlockKeyArgs),
     /// Unlock this manager with a key from standard input
-    Unlock(lock::UnlockArgs),
+    Unlock,
     /// Deploy a stack from Compose files, and wait until it runs
     Deploy(deploy::DeployArgs),
     /// Validate and print Compose files, or manage configs
@@ -212,19 +213,23 @@ fn main() -> ExitCode {
     let Cli { mut endpoint, command } =
         Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
     endpoint.host = late.or(endpoint.host);
+    let success = |()| ExitCode::SUCCESS;
     let outcome = match command {
         Command::Lab(args) => lab::run(args),
         Command::Takeover(args) => takeover::run(&endpoint, &args),
         Command::Dev(args) => dev::run(&args),
         Command::Doctor(args) => doctor::run(&endpoint, &args),
-        Command::Config(ConfigWords { objects: None, files }) => config::run(&files),
-        Command::Completion(args) => completion::run(&args).map(|()| ExitCode::SUCCESS),
-        Command::Man { folder } => man_pages(&folder).map(|()| ExitCode::SUCCESS),
+        Command::Config(ConfigWords { objects: None, files }) => config::run(&files).map(success),
+        Command::Completion(args) => completion::run(&args).map(success),
+        Command::Man { folder } => man_pages(&folder).map(success),
         Command::Convert(args) if !args.needs_engine() => convert::run(&args),
-        Command::Context(command) => context::run(&endpoint, &command).map(|()| ExitCode::SUCCESS),
+        Command::Context(command) => context::run(&endpoint, &command).map(success),
         command => call(&endpoint, &command, &matches),
     };
     outcome.unwrap_or_else(|error| {
+        if error.is::<InvalidFiles>() {
+            return ExitCode::from(2);
+        }
         eprintln!("swarmctl: {}", output::strip_escapes(&format!("{error:#}")));
         let is_ours =
             error.is::<UsageError>() || matches!(error.downcast_ref(), Some(CallError::Address(_)));
@@ -248,13 +253,9 @@ fn command() -> clap::Command {
 fn with_host(command: clap::Command) -> clap::Command {
     command.mut_subcommands(|sub| {
         let taken = sub.get_arguments().any(|arg| arg.get_long() == Some("host"));
-        let sub = if taken { sub } else { sub.arg(late_host_argument()) };
-        with_host(sub)
+        let host = clap::Arg::new(LATE_HOST).short('H').long("host").value_name("URL").hide(true);
+        with_host(if taken { sub } else { sub.arg(host) })
     })
-}
-
-fn late_host_argument() -> clap::Arg {
-    clap::Arg::new(LATE_HOST).short('H').long("host").value_name("URL").hide(true)
 }
 
 const LATE_HOST: &str = "api-address";
@@ -296,17 +297,15 @@ fn call(
 
 async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Init(args) => return cluster::init(client, args).await,
-        Command::Join(args) => return cluster::join(client, args).await,
-        Command::Leave(args) => return cluster::leave(client, args).await,
+        Command::Init(args) => cluster::init(client, args).await?,
+        Command::Join(args) => cluster::join(client, args).await?,
+        Command::Leave(args) => cluster::leave(client, args).await?,
         Command::Dashboard(args) => return dashboard::run(client, args).await,
         Command::Deploy(args) => return deploy::run(client, args).await,
         Command::Token(TokenWords { api: Some(command), .. }) => {
             token::run(client, command).await?
         }
-        Command::Token(TokenWords { join: Some(args), .. }) => {
-            return cluster::token(client, args).await;
-        }
+        Command::Token(TokenWords { join: Some(args), .. }) => cluster::token(client, args).await?,
         Command::Token(_) => unreachable!("the parser requires a command or a role"),
         Command::Login(args) => session::login(client, args).await?,
         Command::Logout => session::logout(client).await?,
@@ -316,16 +315,14 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Ca(args) => ca::ca(client, args).await?,
         Command::Autolock(args) => lock::autolock(client, args).await?,
         Command::UnlockKey(args) => lock::unlock_key(client, args).await?,
-        Command::Unlock(args) => lock::unlock(client, args).await?,
-        Command::Exec(args) => return exec::run(client, args).await,
-        Command::Run(args) => return Ok(swarmctl::commands::run::run(client, args).await),
-        Command::Explain(args) => {
-            let settled = explain::run(client, args).await?;
-            return Ok(if settled { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        Command::Unlock => lock::unlock(client).await?,
+        Command::Exec(args) | Command::Service(service::ServiceCommand::Exec(args)) => {
+            return Ok(exec::run(client, args).await);
         }
+        Command::Run(args) => return Ok(swarmctl::commands::run::run(client, args).await),
+        Command::Explain(args) => return explain::run(client, args).await,
         Command::Status(args) => {
-            let good = status::run(client, args, takeover::unfinished(client)).await?;
-            return Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            return status::run(client, args, takeover::unfinished(client)).await;
         }
         Command::Scale(args) => service::scale(client, args).await?,
         Command::Restart(args) => service::restart(client, args).await?,
@@ -335,9 +332,6 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Cp(args) => cp::run(client, args).await?,
         Command::PortForward(args) => port_forward::run(client, args).await?,
         Command::Node(command) => node::run(client, command).await?,
-        Command::Service(service::ServiceCommand::Exec(args)) => {
-            return exec::run(client, args).await;
-        }
         Command::Service(command) => service::run(client, command).await?,
         Command::Stack(command) => return stack::run(client, command).await,
         Command::Convert(args) => return convert::container(client, args).await,

@@ -5,10 +5,14 @@
 use std::time::Duration;
 
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
+use model::api::{Service, Task};
+use model::spec::STACK_LABEL;
 use serde_json::Value;
+use tokio::time::timeout;
 
 use crate::client::Client;
 use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};
+use crate::tasks::{name_of, service_names};
 
 /// How long a prompt may wait.
 const TIMEOUT: Duration = Duration::from_millis(1500);
@@ -44,9 +48,7 @@ fn names(kind: NameKind) -> Vec<String> {
             return None;
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-        let names = runtime.block_on(async {
-            tokio::time::timeout(TIMEOUT, fetch(&client, kind)).await.ok().flatten()
-        });
+        let names = runtime.block_on(async { timeout(TIMEOUT, fetch(&client, kind)).await.ok()? });
         runtime.shutdown_background();
         names
     };
@@ -57,55 +59,41 @@ fn names(kind: NameKind) -> Vec<String> {
 }
 
 async fn fetch(client: &Client, kind: NameKind) -> Option<Vec<String>> {
-    let list = |path: &'static str| async move { client.get::<Vec<Value>>(path).await.ok() };
-    let text = |value: &Value| value.as_str().map(str::to_owned);
-    let all = |found: Vec<Value>, of: fn(&Value) -> &Value| {
-        found.iter().filter_map(|object| text(of(object))).collect::<Vec<_>>()
+    let all = |found: &Value, pointer: &str| -> Vec<String> {
+        let objects = found.as_array().into_iter().flatten();
+        objects.filter_map(|it| Some(it.pointer(pointer)?.as_str()?.to_owned())).collect()
     };
-    Some(match kind {
-        NameKind::Service => all(list("/services").await?, |s| &s["Spec"]["Name"]),
+    let list = async |path: &str, pointer: &str| Some(all(&client.get(path).await.ok()?, pointer));
+    match kind {
+        NameKind::Service => list("/services", "/Spec/Name").await,
         NameKind::Scale => {
-            let services = all(list("/services").await?, |s| &s["Spec"]["Name"]);
-            services.into_iter().map(|name| format!("{name}=")).collect()
+            Some(list("/services", "/Spec/Name").await?.into_iter().map(|it| it + "=").collect())
         }
+        NameKind::Node => list("/nodes", "/Description/Hostname").await,
+        NameKind::Secret => list("/secrets", "/Spec/Name").await,
+        NameKind::Config => list("/configs", "/Spec/Name").await,
+        NameKind::Network => list("/networks", "/Name").await,
+        NameKind::Stack => list("/services", &format!("/Spec/Labels/{STACK_LABEL}")).await,
         NameKind::Volume => {
             // Workers have only the first list, and a cluster without a leader is slow to say so.
             let mut names = Vec::new();
             for path in ["/volumes", "/cluster-volumes"] {
-                let response = tokio::time::timeout(TIMEOUT / 2, client.get::<Value>(path)).await;
-                if let Ok(Ok(response)) = response
-                    && let Some(volumes) = response["Volumes"].as_array()
-                {
-                    names.extend(all(volumes.clone(), |v| &v["Name"]));
+                if let Ok(Ok(response)) = timeout(TIMEOUT / 2, client.get::<Value>(path)).await {
+                    names.extend(all(&response["Volumes"], "/Name"));
                 }
             }
-            names
-        }
-        NameKind::Node => all(list("/nodes").await?, |n| &n["Description"]["Hostname"]),
-        NameKind::Secret => all(list("/secrets").await?, |s| &s["Spec"]["Name"]),
-        NameKind::Config => all(list("/configs").await?, |c| &c["Spec"]["Name"]),
-        NameKind::Network => all(list("/networks").await?, |n| &n["Name"]),
-        NameKind::Stack => {
-            all(list("/services").await?, |s| &s["Spec"]["Labels"][model::spec::STACK_LABEL])
+            Some(names)
         }
         NameKind::Task => {
-            let services = list("/services").await?;
-            let name_of = |id: &Value| {
-                services.iter().find(|s| s["ID"] == *id).and_then(|s| text(&s["Spec"]["Name"]))
-            };
+            let services: Vec<Service> = client.get("/services").await.ok()?;
+            let names = service_names(&services);
             let tasks =
-                list("/tasks?filters=%7B%22desired-state%22%3A%5B%22running%22%5D%7D").await?;
-            let slot = |task: &Value| task["Slot"].as_u64().filter(|slot| *slot > 0);
-            let name = |task: &Value| {
-                let service = name_of(&task["ServiceID"])?;
-                Some(match slot(task) {
-                    Some(slot) => format!("{service}.{slot}"),
-                    None => format!("{service}.{}", text(&task["NodeID"])?),
-                })
+                client.list::<Task>("/tasks", &[("desired-state", "running")]).await.ok()?;
+            let is_named = |it: &&Task| {
+                names.contains_key(&*it.service_id) && (it.slot > 0 || !it.node_id.is_empty())
             };
-            let mut names: Vec<String> = tasks.iter().filter_map(name).collect();
-            names.extend(all(services.clone(), |s| &s["Spec"]["Name"]));
-            names
+            let tasks = tasks.iter().filter(is_named).map(|task| name_of(task, &names));
+            Some(tasks.chain(services.iter().map(|it| it.spec.name.clone())).collect())
         }
-    })
+    }
 }

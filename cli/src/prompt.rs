@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
-use crate::terminal::Hidden;
+use crate::terminal::InputMode;
 
 pub(crate) fn line(prompt: &str) -> io::Result<String> {
     if io::stdin().is_terminal() {
@@ -13,7 +13,7 @@ pub(crate) fn line(prompt: &str) -> io::Result<String> {
 
 /// Reads a line from standard input without echo.
 pub(crate) fn secret(prompt: &str) -> io::Result<String> {
-    let hidden = Hidden::enter();
+    let hidden = InputMode::hidden();
     let line = line(prompt);
     if hidden.is_some() {
         eprintln!();

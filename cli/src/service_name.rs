@@ -111,12 +111,10 @@ fn full_names(services: &[Service], name: &str) -> Vec<String> {
     if services.iter().any(|service| service.spec.name == name) {
         return vec![name.to_owned()];
     }
-    let mut found: Vec<String> = services
-        .iter()
-        .map(|service| &service.spec)
-        .filter(|spec| spec.stack().is_some_and(|stack| spec.name == format!("{stack}_{name}")))
-        .map(|spec| spec.name.clone())
-        .collect();
+    let specs = services.iter().map(|service| &service.spec);
+    let own =
+        specs.filter(|it| it.stack().is_some_and(|stack| it.name == format!("{stack}_{name}")));
+    let mut found: Vec<String> = own.map(|spec| spec.name.clone()).collect();
     found.sort();
     found
 }

@@ -1,4 +1,4 @@
-//! Reads the API's streams: lines of JSON, and Docker's frames of standard output and error.
+//! Reads the API's streams: lines of JSON, pages, and Docker's frames of standard output and error.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::Method;
@@ -6,6 +6,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 
+use crate::backoff::BACKOFF;
 use crate::client::{CallError, Client};
 
 /// A response with one JSON value per line.
@@ -29,6 +30,24 @@ impl JsonLines {
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             self.buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
         }
+    }
+}
+
+/// A page of a log. One that is followed outlasts an outage, however long.
+pub(crate) async fn page<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    follows: bool,
+) -> Result<T, CallError> {
+    let mut backoff = BACKOFF;
+    loop {
+        match client.get(path).await {
+            Err(error) if follows && error.is_transient() => {
+                eprintln!("warning: {error}; retrying")
+            }
+            page => return page,
+        }
+        backoff.pause().await;
     }
 }
 

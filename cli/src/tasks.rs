@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use model::api::Task;
+use model::api::{Service, Task};
+use model::spec::TaskSpec;
 
 /// `service.slot`, or `service.node` of a global service and, as docker has it, of a job's slot 0.
 pub fn name_of(task: &Task, services: &BTreeMap<&str, &str>) -> String {
@@ -12,6 +13,16 @@ pub fn name_of(task: &Task, services: &BTreeMap<&str, &str>) -> String {
     } else {
         format!("{service}.{}", task.node_id)
     }
+}
+
+/// Names by id, for [`name_of`].
+pub fn service_names<'a>(all: impl IntoIterator<Item = &'a Service>) -> BTreeMap<&'a str, &'a str> {
+    all.into_iter().map(|it| (it.id.as_str(), it.spec.name.as_str())).collect()
+}
+
+/// The image as tables show it, without its digest.
+pub fn image_tag(spec: &TaskSpec) -> &str {
+    spec.container_spec.as_ref().and_then(|it| it.image.split('@').next()).unwrap_or_default()
 }
 
 /// Whether a task in this state has no process any more.

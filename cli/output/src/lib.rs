@@ -38,6 +38,13 @@ impl std::str::FromStr for Format {
     }
 }
 
+impl Format {
+    /// Prints what [`printed`] returns.
+    pub fn print<T: Serialize>(&self, objects: &[T], table: &Table) -> anyhow::Result<()> {
+        print(&printed(self, objects, table)?)
+    }
+}
+
 /// Rows under headings, padded as docker does: three spaces between columns.
 #[derive(Clone, Debug, Default)]
 pub struct Table {

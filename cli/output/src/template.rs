@@ -49,18 +49,13 @@ impl Template {
         let text = text.replace("\\t", "\t").replace("\\n", "\n");
         let mut parts = Vec::new();
         let mut rest = text.as_str();
-        while let Some(start) = rest.find("{{") {
-            if start > 0 {
-                parts.push(TemplatePart::Text(rest[..start].to_owned()));
-            }
-            let inside = &rest[start + 2..];
-            let end = inside.find("}}").ok_or("{{ is never closed by }}")?;
-            parts.push(field(inside[..end].trim_matches(['-', ' ']))?);
-            rest = &inside[end + 2..];
+        while let Some((text, inside)) = rest.split_once("{{") {
+            let (action, after) = inside.split_once("}}").ok_or("{{ is never closed by }}")?;
+            parts.push(TemplatePart::Text(text.to_owned()));
+            parts.push(field(action.trim_matches(['-', ' ']))?);
+            rest = after;
         }
-        if !rest.is_empty() {
-            parts.push(TemplatePart::Text(rest.to_owned()));
-        }
+        parts.push(TemplatePart::Text(rest.to_owned()));
         Ok(Template { is_table, parts })
     }
 
@@ -69,14 +64,11 @@ impl Template {
     /// # Errors
     /// When the row has no such field.
     pub fn line(&self, row: &Row<'_>) -> anyhow::Result<String> {
-        let mut line = String::new();
-        for part in &self.parts {
-            match part {
-                TemplatePart::Text(text) => line.push_str(text),
-                TemplatePart::Field { how, path } => line.push_str(&shown(*how, path, row)?),
-            }
-        }
-        Ok(line)
+        let render = |part: &TemplatePart| match part {
+            TemplatePart::Text(text) => Ok(text.clone()),
+            TemplatePart::Field { how, path } => shown(*how, path, row),
+        };
+        self.parts.iter().map(render).collect()
     }
 
     /// The headings of `table …`: docker's, the last part of each path in capitals.
@@ -133,7 +125,8 @@ fn shown(how: How, path: &[String], row: &Row<'_>) -> anyhow::Result<String> {
         }
         value = found.ok_or_else(|| {
             let known = row.headings.iter().map(|h| joined(h)).filter(|h| !h.is_empty());
-            let known: Vec<String> = known.chain(fields(value)).collect();
+            let fields = value.as_object().into_iter().flat_map(|map| map.keys().cloned());
+            let known: Vec<String> = known.chain(fields).collect();
             anyhow::anyhow!("unknown field .{}; fields: {}", path.join("."), known.join(", "))
         })?;
     }
@@ -164,10 +157,6 @@ fn member<'v>(value: &'v Value, word: &str) -> Option<&'v Value> {
     }
 }
 
-fn fields(value: &Value) -> Vec<String> {
-    value.as_object().map(|map| map.keys().cloned().collect()).unwrap_or_default()
-}
-
 /// Docker's column names match their headings, with a few exceptions.
 fn is_column(heading: &str, word: &str) -> bool {
     let heading = joined(heading).to_lowercase();
@@ -184,14 +173,8 @@ fn is_column(heading: &str, word: &str) -> bool {
 
 /// `DESIRED STATE` as `DesiredState`.
 fn joined(heading: &str) -> String {
-    let word = |word: &str| match word {
-        "ID" => "ID".to_owned(),
-        word => {
-            let mut letters = word.chars();
-            let first: String = letters.next().into_iter().collect();
-            first + &letters.as_str().to_lowercase()
-        }
-    };
+    let word =
+        |it: &str| if it == "ID" { it.to_owned() } else { crate::capital(&it.to_lowercase()) };
     heading.split_whitespace().map(word).collect()
 }
 

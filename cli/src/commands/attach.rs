@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::client::Client;
 use crate::stream::next_frame;
-use crate::terminal::{self, Raw};
+use crate::terminal::{self, InputMode};
 
 /// Docker's exit code for a command that could not be run.
 pub(super) const NOT_RUN: u8 = 125;
@@ -43,7 +43,7 @@ pub(super) async fn copy(
 ) -> anyhow::Result<()> {
     let (reader, mut writer) = tokio::io::split(stream);
     // Restores the terminal on drop. Without input, Ctrl-C has to remain a signal.
-    let _raw = if tty && interactive { Raw::enter() } else { None };
+    let _raw = if tty && interactive { InputMode::raw() } else { None };
     let input = async {
         if interactive {
             let mut stdin = tokio::io::stdin();

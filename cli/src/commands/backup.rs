@@ -2,16 +2,17 @@
 
 mod file;
 
-use std::io::{IsTerminal as _, Read as _, Write as _};
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use http_body_util::BodyExt as _;
-use model::api::{BACKUP_FORMAT, Backup, DISK_PATH, LOG_INDEX_HEADER, RestoreReply, StackAction};
+use model::api::{BACKUP_FORMAT, Backup, DISK_PATH, LOG_INDEX_HEADER, RestoreReply};
 use model::object::Goal;
 use transport::sealed;
 
 use self::file::Output;
+use super::common::read_limited;
 use crate::UsageError;
 use crate::client::Client;
 use crate::wait;
@@ -191,16 +192,7 @@ pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> 
 pub(super) fn report(reply: &RestoreReply) {
     crate::warnings::print(&reply.warnings);
     for change in &reply.changes {
-        let word = match (change.action, reply.dry_run) {
-            (StackAction::Keep, _) => "unchanged",
-            (StackAction::Create, false) => "created",
-            (StackAction::Update, false) => "updated",
-            (StackAction::Remove, false) => "removed",
-            (StackAction::Create, true) => "create",
-            (StackAction::Update, true) => "update",
-            (StackAction::Remove, true) => "remove",
-        };
-        println!("{word:<9} {:<8} {}", change.kind, change.name);
+        println!("{}", super::deploy::change_line(change, reply.dry_run));
     }
 }
 
@@ -213,32 +205,22 @@ struct Format {
 }
 
 fn read(args: &RestoreArgs) -> anyhow::Result<Backup> {
-    let mut bytes = Vec::new();
-    if args.file == "-" {
-        std::io::stdin().take(MAX_BACKUP_SIZE + 1).read_to_end(&mut bytes)?;
-    } else {
-        let file = std::fs::File::open(&args.file);
-        file.and_then(|file| file.take(MAX_BACKUP_SIZE + 1).read_to_end(&mut bytes))
-            .with_context(|| args.file.clone())?;
-    }
+    let file = &args.file;
+    let bytes = read_limited(file, MAX_BACKUP_SIZE + 1).with_context(|| file.clone())?;
     anyhow::ensure!(
         bytes.len() as u64 <= MAX_BACKUP_SIZE,
-        "{}: larger than {MAX_BACKUP_SIZE} bytes",
-        args.file
+        "{file}: larger than {MAX_BACKUP_SIZE} bytes"
     );
     let bytes = match (sealed::is_sealed(&bytes), args.passphrase.read()?) {
         (false, _) => bytes,
-        (true, Some(passphrase)) => {
-            sealed::open(&bytes, &passphrase).with_context(|| args.file.clone())?
-        }
-        (true, None) => anyhow::bail!("{} is sealed: --passphrase-file FILE opens it", args.file),
+        (true, Some(passphrase)) => sealed::open(&bytes, &passphrase).context(file.clone())?,
+        (true, None) => anyhow::bail!("{file} is sealed: --passphrase-file FILE opens it"),
     };
-    let not_a_backup = || format!("{} is not a backup", args.file);
+    let not_a_backup = || format!("{file} is not a backup");
     let Format { format } = serde_json::from_slice(&bytes).with_context(not_a_backup)?;
     anyhow::ensure!(
         format <= BACKUP_FORMAT,
-        "{} has format {format}, this program reads {BACKUP_FORMAT}: a newer swarmctl wrote it",
-        args.file
+        "{file} has format {format}, this program reads {BACKUP_FORMAT}: a newer swarmctl wrote it"
     );
     serde_json::from_slice(&bytes).with_context(not_a_backup)
 }

@@ -1,10 +1,9 @@
 //! `init`, `join`, `leave`, `token`: a host's cluster membership.
 
 use std::net::IpAddr;
-use std::process::ExitCode;
 
 use clap::Args;
-use model::api::{Index, JoinBody, JoinTokens, OPERATION_HEADER};
+use model::api::{Index, InitRequest, JoinBody, JoinTokens, OPERATION_HEADER};
 use model::spec::{Availability, ClusterSpec, EncryptionScope, NetworkEncryption, Role};
 use serde::{Deserialize, Serialize};
 
@@ -100,22 +99,6 @@ pub struct TokenArgs {
     quiet: bool,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct InitRequest<'a> {
-    listen_addr: &'a str,
-    advertise_addr: &'a str,
-    data_path_addr: &'a str,
-    availability: &'a str,
-    default_addr_pool: &'a [String],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    subnet_size: Option<u8>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    spec: Option<ClusterSpec>,
-    auto_lock_managers: bool,
-    force_new_cluster: bool,
-}
-
 /// The cluster, with its spec as plain JSON or as a [`ClusterSpec`].
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -169,36 +152,35 @@ fn explain_busy_port(error: CallError) -> anyhow::Error {
 }
 
 /// Makes this host the first manager of a new cluster.
-pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> {
+pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<()> {
     let encryption = NetworkEncryption { scope: EncryptionScope::All, ..Default::default() };
+    let network_encryption = args.encrypt.then_some(encryption);
     let request = InitRequest {
-        spec: args.encrypt.then(|| ClusterSpec {
-            network_encryption: Some(encryption),
-            ..ClusterSpec::default()
-        }),
-        listen_addr: &args.listen_addr,
-        advertise_addr: args.advertise_addr.as_deref().unwrap_or_default(),
-        data_path_addr: args.data_path_addr.as_deref().unwrap_or_default(),
-        availability: args.availability.name(),
-        default_addr_pool: &args.default_addr_pool,
-        subnet_size: args.default_addr_pool_mask_length,
+        spec: ClusterSpec { network_encryption, ..ClusterSpec::default() },
+        listen_addr: args.listen_addr.clone(),
+        advertise_addr: args.advertise_addr.clone().unwrap_or_default(),
+        data_path_addr: args.data_path_addr.clone().unwrap_or_default(),
+        availability: args.availability,
+        default_addr_pool: args.default_addr_pool.clone(),
+        subnet_size: args.default_addr_pool_mask_length.map_or(0, u32::from),
         auto_lock_managers: args.autolock,
         force_new_cluster: args.force_new_cluster,
+        ..InitRequest::default()
     };
     require_agent(client).await?;
     let node: String = client.post("/swarm/init", &request).await.map_err(explain_busy_port)?;
     if args.force_new_cluster {
         // The manager was restarted for this; with autolock it must be unlocked first.
-        if super::lock::is_waiting(client).await? {
+        if client.get::<serde_json::Value>("/info").await?["Swarm"]["LocalNodeState"] == "locked" {
             println!(
                 "This host, node {node}, is the only manager as soon as you have given it the unlock key: swarmctl unlock"
             );
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
         println!(
             "This host, node {node}, is the only manager now. Next: remove the lost ones\n(swarmctl node rm --force NAME) and promote others."
         );
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     println!("Cluster created: this host is node {node}, its first manager.\n");
     crate::doctor::warn_of_host(client);
@@ -210,7 +192,7 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> 
         println!();
         super::lock::show(client).await?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 async fn advise_on_encryption(client: &Client, args: &InitArgs) -> anyhow::Result<()> {
@@ -248,7 +230,7 @@ fn is_public(address: IpAddr) -> bool {
 }
 
 /// Makes this host a node of an existing cluster.
-pub async fn join(client: &Client, args: &JoinArgs) -> anyhow::Result<ExitCode> {
+pub async fn join(client: &Client, args: &JoinArgs) -> anyhow::Result<()> {
     let request = JoinBody {
         listen_addr: args.listen_addr.clone(),
         advertise_addr: args.advertise_addr.clone().unwrap_or_default(),
@@ -262,22 +244,22 @@ pub async fn join(client: &Client, args: &JoinArgs) -> anyhow::Result<ExitCode> 
         client.post("/swarm/join", &request).await.map_err(explain_busy_port)?;
     println!("This host has joined the cluster.");
     crate::doctor::warn_of_host(client);
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Removes this host from its cluster.
-pub async fn leave(client: &Client, args: &LeaveArgs) -> anyhow::Result<ExitCode> {
+pub async fn leave(client: &Client, args: &LeaveArgs) -> anyhow::Result<()> {
     if !impact::leave::approve(client, &args.impact, args.force).await? {
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     let path = if args.force { "/swarm/leave?force=1" } else { "/swarm/leave" };
     let _: serde_json::Value = client.post(path, &()).await?;
     println!("This host has left the cluster.");
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Prints or rotates a join token.
-pub async fn token(client: &Client, args: &TokenArgs) -> anyhow::Result<ExitCode> {
+pub async fn token(client: &Client, args: &TokenArgs) -> anyhow::Result<()> {
     if args.rotate {
         let swarm: Swarm = client.get("/swarm").await?;
         let which = match args.role {
@@ -293,7 +275,7 @@ pub async fn token(client: &Client, args: &TokenArgs) -> anyhow::Result<ExitCode
         println!("To add a {}, run on the other host:\n", args.role.name());
         print_join(client, args.role).await?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 async fn print_join(client: &Client, role: Role) -> anyhow::Result<()> {

@@ -1,6 +1,6 @@
 //! Helpers shared by commands: listing, inspecting and removing objects.
 
-use std::io;
+use std::io::{self, Read as _};
 use std::path::Path;
 
 use clap::Args;
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::watch::WatchArgs;
 use crate::client::{CallError, Client, DockerError, encoded, filters};
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, printed};
 use crate::service_name;
 
 /// How a list is printed, and what of it.
@@ -80,7 +80,7 @@ impl InspectArgs {
             (Format::Table, false) => &Format::Json,
             (format, false) => format,
         };
-        print(&printed(format, found, &Table::default())?)
+        format.print(found, &Table::default())
     }
 }
 
@@ -128,6 +128,18 @@ pub async fn remove(
     }
     anyhow::ensure!(refused.is_empty(), "{}", refused.join("\n"));
     Ok(())
+}
+
+/// Looks the names up in turn, and stops at the first error.
+pub(super) async fn find_all<T, E>(
+    names: &[String],
+    find: impl AsyncFn(&str) -> Result<T, E>,
+) -> Result<Vec<T>, E> {
+    let mut found = Vec::new();
+    for name in names {
+        found.push(find(name).await?);
+    }
+    Ok(found)
 }
 
 /// The first object of these kinds that has the name, short name or id, with its kind.
@@ -183,4 +195,14 @@ pub(super) fn read_trimmed(path: &Path) -> io::Result<String> {
     let text =
         if path == "-" { io::read_to_string(io::stdin()) } else { std::fs::read_to_string(path) };
     Ok(text?.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+/// The first `limit` bytes of a file, or of standard input for `-`.
+pub(super) fn read_limited(name: &str, limit: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    match name {
+        "-" => io::stdin().take(limit).read_to_end(&mut bytes)?,
+        _ => std::fs::File::open(name)?.take(limit).read_to_end(&mut bytes)?,
+    };
+    Ok(bytes)
 }

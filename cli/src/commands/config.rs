@@ -1,9 +1,5 @@
 //! `config`: prints normalised Compose files, or every mistake in them. Works offline.
 
-use std::process::ExitCode;
-
-use compose::{Input, Normalised};
-
 use super::build;
 use super::files::{self, ComposeFiles, InvalidFiles};
 
@@ -46,50 +42,31 @@ enum ConfigFormat {
 /// Prints the normalised files.
 ///
 /// # Errors
-/// When a file cannot be read.
-pub fn run(args: &ConfigArgs) -> anyhow::Result<ExitCode> {
-    let outcome = if args.specs { specs(args) } else { document(args) };
-    match outcome {
-        Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(error) if error.is::<InvalidFiles>() => Ok(ExitCode::from(2)),
-        Err(error) => Err(error),
-    }
-}
-
-/// The inputs with an image for each `build` section, and the files as they are written.
-fn read(args: &ConfigArgs) -> anyhow::Result<(Input<'static>, Option<Normalised>)> {
+/// When a file cannot be read, or with [`InvalidFiles`].
+pub fn run(args: &ConfigArgs) -> anyhow::Result<()> {
     let mut input = args.files.input(&args.stack)?;
+    // The files are checked with an image for each `build` section, and shown as they are written.
     let written = compose::normalise(&input).ok();
     if let Some(written) = &written {
         input.files.extend(build::placeholders(&written.document.to_json(), &args.stack));
     }
-    Ok((input, written))
-}
-
-fn specs(args: &ConfigArgs) -> anyhow::Result<()> {
-    let loaded = files::load(&read(args)?.0)?;
-    if !args.quiet {
-        println!("{:#}", compose::wire::specs_json(&loaded.stack.specs));
+    if args.specs {
+        let loaded = files::load(&input)?;
+        if !args.quiet {
+            println!("{:#}", compose::wire::specs_json(&loaded.stack.specs));
+        }
+        return Ok(());
     }
-    Ok(())
-}
-
-fn document(args: &ConfigArgs) -> anyhow::Result<()> {
-    let (input, written) = read(args)?;
     let checked = files::normalise(&input)?;
-    let verdict = if checked.problems.has_errors() { Err(InvalidFiles.into()) } else { Ok(()) };
-    let shown = written.unwrap_or(checked);
-    if args.quiet {
-        return verdict;
-    }
-    if args.services {
-        let services = shown.document.root().get("services").and_then(|s| s.as_map());
-        services.into_iter().flatten().for_each(|(name, _)| println!("{name}"));
-        return verdict;
-    }
+    let document = &written.as_ref().unwrap_or(&checked).document;
     match args.format {
-        ConfigFormat::Yaml => print!("{}", shown.document.to_yaml()),
-        ConfigFormat::Json => println!("{:#}", shown.document.to_json()),
+        _ if args.quiet => {}
+        _ if args.services => {
+            let services = document.root().get("services").and_then(|s| s.as_map());
+            services.into_iter().flatten().for_each(|(name, _)| println!("{name}"));
+        }
+        ConfigFormat::Yaml => print!("{}", document.to_yaml()),
+        ConfigFormat::Json => println!("{:#}", document.to_json()),
     }
-    verdict
+    if checked.problems.has_errors() { Err(InvalidFiles.into()) } else { Ok(()) }
 }

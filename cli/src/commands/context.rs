@@ -5,7 +5,7 @@ use clap::Subcommand;
 use super::common::InspectArgs;
 use crate::endpoint::contexts::{Contexts, names};
 use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 
 /// `swarmctl context`
 #[derive(Debug, Subcommand)]
@@ -83,7 +83,7 @@ pub fn run(flags: &EndpointArgs, command: &ContextCommand) -> anyhow::Result<()>
                     &context.host,
                 ]);
             }
-            print(&printed(format, &found, &table)?)?;
+            format.print(&found, &table)?;
         }
         ContextCommand::Inspect(args) => {
             let known = contexts.list()?;

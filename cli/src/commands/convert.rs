@@ -2,7 +2,7 @@
 //! Compose file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{IsTerminal as _, Read as _};
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -54,8 +54,7 @@ pub fn run(args: &ConvertArgs) -> anyhow::Result<ExitCode> {
         !std::io::stdin().is_terminal(),
         "nothing to convert: give a `docker run` line, or --container NAME"
     );
-    let mut text = String::new();
-    std::io::stdin().read_to_string(&mut text).context("standard input")?;
+    let text = std::io::read_to_string(std::io::stdin()).context("standard input")?;
     Ok(print(of_text(&text)))
 }
 

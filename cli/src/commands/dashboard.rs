@@ -4,6 +4,7 @@
 //! every web site in the same browser, can reach a loopback port; so a request counts only with the
 //! key from the printed address, under the address's own name, and for the paths that the page uses.
 
+use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
+use futures_util::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -71,10 +73,7 @@ pub async fn run(client: &Client, args: &DashboardArgs) -> anyhow::Result<ExitCo
         let (stream, _) = transport::accept("dashboard", || listener.accept()).await;
         let guard = Arc::clone(&guard);
         tokio::spawn(async move {
-            let service = service_fn(move |request| {
-                let guard = Arc::clone(&guard);
-                async move { Ok::<_, std::convert::Infallible>(guard.answer(request).await) }
-            });
+            let service = service_fn(|request| guard.answer(request).map(Ok::<_, Infallible>));
             // A browser that goes away is no news.
             let _ = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service)

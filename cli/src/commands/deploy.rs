@@ -5,12 +5,11 @@ use std::process::ExitCode;
 use model::api::{StackAction, StackChange, StackReply};
 use model::object::Goal;
 
-use super::files::{ComposeFiles, InvalidFiles};
+use super::files::ComposeFiles;
 use super::impact::DataLossArgs;
-use super::plan::{self, ChangedFiles, DeployOptions, Prune};
-use super::{build, digest, impact};
+use super::{build, digest, plan};
 use crate::client::{CallError, Client, encoded};
-use crate::wait;
+use crate::{wait, warnings};
 
 /// `swarmctl deploy`
 #[derive(Debug, clap::Args)]
@@ -57,6 +56,25 @@ pub struct DeployArgs {
     wait: wait::WaitArgs,
 }
 
+/// Which objects are removed if the files lack them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Prune {
+    Services,
+    All,
+}
+
+impl DeployArgs {
+    fn query(&self) -> String {
+        let prune = match self.prune {
+            None => "0",
+            Some(Prune::Services) => "1",
+            Some(Prune::All) => "all",
+        };
+        let changed_files = if self.no_new_versions { "&changedFiles=refuse" } else { "" };
+        format!("prune={prune}{changed_files}{}", self.data_loss.query())
+    }
+}
+
 /// `swarmctl stack diff`
 #[derive(Debug, clap::Args)]
 #[command(
@@ -97,34 +115,21 @@ const EXIT_CHANGES: u8 = 3;
 /// When the API call fails, or the stack does not converge.
 pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode> {
     let purpose = if args.plan { build::Purpose::Preview } else { build::Purpose::Deploy };
-    let loaded = match args.build.load(client, &args.files, &args.stack, purpose).await {
-        Ok(loaded) => loaded,
-        Err(error) if error.is::<InvalidFiles>() => return Ok(ExitCode::from(2)),
-        Err(error) => return Err(error),
-    };
+    let loaded = args.build.load(client, &args.files, &args.stack, purpose).await?;
     let mut specs = loaded.stack.specs;
     if let Some(project) = &mut specs.project {
         project.relocated.extend(args.relocate.iter().cloned());
     }
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
-    let options = DeployOptions {
-        prune: args.prune,
-        data_loss: args.data_loss,
-        changed_files: if args.no_new_versions {
-            ChangedFiles::Refuse
-        } else {
-            ChangedFiles::NewVersion
-        },
-    };
     let mut request: model::api::StackRequest = specs.into();
     request.source = loaded.source.map(Box::new);
     if args.plan {
-        let plan = plan::plan(client, &args.stack, request, options, &logins).await?;
-        let changes = show(&plan, args.format)?;
+        let plan = plan::plan(client, &args.stack, request, &args.query(), &logins).await?;
+        let changes = plan.show(args.format)?;
         let code = if changes && args.detailed_exitcode { EXIT_CHANGES } else { 0 };
         return Ok(ExitCode::from(code));
     }
-    let path = format!("/stacks/{}?{}", encoded(&args.stack), options.query());
+    let path = format!("/stacks/{}?{}", encoded(&args.stack), args.query());
     super::old_leader::check(client, &request.services, None).await?;
     let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
     if args.prune == Some(Prune::Services) {
@@ -146,8 +151,8 @@ pub(super) async fn announced(
     planned: &StackReply,
     deploy: impl Future<Output = Result<StackReply, CallError>>,
 ) -> Result<StackReply, CallError> {
-    impact::warn(&planned.warnings);
-    impact::warn(&planned.impacts);
+    warnings::print(&planned.warnings);
+    warnings::print(&planned.impacts);
     let mut reply = deploy.await?;
     reply.warnings.retain(|warning| !planned.warnings.contains(warning));
     Ok(reply)
@@ -181,15 +186,9 @@ pub async fn finish(
     reply: StackReply,
     wait: &wait::WaitArgs,
 ) -> anyhow::Result<()> {
-    crate::warnings::print(&reply.warnings);
+    warnings::print(&reply.warnings);
     super::kept_paths::note(reply.kept_paths.iter().flatten());
     for change in &reply.changes {
-        let word = match change.action {
-            StackAction::Create => "created",
-            StackAction::Update => "updated",
-            StackAction::Remove => "removed",
-            StackAction::Keep => "unchanged",
-        };
         let fields = if change.action == StackAction::Create && !change.version_of.is_empty() {
             format!("  (new version of {})", change.version_of)
         } else if change.fields.is_empty() {
@@ -199,7 +198,7 @@ pub async fn finish(
         } else {
             format!("  ({})", change.fields.join(", "))
         };
-        println!("{word:<9} {:<8} {}{fields}", change.kind, change.name);
+        println!("{}{fields}", change_line(change, false));
     }
     let is_rollback =
         !wait.is_detached() && super::deployed::is_rollback(client, stack, &reply).await?;
@@ -220,54 +219,43 @@ pub async fn finish(
     Ok(())
 }
 
+/// What was done to an object, or what would be.
+pub(super) fn change_line(change: &StackChange, dry_run: bool) -> String {
+    let word = match (change.action, dry_run) {
+        (StackAction::Keep, _) => "unchanged",
+        (StackAction::Create, false) => "created",
+        (StackAction::Update, false) => "updated",
+        (StackAction::Remove, false) => "removed",
+        (StackAction::Create, true) => "create",
+        (StackAction::Update, true) => "update",
+        (StackAction::Remove, true) => "remove",
+    };
+    format!("{word:<9} {:<8} {}", change.kind, change.name)
+}
+
 /// Prints how a stack differs from files, or from what was deployed before.
 ///
 /// # Errors
 /// When an API call fails.
 pub async fn diff(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> {
-    let changes = match (args.from, args.to) {
+    let (stack, consent) = (&args.stack, DataLossArgs::ACCEPTED);
+    let plan = match (args.from, args.to) {
         (Some(from), Some(to)) => {
-            super::revisions::between(client, &args.stack, (from, to), args.format).await?
+            let differs = super::revisions::between(client, stack, (from, to), args.format).await?;
+            return Ok(ExitCode::from(u8::from(differs)));
         }
-        (None, Some(to)) => show(
-            &plan::of_rollback(client, &args.stack, Some(to), DataLossArgs::ACCEPTED).await?,
-            args.format,
-        )?,
-        (_, None) => return with_files(client, args).await,
+        (None, Some(to)) => plan::of_rollback(client, stack, Some(to), consent).await?,
+        (_, None) => {
+            let builds = build::BuildArgs::without_push(args.build);
+            let loaded = builds.load(client, &args.files, stack, build::Purpose::Preview).await?;
+            let mut specs = loaded.stack.specs;
+            let logins = args.images.pin(client, stack, &mut specs).await?;
+            // Objects missing from the files count as differences too.
+            let query = format!("prune=all{}", consent.query());
+            plan::plan(client, stack, specs.into(), &query, &logins).await?
+        }
     };
-    Ok(ExitCode::from(u8::from(changes)))
-}
-
-async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> {
-    let builds = build::BuildArgs::without_push(args.build);
-    let loaded = match builds.load(client, &args.files, &args.stack, build::Purpose::Preview).await
-    {
-        Ok(loaded) => loaded,
-        Err(error) if error.is::<InvalidFiles>() => return Ok(ExitCode::from(2)),
-        Err(error) => return Err(error),
-    };
-    // Objects missing from the files count as differences too.
-    let mut specs = loaded.stack.specs;
-    let logins = args.images.pin(client, &args.stack, &mut specs).await?;
-    let options = DeployOptions {
-        prune: Some(Prune::All),
-        changed_files: ChangedFiles::NewVersion,
-        data_loss: DataLossArgs::ACCEPTED,
-    };
-    let plan = plan::plan(client, &args.stack, specs.into(), options, &logins).await?;
-    Ok(ExitCode::from(u8::from(show(&plan, args.format)?)))
-}
-
-/// Prints a plan; returns whether it changes anything.
-///
-/// # Errors
-/// When it cannot be printed.
-pub fn show(plan: &plan::DeployPlan, format: plan::PlanFormat) -> anyhow::Result<bool> {
-    impact::warn(plan.warnings());
-    impact::warn(&plan.impacts);
-    super::kept_paths::note(&plan.kept_paths);
-    print!("{}", plan.show(format)?);
-    Ok(!plan.is_empty())
+    Ok(ExitCode::from(u8::from(plan.show(args.format)?)))
 }
 
 #[cfg(test)]
@@ -286,13 +274,8 @@ mod tests {
         for (flag, query) in
             [("--plan", "prune=0"), ("--prune", "prune=1"), ("--prune=all", "prune=all")]
         {
-            let prune = Line::try_parse_from(["deploy", flag, "shop"]).expect("valid").args.prune;
-            let options = DeployOptions {
-                prune,
-                changed_files: ChangedFiles::NewVersion,
-                data_loss: DataLossArgs::default(),
-            };
-            assert_eq!(options.query(), query);
+            let args = Line::try_parse_from(["deploy", flag, "shop"]).expect("valid").args;
+            assert_eq!(args.query(), query);
         }
     }
 

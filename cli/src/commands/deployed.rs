@@ -2,20 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use model::api::{IngressStatus, StackAction, StackReply, StackRevisionSummary};
+use model::api::{IngressStatus, StackAction, StackReply};
 use model::object::DeployOutcome;
 
-use crate::client::{Client, encoded};
+use super::revisions::revisions;
+use crate::client::Client;
 use crate::wait::{NotConverged, retry};
-
-fn revisions_path(stack: &str) -> String {
-    format!("/stacks/{}/revisions", encoded(stack))
-}
-
-async fn revisions(client: &Client, stack: &str) -> anyhow::Result<Vec<StackRevisionSummary>> {
-    let path = revisions_path(stack);
-    Ok(retry(async || client.get(&path).await).await?)
-}
 
 /// Whether the reply is that of a rollback.
 pub(super) async fn is_rollback(
@@ -24,7 +16,7 @@ pub(super) async fn is_rollback(
     reply: &StackReply,
 ) -> anyhow::Result<bool> {
     let Some(own) = reply.revision else { return Ok(false) };
-    let revisions = revisions(client, stack).await?;
+    let revisions = retry(async || revisions(client, stack).await).await?;
     Ok(revisions.iter().any(|it| it.revision == own && it.rollback_to.is_some()))
 }
 
@@ -35,7 +27,7 @@ pub(super) async fn ensure_current(
     reply: &StackReply,
 ) -> anyhow::Result<()> {
     let Some(own) = reply.revision else { return Ok(()) };
-    let revisions = revisions(client, stack).await?;
+    let revisions = retry(async || revisions(client, stack).await).await?;
     let is_own =
         |name: &String| reply.changes.iter().any(|it| it.kind == "service" && it.name == *name);
     match revisions.iter().find(|it| it.revision > own && it.changed.iter().any(is_own)) {
@@ -58,8 +50,7 @@ pub(super) async fn with_way_back(
     if !error.is::<NotConverged>() {
         return error;
     }
-    let revisions: Vec<StackRevisionSummary> =
-        client.get(&revisions_path(stack)).await.unwrap_or_default();
+    let revisions = revisions(client, stack).await.unwrap_or_default();
     let has_failed = revisions.iter().any(|it| {
         it.newest
             && Some(it.revision) == reply.revision

@@ -94,26 +94,15 @@ async fn serve(args: &DevArgs, agent: &Path) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let log = args.socket.with_file_name("agent.log");
     let mut child = start(args, agent, &log)?;
-    let outcome = tokio::select! {
+    let mut outcome = tokio::select! {
         ended = child.wait() => unexpected_exit(ended?, &log),
         outcome = cluster(args, &client, &address) => outcome,
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     };
-    let outcome = match outcome {
-        Ok(()) if child.id().is_some() => {
-            eprintln!(
-                "ending {}",
-                if args.keep {
-                    "(everything is kept)"
-                } else {
-                    "and removing everything but volumes"
-                }
-            );
-            leave(args, &client).await
-        }
-        other => other,
-    };
+    if outcome.is_ok() && child.id().is_some() {
+        outcome = leave(args, &client).await;
+    }
     stop(&mut child).await?;
     if !args.keep {
         data_dir.clean_up().with_context(|| args.data_dir.display().to_string())?;
@@ -195,8 +184,10 @@ async fn cluster(args: &DevArgs, client: &Client, address: &str) -> anyhow::Resu
 /// Leaves the cluster, unless it is to be kept.
 async fn leave(args: &DevArgs, client: &Client) -> anyhow::Result<()> {
     if args.keep {
+        eprintln!("ending (everything is kept)");
         return Ok(());
     }
+    eprintln!("ending and removing everything but volumes");
     match client.post::<_, Value>("/swarm/leave?force=1", &json!({})).await {
         // The cluster had not been created yet.
         Err(error) if error.is(DockerError::NotInSwarm) => Ok(()),

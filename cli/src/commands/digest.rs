@@ -11,6 +11,7 @@ mod unpinned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use bytes::Bytes;
 use compose::Specs;
 use compose::quantity::image;
@@ -18,11 +19,11 @@ use futures_util::StreamExt as _;
 use http::Method;
 use http_body_util::BodyExt as _;
 use model::api::Service;
-use model::spec::{Platform, STACK_LABEL, ServiceSpec, TaskSpec};
+use model::spec::{Platform, ServiceSpec, TaskSpec};
 use serde_json::Value;
 
 use super::login::{HEADER, Logins};
-use crate::client::{Client, filters};
+use crate::client::Client;
 
 /// The total timeout for all registries. Working ones respond in one or two seconds.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,8 +72,7 @@ impl ImageArgs {
         stack: &str,
         specs: &mut Specs,
     ) -> anyhow::Result<Logins> {
-        let label = filters(&[("label", &format!("{STACK_LABEL}={stack}"))]);
-        let stored: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
+        let stored = super::stack::services_of(client, stack).await?;
         specs.keep_restart_policies(|name| {
             stored.iter().map(|it| &*it.spec).find(|it| it.name == name)
         });
@@ -210,7 +210,7 @@ async fn resolve_all(client: &Client, images: BTreeSet<String>, logins: &Logins)
         .collect();
     let questions = images.into_iter().map(|image| async move {
         let lookup = digest(client, &image, logins.header(&image)).await;
-        (image, lookup)
+        (image, lookup.map_err(|error| error.to_string()))
     });
     let mut questions = futures_util::stream::iter(questions).buffer_unordered(CONCURRENCY);
     let all = async {
@@ -224,16 +224,14 @@ async fn resolve_all(client: &Client, images: BTreeSet<String>, logins: &Logins)
 }
 
 /// Queries the registry through the engine.
-async fn digest(client: &Client, image: &str, login: Option<String>) -> Result<Resolved, String> {
+async fn digest(client: &Client, image: &str, login: Option<String>) -> anyhow::Result<Resolved> {
     let login: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
     let path = format!("/distribution/{image}/json");
-    let lookup = client.send(Method::GET, &path, &login, Bytes::new()).await;
-    let body = lookup.map_err(|e| e.to_string())?.into_body().collect().await;
-    let body = body.map_err(|e| e.to_string())?.to_bytes();
-    let found: Value = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let digest = found["Descriptor"]["digest"].as_str().ok_or("the answer has no digest")?;
+    let response = client.send(Method::GET, &path, &login, Bytes::new()).await?;
+    let found: Value = serde_json::from_slice(&response.into_body().collect().await?.to_bytes())?;
+    let digest = found["Descriptor"]["digest"].as_str().context("the answer has no digest")?;
     let pinned = if image.contains('@') { image.to_owned() } else { format!("{image}@{digest}") };
-    image::check(&pinned).map_err(|e| e.to_string())?;
+    image::check(&pinned)?;
     Ok(Resolved { pinned, platforms: platforms::of(client, &found).await })
 }
 

@@ -12,8 +12,8 @@ use serde_json::Value;
 use super::common::filter;
 use super::history::{self, HistoryFilter};
 use crate::client::{Client, DockerError, encoded, filters};
-use crate::output::template::{Row, Template};
-use crate::output::{print, strip_escapes};
+use crate::output::template::Row;
+use crate::output::{Format, print, strip_escapes};
 
 /// `swarmctl events`
 #[derive(Debug, Args)]
@@ -36,17 +36,13 @@ pub struct EventsArgs {
     filter: Vec<(String, String)>,
     /// Output format: table, json (a line each), or a template such as '{{.Type}} {{.Action}}'
     /// [default: table]
-    #[arg(long, value_name = "FORMAT")]
-    format: Option<EventFormat>,
+    #[arg(long, value_name = "FORMAT", value_parser = line_format)]
+    format: Option<Format>,
     #[command(flatten)]
     history: HistoryFilter,
 }
 
 impl EventsArgs {
-    fn format(&self) -> &EventFormat {
-        self.format.as_ref().unwrap_or(&EventFormat::Line)
-    }
-
     /// Scripts that use --filter, --format or --until rely on Docker's events.
     fn has_only_since(&self) -> bool {
         self.since.is_some()
@@ -56,24 +52,12 @@ impl EventsArgs {
     }
 }
 
-#[derive(Clone, Debug)]
-enum EventFormat {
-    Line,
-    Json,
-    Template(Template),
-}
-
-impl std::str::FromStr for EventFormat {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "table" => Ok(EventFormat::Line),
-            "json" => Ok(EventFormat::Json),
-            text if text.contains("{{") => Template::parse(text).map(EventFormat::Template),
-            _ => Err("expected table, json or a template such as '{{.Type}}'".to_owned()),
-        }
+/// An event is one line, so there is no YAML.
+fn line_format(text: &str) -> Result<Format, String> {
+    if matches!(text, "table" | "json") || text.contains("{{") {
+        return text.parse();
     }
+    Err("expected table, json or a template such as '{{.Type}}'".to_owned())
 }
 
 /// Prints events.
@@ -81,6 +65,7 @@ impl std::str::FromStr for EventFormat {
 /// # Errors
 /// Those of the call, and when the stream breaks.
 pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
+    let format = args.format.as_ref().unwrap_or(&Format::Table);
     let is_asked_for = args.history != HistoryFilter::default();
     if is_asked_for || (args.has_only_since() && has_history(client).await) {
         // In the first release this command followed Docker's events.
@@ -91,9 +76,9 @@ pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
         }
         let times =
             [&args.since, &args.until].map(|time| time.as_deref().map(moment).unwrap_or_default());
-        let show = |record: &_| match args.format() {
-            EventFormat::Line => history::line(record),
-            _ => Ok(strip_escapes(&shown(&serde_json::to_value(record)?, args.format())?)),
+        let show = |record: &_| match format {
+            Format::Table => history::line(record),
+            _ => Ok(strip_escapes(&shown(&serde_json::to_value(record)?, format)?)),
         };
         return history::run(client, &args.history, times, show).await;
     }
@@ -102,7 +87,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
             "note: these are Docker's events; --history on a manager shows the tasks of all hosts"
         );
     }
-    docker_events(client, args).await
+    docker_events(client, args, format).await
 }
 
 /// False for workers, older managers and plain engines.
@@ -111,7 +96,7 @@ async fn has_history(client: &Client) -> bool {
     !probe.is_err_and(|error| error.is_not_found() || error.is(DockerError::NotManager))
 }
 
-async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
+async fn docker_events(client: &Client, args: &EventsArgs, format: &Format) -> anyhow::Result<()> {
     let pairs = args.filter.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     let mut path = format!("/events?filters={}", filters(&pairs.collect::<Vec<_>>()));
     for (name, time) in [("since", &args.since), ("until", &args.until)] {
@@ -123,11 +108,9 @@ async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()>
     let mut body = answer.into_body();
     let mut buffer = Vec::new();
     while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame?.into_data() {
-            buffer.extend_from_slice(&data);
-        }
+        buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
         for event in take_complete(&mut buffer)? {
-            print(&(shown(&event, args.format())? + "\n"))?;
+            print(&(shown(&event, format)? + "\n"))?;
         }
     }
     Ok(())
@@ -167,28 +150,18 @@ fn take_complete(buffer: &mut Vec<u8>) -> anyhow::Result<Vec<Value>> {
     Ok(events)
 }
 
-fn shown(event: &Value, format: &EventFormat) -> anyhow::Result<String> {
+fn shown(event: &Value, format: &Format) -> anyhow::Result<String> {
     match format {
-        EventFormat::Json => Ok(event.to_string()),
-        EventFormat::Template(template) => {
+        Format::Json => Ok(event.to_string()),
+        Format::Template(template) => {
             template.line(&Row { headings: &[], cells: &[], object: event })
         }
-        EventFormat::Line => {
-            let event = Event::deserialize(event)?;
-            let at = jiff::Timestamp::from_nanosecond(event.time_nano.into())?;
-            let attributes: Vec<String> = event
-                .actor
-                .attributes
-                .iter()
-                .map(|(key, value)| format!("{key}={value}"))
-                .collect();
-            Ok(format!(
-                "{at:.9} {} {} {} ({})",
-                event.r#type,
-                event.action,
-                event.actor.id,
-                attributes.join(", ")
-            ))
+        Format::Table | Format::Yaml => {
+            let Event { r#type: kind, action, actor, time_nano, .. } = Event::deserialize(event)?;
+            let at = jiff::Timestamp::from_nanosecond(time_nano.into())?;
+            let attributes = actor.attributes.iter().map(|(key, value)| format!("{key}={value}"));
+            let attributes = Vec::from_iter(attributes).join(", ");
+            Ok(format!("{at:.9} {kind} {action} {} ({attributes})", actor.id))
         }
     }
 }
@@ -232,10 +205,10 @@ mod tests {
             events.extend(take_complete(&mut buffer).expect("JSON"));
         }
         assert_eq!(events.len(), 2);
-        let line = shown(&events[0], &EventFormat::Line).expect("an event");
+        let line = shown(&events[0], &Format::Table).expect("an event");
         assert_eq!(line, "1970-01-01T00:00:01.000000000Z service create x (name=web)");
         let format = "{{.Type}}:{{.Actor.Attributes.name}}".parse().expect("a template");
         assert_eq!(shown(&events[0], &format).expect("an event"), "service:web");
-        assert!("yaml".parse::<EventFormat>().is_err());
+        assert!(line_format("yaml").is_err());
     }
 }

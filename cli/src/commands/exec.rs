@@ -60,16 +60,13 @@ struct CreatedExec {
 }
 
 /// Runs `exec` and returns the command's exit code.
-///
-/// # Errors
-/// When there is no such task, or the command could not be run.
-pub async fn run(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(client: &Client, args: &ExecArgs) -> ExitCode {
     match attempt(client, args).await {
-        Ok(code) => Ok(code),
+        Ok(code) => code,
         Err(error) => {
             let error = super::access::session::explain_disconnect(client, error).await;
             eprintln!("swarmctl: {error:#}");
-            Ok(ExitCode::from(NOT_RUN))
+            ExitCode::from(NOT_RUN)
         }
     }
 }
@@ -92,10 +89,7 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
         "Privileged": args.privileged,
     });
     let path = format!("/containers/{}/exec", encoded(&place.container));
-    let created: CreatedExec = match client.post(&path, &body).await {
-        Ok(created) => created,
-        Err(error) => return Err(place.explain(error)),
-    };
+    let created: CreatedExec = client.post(&path, &body).await.map_err(|it| place.explain(it))?;
     let start = format!("/exec/{}/start", created.id);
     let how = json!({"Detach": args.detach, "Tty": args.tty});
     if args.detach {

@@ -1,12 +1,14 @@
 //! `explain`: explains the state of a service, a task or a node in plain words.
 
+use std::process::ExitCode;
+
 use clap::Args;
 use model::api::Explanation;
 
 use crate::ago::ago;
-use crate::client::{CallError, Client, encoded};
+use crate::client::{Client, encoded};
 use crate::names;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::service_name::resolve_among;
 
 /// `swarmctl explain`
@@ -27,50 +29,42 @@ pub struct ExplainArgs {
 
 const KINDS: [&str; 3] = ["service", "task", "node"];
 
-/// Runs `explain`; returns whether the object has settled.
+/// Runs `explain`; exits with 1 unless the object has settled.
 ///
 /// # Errors
 /// When an API call fails or the object does not exist.
-pub async fn run(client: &Client, args: &ExplainArgs) -> anyhow::Result<bool> {
+pub async fn run(client: &Client, args: &ExplainArgs) -> anyhow::Result<ExitCode> {
     let found = match args.what.as_slice() {
         [kind, name] => {
             anyhow::ensure!(
                 KINDS.contains(&kind.as_str()),
                 "cannot explain {kind:?}: service, task or node"
             );
-            explanation(client, kind, &resolve_among(client, &[kind.as_str()], name).await?).await?
+            let name = resolve_among(client, &[kind.as_str()], name).await?;
+            client.get(&format!("/explain/{kind}/{}", encoded(&name))).await?
         }
         [name] => search(client, &resolve_among(client, &KINDS, name).await?).await?,
         _ => unreachable!("clap takes one or two words"),
     };
     match args.format {
         Format::Table => print(&text(&found))?,
-        _ => print(&printed(&args.format, std::slice::from_ref(&found), &Table::default())?)?,
+        _ => args.format.print(std::slice::from_ref(&found), &Table::default())?,
     }
-    Ok(found.settled)
-}
-
-async fn explanation(client: &Client, kind: &str, name: &str) -> Result<Explanation, CallError> {
-    client.get(&format!("/explain/{kind}/{}", encoded(name))).await
+    Ok(ExitCode::from(u8::from(!found.settled)))
 }
 
 async fn search(client: &Client, name: &str) -> anyhow::Result<Explanation> {
     for kind in KINDS {
-        match explanation(client, kind, name).await {
-            Err(error) if error.is_not_found() => {}
-            other => return Ok(other?),
+        if let Some(found) = client.find(&format!("/explain/{kind}/{}", encoded(name))).await? {
+            return Ok(found);
         }
     }
     anyhow::bail!("no service, task or node is named {name} (swarmctl service ls, ps, node ls)")
 }
 
 fn text(found: &Explanation) -> String {
-    let mut text = format!(
-        "{} {}: {}\n",
-        found.kind,
-        found.name,
-        if found.settled { "settled, nothing is left to do" } else { "not settled" }
-    );
+    let state = if found.settled { "settled, nothing is left to do" } else { "not settled" };
+    let mut text = format!("{} {}: {state}\n", found.kind, found.name);
     for sentence in &found.sentences {
         text += &format!("  {sentence}\n");
     }
@@ -78,13 +72,8 @@ fn text(found: &Explanation) -> String {
         let mut table = Table::new(&["TASK", "NODE", "STATE", "SINCE", "WHY"]);
         for task in &found.waiting {
             let name = task.name.strip_suffix(&task.task_id).unwrap_or(&task.name);
-            table.row([
-                name.trim_end_matches('.'),
-                &task.node,
-                &task.state,
-                &ago(task.since),
-                &task.text,
-            ]);
+            let name = name.trim_end_matches('.');
+            table.row([name, &task.node, &task.state, &ago(task.since), &task.text]);
         }
         text += "\n";
         text += &table.render();

@@ -8,6 +8,7 @@ use compose::{
     Colour, FileReader, Input, InputFile, Loaded, Normalised, Problems, ReadError, Severity,
 };
 
+use super::common::read_limited;
 use crate::UsageError;
 use crate::output::counted;
 
@@ -66,7 +67,9 @@ impl ComposeFiles {
         let project_dir = self.project_directory(&cwd, &named)?;
         let mut files = Vec::new();
         for name in &named {
-            let bytes = bytes_of(name)?;
+            // One byte past the limit, so that the parser reports it.
+            let bytes = read_limited(name, compose::yaml::encoding::MAX_FILE_SIZE as u64 + 1)
+                .map_err(|e| UsageError(format!("{name}: {e} (another file: -c FILE)")))?;
             // Names are shown as typed if they also resolve from the project directory.
             let path = cwd.join(name);
             let name = match path.strip_prefix(&project_dir) {
@@ -190,19 +193,6 @@ fn print_problems(problems: &Problems) {
         let warnings = counted(count(Severity::Warning), "warning");
         eprintln!("{}, {warnings}: nothing was changed", counted(errors, "error"));
     }
-}
-
-/// Reads a Compose file, up to one byte past the size limit.
-fn bytes_of(name: &str) -> anyhow::Result<Vec<u8>> {
-    let limit = compose::yaml::encoding::MAX_FILE_SIZE as u64 + 1;
-    let mut bytes = Vec::new();
-    if name == "-" {
-        std::io::stdin().take(limit).read_to_end(&mut bytes)?;
-        return Ok(bytes);
-    }
-    let read = std::fs::File::open(name).and_then(|file| file.take(limit).read_to_end(&mut bytes));
-    read.map_err(|e| UsageError(format!("{name}: {e} (another file: -c FILE)")))?;
-    Ok(bytes)
 }
 
 /// Reads local files.

@@ -7,7 +7,8 @@ pub(super) mod leave;
 use model::api::{Impact, ImpactKind, ImpactReply, ImpactRequest, ProposedChange};
 
 use super::common::needs_newer_managers;
-use crate::client::{CallError, Client};
+use crate::client::{CallError, Client, is_transient};
+use crate::warnings;
 
 /// The flags of commands that change nodes.
 #[derive(Debug, clap::Args)]
@@ -50,9 +51,24 @@ impl ImpactArgs {
     }
 }
 
-/// Whether the error is in an argument, so that the command will meet it again when it gets there.
-pub(super) fn is_mistake(error: &anyhow::Error) -> bool {
-    !error.downcast_ref::<CallError>().is_some_and(CallError::is_transient)
+/// One change for each argument, up to the first mistake: the command makes the changes before it,
+/// and then meets it again.
+pub(super) async fn proposals<T>(
+    is_plan: bool,
+    arguments: &[T],
+    propose: impl AsyncFn(&T) -> anyhow::Result<ProposedChange>,
+) -> anyhow::Result<Vec<ProposedChange>> {
+    let mut changes = Vec::new();
+    for argument in arguments {
+        match propose(argument).await {
+            Ok(change) => changes.push(change),
+            Err(error) if is_plan || changes.is_empty() || is_transient(&error) => {
+                return Err(error);
+            }
+            Err(_) => break,
+        }
+    }
+    Ok(changes)
 }
 
 async fn assess(client: &Client, changes: Vec<ProposedChange>) -> Result<ImpactReply, CallError> {
@@ -73,14 +89,9 @@ pub(super) async fn announce(client: &Client, changes: Vec<ProposedChange>) -> I
             ImpactReply { impacts, ..ImpactReply::default() }
         }
     };
-    warn(&reply.warnings);
-    warn(&reply.impacts);
+    warnings::print(&reply.warnings);
+    warnings::print(&reply.impacts);
     reply
-}
-
-/// Prints them on standard error.
-pub(super) fn warn(warnings: &[impl std::fmt::Display]) {
-    crate::warnings::print(warnings);
 }
 
 /// `--plan`. Fails if a change would be refused.
@@ -89,8 +100,8 @@ pub(super) async fn plan(client: &Client, changes: Vec<ProposedChange>) -> anyho
 }
 
 fn show_plan(reply: &ImpactReply) -> anyhow::Result<()> {
-    warn(&reply.warnings);
-    warn(&reply.impacts);
+    warnings::print(&reply.warnings);
+    warnings::print(&reply.impacts);
     if let Some(refusal) = &reply.refusal {
         anyhow::bail!("{refusal}");
     }

@@ -5,11 +5,13 @@ use std::process::ExitCode;
 
 use clap::{Args, FromArgMatches as _, Subcommand};
 use model::api::{Progress, Verdict};
+use model::object::Goal;
 
+use super::common::ListOptions;
 use super::service::{self, CreateArgs};
 use crate::client::Client;
-use crate::commands::logs::{self, LogsArgs};
-use crate::names;
+use crate::commands::logs;
+use crate::{names, wait};
 
 /// `swarmctl job`
 #[derive(Debug, Subcommand)]
@@ -18,10 +20,7 @@ pub enum JobCommand {
     Run(Box<RunArgs>),
     /// List jobs
     #[command(visible_alias = "list")]
-    Ls {
-        #[command(flatten)]
-        list: service::ListArgs,
-    },
+    Ls(ListOptions),
     /// Remove jobs, their tasks and logs
     #[command(visible_alias = "remove")]
     Rm {
@@ -93,14 +92,14 @@ pub fn escape_now(mut words: Vec<OsString>, parser: fn() -> clap::Command) -> Ve
 pub async fn run(client: &Client, command: &JobCommand) -> anyhow::Result<ExitCode> {
     match command {
         JobCommand::Run(args) if args.now => {
-            let (name, wait) = args.create.existing_job()?;
-            let output = service::run_now(client, name, wait).await?;
+            let (name, wait) = (args.create.existing_job()?, args.create.wait());
+            let (id, started) = service::run_now(client, name, wait).await?;
             if !args.no_logs && !wait.is_detached() {
-                logs::run(client, &output.raw(args.raw)).await?;
+                logs::of_job(client, &id, Some(started), args.raw).await?;
             }
         }
         JobCommand::Run(args) => return run_new(client, args).await,
-        JobCommand::Ls { list } => {
+        JobCommand::Ls(list) => {
             let modes = [("mode", "replicated-job"), ("mode", "global-job")];
             service::ls(client, &modes, list).await?;
         }
@@ -110,17 +109,16 @@ pub async fn run(client: &Client, command: &JobCommand) -> anyhow::Result<ExitCo
 }
 
 async fn run_new(client: &Client, args: &RunArgs) -> anyhow::Result<ExitCode> {
-    let spec = args.create.job_spec()?;
-    let id = service::create(client, &args.create, &spec).await?;
-    if args.create.is_detached() {
+    let id = service::create(client, &args.create, args.create.job_spec()?).await?;
+    if args.create.wait().is_detached() {
         println!("{id}");
         return Ok(ExitCode::SUCCESS);
     }
-    let outcome = args.create.wait_for(client, &id).await;
+    let outcome = wait::converged(client, &[(id.clone(), Goal::Spec)], args.create.wait()).await;
     let code =
         if args.exit_code && outcome.is_err() { failure_code(client, &id).await } else { None };
     if (outcome.is_ok() || code.is_some()) && !args.no_logs {
-        logs::run(client, &LogsArgs::of(&id).raw(args.raw)).await?;
+        logs::of_job(client, &id, None, args.raw).await?;
     }
     if args.rm {
         client.delete(&format!("/services/{id}")).await?;
@@ -141,7 +139,7 @@ async fn failure_code(client: &Client, id: &str) -> Option<u8> {
 
 /// A removed job cannot be explained, and has no logs.
 fn without_advice(mut error: anyhow::Error) -> anyhow::Error {
-    if let Some(failure) = error.downcast_mut::<crate::wait::NotConverged>() {
+    if let Some(failure) = error.downcast_mut::<wait::NotConverged>() {
         failure.service = None;
     }
     error

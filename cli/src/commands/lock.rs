@@ -27,10 +27,6 @@ pub struct UnlockKeyArgs {
     quiet: bool,
 }
 
-/// `swarmctl unlock`
-#[derive(Debug, Args)]
-pub struct UnlockArgs {}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Wanted {
     /// Require the unlock key after a manager restarts
@@ -77,7 +73,7 @@ pub async fn unlock_key(client: &Client, args: &UnlockKeyArgs) -> anyhow::Result
 ///
 /// # Errors
 /// When an API call fails, or the key is not the right one.
-pub async fn unlock(client: &Client, _: &UnlockArgs) -> anyhow::Result<()> {
+pub async fn unlock(client: &Client) -> anyhow::Result<()> {
     let info: Value = client.get("/info").await?;
     match info["Swarm"]["LocalNodeState"].as_str() {
         Some("locked") => {}
@@ -87,15 +83,6 @@ pub async fn unlock(client: &Client, _: &UnlockArgs) -> anyhow::Result<()> {
     let unlock_key = tokio::task::spawn_blocking(read_key).await.context("reading the key")??;
     let _: Value = client.post("/swarm/unlock", &UnlockKey { unlock_key }).await?;
     crate::output::print("Unlocked.\n")
-}
-
-/// Whether the manager of this host waits for the key.
-///
-/// # Errors
-/// When the API call fails.
-pub(super) async fn is_waiting(client: &Client) -> anyhow::Result<bool> {
-    let info: Value = client.get("/info").await?;
-    Ok(info["Swarm"]["LocalNodeState"] == "locked")
 }
 
 /// Reads a line from standard input without echo.

@@ -3,10 +3,9 @@
 //! Input: docker's `config.json` and the credential helpers that it names. Output: the API's
 //! registry authentication headers. A helper is called once for each registry.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use data_encoding::{BASE64, BASE64URL};
@@ -38,8 +37,13 @@ impl Logins {
     /// # Errors
     /// When docker's file or a credential helper cannot be read.
     pub fn of<'i>(images: impl Iterator<Item = &'i str>) -> anyhow::Result<Logins> {
-        let Some((path, text)) = file()? else { return Ok(Logins::default()) };
-        Logins::stored(&text, images, &path)
+        let Some(folder) = docker_folder(&environment) else { return Ok(Logins::default()) };
+        let path = folder.join("config.json");
+        match std::fs::read_to_string(&path) {
+            Ok(text) => Logins::stored(&text, images, &path),
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(Logins::default()),
+            Err(e) => anyhow::bail!("{}: {e}", path.display()),
+        }
     }
 
     fn stored<'i>(
@@ -50,12 +54,8 @@ impl Logins {
         let config: Value =
             serde_json::from_str(text).map_err(|e| anyhow::anyhow!("{}: {e}", path.display()))?;
         let mut found = BTreeMap::new();
-        for image in images {
-            let registry = registry_of(image);
-            if let Entry::Vacant(place) = found.entry(registry) {
-                let login = login(&config, place.key())?;
-                place.insert(login);
-            }
+        for registry in images.map(registry_of).collect::<BTreeSet<_>>() {
+            found.insert(registry.clone(), login(&config, &registry)?);
         }
         found.retain(|_, login| !login.is_null());
         Ok(Logins(found))
@@ -83,18 +83,6 @@ impl Logins {
 
 fn encoded(value: &Value) -> String {
     BASE64URL.encode(value.to_string().as_bytes())
-}
-
-/// Reads docker's `config.json`, if it exists.
-fn file() -> anyhow::Result<Option<(PathBuf, String)>> {
-    let Some(path) = docker_folder(&environment).map(|folder| folder.join("config.json")) else {
-        return Ok(None);
-    };
-    match std::fs::read_to_string(&path) {
-        Ok(text) => Ok(Some((path, text))),
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(e) => anyhow::bail!("{}: {e}", path.display()),
-    }
 }
 
 /// The credentials for a registry; null if there are none.

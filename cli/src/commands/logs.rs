@@ -14,18 +14,17 @@ use bytes::{Bytes, BytesMut};
 use http::{Method, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use model::api::{Node, Service, Task};
+use model::api::{Moment, Node, Service, Task};
 use serde_json::Value;
 
 use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
 use crate::service_name::resolve_among;
 use crate::stream::next_frame;
-use crate::tasks::is_over;
-use crate::tasks::name_of;
+use crate::tasks::{is_over, name_of, service_names};
 
 /// `swarmctl logs`
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct LogsArgs {
     /// Service, task or stack; omit it to search the whole cluster
     #[arg(add = crate::names::of(crate::names::NameKind::Task), required_unless_present_any = ["all", "grep", "regexp", "field", "since", "until"])]
@@ -53,33 +52,15 @@ pub struct LogsArgs {
     search: search::SearchArgs,
 }
 
-impl LogsArgs {
-    /// Arguments for a service's full logs.
-    #[must_use]
-    pub fn of(service: &str) -> LogsArgs {
-        LogsArgs {
-            service: Some(service.to_owned()),
-            search: search::SearchArgs::default(),
-            follow: false,
-            tail: "all".to_owned(),
-            since: None,
-            until: None,
-            timestamps: false,
-            raw: false,
-        }
-    }
-
-    /// Leaves out the names of tasks, or not.
-    #[must_use]
-    pub fn raw(self, raw: bool) -> LogsArgs {
-        LogsArgs { raw, ..self }
-    }
-
-    /// Only the lines from this time on.
-    #[must_use]
-    pub fn since(self, time: model::api::Moment) -> LogsArgs {
-        LogsArgs { since: Some(time.to_string()), ..self }
-    }
+/// Prints the output of a job; if `raw`, without the names of its tasks.
+pub(super) async fn of_job(
+    client: &Client,
+    id: &str,
+    since: Option<Moment>,
+    raw: bool,
+) -> anyhow::Result<()> {
+    let (service, since) = (Some(id.to_owned()), since.map(|it| it.to_string()));
+    run(client, &LogsArgs { service, since, raw, tail: "all".into(), ..Default::default() }).await
 }
 
 /// Runs `logs`.
@@ -99,9 +80,9 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
     let (since, until) =
         crate::time_flag::range(args.since.as_deref(), args.until.as_deref(), &jiff::Zoned::now())?;
     let since = since.map(|time| time.as_second().max(0).to_string());
-    let mut printer =
-        Printer { names: NameCache::default(), positions: LogPositions::default(), until, args };
-    printer.names.colour = std::io::stdout().is_terminal();
+    let (names, positions) = (BTreeMap::new(), LogPositions::default());
+    let has_colour = std::io::stdout().is_terminal();
+    let mut printer = Printer { client, names, has_colour, positions, until, args };
     let path = |since: Option<&str>, tail: &str| {
         let since = since.map(|at| format!("&since={}", encoded(at))).unwrap_or_default();
         format!(
@@ -117,12 +98,11 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
         let trouble = match client.open(Method::GET, &next).await {
             Ok(response) => {
                 (broken_since, backoff) = (None, BACKOFF);
-                match printer.print_all(client, response).await {
+                match printer.print_all(response).await {
                     Ok(()) if !args.follow || ended(client, kind, &id).await => return Ok(()),
                     Ok(()) => "the manager ended the connection".to_owned(),
-                    Err(Stopped::Printing(error)) => return Err(error),
-                    Err(Stopped::Reading(error)) if !args.follow => return Err(error.into()),
-                    Err(Stopped::Reading(_)) => "the connection broke".to_owned(),
+                    Err(error) if !args.follow || !error.is::<hyper::Error>() => return Err(error),
+                    Err(_) => "the connection broke".to_owned(),
                 }
             }
             Err(error) if broken_since.is_some() && error.is_transient() => {
@@ -130,13 +110,10 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
             }
             Err(error) => return Err(error.into()),
         };
-        let since = match broken_since {
-            Some(since) => since,
-            None => {
-                eprintln!("swarmctl: {trouble}; resuming where it stopped");
-                *broken_since.insert(Instant::now())
-            }
-        };
+        let since = broken_since.get_or_insert_with(|| {
+            eprintln!("swarmctl: {trouble}; resuming where it stopped");
+            Instant::now()
+        });
         anyhow::ensure!(since.elapsed() < RETRY_TIMEOUT, "{trouble}");
         backoff.pause().await;
         printer.positions.rewind();
@@ -177,14 +154,12 @@ async fn ended(client: &Client, kind: &str, id: &str) -> bool {
     }
 }
 
-enum Stopped {
-    Reading(hyper::Error),
-    Printing(anyhow::Error),
-}
-
 /// Prints lines without duplicates.
 struct Printer<'a> {
-    names: NameCache,
+    client: &'a Client,
+    /// The names of tasks that were looked up, by id.
+    names: BTreeMap<String, String>,
+    has_colour: bool,
     positions: LogPositions,
     /// Applied here, because the API for the logs of services has no such parameter.
     until: Option<jiff::Timestamp>,
@@ -192,38 +167,30 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    async fn print_all(
-        &mut self,
-        client: &Client,
-        response: Response<Incoming>,
-    ) -> Result<(), Stopped> {
+    async fn print_all(&mut self, response: Response<Incoming>) -> anyhow::Result<()> {
         // A terminal's output comes without frames.
         let kind = response.headers().get(http::header::CONTENT_TYPE);
         let raw = kind.is_some_and(|kind| kind == "application/vnd.docker.raw-stream");
         let mut body = response.into_body();
         let mut buffer = BytesMut::new();
         while let Some(frame) = body.frame().await {
-            if let Ok(data) = frame.map_err(Stopped::Reading)?.into_data() {
-                buffer.extend_from_slice(&data);
-            }
-            let next =
-                |buffer: &mut BytesMut| if raw { raw_line(buffer) } else { next_frame(buffer) };
+            buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
+            let next = if raw { raw_line } else { next_frame };
             while let Some((stream, line)) = next(&mut buffer) {
-                self.print(client, stream, &line).await.map_err(Stopped::Printing)?;
+                self.print(stream, &line).await?;
             }
         }
         Ok(())
     }
 
-    async fn print(&mut self, client: &Client, stream: u8, line: &[u8]) -> anyhow::Result<()> {
+    async fn print(&mut self, stream: u8, line: &[u8]) -> anyhow::Result<()> {
         let text = String::from_utf8_lossy(line);
         let line = LogLine::of(&text);
         if self.until.is_some_and(|until| line.is_after(until)) || !self.positions.passed(&line) {
             return Ok(());
         }
         let time = if self.args.timestamps { format!("{} ", line.time) } else { String::new() };
-        let label =
-            if self.args.raw { String::new() } else { self.names.label(client, &line).await };
+        let label = if self.args.raw { String::new() } else { self.label(&line).await };
         let end = if line.message.ends_with('\n') { "" } else { "\n" };
         let shown = format!("{time}{label}{}{end}", line.message);
         if stream == 2 {
@@ -232,6 +199,18 @@ impl Printer<'_> {
             crate::output::print_raw(&shown)?;
         }
         Ok(())
+    }
+
+    /// The prefix of a task's lines.
+    async fn label(&mut self, &LogLine { task, node, .. }: &LogLine<'_>) -> String {
+        if !self.names.contains_key(task) {
+            let name = look_up(self.client, task, node).await;
+            self.names.insert(task.to_owned(), name.unwrap_or_else(|| format!("{task}@{node}")));
+        }
+        let name = &self.names[task];
+        let width = self.names.values().map(|name| name.chars().count()).max().unwrap_or(0);
+        let style = if self.has_colour { colour_of(name) } else { Style::new() };
+        format!("{style}{name:<width$} |{style:#} ")
     }
 }
 
@@ -320,14 +299,6 @@ fn raw_line(buffer: &mut BytesMut) -> Option<(u8, Bytes)> {
     Some((1, buffer.split_to(end + 1).freeze()))
 }
 
-/// Names of tasks and nodes that were looked up.
-#[derive(Default)]
-struct NameCache {
-    tasks: BTreeMap<String, String>,
-    /// Each task's name in a colour of its own.
-    colour: bool,
-}
-
 /// A stable colour for a task.
 fn colour_of(name: &str) -> Style {
     const COLOURS: [AnsiColor; 6] = [
@@ -342,32 +313,13 @@ fn colour_of(name: &str) -> Style {
     Style::new().fg_color(Some(COLOURS[sum % COLOURS.len()].into()))
 }
 
-impl NameCache {
-    /// The prefix of a task's lines.
-    async fn label(&mut self, client: &Client, line: &LogLine<'_>) -> String {
-        if !self.tasks.contains_key(line.task) {
-            let name = self.look_up(client, line.task, line.node).await;
-            self.tasks.insert(line.task.to_owned(), name);
-        }
-        let name = self.tasks.get(line.task).map_or("", String::as_str);
-        let width = self.tasks.values().map(|name| name.chars().count()).max().unwrap_or(0);
-        let style = if self.colour { colour_of(name) } else { Style::new() };
-        format!("{style}{name:<width$} |{style:#} ")
-    }
-
-    async fn look_up(&self, client: &Client, task: &str, node: &str) -> String {
-        let unnamed = || format!("{task}@{node}");
-        let Ok(found) = client.get::<Task>(&format!("/tasks/{task}")).await else {
-            return unnamed();
-        };
-        let service = client.get::<Service>(&format!("/services/{}", found.service_id)).await;
-        let name = match &service {
-            Ok(s) => name_of(&found, &BTreeMap::from([(s.id.as_str(), s.spec.name.as_str())])),
-            Err(_) => return unnamed(),
-        };
-        let host = client.get::<Node>(&format!("/nodes/{node}")).await;
-        format!("{name}@{}", host.map_or_else(|_| node.to_owned(), |n| n.description.hostname))
-    }
+/// `web.2@w1`
+async fn look_up(client: &Client, task: &str, node: &str) -> Option<String> {
+    let task: Task = client.get(&format!("/tasks/{task}")).await.ok()?;
+    let service: Service = client.get(&format!("/services/{}", task.service_id)).await.ok()?;
+    let host = client.get::<Node>(&format!("/nodes/{node}")).await;
+    let host = host.map_or_else(|_| node.to_owned(), |it| it.description.hostname);
+    Some(format!("{}@{host}", name_of(&task, &service_names([&service]))))
 }
 
 #[cfg(test)]

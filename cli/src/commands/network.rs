@@ -107,12 +107,7 @@ pub async fn run(client: &Client, command: &NetworkCommand) -> anyhow::Result<()
             let mut table = Table::new(&["NETWORK ID", "NAME", "DRIVER", "SCOPE"]);
             for network in &found {
                 let id = if *no_trunc { &network.id } else { short(&network.id) };
-                table.row(vec![
-                    id.to_owned(),
-                    network.name.clone(),
-                    network.driver.clone(),
-                    network.scope.clone(),
-                ]);
+                table.row([id, &network.name, &network.driver, &network.scope]);
             }
             listing.print(&found, |network| &network.id, &table)?;
         }

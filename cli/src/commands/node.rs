@@ -8,8 +8,8 @@ use clap::{Args, Subcommand};
 use model::api::{Node, ProposedChange, SwarmInfo};
 use model::spec::{Availability, NodeSpec, Role};
 
-use super::common::{AVAILABILITIES, InspectArgs, ListOptions, ROLES, one_of};
-use super::impact::{ImpactArgs, is_mistake};
+use super::common::{AVAILABILITIES, InspectArgs, ListOptions, ROLES, find_all, one_of};
+use super::impact::{ImpactArgs, proposals};
 use super::task;
 use crate::client::{CallError, Client};
 use crate::names::{self, NameKind};
@@ -126,18 +126,11 @@ pub async fn run(client: &Client, command: &NodeCommand) -> anyhow::Result<()> {
     match command {
         NodeCommand::Ls(listing) => ls(client, listing).await,
         NodeCommand::Inspect(inspect) => {
-            let mut found = Vec::new();
-            for node in &inspect.names {
-                found.push(find(client, node).await?);
-            }
-            inspect.print(&found)
+            inspect.print(&find_all(&inspect.names, async |it| find(client, it).await).await?)
         }
         NodeCommand::Ps { nodes, list } => {
-            let mut ids = Vec::new();
-            for node in nodes {
-                ids.push(find(client, node).await?.id);
-            }
-            let matching: Vec<(&str, &str)> = ids.iter().map(|id| ("node", id.as_str())).collect();
+            let nodes = find_all(nodes, async |it| find(client, it).await).await?;
+            let matching = Vec::from_iter(nodes.iter().map(|it| ("node", it.id.as_str())));
             task::list(client, &matching, list).await
         }
         NodeCommand::Update(args) => update(client, args).await,
@@ -207,14 +200,15 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
         let manager = node.manager_status.as_ref().map_or(String::new(), |m| {
             if m.leader { "Leader".to_owned() } else { capital(&m.reachability) }
         });
+        let version = node.description.agent_version.as_str();
         table.row([
-            &format!("{}{star}", node.id),
+            format!("{}{star}", node.id).as_str(),
             &node.description.hostname,
             &capital(&node.status.state),
             &capital(node.spec.availability.name()),
             &manager,
             &node.description.engine.engine_version,
-            &version(&node.description.agent_version),
+            if version.is_empty() { "unknown" } else { version },
         ]);
     }
     listing.print(&nodes, |node| &node.id, &table)?;
@@ -229,11 +223,6 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
         }
     }
     Ok(())
-}
-
-/// The version of a host's agent, if it reported one.
-fn version(agent: &str) -> String {
-    if agent.is_empty() { "unknown".to_owned() } else { agent.to_owned() }
 }
 
 /// The id of the node whose API this is.
@@ -255,11 +244,8 @@ async fn with_ids<'a>(
     client: &Client,
     names: &'a [String],
 ) -> anyhow::Result<Vec<(&'a String, String)>> {
-    let mut found = Vec::new();
-    for name in names {
-        found.push((name, find(client, name).await?.id));
-    }
-    Ok(found)
+    let nodes = find_all(names, async |it| find(client, it).await).await?;
+    Ok(names.iter().zip(nodes.into_iter().map(|it| it.id)).collect())
 }
 
 /// Shows what it costs to change all these nodes. Returns whether to do it.
@@ -269,18 +255,8 @@ async fn approve(
     impact: &ImpactArgs,
     propose: impl Fn(Node) -> ProposedChange,
 ) -> anyhow::Result<bool> {
-    let mut changes = Vec::new();
-    for name in nodes {
-        match find(client, name).await {
-            Ok(node) => changes.push(propose(node)),
-            Err(error) if impact.plan || changes.is_empty() || !is_mistake(&error) => {
-                return Err(error);
-            }
-            // The command changes the nodes before this one, and then fails.
-            Err(_) => break,
-        }
-    }
-    impact.approve(client, changes).await
+    let propose = async |name: &String| Ok(propose(find(client, name).await?));
+    impact.approve(client, proposals(impact.plan, nodes, propose).await?).await
 }
 
 fn proposal(node: Node) -> ProposedChange {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::common::{needs_newer_managers, one_of};
 use crate::client::{Client, encoded};
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::screen::printable;
 
 const PATH: &str = "/swarm/notifications";
@@ -74,7 +74,7 @@ pub async fn run(client: &Client, command: &NotifyCommand) -> anyhow::Result<()>
                 if channels.iter().any(|it| it.name == *name) { "Replaced" } else { "Added" };
             print(&format!("{verb} {name}. To try it: swarmctl notify test {name}\n"))
         }
-        NotifyCommand::Ls { format } => print(&printed(format, &channels, &table(&channels))?),
+        NotifyCommand::Ls { format } => format.print(&channels, &table(&channels)),
         NotifyCommand::Test { names } if names.is_empty() => {
             test(client, &Vec::from_iter(channels.into_iter().map(|it| it.name))).await
         }
@@ -88,18 +88,12 @@ pub async fn run(client: &Client, command: &NotifyCommand) -> anyhow::Result<()>
 
 fn table(channels: &[ChannelStatus]) -> Table {
     let mut table = Table::new(&["NAME", "TYPE", "HOST", "SEVERITY", "PENDING", "ERROR"]);
-    for channel in channels {
-        let (kind, pending) = (json!(channel.kind), channel.pending.to_string());
-        let severity = if channel.critical_only { "critical" } else { "all" };
-        let cells = [
-            &channel.name,
-            kind.as_str().unwrap_or(""),
-            &channel.host,
-            severity,
-            &pending,
-            &channel.error,
-        ];
-        table.row(cells.map(printable));
+    for ChannelStatus { name, kind, host, critical_only, pending, error, .. } in channels {
+        let (kind, pending) = (json!(kind), pending.to_string());
+        let severity = if *critical_only { "critical" } else { "all" };
+        table.row(
+            [name, kind.as_str().unwrap_or(""), host, severity, &pending, error].map(printable),
+        );
     }
     table
 }

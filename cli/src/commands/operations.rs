@@ -5,7 +5,7 @@ use model::api::OperationStatus;
 use crate::ago::ago;
 use crate::client::{Client, DockerError};
 use crate::commands::common::needs_newer_managers;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::screen::printable;
 use crate::wait::operation::{DATA_KINDS, PATH, exact_phase, finished, phase_text};
 
@@ -70,7 +70,7 @@ async fn list_kinds(
         let (id, phase) = (it.id.to_string(), phase_text(exact_phase(it)));
         table.row([&id, &it.description, &ago(it.created_at), phase, &it.error].map(printable));
     }
-    print(&printed(&args.format, &all, &table)?)
+    args.format.print(&all, &table)
 }
 
 pub(super) async fn cancel(client: &Client, id: u64) -> anyhow::Result<()> {

@@ -20,7 +20,6 @@ use super::impact::DataLossArgs;
 use super::login::Logins;
 use super::versions::{with_versions, without_file_ids};
 use crate::client::{CallError, Client, encoded};
-use crate::tasks::name_of;
 
 const OLDER_MANAGERS: &str =
     "the managers are older than this client and do not say which tasks would be replaced";
@@ -44,9 +43,9 @@ pub struct DeployPlan {
     left: Vec<String>,
     warnings: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) impacts: Vec<Impact>,
+    impacts: Vec<Impact>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) kept_paths: BTreeMap<String, String>,
+    kept_paths: BTreeMap<String, String>,
 }
 
 /// The planned action for one object.
@@ -72,10 +71,10 @@ pub async fn plan(
     client: &Client,
     stack: &str,
     request: StackRequest,
-    options: DeployOptions,
+    query: &str,
     logins: &Logins,
 ) -> anyhow::Result<DeployPlan> {
-    let path = format!("/stacks/{}?dryRun=1&{}", encoded(stack), options.query());
+    let path = format!("/stacks/{}?dryRun=1&{query}", encoded(stack));
     let reply = send(client, &path, &request, logins).await?;
     planned(client, stack, &request, reply).await
 }
@@ -135,46 +134,6 @@ async fn planned(
     Ok(CurrentObjects { services, tasks, networks, nodes }.plan(stack, request, reply))
 }
 
-/// Which objects are removed if the files lack them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Prune {
-    Services,
-    All,
-}
-
-/// How to handle secrets and configs whose content has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangedFiles {
-    /// A new version is created.
-    NewVersion,
-    Refuse,
-}
-
-/// How a stack is deployed.
-#[derive(Clone, Copy, Debug)]
-pub struct DeployOptions {
-    pub prune: Option<Prune>,
-    pub changed_files: ChangedFiles,
-    pub data_loss: DataLossArgs,
-}
-
-impl DeployOptions {
-    /// The options as query parameters.
-    #[must_use]
-    pub fn query(self) -> String {
-        let prune = match self.prune {
-            None => "0",
-            Some(Prune::Services) => "1",
-            Some(Prune::All) => "all",
-        };
-        let consent = self.data_loss.query();
-        match self.changed_files {
-            ChangedFiles::NewVersion => format!("prune={prune}{consent}"),
-            ChangedFiles::Refuse => format!("prune={prune}&changedFiles=refuse{consent}"),
-        }
-    }
-}
-
 /// The objects currently in the cluster.
 #[derive(Default)]
 struct CurrentObjects {
@@ -186,13 +145,8 @@ struct CurrentObjects {
 
 impl CurrentObjects {
     fn plan(&self, stack: &str, wanted: &StackRequest, reply: StackReply) -> DeployPlan {
-        let named: Vec<&str> = reply.changes.iter().map(|c| c.name.as_str()).collect();
-        let mut left: Vec<String> = self
-            .services
-            .iter()
-            .map(|s| s.spec.name.clone())
-            .filter(|name| !named.contains(&name.as_str()))
-            .collect();
+        let mut left = Vec::from_iter(self.services.iter().map(|it| it.spec.name.clone()));
+        left.retain(|name| reply.changes.iter().all(|change| change.name != *name));
         left.sort();
         let is_unknown = |change: &StackChange| {
             change.kind == "service"
@@ -264,23 +218,18 @@ impl CurrentObjects {
     }
 
     fn tasks_of(&self, service: &Service, which: impl Fn(&Task) -> bool) -> Vec<String> {
-        let services = BTreeMap::from([(service.id.as_str(), service.spec.name.as_str())]);
         let mut tasks: Vec<&Task> =
             self.tasks.iter().filter(|t| t.service_id == service.id && which(t)).collect();
         tasks.sort_by_key(|task| (task.slot, &task.node_id));
-        tasks
-            .into_iter()
-            .map(|task| {
-                let node = self.nodes.iter().find(|n| n.id == task.node_id);
-                let node = node.map_or("no node yet", |n| n.description.hostname.as_str());
-                let name = if task.slot == 0 {
-                    service.spec.name.clone()
-                } else {
-                    name_of(task, &services)
-                };
-                format!("{name} on {node}")
-            })
-            .collect()
+        let describe = |task: &Task| {
+            let node = self.nodes.iter().find(|n| n.id == task.node_id);
+            let node = node.map_or("no node yet", |n| n.description.hostname.as_str());
+            match task.slot {
+                0 => format!("{} on {node}", service.spec.name),
+                slot => format!("{}.{slot} on {node}", service.spec.name),
+            }
+        };
+        tasks.into_iter().map(describe).collect()
     }
 }
 
@@ -316,21 +265,16 @@ impl DeployPlan {
         self.changes.iter().all(|c| c.action == StackAction::Keep)
     }
 
-    /// Renders the plan, without its warnings.
-    ///
-    /// # Errors
-    /// When JSON serialization fails, which cannot happen.
-    pub fn show(&self, format: PlanFormat) -> anyhow::Result<String> {
-        Ok(match format {
-            PlanFormat::Text => self.text(),
-            PlanFormat::Json => serde_json::to_string_pretty(self)? + "\n",
-        })
-    }
-
-    /// The managers' warnings.
-    #[must_use]
-    pub fn warnings(&self) -> &[String] {
-        &self.warnings
+    /// Prints the plan after its warnings; returns whether it changes anything.
+    pub fn show(&self, format: PlanFormat) -> anyhow::Result<bool> {
+        crate::warnings::print(&self.warnings);
+        crate::warnings::print(&self.impacts);
+        super::kept_paths::note(&self.kept_paths);
+        match format {
+            PlanFormat::Text => print!("{}", self.text()),
+            PlanFormat::Json => println!("{}", serde_json::to_string_pretty(self)?),
+        }
+        Ok(!self.is_empty())
     }
 
     fn text(&self) -> String {
@@ -353,24 +297,15 @@ impl DeployPlan {
                 };
             }
             if keys.is_empty() && *action == StackAction::Update {
-                let _ = writeln!(
-                    out,
-                    "    {}",
-                    if kind == "service" { "credentials" } else { "content" }
-                );
+                out += if kind == "service" { "    credentials\n" } else { "    content\n" };
             }
             if !tasks.is_empty() {
                 let word = if *action == StackAction::Remove { "stops" } else { "replaces" };
                 let _ = writeln!(out, "    {word} {}", tasks.join(", "));
             }
         }
-        let count = |action| self.changes.iter().filter(|c| c.action == action).count();
-        let replaced: usize = self
-            .changes
-            .iter()
-            .filter(|c| c.action == StackAction::Update)
-            .map(|c| c.tasks.len())
-            .sum();
+        let all = |action| self.changes.iter().filter(move |c| c.action == action);
+        let replaced: usize = all(StackAction::Update).map(|c| c.tasks.len()).sum();
         if !self.is_empty() {
             out.push('\n');
         }
@@ -378,17 +313,14 @@ impl DeployPlan {
         let _ = writeln!(
             out,
             "{} to create, {} to update ({tasks} to replace), {} to remove, {} unchanged",
-            count(StackAction::Create),
-            count(StackAction::Update),
-            count(StackAction::Remove),
-            count(StackAction::Keep),
+            all(StackAction::Create).count(),
+            all(StackAction::Update).count(),
+            all(StackAction::Remove).count(),
+            all(StackAction::Keep).count(),
         );
         if !self.left.is_empty() {
-            let _ = writeln!(
-                out,
-                "running, and not in the files (--prune removes them): {}",
-                self.left.join(", ")
-            );
+            let left = self.left.join(", ");
+            let _ = writeln!(out, "running, and not in the files (--prune removes them): {left}");
         }
         out
     }
@@ -548,7 +480,7 @@ mod tests {
             ..StackReply::default()
         };
         let plan = now().plan("s", &wanted, reply);
-        assert!(plan.warnings().is_empty(), "{:?}", plan.warnings());
+        assert!(plan.warnings.is_empty(), "{:?}", plan.warnings);
         let text = plan.text();
         assert!(text.contains("    deploy.replicas: 2 -> 5\n\n"), "{text}");
         assert!(text.contains("(0 tasks to replace)"), "{text}");

@@ -116,11 +116,8 @@ pub(super) async fn connect(
 }
 
 async fn task_id(client: &Client, name: &str) -> anyhow::Result<String> {
-    let found = target::find_task(client, name).await?;
-    Ok(found
-        .with_context(|| {
-            format!("no service or task is named {name} (swarmctl service ls, swarmctl ps)")
-        })?
-        .1
-        .id)
+    let Some((_, task)) = target::find_task(client, name).await? else {
+        anyhow::bail!("no service or task is named {name} (swarmctl service ls, swarmctl ps)")
+    };
+    Ok(task.id)
 }

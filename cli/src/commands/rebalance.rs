@@ -7,9 +7,11 @@ use model::automation::REBALANCE_LABEL;
 use model::object::Goal;
 use serde_json::Value;
 
+use super::common::find_all;
 use crate::client::{Client, encoded};
 use crate::names;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
+use crate::service_name::resolve;
 use crate::wait::{self, WaitTarget};
 
 /// `swarmctl rebalance`
@@ -56,10 +58,7 @@ pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
         swarm.update(client, "").await?;
         return print(&format!("Automatic rebalancing is {word}.\n"));
     }
-    let mut services = Vec::new();
-    for name in &args.services {
-        services.push(crate::service_name::resolve(client, name).await?);
-    }
+    let services = find_all(&args.services, async |it| resolve(client, it).await).await?;
     let services = encoded(&services.join(","));
     let path = format!(
         "/rebalance?services={services}&dryRun={}&acceptDataLoss={}",
@@ -81,13 +80,13 @@ pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
         }
     }
     if !reply.moves.is_empty() || args.format != Format::Table {
-        print(&printed(&args.format, &reply.moves, &table)?)?;
+        args.format.print(&reply.moves, &table)?;
     } else if stayed.is_empty() {
         print("nothing to move\n")?;
     }
     let moved: BTreeSet<&String> = reply.moves.iter().map(|it| &it.service_id).collect();
     let moved: Vec<WaitTarget> = moved.into_iter().map(|id| (id.clone(), Goal::Rest)).collect();
-    if !args.plan && !moved.is_empty() {
+    if !args.plan {
         wait::converged(client, &moved, &args.wait).await?;
     }
     anyhow::ensure!(

@@ -11,7 +11,7 @@ use super::operations::{DetachArgs, FormatArgs, follow};
 use super::volume::backups;
 use crate::ago::ago;
 use crate::client::{Client, encoded};
-use crate::output::{Table, print, printed};
+use crate::output::{Table, print};
 use crate::screen::printable;
 
 const PATH: &str = "/swarm/repositories";
@@ -140,7 +140,7 @@ pub async fn run(client: &Client, command: &RepositoryCommand) -> anyhow::Result
                 spec.access.url
             ))
         }
-        RepositoryCommand::Ls(args) => print(&printed(&args.format, &all, &table(&all))?),
+        RepositoryCommand::Ls(args) => args.format.print(&all, &table(&all)),
         RepositoryCommand::Snapshots { name, format } => {
             backups::list(client, &path(name, "/snapshots?all=1"), format).await
         }

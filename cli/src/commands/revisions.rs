@@ -1,7 +1,5 @@
 //! `stack history`, `stack rollback`, and differences between revisions: what was deployed before.
 
-use std::process::ExitCode;
-
 use compose::diff::diff;
 use model::api::{StackReply, StackRequest, StackRevisionBody, StackRevisionSummary};
 use serde_json::Value;
@@ -10,8 +8,8 @@ use super::deploy;
 use super::login::Logins;
 use super::plan::{self, PlanFormat};
 use crate::ago::ago;
-use crate::client::{Client, encoded};
-use crate::output::{self, Table, print, printed};
+use crate::client::{CallError, Client, encoded};
+use crate::output::{self, Table, print};
 use crate::{names, wait};
 
 /// `swarmctl stack history`
@@ -54,8 +52,11 @@ pub struct RollbackArgs {
     wait: wait::WaitArgs,
 }
 
-async fn revisions(client: &Client, stack: &str) -> anyhow::Result<Vec<StackRevisionSummary>> {
-    Ok(client.get(&format!("/stacks/{}/revisions", encoded(stack))).await?)
+pub(super) async fn revisions(
+    client: &Client,
+    stack: &str,
+) -> Result<Vec<StackRevisionSummary>, CallError> {
+    client.get(&format!("/stacks/{}/revisions", encoded(stack))).await
 }
 
 async fn revision(client: &Client, stack: &str, number: u64) -> anyhow::Result<StackRequest> {
@@ -122,21 +123,15 @@ pub async fn history(client: &Client, args: &HistoryArgs) -> anyhow::Result<()> 
             changes(revision),
         ]);
     }
-    print(&printed(&args.format, &revisions, &table)?)
+    args.format.print(&revisions, &table)
 }
 
 /// `rollback to 2; + a, ~ b, - c`: service changes since the previous revision.
 fn changes(revision: &StackRevisionSummary) -> String {
-    let signed = |sign: char, names: &[String]| {
-        names.iter().map(|name| format!("{sign} {name}")).collect::<Vec<_>>()
-    };
-    let services = [
-        signed('+', &revision.added),
-        signed('~', &revision.changed),
-        signed('-', &revision.removed),
-    ]
-    .concat()
-    .join(", ");
+    let signed = [('+', &revision.added), ('~', &revision.changed), ('-', &revision.removed)];
+    let services =
+        signed.iter().flat_map(|(sign, names)| names.iter().map(move |it| format!("{sign} {it}")));
+    let services = Vec::from_iter(services).join(", ");
     match revision.rollback_to {
         Some(to) if services.is_empty() => format!("rollback to {to}"),
         Some(to) => format!("rollback to {to}; {services}"),
@@ -148,11 +143,10 @@ fn changes(revision: &StackRevisionSummary) -> String {
 ///
 /// # Errors
 /// When an API call fails, or the stack does not converge.
-pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<ExitCode> {
+pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<()> {
     if args.plan {
         let plan = plan::of_rollback(client, &args.stack, args.to, args.data_loss).await?;
-        deploy::show(&plan, args.format)?;
-        return Ok(ExitCode::SUCCESS);
+        return plan.show(args.format).map(drop);
     }
     let to = match args.to {
         None if args.with_registry_auth => Some(last_served(client, &args.stack).await?),
@@ -180,8 +174,7 @@ pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<Ex
     }
     let reply =
         deploy::announced(&planned, client.post_with(&path, &headers, &Value::Null)).await?;
-    deploy::finish(client, &args.stack, reply, &args.wait).await?;
-    Ok(ExitCode::SUCCESS)
+    deploy::finish(client, &args.stack, reply, &args.wait).await
 }
 
 /// Prints how two revisions differ; returns whether they do.

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::common::needs_newer_managers;
 use crate::client::{Client, encoded};
 use crate::names;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::service_name;
 use crate::wait::{self, WaitArgs};
 
@@ -82,7 +82,7 @@ async fn progress(client: &Client, service: &str) -> anyhow::Result<Progress> {
 async fn status(client: &Client, service: &str, format: &Format) -> anyhow::Result<()> {
     let progress = progress(client, service).await?;
     if *format != Format::Table {
-        return print(&printed(format, &[progress], &Table::new(&[]))?);
+        return format.print(&[progress], &Table::new(&[]));
     }
     let Progress { name, done, wanted, update, canary, .. } = &progress;
     let state = update.as_ref().map_or("no update in progress", |update| &update.message);

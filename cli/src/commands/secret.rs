@@ -1,18 +1,15 @@
 //! `secret` and `config`: files that services read. They differ only in whether the data can be
-//! read back.
-
-use std::io::Read as _;
-use std::path::Path;
+//! read back, so a secret's types serve for both.
 
 use clap::{Args, Subcommand};
 use data_encoding::{BASE64, BASE64_NOPAD};
-use model::api::{Config, Created, Secret};
-use model::spec::{ConfigSpec, Driver, SecretSpec};
+use model::api::{Created, Secret};
+use model::spec::{Driver, SecretSpec};
 
-use super::common::{InspectArgs, ListOptions, label, remove};
+use super::common::{InspectArgs, ListOptions, find_all, label, read_limited, remove};
 use crate::UsageError;
 use crate::ago::ago;
-use crate::client::{Client, encoded};
+use crate::client::{CallError, Client, encoded};
 use crate::names;
 use crate::output::{Table, print_raw};
 
@@ -97,39 +94,13 @@ const MAX_FILE_SIZE: u64 = 2 << 20;
 /// When an API call fails, or a file cannot be read.
 pub async fn secret(client: &Client, command: &SecretCommand) -> anyhow::Result<()> {
     match command {
-        SecretCommand::Create(args) => {
-            let spec = SecretSpec {
-                name: args.name.clone(),
-                labels: args.label.iter().cloned().collect(),
-                data: args.data()?,
-                templating: args.templating(),
-                ..SecretSpec::default()
-            };
-            print_created(client.post("/secrets/create", &spec).await?);
-        }
-        SecretCommand::Ls(listing) => {
-            let path = format!("/secrets?filters={}", listing.query(&[]));
-            let mut found: Vec<Secret> = client.get(&path).await?;
-            found.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
-            let mut table = Table::new(&["ID", "NAME", "CREATED", "UPDATED"]);
-            for secret in &found {
-                let (created, changed) = (ago(secret.created_at), ago(secret.updated_at));
-                table.row([&secret.id, &secret.spec.name, &created, &changed]);
-            }
-            listing.print(&found, |secret| &secret.id, &table)?;
-        }
-        SecretCommand::Inspect(inspect) => {
-            let mut found: Vec<Secret> = Vec::new();
-            for name in &inspect.names {
-                found.push(client.get(&format!("/secrets/{}", encoded(name))).await?);
-            }
-            inspect.print(&found)?;
-        }
+        SecretCommand::Create(args) => create(client, "secrets", args).await,
+        SecretCommand::Ls(listing) => list(client, "secrets", listing).await,
+        SecretCommand::Inspect(args) => args.print(&find(client, "secrets", args).await?),
         SecretCommand::Rm { secrets } => {
-            remove(client, secrets, |name| format!("/secrets/{name}")).await?;
+            remove(client, secrets, |it| format!("/secrets/{it}")).await
         }
     }
-    Ok(())
 }
 
 /// Runs `config`.
@@ -138,72 +109,53 @@ pub async fn secret(client: &Client, command: &SecretCommand) -> anyhow::Result<
 /// When an API call fails, or a file cannot be read.
 pub async fn config(client: &Client, command: &ConfigCommand) -> anyhow::Result<()> {
     match command {
-        ConfigCommand::Create(args) => {
-            let spec = ConfigSpec {
-                name: args.name.clone(),
-                labels: args.label.iter().cloned().collect(),
-                data: args.data()?,
-                templating: args.templating(),
-                ..ConfigSpec::default()
-            };
-            print_created(client.post("/configs/create", &spec).await?);
-        }
-        ConfigCommand::Ls(listing) => {
-            let path = format!("/configs?filters={}", listing.query(&[]));
-            let mut found: Vec<Config> = client.get(&path).await?;
-            found.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
-            let mut table = Table::new(&["ID", "NAME", "CREATED", "UPDATED"]);
-            for config in &found {
-                let (created, changed) = (ago(config.created_at), ago(config.updated_at));
-                table.row([&config.id, &config.spec.name, &created, &changed]);
-            }
-            listing.print(&found, |config| &config.id, &table)?;
-        }
+        ConfigCommand::Create(args) => create(client, "configs", args).await,
+        ConfigCommand::Ls(listing) => list(client, "configs", listing).await,
         ConfigCommand::Inspect(ConfigInspect { inspect, data }) => {
-            let mut found: Vec<Config> = Vec::new();
-            for name in &inspect.names {
-                found.push(client.get(&format!("/configs/{}", encoded(name))).await?);
+            let found = find(client, "configs", inspect).await?;
+            if !data {
+                return inspect.print(&found);
             }
-            if *data {
-                for config in &found {
-                    print_raw(&String::from_utf8_lossy(&decoded(&config.spec.data)))?;
-                }
-            } else {
-                inspect.print(&found)?;
-            }
+            let mut contents = found.iter().map(|config| decoded(&config.spec.data));
+            contents.try_for_each(|bytes| print_raw(&String::from_utf8_lossy(&bytes)))
         }
         ConfigCommand::Rm { configs } => {
-            remove(client, configs, |name| format!("/configs/{name}")).await?;
+            remove(client, configs, |it| format!("/configs/{it}")).await
         }
-    }
-    Ok(())
-}
-
-impl CreateArgs {
-    /// The file's content in base64.
-    fn data(&self) -> anyhow::Result<String> {
-        let mut bytes = Vec::new();
-        if self.file == "-" {
-            std::io::stdin().take(MAX_FILE_SIZE).read_to_end(&mut bytes)?;
-        } else {
-            let file = std::fs::File::open(Path::new(&self.file));
-            file.and_then(|file| file.take(MAX_FILE_SIZE).read_to_end(&mut bytes))
-                .map_err(|e| UsageError(format!("{}: {e} (- reads standard input)", self.file)))?;
-        }
-        Ok(BASE64.encode(&bytes))
-    }
-
-    fn templating(&self) -> Option<Driver> {
-        let name = self.template_driver.clone()?;
-        Some(Driver { name, ..Driver::default() })
     }
 }
 
-fn print_created(created: Created) {
+async fn create(client: &Client, kind: &str, args: &CreateArgs) -> anyhow::Result<()> {
+    let content = read_limited(&args.file, MAX_FILE_SIZE)
+        .map_err(|e| UsageError(format!("{}: {e} (- reads standard input)", args.file)))?;
+    let spec = SecretSpec {
+        name: args.name.clone(),
+        labels: args.label.iter().cloned().collect(),
+        data: BASE64.encode(&content),
+        templating: args.template_driver.clone().map(|name| Driver { name, ..Driver::default() }),
+        ..SecretSpec::default()
+    };
+    let created: Created = client.post(&format!("/{kind}/create"), &spec).await?;
     for warning in &created.warnings {
         eprintln!("warning: {warning}");
     }
     println!("{}", created.id);
+    Ok(())
+}
+
+async fn list(client: &Client, kind: &str, listing: &ListOptions) -> anyhow::Result<()> {
+    let path = format!("/{kind}?filters={}", listing.query(&[]));
+    let mut found: Vec<Secret> = client.get(&path).await?;
+    found.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
+    let mut table = Table::new(&["ID", "NAME", "CREATED", "UPDATED"]);
+    for it in &found {
+        table.row([&it.id, &it.spec.name, &ago(it.created_at), &ago(it.updated_at)]);
+    }
+    listing.print(&found, |it| &it.id, &table)
+}
+
+async fn find(client: &Client, kind: &str, args: &InspectArgs) -> Result<Vec<Secret>, CallError> {
+    find_all(&args.names, async |it| client.get(&format!("/{kind}/{}", encoded(it))).await).await
 }
 
 fn decoded(data: &str) -> Vec<u8> {

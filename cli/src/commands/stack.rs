@@ -22,16 +22,13 @@ pub enum StackCommand {
     #[command(alias = "up")]
     Deploy(Box<deploy::DeployArgs>),
     /// List stacks
-    Ls {
-        #[command(flatten)]
-        listing: ListOptions,
-    },
+    Ls(ListOptions),
     /// List a stack's services
     Services {
         /// Stack name
         stack: String,
         #[command(flatten)]
-        list: service::ListArgs,
+        list: ListOptions,
     },
     /// List a stack's tasks
     Ps {
@@ -73,19 +70,17 @@ pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<Exit
     match command {
         StackCommand::Deploy(args) => return deploy::run(client, args).await,
         StackCommand::Diff(args) => return deploy::diff(client, args).await,
-        StackCommand::Rollback(args) => return revisions::rollback(client, args).await,
+        StackCommand::Rollback(args) => revisions::rollback(client, args).await?,
         StackCommand::History(args) => revisions::history(client, args).await?,
         StackCommand::Grants(command) => grants::run(client, command).await?,
-        StackCommand::Ls { listing } => ls(client, listing).await?,
+        StackCommand::Ls(listing) => ls(client, listing).await?,
         StackCommand::Services { stack, list } => {
-            let label = of_stack(stack);
             exists(client, stack).await?;
-            service::ls(client, &[("label", &label)], list).await?;
+            service::ls(client, &[("label", &of_stack(stack))], list).await?;
         }
         StackCommand::Ps { stack, list } => {
-            let label = of_stack(stack);
             exists(client, stack).await?;
-            task::list(client, &[("label", &label)], list).await?;
+            task::list(client, &[("label", &of_stack(stack))], list).await?;
         }
         StackCommand::Rm { stacks, detach, timeout } => {
             for stack in stacks {

@@ -103,12 +103,9 @@ fn text(report: &UsageReport, range: &str) -> String {
     parts.extend(history.map(|history| charts(&history.points, range)));
     let missing = report.history.as_ref().map_or(missing, |history| &history.missing);
     if !missing.is_empty() {
-        parts.push(
-            missing
-                .iter()
-                .map(|node| format!("No figures from {}: {}.\n", node.name, node.error))
-                .collect(),
-        );
+        let lines =
+            missing.iter().map(|it| format!("No figures from {}: {}.\n", it.name, it.error));
+        parts.push(lines.collect());
     }
     parts.join("\n")
 }
@@ -122,10 +119,8 @@ fn table(
     let mut table = Table::new(&[first, "CPU", "MEMORY", "NET IN/OUT", "I/O R/W", last]);
     let pair = |one: f32, other: f32| format!("{}/{}", bytes(one.into()), bytes(other.into()));
     for row in rows {
-        let (net, io) = (
-            pair(row.used.network_in, row.used.network_out),
-            pair(row.used.disk_read, row.used.disk_write),
-        );
+        let net = pair(row.used.network_in, row.used.network_out);
+        let io = pair(row.used.disk_read, row.used.disk_write);
         table.row([&row.name, &cpu(row), &memory(row), &net, &io, &last_cell(row)]);
     }
     (!rows.is_empty()).then(|| table.render())

@@ -1,5 +1,7 @@
 //! `status`: the cluster's health, and each problem with its remedy.
 
+use std::process::ExitCode;
+
 use anstyle::AnsiColor;
 use clap::Args;
 use futures_util::future::join_all;
@@ -7,7 +9,7 @@ use model::api::{ClusterHealth, ClusterProblem, ClusterStatus, Share};
 
 use super::common::needs_newer_managers;
 use crate::client::{CallError, Client, DockerError};
-use crate::output::{Format, Table, print, print_raw, printed};
+use crate::output::{Format, Table, print, print_raw};
 use crate::screen::{coloured, paragraph, printable};
 use crate::wait::last_lines;
 
@@ -28,7 +30,7 @@ pub struct StatusArgs {
     format: Format,
 }
 
-/// Prints the status, with a problem that only this host knows; returns whether the cluster needs no attention.
+/// Prints the status, with a problem that only this host knows; exits with 1 if the cluster needs attention.
 ///
 /// # Errors
 /// Those of the call.
@@ -36,7 +38,7 @@ pub async fn run(
     client: &Client,
     args: &StatusArgs,
     local: Option<ClusterProblem>,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<ExitCode> {
     let mut status: ClusterStatus = client.get("/status").await.map_err(explained)?;
     if let Some(problem) = local {
         status.health = status.health.max(problem.severity);
@@ -46,26 +48,17 @@ pub async fn run(
     match args.format {
         Format::Table => {
             let word = coloured(word(status.health), colour(status.health));
-            print_raw(&format!(
-                "Cluster {}: {word}\n{}\n",
-                printable(&status.name),
-                counts(&status)
-            ))?;
-            print_raw(
-                &join_all(status.problems.iter().map(|problem| describe(client, problem)))
-                    .await
-                    .concat(),
-            )?;
-            if status.more_problems > 0 {
-                print(&format!(
-                    "\nand {} more: swarmctl service ls, swarmctl node ls\n",
-                    status.more_problems
-                ))?;
+            let (name, counts) = (printable(&status.name), counts(&status));
+            print_raw(&format!("Cluster {name}: {word}\n{counts}\n"))?;
+            let problems = status.problems.iter().map(|problem| describe(client, problem));
+            print_raw(&join_all(problems).await.concat())?;
+            if let more @ 1.. = status.more_problems {
+                print(&format!("\nand {more} more: swarmctl service ls, swarmctl node ls\n"))?;
             }
         }
-        _ => print(&printed(&args.format, std::slice::from_ref(&status), &Table::default())?)?,
+        _ => args.format.print(std::slice::from_ref(&status), &Table::default())?,
     }
-    Ok(status.health < ClusterHealth::Warning)
+    Ok(ExitCode::from(u8::from(status.health >= ClusterHealth::Warning)))
 }
 
 fn explained(error: CallError) -> anyhow::Error {

@@ -58,18 +58,17 @@ async fn running_task(
 ) -> anyhow::Result<(String, Task)> {
     let running = [("service", service.id.as_str()), ("desired-state", "running")];
     let tasks: Vec<Task> = client.list("/tasks", &running).await?;
-    let mut tasks: Vec<&Task> = tasks.iter().filter(|t| t.status.state == "running").collect();
+    let running = tasks.into_iter().filter(|t| t.status.state == "running");
     let own = super::node::own_id(client).await.unwrap_or_default();
     // One on this host first, then by number.
-    tasks.sort_by_key(|t| (t.node_id != own, t.slot, t.id.clone()));
-    let Some(task) = tasks.first() else {
+    let Some(task) = running.min_by_key(|t| (t.node_id != own, t.slot, t.id.clone())) else {
         anyhow::bail!("no task of {target} is running (why: swarmctl explain service {target})")
     };
     let name = match task.slot {
         0 => format!("{target}.{}", task.node_id),
         slot => format!("{target}.{slot}"),
     };
-    Ok((name, Task::clone(task)))
+    Ok((name, task))
 }
 
 async fn of_task(client: &Client, name: &str, task: &Task) -> anyhow::Result<TargetContainer> {

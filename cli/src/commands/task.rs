@@ -10,7 +10,7 @@ use super::common::ListOptions;
 use crate::ago::ago_within;
 use crate::client::Client;
 use crate::output::{Format, Table, capital, short};
-use crate::tasks::name_of;
+use crate::tasks::{image_tag, name_of, service_names};
 
 /// How tasks are listed.
 #[derive(Debug, Args)]
@@ -42,7 +42,7 @@ pub async fn list(
         pairs.push(("desired-state", "running"));
     }
     let path = format!("/tasks?filters={}", args.listing.query(&pairs));
-    let tasks: Vec<Task> = client.get(&path).await?;
+    let mut tasks: Vec<Task> = client.get(&path).await?;
     let services: Vec<Service> = client.get("/services").await?;
     let nodes: Vec<Node> = client.get("/nodes").await?;
     if args.listing.format == Format::Table {
@@ -50,37 +50,7 @@ pub async fn list(
             eprintln!("warning: {warning}");
         }
     }
-    show(tasks, &services, &nodes, args)
-}
-
-/// Ports of the tasks' services that nodes could not open, whether a task runs there or not.
-fn closed_ports(tasks: &[Task], services: &[Service], nodes: &[Node]) -> Vec<String> {
-    let mut messages = Vec::new();
-    for service in services.iter().filter(|s| tasks.iter().any(|t| t.service_id == s.id)) {
-        for port in service.endpoint.ports.iter().filter(|port| !port.publish_mode.is_host()) {
-            for node in nodes.iter().filter(|node| node.status.state == "ready") {
-                let same = |closed: &&ClosedPort| {
-                    closed.port == port.published_port
-                        && closed.protocol.effective() == port.protocol.effective()
-                };
-                if let Some(closed) = node.description.closed_ports.iter().find(same) {
-                    let text = closed.message(&node.description.hostname);
-                    messages.push(format!("{}: {text}", service.spec.name));
-                }
-            }
-        }
-    }
-    messages
-}
-
-fn show(
-    mut tasks: Vec<Task>,
-    services: &[Service],
-    nodes: &[Node],
-    args: &ListArgs,
-) -> anyhow::Result<()> {
-    let services: BTreeMap<&str, &str> =
-        services.iter().map(|s| (s.id.as_str(), s.spec.name.as_str())).collect();
+    let services = service_names(&services);
     let nodes: BTreeMap<&str, &str> =
         nodes.iter().map(|n| (n.id.as_str(), n.description.hostname.as_str())).collect();
     let name = |task: &Task| name_of(task, &services);
@@ -104,13 +74,11 @@ fn show(
         let hangs = is_tree && above.as_ref() == Some(&own);
         let shown = if hangs { format!(" \\_ {own}") } else { own.clone() };
         above = Some(own);
-        let image = task.spec.container_spec.as_ref().map_or("", |c| c.image.as_str());
-        let image = image.split('@').next().unwrap_or_default();
         let id = if args.no_trunc { &task.id } else { short(&task.id) };
         table.row([
             id,
             &shown,
-            image,
+            image_tag(&task.spec),
             nodes.get(task.node_id.as_str()).copied().unwrap_or_default(),
             &capital(&task.desired_state),
             &format!("{} {}", capital(&task.status.state), ago_within(task.status.timestamp)),
@@ -119,6 +87,26 @@ fn show(
         ]);
     }
     args.listing.print(&tasks, |task| &task.id, &table)
+}
+
+/// Ports of the tasks' services that nodes could not open, whether a task runs there or not.
+fn closed_ports(tasks: &[Task], services: &[Service], nodes: &[Node]) -> Vec<String> {
+    let mut messages = Vec::new();
+    for service in services.iter().filter(|s| tasks.iter().any(|t| t.service_id == s.id)) {
+        for port in service.endpoint.ports.iter().filter(|port| !port.publish_mode.is_host()) {
+            for node in nodes.iter().filter(|node| node.status.state == "ready") {
+                let same = |closed: &&ClosedPort| {
+                    closed.port == port.published_port
+                        && closed.protocol.effective() == port.protocol.effective()
+                };
+                if let Some(closed) = node.description.closed_ports.iter().find(same) {
+                    let text = closed.message(&node.description.hostname);
+                    messages.push(format!("{}: {text}", service.spec.name));
+                }
+            }
+        }
+    }
+    messages
 }
 
 fn ports(task: &Task) -> String {

@@ -22,7 +22,7 @@ use crate::client::{CallError, Client};
 use crate::output::{Table, capital, counted, print};
 use crate::screen::{self, AlternateScreen};
 use crate::stream::JsonLines;
-use crate::tasks::name_of;
+use crate::tasks::{image_tag, name_of, service_names};
 
 /// `swarmctl top`
 #[derive(Debug, Args)]
@@ -218,11 +218,7 @@ impl ClusterView {
                     let before = self.services.get(&change.id).map(replicas);
                     match put(&mut self.services, change)? {
                         Some(service) if before.as_ref() != Some(&replicas(service)) => {
-                            news.push(format!(
-                                "service {} {}",
-                                service.spec.name,
-                                replicas(service)
-                            ));
+                            news.push(service_line(service));
                         }
                         Some(_) => {}
                         None => news.extend(gone.map(|name| format!("service {name} removed"))),
@@ -252,14 +248,13 @@ impl ClusterView {
         let changed = counted.into_iter().filter_map(|new| {
             let known = self.services.get_mut(&new.id)?;
             let old = std::mem::replace(&mut known.service_status, new.service_status);
-            (old != new.service_status)
-                .then(|| format!("service {} {}", known.spec.name, replicas(known)))
+            (old != new.service_status).then(|| service_line(known))
         });
         changed.collect()
     }
 
     fn task_line(&self, task: &Task) -> String {
-        let node = self.nodes.get(&task.node_id).map_or("", |n| n.description.hostname.as_str());
+        let node = self.host(task);
         let (state, why) = state_of(task);
         let place = if node.is_empty() { String::new() } else { format!(" on {node}") };
         let why = if why.is_empty() { String::new() } else { format!(": {why}") };
@@ -267,9 +262,11 @@ impl ClusterView {
     }
 
     fn name(&self, task: &Task) -> String {
-        let service = self.services.get(&task.service_id);
-        let names = service.map(|s| (s.id.as_str(), s.spec.name.as_str()));
-        name_of(task, &names.into_iter().collect())
+        name_of(task, &service_names(self.services.get(&task.service_id)))
+    }
+
+    fn host(&self, task: &Task) -> &str {
+        self.nodes.get(&task.node_id).map_or("", |node| &node.description.hostname)
     }
 
     fn render(&self, readings: &Readings) -> String {
@@ -319,8 +316,6 @@ impl ClusterView {
         let mut all: Vec<&Service> = self.services.values().collect();
         all.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
         for service in all {
-            let container = service.spec.task_template.container_spec.as_ref();
-            let image = container.map_or("", |c| c.image.as_str());
             table.row([
                 &service.spec.name,
                 mode(&service.spec),
@@ -328,7 +323,7 @@ impl ClusterView {
                 &readings.cell(&service.id, stats::cpu),
                 &readings.cell(&service.id, stats::memory),
                 &service.update_status.as_ref().map_or(String::new(), |u| u.state.clone()),
-                image.split('@').next().unwrap_or_default(),
+                image_tag(&service.spec.task_template),
             ]);
         }
         if !self.services.is_empty() {
@@ -340,15 +335,8 @@ impl ClusterView {
         if !waiting.is_empty() {
             let mut table = Table::new(&["NOT RUNNING", "NODE", "STATE", "SINCE", "WHY"]);
             for task in waiting {
-                let node = self.nodes.get(&task.node_id);
-                let (state, why) = state_of(task);
-                table.row(vec![
-                    self.name(task),
-                    node.map_or(String::new(), |n| n.description.hostname.clone()),
-                    capital(&state),
-                    ago(task.status.timestamp),
-                    why,
-                ]);
+                let (state, since) = (capital(&task.status.state), ago(task.status.timestamp));
+                table.row([&self.name(task), self.host(task), &state, &since, &task.status.err]);
             }
             text += &format!("\n{}", table.render());
         }
@@ -376,4 +364,8 @@ fn put<T: DeserializeOwned>(
 /// A task's state and its error.
 fn state_of(task: &Task) -> (String, String) {
     (task.status.state.clone(), task.status.err.clone())
+}
+
+fn service_line(service: &Service) -> String {
+    format!("service {} {}", service.spec.name, replicas(service))
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::provision::{up, upgrade};
 use crate::client::{CallError, Client, encoded};
 use crate::names;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::screen::printable;
 
 /// `swarmctl cluster`
@@ -91,7 +91,7 @@ fn show(status: &UpgradeStatus, format: &Format) -> anyhow::Result<()> {
             steps => format!("Feature level {level}. To reach level {target}, {steps}.\n\n"),
         })?;
     }
-    print(&printed(format, std::slice::from_ref(status), &table)?)?;
+    format.print(std::slice::from_ref(status), &table)?;
     for node in status.nodes.iter().filter(|_| *format == Format::Table) {
         node.manager.iter().try_for_each(|it| show_replaced(&printable(&node.hostname), it))?;
     }

@@ -5,7 +5,7 @@ use model::api::API_VERSION;
 use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 
 /// `swarmctl version`
 #[derive(Debug, Args)]
@@ -18,10 +18,10 @@ pub struct VersionArgs {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Versions {
+struct Versions<'a> {
     client: Own,
     #[serde(skip_serializing_if = "Option::is_none")]
-    server: Option<ServerVersion>,
+    server: Option<&'a ServerVersion>,
 }
 
 #[derive(Debug, Serialize)]
@@ -60,17 +60,13 @@ struct Component {
 /// # Errors
 /// When the server is unreachable, or the template refers to an unknown field.
 pub async fn run(client: &Client, args: &VersionArgs, version: &'static str) -> anyhow::Result<()> {
-    let response = client.get::<ServerVersion>("/version").await;
-    let (server, trouble) = match response {
-        Ok(mut server) => {
-            let agent = server.components.iter().find(|component| component.name == "swarmctl");
-            server.swarmctl_version = agent.map(|agent| agent.version.clone());
-            (Some(server), None)
-        }
-        Err(error) => (None, Some(error)),
-    };
+    let mut response = client.get::<ServerVersion>("/version").await;
+    if let Ok(server) = &mut response {
+        let agent = server.components.iter().find(|component| component.name == "swarmctl");
+        server.swarmctl_version = agent.map(|agent| agent.version.clone());
+    }
     let own = Own { version, api_version: API_VERSION, host: client.host().to_owned() };
-    let versions = Versions { client: own, server };
+    let versions = Versions { client: own, server: response.as_ref().ok() };
     match args.format {
         Format::Table => {
             let own = &versions.client;
@@ -79,13 +75,10 @@ pub async fn run(client: &Client, args: &VersionArgs, version: &'static str) -> 
                 own.version, own.api_version, own.host
             );
             if let Some(server) = &versions.server {
+                let ServerVersion { version, api_version, min_api_version, os, arch, .. } = server;
                 text += &format!(
-                    "\nServer:\n Version:      {}\n API version:  {} (minimum {})\n OS/Arch:      {}/{}\n",
-                    server.version,
-                    server.api_version,
-                    server.min_api_version,
-                    server.os,
-                    server.arch
+                    "\nServer:\n Version:      {version}\n API version:  {api_version} \
+                     (minimum {min_api_version})\n OS/Arch:      {os}/{arch}\n"
                 );
                 if let Some(version) = &server.swarmctl_version {
                     text += &format!(" swarmctl:     {version}\n");
@@ -93,7 +86,7 @@ pub async fn run(client: &Client, args: &VersionArgs, version: &'static str) -> 
             }
             print(&text)?;
         }
-        _ => print(&printed(&args.format, std::slice::from_ref(&versions), &Table::default())?)?,
+        _ => args.format.print(std::slice::from_ref(&versions), &Table::default())?,
     }
-    trouble.map_or(Ok(()), |trouble| Err(trouble.into()))
+    Ok(response.map(drop)?)
 }

@@ -83,9 +83,8 @@ struct Own {
     current_context: String,
 }
 
-const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
-/// Stored next to docker's endpoint, which does not support tokens.
-const TOKEN: &str = "swarmctl/token";
+/// The files of [`Credentials`]. The token is next to docker's endpoint, which does not support one.
+const FILES: [&str; 4] = ["docker/ca.pem", "docker/cert.pem", "docker/key.pem", "swarmctl/token"];
 
 const SESSIONS: &str = "swarmctl-sessions";
 /// Beside a context's metadata: the other hosts that `cluster up` has set up.
@@ -110,7 +109,15 @@ impl Contexts {
     /// When the store cannot be read.
     pub fn list(&self) -> anyhow::Result<Vec<Context>> {
         let current = self.current()?;
-        let mut found = Vec::new();
+        let mut found = vec![Context {
+            name: DEFAULT_CONTEXT.to_owned(),
+            current: current == DEFAULT_CONTEXT,
+            description: "The agent of this host, or what the environment says".to_owned(),
+            host: environment("SWARMCTL_HOST")
+                .or_else(|| environment("DOCKER_HOST"))
+                .unwrap_or_else(|| DEFAULT_HOST.to_owned()),
+            tls: Vec::new(),
+        }];
         let folders = match std::fs::read_dir(self.folder.join("contexts/meta")) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             folders => folders?.collect::<Result<Vec<_>, _>>()?,
@@ -119,26 +126,12 @@ impl Contexts {
             let Some(meta) = read::<Meta>(&folder.path().join("meta.json"))? else { continue };
             found.push(self.shown(meta, &current));
         }
-        found.sort_by(|a, b| a.name.cmp(&b.name));
-        found.insert(
-            0,
-            Context {
-                name: DEFAULT_CONTEXT.to_owned(),
-                current: current == DEFAULT_CONTEXT,
-                description: "The agent of this host, or what the environment says".to_owned(),
-                host: environment("SWARMCTL_HOST")
-                    .or_else(|| environment("DOCKER_HOST"))
-                    .unwrap_or_else(|| DEFAULT_HOST.to_owned()),
-                tls: Vec::new(),
-            },
-        );
+        found[1..].sort_by(|a, b| a.name.cmp(&b.name));
         Ok(found)
     }
 
     fn shown(&self, meta: Meta, current: &str) -> Context {
-        let folder = self.secrets(&meta.name);
-        let tls = FILES.iter().copied().map(|name| folder.join("docker").join(name));
-        let tls = tls.chain([folder.join(TOKEN)]).filter(|path| path.exists());
+        let tls = self.files(&meta.name).into_iter().flatten();
         Context {
             current: meta.name == current,
             description: meta.metadata.description,
@@ -154,22 +147,16 @@ impl Contexts {
     /// When there is none of that name.
     pub fn endpoint(&self, name: &str) -> anyhow::Result<ApiEndpoint> {
         if name == DEFAULT_CONTEXT {
-            return Ok(ApiEndpoint { host: DEFAULT_HOST.to_owned(), ..ApiEndpoint::default() });
+            return Ok(ApiEndpoint::at(DEFAULT_HOST));
         }
         let Some(meta) = read::<Meta>(&self.meta(name))? else { return Err(self.missing(name)) };
-        let folder = self.secrets(name);
-        let file = |name: &str| Some(folder.join(name)).filter(|path| path.exists());
         let docker = meta.endpoints.docker;
         if docker.skip_tls_verify {
             let text = "trusts any server (SkipTLSVerify), which swarmctl does not support; give it a ca.pem";
             anyhow::bail!(UsageError(format!("the context {name:?} {text}")));
         }
-        let credentials = Credentials {
-            tlscacert: file("docker/ca.pem"),
-            tlscert: file("docker/cert.pem"),
-            tlskey: file("docker/key.pem"),
-            token_file: file(TOKEN),
-        };
+        let [tlscacert, tlscert, tlskey, token_file] = self.files(name);
+        let credentials = Credentials { tlscacert, tlscert, tlskey, token_file };
         Ok(ApiEndpoint { host: docker.host, credentials, token: None })
     }
 
@@ -192,7 +179,6 @@ impl Contexts {
             return Err(self.missing(name));
         }
         let own = Own { current_context: name.to_owned() };
-        std::fs::create_dir_all(&self.folder)?;
         write(&self.folder.join("swarmctl.json"), &serde_json::to_vec_pretty(&own)?)
     }
 
@@ -209,22 +195,15 @@ impl Contexts {
             anyhow::bail!(UsageError(text));
         }
         let folder = self.secrets(name);
-        let files = [
-            (&api.credentials.tlscacert, "docker/ca.pem"),
-            (&api.credentials.tlscert, "docker/cert.pem"),
-            (&api.credentials.tlskey, "docker/key.pem"),
-            (&api.credentials.token_file, TOKEN),
-        ];
+        let Credentials { tlscacert, tlscert, tlskey, token_file } = &api.credentials;
         // All are read before anything is written.
         let mut contents = Vec::new();
-        for (file, kept) in files {
+        for (file, kept) in [tlscacert, tlscert, tlskey, token_file].into_iter().zip(FILES) {
             let Some(file) = file else { continue };
-            let bytes = std::fs::read(file)
-                .map_err(|error| UsageError(format!("{}: {error}", file.display())))?;
+            let bytes = std::fs::read(file).map_err(|error| UsageError::file(file, error))?;
             contents.push((folder.join(kept), bytes));
         }
         for (path, bytes) in contents {
-            std::fs::create_dir_all(path.parent().unwrap_or(&folder))?;
             write(&path, &bytes)?;
         }
         let meta = Meta {
@@ -234,9 +213,7 @@ impl Contexts {
                 docker: DockerEndpoint { host: api.host.clone(), skip_tls_verify: false },
             },
         };
-        let path = self.meta(name);
-        std::fs::create_dir_all(path.parent().unwrap_or(&self.folder))?;
-        write(&path, &serde_json::to_vec(&meta)?)
+        write(&self.meta(name), &serde_json::to_vec(&meta)?)
     }
 
     /// Removes a context.
@@ -288,11 +265,7 @@ impl Contexts {
             manager.clone_into(&mut meta.endpoints.docker.host);
             write(&path, &serde_json::to_vec(&meta)?)?;
         } else {
-            self.create(
-                name,
-                "",
-                &ApiEndpoint { host: manager.to_owned(), ..ApiEndpoint::default() },
-            )?;
+            self.create(name, "", &ApiEndpoint::at(manager))?;
         }
         write(&path.with_file_name(HOSTS), &serde_json::to_vec_pretty(&others)?)?;
         self.use_(name)
@@ -304,7 +277,6 @@ impl Contexts {
     }
 
     pub(crate) fn save_session(&self, host: &str, token: &Token) -> anyhow::Result<()> {
-        std::fs::create_dir_all(self.folder.join(SESSIONS))?;
         write(&self.session_file(host), token.0.as_bytes())
     }
 
@@ -328,6 +300,11 @@ impl Contexts {
 
     fn secrets(&self, name: &str) -> PathBuf {
         self.folder.join("contexts/tls").join(digest(name))
+    }
+
+    /// Those of [`FILES`] that the context has.
+    fn files(&self, name: &str) -> [Option<PathBuf>; 4] {
+        FILES.map(|file| Some(self.secrets(name).join(file)).filter(|path| path.exists()))
     }
 }
 
@@ -358,15 +335,16 @@ fn digest(name: &str) -> String {
 fn read<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>> {
     let text = match std::fs::read(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        text => text.map_err(|error| UsageError(format!("{}: {error}", path.display())))?,
+        text => text.map_err(|error| UsageError::file(path, error))?,
     };
     let read = serde_json::from_slice(&text);
-    Ok(Some(read.map_err(|error| UsageError(format!("{}: {error}", path.display())))?))
+    Ok(Some(read.map_err(|error| UsageError::file(path, error))?))
 }
 
-/// Writes a file atomically, readable only by its owner.
+/// Writes a file atomically, readable only by its owner. Creates its directory.
 fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     use std::io::Write as _;
+    path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let new = path.with_extension("new");
     let mut file = private_file::options().create(true).truncate(true).open(&new)?;
     file.write_all(bytes)?;

@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject as _;
 use transport::tls;
 
 use crate::UsageError;
-use crate::endpoint::contexts::{Contexts, DEFAULT_CONTEXT};
+use crate::endpoint::contexts::Contexts;
 
 /// The default API address.
 pub const DEFAULT_HOST: &str = "unix:///run/swarmctl/docker.sock";
@@ -84,32 +84,33 @@ pub fn environment(name: &str) -> Option<String> {
 }
 
 impl ApiEndpoint {
+    /// An address without credentials.
+    fn at(host: &str) -> ApiEndpoint {
+        ApiEndpoint { host: host.to_owned(), ..ApiEndpoint::default() }
+    }
+
     /// Selects the endpoint for a command.
     ///
     /// # Errors
     /// When the selected context does not exist or cannot be read.
     pub fn choose(flags: &EndpointArgs, env: Environment<'_>) -> anyhow::Result<ApiEndpoint> {
         let contexts = Contexts::at_home(env);
-        let host = |host| ApiEndpoint { host, ..ApiEndpoint::default() };
         if let (Some(host), Some(context)) = (&flags.host, &flags.context) {
             let text = format!("-H {host} and --context {context} are both given; use one");
             anyhow::bail!(UsageError(text));
         }
-        let mut chosen = if let Some(flags) = &flags.host {
-            host(flags.clone())
+        let mut chosen = if let Some(host) = &flags.host {
+            ApiEndpoint::at(host)
         } else if let Some(name) = &flags.context {
             contexts.endpoint(name)?
         } else if let Some(value) = env("SWARMCTL_HOST") {
-            host(value)
+            ApiEndpoint::at(&value)
         } else if let Some(name) = env("SWARMCTL_CONTEXT") {
             contexts.endpoint(&name)?
         } else if let Some(value) = env("DOCKER_HOST") {
-            host(value)
+            ApiEndpoint::at(&value)
         } else {
-            match contexts.current()? {
-                name if name == DEFAULT_CONTEXT => host(DEFAULT_HOST.to_owned()),
-                name => contexts.endpoint(&name)?,
-            }
+            contexts.endpoint(&contexts.current()?)?
         };
         let folder = env("DOCKER_CERT_PATH").map(PathBuf::from);
         // As in docker, one variable enables TLS and another locates its files.
@@ -127,8 +128,8 @@ impl ApiEndpoint {
         };
         chosen.token = match &chosen.credentials.token_file {
             Some(file) => {
-                let text = std::fs::read_to_string(file)
-                    .map_err(|error| UsageError(format!("{}: {error}", file.display())))?;
+                let text =
+                    std::fs::read_to_string(file).map_err(|error| UsageError::file(file, error))?;
                 Some(Token(text.trim_start_matches('\u{feff}').trim().to_owned()))
             }
             None => env("SWARMCTL_TOKEN").map(Token).or_else(|| contexts.session(&chosen.host)),
@@ -157,19 +158,17 @@ impl ApiEndpoint {
                 self.host
             )));
         };
-        let wrong = |path: &PathBuf, error: &dyn std::fmt::Display| {
-            UsageError(format!("{}: {error}", path.display()))
-        };
         let read = |path: &PathBuf| {
-            let pem = std::fs::read(path).map_err(|error| wrong(path, &error))?;
-            tls::certificates(&pem).map_err(|why| wrong(path, &why))
+            let pem = std::fs::read(path).map_err(|error| UsageError::file(path, error))?;
+            tls::certificates(&pem).map_err(|why| UsageError::file(path, why))
         };
-        let roots = tls::roots(&read(ca)?).map_err(|error| wrong(ca, &error))?;
+        let roots = tls::roots(&read(ca)?).map_err(|error| UsageError::file(ca, error))?;
         let config = match (&self.credentials.tlscert, &self.credentials.tlskey) {
             (Some(certificate), Some(key)) => {
-                let key = PrivateKeyDer::from_pem_file(key).map_err(|error| wrong(key, &error))?;
+                let key = PrivateKeyDer::from_pem_file(key)
+                    .map_err(|error| UsageError::file(key, error))?;
                 tls::client(roots, Some((read(certificate)?, key)))
-                    .map_err(|error| wrong(certificate, &error))?
+                    .map_err(|error| UsageError::file(certificate, error))?
             }
             _ => tls::client(roots, None)?,
         };

@@ -3,52 +3,36 @@
 use nix::sys::termios::{LocalFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Puts the terminal on standard input in raw mode; restores it on drop.
-pub struct Raw(Termios);
+/// A changed mode of the terminal on standard input; restores the previous one on drop.
+pub struct InputMode(Termios);
 
-impl Raw {
+impl InputMode {
     /// None where standard input is not a terminal.
     #[must_use]
-    pub fn enter() -> Option<Raw> {
-        changed(cfmakeraw).map(Raw)
+    pub fn raw() -> Option<InputMode> {
+        InputMode::enter(cfmakeraw)
     }
-}
 
-impl Drop for Raw {
-    fn drop(&mut self) {
-        restore(&self.0);
-    }
-}
-
-/// Disables echo on standard input's terminal; restores it on drop.
-pub struct Hidden(Termios);
-
-impl Hidden {
-    /// None where standard input is not a terminal.
+    /// The same for input without echo.
     #[must_use]
-    pub fn enter() -> Option<Hidden> {
-        changed(|mode| mode.local_flags.remove(LocalFlags::ECHO)).map(Hidden)
+    pub fn hidden() -> Option<InputMode> {
+        InputMode::enter(|mode| mode.local_flags.remove(LocalFlags::ECHO))
+    }
+
+    fn enter(change: impl FnOnce(&mut Termios)) -> Option<InputMode> {
+        let before = tcgetattr(std::io::stdin()).ok()?;
+        let mut mode = before.clone();
+        change(&mut mode);
+        tcsetattr(std::io::stdin(), SetArg::TCSANOW, &mode).ok()?;
+        Some(InputMode(before))
     }
 }
 
-impl Drop for Hidden {
+impl Drop for InputMode {
     fn drop(&mut self) {
-        restore(&self.0);
+        // A closed terminal needs no restoring.
+        let _ = tcsetattr(std::io::stdin(), SetArg::TCSANOW, &self.0);
     }
-}
-
-/// Changes the terminal's settings and returns the previous ones.
-fn changed(change: impl FnOnce(&mut Termios)) -> Option<Termios> {
-    let before = tcgetattr(std::io::stdin()).ok()?;
-    let mut mode = before.clone();
-    change(&mut mode);
-    tcsetattr(std::io::stdin(), SetArg::TCSANOW, &mode).ok()?;
-    Some(before)
-}
-
-fn restore(before: &Termios) {
-    // A closed terminal needs no restoring.
-    let _ = tcsetattr(std::io::stdin(), SetArg::TCSANOW, before);
 }
 
 /// Signals when the terminal's size has changed.

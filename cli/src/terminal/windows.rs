@@ -17,55 +17,39 @@ const ESCAPES_OUT: u32 = 0x4;
 /// Windows has no resize signal, so the size is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Puts the console in raw mode; restores it on drop.
-pub struct Raw(u32);
+/// A changed mode of the terminal on standard input; restores the previous one on drop.
+pub struct InputMode(u32);
 
-impl Raw {
-    /// None where standard input is not a console.
+impl InputMode {
+    /// None where standard input is not a terminal.
     #[must_use]
-    pub fn enter() -> Option<Raw> {
+    pub fn raw() -> Option<InputMode> {
         allow_escapes();
-        changed(|mode| mode & !(PROCESSED | LINES | ECHO) | ESCAPES_IN).map(Raw)
+        InputMode::enter(|mode| mode & !(PROCESSED | LINES | ECHO) | ESCAPES_IN)
     }
-}
 
-impl Drop for Raw {
-    fn drop(&mut self) {
-        restore(self.0);
-    }
-}
-
-/// Disables the console's echo; restores it on drop.
-pub struct Hidden(u32);
-
-impl Hidden {
-    /// None where standard input is not a console.
+    /// The same for input without echo.
     #[must_use]
-    pub fn enter() -> Option<Hidden> {
-        changed(|mode| mode & !ECHO).map(Hidden)
+    pub fn hidden() -> Option<InputMode> {
+        InputMode::enter(|mode| mode & !ECHO)
+    }
+
+    fn enter(change: impl FnOnce(u32) -> u32) -> Option<InputMode> {
+        if !std::io::stdin().is_terminal() {
+            return None;
+        }
+        let input = ConsoleMode::new().ok()?;
+        let before = input.mode().ok()?;
+        input.set_mode(change(before)).ok()?;
+        Some(InputMode(before))
     }
 }
 
-impl Drop for Hidden {
+impl Drop for InputMode {
     fn drop(&mut self) {
-        restore(self.0);
+        // A closed terminal needs no restoring.
+        let _ = ConsoleMode::new().and_then(|input| input.set_mode(self.0));
     }
-}
-
-/// Changes the console's input mode and returns the previous one.
-fn changed(change: impl FnOnce(u32) -> u32) -> Option<u32> {
-    if !std::io::stdin().is_terminal() {
-        return None;
-    }
-    let input = ConsoleMode::new().ok()?;
-    let before = input.mode().ok()?;
-    input.set_mode(change(before)).ok()?;
-    Some(before)
-}
-
-fn restore(before: u32) {
-    // A closed console needs no restoring.
-    let _ = ConsoleMode::new().and_then(|input| input.set_mode(before));
 }
 
 /// Signals when the console's size may have changed.

@@ -7,8 +7,7 @@ use model::api::{Node, Service, Task};
 
 use super::{humane, until};
 use crate::client::{Client, is_transient};
-use crate::tasks::is_over;
-use crate::tasks::name_of;
+use crate::tasks::{is_over, name_of, service_names};
 
 /// The most tasks listed in the timeout error.
 const MAX_LISTED: usize = 3;
@@ -23,8 +22,7 @@ pub async fn until_stopped(
     removed: &[Service],
     timeout: Duration,
 ) -> anyhow::Result<()> {
-    let names: BTreeMap<&str, &str> =
-        removed.iter().map(|s| (s.id.as_str(), s.spec.name.as_str())).collect();
+    let names = service_names(removed);
     let (after, mut printed) = (humane(timeout), BTreeMap::new());
     let stopped = until(Some(timeout), async |waiter| {
         let mut left: Vec<Task> = client.list("/tasks", &[("label", label)]).await?;

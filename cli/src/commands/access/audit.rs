@@ -1,6 +1,5 @@
 //! `audit`: who did what.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use model::access::{AuditPage, AuditRecord};
@@ -63,11 +62,8 @@ pub struct AuditArgs {
 pub async fn run(client: &Client, args: &AuditArgs) -> anyhow::Result<()> {
     let path = path(args)?;
     let is_open = args.all || args.since.is_some() || args.after.is_some();
-    let tail = args
-        .tail
-        .or((!is_open).then_some(DEFAULT_TAIL))
-        .map(|it| it.to_string())
-        .unwrap_or_default();
+    let tail = args.tail.or((!is_open).then_some(DEFAULT_TAIL));
+    let tail = tail.map(|it| it.to_string()).unwrap_or_default();
     let first = format!("{path}&after={}&tail={tail}", args.after.unwrap_or(0));
     let mut page: AuditPage = client.get(&first).await.map_err(needs_newer_managers)?;
     let (mut records, mut backoff, mut has_heading) = (Vec::new(), BACKOFF, true);
@@ -75,11 +71,8 @@ pub async fn run(client: &Client, args: &AuditArgs) -> anyhow::Result<()> {
         records.append(&mut page.records);
         if !page.more {
             if has_heading || !records.is_empty() {
-                print(&render(
-                    &std::mem::take(&mut records),
-                    &args.format,
-                    std::mem::take(&mut has_heading),
-                )?)?;
+                print(&render(&records, &args.format, has_heading)?)?;
+                (records, has_heading) = (Vec::new(), false);
             }
             if !args.follow {
                 return Ok(());
@@ -109,10 +102,7 @@ fn path(args: &AuditArgs) -> anyhow::Result<String> {
 
 fn render(records: &[AuditRecord], format: &Format, has_heading: bool) -> anyhow::Result<String> {
     if matches!(format, Format::Json) {
-        return records.iter().try_fold(String::new(), |mut lines, record| {
-            writeln!(lines, "{}", serde_json::to_string(record)?)?;
-            Ok(lines)
-        });
+        return records.iter().map(|it| Ok(serde_json::to_string(it)? + "\n")).collect();
     }
     let mut table = Table::new(&["TIME", "USER", "FROM", "ACTION", "OBJECT", "OUTCOME", "DETAIL"]);
     for it in records {

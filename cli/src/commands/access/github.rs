@@ -17,18 +17,8 @@ pub(super) fn identity_token(audience: &str) -> anyhow::Result<String> {
             "GitHub offers no identity token here; give the job `permissions: {id-token: write}`",
         )?;
     let mut curl = Command::new("curl");
-    curl.args([
-        "--silent",
-        "--show-error",
-        "--fail",
-        "--max-time",
-        "30",
-        "--retry",
-        "3",
-        "--header",
-        "@-",
-        "--url",
-    ]);
+    curl.args(["--silent", "--show-error", "--fail", "--max-time", "30", "--retry", "3"]);
+    curl.args(["--header", "@-", "--url"]);
     curl.arg(format!("{url}&audience={}", encoded(audience)));
     let mut curl =
         curl.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("cannot run curl")?;

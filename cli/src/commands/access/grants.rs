@@ -5,7 +5,7 @@ use model::access::{Grant, GrantKind, GrantsUpdate, StackGrants, matches_pattern
 use crate::UsageError;
 use crate::client::Client;
 use crate::commands::common::needs_newer_managers;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table};
 use crate::screen::printable;
 
 const PATH: &str = "/access/grants";
@@ -140,5 +140,5 @@ async fn list(client: &Client, stack: Option<&str>, format: &Format) -> anyhow::
             table.row([stack, &kind.to_string(), &printable(value)]);
         }
     }
-    print(&printed(format, &all, &table)?)
+    format.print(&all, &table)
 }

@@ -51,5 +51,5 @@ fn expiry(moment: Option<Moment>) -> String {
 
 /// The text of a file, or of standard input for `-`, without surrounding white space.
 fn read_text(path: &std::path::Path) -> Result<String, crate::UsageError> {
-    read_trimmed(path).map_err(|error| crate::UsageError(format!("{}: {error}", path.display())))
+    read_trimmed(path).map_err(|error| crate::UsageError::file(path, error))
 }

@@ -9,7 +9,7 @@ use super::{BindingArgs, lifetime, read_text};
 use crate::UsageError;
 use crate::client::{Client, encoded};
 use crate::commands::common::{self, needs_newer_managers};
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::screen::printable;
 
 const PATH: &str = "/access/providers";
@@ -149,7 +149,7 @@ pub async fn run(client: &Client, command: &OidcCommand) -> anyhow::Result<()> {
                 println!("Unmapped {} from {}", claims(mapping), mapping.binding);
             }
         }
-        OidcCommand::Ls { format } => print(&printed(format, &providers, &table(&providers))?)?,
+        OidcCommand::Ls { format } => format.print(&providers, &table(&providers))?,
         OidcCommand::Rm { names } => {
             common::remove(client, names, |name| format!("{PATH}/{name}")).await?
         }
@@ -184,24 +184,17 @@ async fn add(client: &Client, args: &AddArgs, exists: bool) -> anyhow::Result<()
 }
 
 fn claims(mapping: &ClaimMapping) -> String {
-    printable(
-        &Vec::from_iter(mapping.claims.iter().map(|(name, value)| format!("{name}={value}")))
-            .join(" "),
-    )
+    let pairs = mapping.claims.iter().map(|(name, value)| format!("{name}={value}"));
+    printable(&Vec::from_iter(pairs).join(" "))
 }
 
 fn table(providers: &[IdentityProvider]) -> Table {
     let mut table = Table::new(&["NAME", "ISSUER", "AUDIENCE", "CLAIMS", "ROLE"]);
     for IdentityProvider { spec, mappings } in providers {
+        let (issuer, audience) = (printable(&spec.issuer), printable(&spec.audience));
         let rows = mappings.iter().map(|it| (claims(it), it.binding.to_string()));
         for (claims, role) in rows.chain(mappings.is_empty().then(Default::default)) {
-            table.row([
-                &spec.name,
-                &printable(&spec.issuer),
-                &printable(&spec.audience),
-                &claims,
-                &role,
-            ]);
+            table.row([&spec.name, &issuer, &audience, &claims, &role]);
         }
     }
     table

@@ -15,7 +15,7 @@ use crate::client::{CallError, Client, encoded};
 use crate::commands::common::needs_newer_managers;
 use crate::endpoint::contexts::Contexts;
 use crate::endpoint::{Token, environment};
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::screen::printable;
 
 const SESSION: &str = "/access/session";
@@ -173,7 +173,7 @@ pub async fn whoami(client: &Client, args: &WhoamiArgs) -> anyhow::Result<()> {
         identity.roles.to_string(),
         identity.expires_at.map_or("-".to_owned(), |it| it.for_people()),
     ]);
-    print(&printed(&args.format, &[identity], &table)?)
+    args.format.print(&[identity], &table)
 }
 
 /// A manager just closes the streams of a token that has ended. The next request says why.

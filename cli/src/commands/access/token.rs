@@ -6,7 +6,7 @@ use super::{BindingArgs, expiry, lifetime};
 use crate::ago::ago;
 use crate::client::Client;
 use crate::commands::common::{self, needs_newer_managers};
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::screen::printable;
 
 const PATH: &str = "/access/tokens";
@@ -76,15 +76,11 @@ pub async fn run(client: &Client, command: &TokenCommand) -> anyhow::Result<()> 
             let (tokens, mut table) =
                 (list().await?, Table::new(&["NAME", "USER", "ROLE", "CREATED", "EXPIRES"]));
             for it in &tokens {
-                table.row([
-                    &it.name,
-                    &printable(&it.user),
-                    &it.roles.to_string(),
-                    &ago(it.created_at),
-                    &expiry(it.expires_at),
-                ]);
+                let (user, roles) = (printable(&it.user), it.roles.to_string());
+                let (created, expires) = (ago(it.created_at), expiry(it.expires_at));
+                table.row([&it.name, &user, &roles, &created, &expires]);
             }
-            print(&printed(format, &tokens, &table)?)
+            format.print(&tokens, &table)
         }
         TokenCommand::Rm { names, user } => {
             let mut all = names.clone();

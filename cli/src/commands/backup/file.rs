@@ -2,7 +2,7 @@
 //! by its owner.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use crate::private_file;
@@ -39,6 +39,13 @@ impl Output {
         Ok(Output::File { file, part, path })
     }
 
+    pub(super) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Output::Standard => io::stdout().write_all(bytes),
+            Output::File { file, .. } => file.write_all(bytes),
+        }
+    }
+
     /// Renames the completed file into place.
     pub(super) fn keep(&mut self) -> io::Result<()> {
         match self {
@@ -47,22 +54,6 @@ impl Output {
                 file.sync_all()?;
                 std::fs::rename(part, path)
             }
-        }
-    }
-}
-
-impl Write for Output {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Output::Standard => io::stdout().write(bytes),
-            Output::File { file, .. } => file.write(bytes),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Output::Standard => io::stdout().flush(),
-            Output::File { file, .. } => file.flush(),
         }
     }
 }

@@ -24,18 +24,6 @@ pub(super) struct BuildSpec {
     inline: Option<String>,
 }
 
-/// Keys that are irrelevant to `docker build`, or handled separately below.
-const HANDLED_KEYS: [&str; 8] = [
-    "context",
-    "dockerfile",
-    "dockerfile_inline",
-    "args",
-    "secrets",
-    "additional_contexts",
-    "ssh",
-    "tags",
-];
-
 impl BuildSpec {
     /// One for each of the builders of a normalised file.
     pub(super) fn all(
@@ -68,11 +56,8 @@ impl BuildSpec {
                 self.add("--file", "-".to_owned());
             }
             (None, Some(file)) => {
-                let file = match &directory {
-                    Some(directory) => directory.join(file).display().to_string(),
-                    None => file.to_owned(),
-                };
-                self.add("--file", file);
+                let file = directory.clone().unwrap_or_default().join(file);
+                self.add("--file", file.display().to_string());
             }
             (None, None) => {}
         }
@@ -97,11 +82,10 @@ impl BuildSpec {
             );
         }
         for secret in build.get("secrets").and_then(Value::as_array).into_iter().flatten() {
-            let source = secret.get("source").and_then(Value::as_str).unwrap_or_default();
-            let id = secret.get("target").and_then(Value::as_str).unwrap_or(source);
-            let defined = document.get("secrets").and_then(|all| all.get(source));
-            let of = |key| defined.and_then(|secret| secret.get(key)).and_then(Value::as_str);
-            let from = match (of("file"), of("environment")) {
+            let source = secret["source"].as_str().unwrap_or_default();
+            let id = secret["target"].as_str().unwrap_or(source);
+            let defined = &document["secrets"][source];
+            let from = match (defined["file"].as_str(), defined["environment"].as_str()) {
                 (Some(file), _) => format!("src={file}"),
                 (None, Some(variable)) => format!("env={variable}"),
                 (None, None) => {
@@ -130,7 +114,15 @@ impl BuildSpec {
                     }
                     continue;
                 }
-                key if HANDLED_KEYS.contains(&key) => continue,
+                // Handled above.
+                "context"
+                | "dockerfile"
+                | "dockerfile_inline"
+                | "args"
+                | "secrets"
+                | "additional_contexts"
+                | "ssh"
+                | "tags" => continue,
                 key => {
                     unknown.push(key.to_owned());
                     continue;

@@ -91,11 +91,9 @@ impl Builder {
         running: &[ServiceSpec],
     ) -> Vec<(String, BuiltImage)> {
         let own = self.sharers.iter().filter_map(|service| {
-            let image = running
-                .iter()
-                .find(|it| it.name == format!("{stack}_{service}"))
-                .and_then(|spec| self.build_in(spec));
-            let image = image.or_else(|| self.serving(stack, running))?;
+            let spec = running.iter().find(|it| it.name == format!("{stack}_{service}"));
+            let image =
+                spec.and_then(|it| self.build_in(it)).or_else(|| self.serving(stack, running))?;
             Some((service.clone(), BuiltImage { image, pushed: false }))
         });
         own.collect()

@@ -10,7 +10,7 @@ use compose::Specs;
 use model::api::{StackAction, StackReply, Task};
 use serde_json::Value;
 
-use crate::client::{Client, encoded, filters};
+use crate::client::{Client, encoded};
 use crate::commands::login::Logins;
 use crate::commands::plan;
 
@@ -53,9 +53,8 @@ async fn runs(client: &Client, service: &str, pinned: &str) -> bool {
         Some(found.get(key)?.as_str()?.to_owned())
     };
     let Some(wanted) = id_at(format!("/images/{pinned}/json"), "Id").await else { return false };
-    let running = filters(&[("service", service), ("desired-state", "running")]);
-    let tasks: Result<Vec<Task>, _> = client.get(&format!("/tasks?filters={running}")).await;
-    let Ok(tasks) = tasks else { return false };
+    let running = [("service", service), ("desired-state", "running")];
+    let tasks: Vec<Task> = client.list("/tasks", &running).await.unwrap_or_default();
     for task in &tasks {
         let container = task.status.container_status.as_ref().map_or("", |it| &it.container_id);
         let image = id_at(format!("/containers/{}/json", encoded(container)), "Image").await;

@@ -8,8 +8,9 @@ use model::storage::data_path;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::{ImpactArgs, assess, show_plan, warn};
+use super::{ImpactArgs, assess, show_plan};
 use crate::client::{CallError, Client, filters};
+use crate::warnings;
 
 /// A host must be able to leave while its managers or its engine do not answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,7 +23,7 @@ pub async fn approve(client: &Client, args: &ImpactArgs, force: bool) -> anyhow:
     if args.plan {
         return show_plan(&reply).map(|()| false);
     }
-    warn(&reply.impacts);
+    warnings::print(&reply.impacts);
     Ok(true)
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use model::api::{ACCESS_LOG_PAGE, AccessLogEntry, AccessLogPage, Service};
 
-use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
 use crate::commands::common::needs_newer_managers;
 use crate::commands::events::moment;
@@ -100,17 +99,8 @@ pub(super) async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> 
         if is_last {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let (next, mut backoff) =
-            (format!("/ingress/logs?cursor={}{filter}", page.cursor), BACKOFF);
-        page = loop {
-            match client.get(&next).await {
-                Err(error) if args.follow && error.is_transient() => {
-                    eprintln!("warning: {error}; retrying");
-                    backoff.pause().await;
-                }
-                page => break page?,
-            }
-        };
+        let next = format!("/ingress/logs?cursor={}{filter}", page.cursor);
+        page = crate::stream::page(client, &next, args.follow).await?;
     }
 }
 

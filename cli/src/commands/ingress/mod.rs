@@ -12,7 +12,7 @@ use model::routing::{INGRESS_PREFIX, TRAEFIK_PREFIX};
 use super::common::needs_newer_managers;
 use super::operations::FormatArgs;
 use crate::client::Client;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 pub(super) use cluster_labels::ClusterLabels;
 
 /// `swarmctl ingress`
@@ -138,7 +138,7 @@ fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
             if route.problems.is_empty() { "ok" } else { "see below" },
         ]);
     }
-    print(&printed(format, &status.routes, &table)?)?;
+    format.print(&status.routes, &table)?;
     if *format == Format::Table {
         for route in &status.routes {
             route
@@ -165,7 +165,7 @@ fn certificates(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
         let authority = it.authority.split('/').nth(2).unwrap_or("-");
         table.row([&it.secret, &it.hosts.join(", "), renewal, &expires, authority]);
     }
-    print(&printed(format, &status.certificates, &table)?)
+    format.print(&status.certificates, &table)
 }
 
 async fn update(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {

@@ -10,7 +10,6 @@ use model::api::{LOG_PAGE, LogEntry, LogPage, Service};
 
 use super::{LogsArgs, colour_of, find};
 use crate::UsageError;
-use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
 use crate::commands::common::needs_newer_managers;
 use crate::names::{self, NameKind};
@@ -145,16 +144,10 @@ struct Pager<'a> {
 
 impl Pager<'_> {
     async fn get(&mut self, query: &str) -> anyhow::Result<LogPage> {
-        let mut backoff = BACKOFF;
-        let page: LogPage = loop {
-            match self.client.get(&format!("{}&{query}", self.path)).await {
-                Err(error) if self.args.follow && error.is_transient() => {
-                    eprintln!("warning: {error}; retrying")
-                }
-                Err(error) if !self.args.search.node.is_empty() => return Err(error.into()),
-                page => break page.map_err(needs_newer_managers)?,
-            }
-            backoff.pause().await;
+        let path = format!("{}&{query}", self.path);
+        let page: LogPage = match crate::stream::page(self.client, &path, self.args.follow).await {
+            Err(error) if !self.args.search.node.is_empty() => return Err(error.into()),
+            page => page.map_err(needs_newer_managers)?,
         };
         for node in page.missing.iter().filter(|node| self.missing.insert(node.id.clone())) {
             eprintln!("warning: cannot search the logs of node {}: {}", node.name, node.error);

@@ -9,11 +9,11 @@ use model::api::{
 use model::object::OperationPhase;
 
 use crate::client::{Client, DockerError};
-use crate::commands::impact::warn;
 use crate::commands::volume::moves::evacuate;
 use crate::tasks::is_over;
 use crate::wait::operation::{Follower, with_pauses};
 use crate::wait::{retry, until};
+use crate::warnings;
 
 /// How long after the node is empty a service that is starting elsewhere is reported as down.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ pub(super) async fn with_data(
         return evacuate(client, &ids, is_plan).await.map(|()| is_plan);
     };
     planned.iter().for_each(|it| println!("planned: {}", with_pauses(it)));
-    warn(&Vec::from_iter(Some(&operation.warning).filter(|it| !it.is_empty())));
+    warnings::print(Some(&operation.warning).filter(|it| !it.is_empty()));
     match timeout {
         _ if is_plan => {}
         None => println!("{}", operation.id),
@@ -76,7 +76,7 @@ pub(super) async fn wait(
             let waited = empty_since.get_or_insert_with(Instant::now).elapsed();
             let is_starting = impacts.iter().any(|impact| impact.kind == ImpactKind::Starting);
             if !is_starting || waiter.is_late() || waited >= START_TIMEOUT {
-                warn(&impacts);
+                warnings::print(&impacts);
                 println!("{name}: {}", outcome(&impacts));
                 return Ok(Some(()));
             }

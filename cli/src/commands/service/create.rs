@@ -11,6 +11,7 @@ use model::spec::{
 };
 
 use super::settings::{Common, Mode, Number};
+use super::update::replace;
 use super::values::{self, Ports};
 use crate::UsageError;
 use crate::client::Client;
@@ -115,9 +116,9 @@ pub struct CreateArgs {
 /// # Errors
 /// When an API call fails, or the service does not converge.
 pub async fn run(client: &Client, args: &CreateArgs) -> anyhow::Result<()> {
-    let id = create(client, args, &args.spec()?).await?;
+    let id = create(client, args, args.spec()?).await?;
     println!("{id}");
-    args.wait_for(client, &id).await
+    wait::converged(client, &[(id, Goal::Spec)], args.wait()).await
 }
 
 /// Creates the service and returns its id.
@@ -127,10 +128,9 @@ pub async fn run(client: &Client, args: &CreateArgs) -> anyhow::Result<()> {
 pub async fn create(
     client: &Client,
     args: &CreateArgs,
-    spec: &ServiceSpec,
+    mut spec: ServiceSpec,
 ) -> anyhow::Result<String> {
     let logins = args.common.logins(&args.image)?;
-    let mut spec = spec.clone();
     args.common.pin(client, &mut spec, &logins).await;
     let login = logins.header(&args.image);
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
@@ -143,18 +143,8 @@ pub async fn create(
 }
 
 impl CreateArgs {
-    /// Whether to return without waiting.
-    #[must_use]
-    pub fn is_detached(&self) -> bool {
-        self.common.wait.is_detached()
-    }
-
-    /// Waits until the service has converged.
-    ///
-    /// # Errors
-    /// When it does not.
-    pub async fn wait_for(&self, client: &Client, id: &str) -> anyhow::Result<()> {
-        wait::converged(client, &[(id.to_owned(), Goal::Spec)], &self.common.wait).await
+    pub fn wait(&self) -> &wait::WaitArgs {
+        &self.common.wait
     }
 
     /// Whether the image or a flag shows that this is a new job.
@@ -166,18 +156,18 @@ impl CreateArgs {
             || self.existing_job().is_err()
     }
 
-    /// For `job run --now`: the job's name, which stands in place of the image, and how to wait.
+    /// For `job run --now`: the job's name, which stands in place of the image.
     ///
     /// # Errors
     /// When flags describe a new job.
-    pub fn existing_job(&self) -> anyhow::Result<(&str, &wait::WaitArgs)> {
+    pub fn existing_job(&self) -> anyhow::Result<&str> {
         let bare = Self::augment_args(clap::Command::new("run"));
         let bare = bare.try_get_matches_from(["run", "--", &self.image])?;
         if self.spec()? != <Self as clap::FromArgMatches>::from_arg_matches(&bare)?.spec()? {
             let text = "--now runs a job as it is; to change it first: swarmctl service update";
             anyhow::bail!(UsageError(text.to_owned()));
         }
-        Ok((&self.image, &self.common.wait))
+        Ok(&self.image)
     }
 
     /// Builds a job's spec from the flags. Failed tasks are retried only if the flags request it.
@@ -220,9 +210,7 @@ impl CreateArgs {
         let container = spec.task_template.container_spec.get_or_insert_default();
         container.image.clone_from(&self.image);
         container.args.clone_from(&self.command);
-        for variable in env {
-            put_variable(&mut container.env, &variable);
-        }
+        replace(&mut container.env, &env, |it| values::variable_name(it).to_owned());
         container.labels.extend(self.container_label.iter().cloned());
         for flag in &self.mount {
             container.mounts.push(flag.mount.clone());
@@ -261,15 +249,6 @@ impl CreateArgs {
         });
         self.common.apply(&mut spec);
         Ok(spec)
-    }
-}
-
-/// Sets a variable, replacing any existing value.
-pub(super) fn put_variable(env: &mut Vec<String>, variable: &str) {
-    let name = |text: &str| text.split('=').next().unwrap_or_default().to_owned();
-    match env.iter_mut().find(|known| name(known) == name(variable)) {
-        Some(known) => variable.clone_into(known),
-        None => env.push(variable.to_owned()),
     }
 }
 

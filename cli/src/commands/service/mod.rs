@@ -19,17 +19,18 @@ pub use create::{CreateArgs, create};
 pub use run_now::run_now;
 pub use values::variable;
 
-use super::common::{InspectArgs, ListOptions, remove};
+use super::common::{InspectArgs, ListOptions, find_all, remove};
 use super::impact::DataLossArgs;
 use super::login::HEADER;
 use super::{exec, impact, task};
-use crate::UsageError;
 use crate::client::{Client, encoded};
 use crate::commands::logs;
 use crate::names::{self, NameKind};
 use crate::output::{Table, short};
 use crate::service_name;
+use crate::tasks::image_tag;
 use crate::wait;
+use crate::{UsageError, warnings};
 
 /// `swarmctl service`
 #[derive(Debug, Subcommand)]
@@ -38,10 +39,7 @@ pub enum ServiceCommand {
     Create(Box<create::CreateArgs>),
     /// List services
     #[command(visible_alias = "list")]
-    Ls {
-        #[command(flatten)]
-        list: ListArgs,
-    },
+    Ls(ListOptions),
     /// List the tasks of services
     Ps {
         /// Service names or IDs
@@ -105,9 +103,6 @@ pub struct RestartArgs {
     wait: wait::WaitArgs,
 }
 
-/// How services are listed.
-pub type ListArgs = ListOptions;
-
 fn parse_scale(text: &str) -> Result<(String, u64), String> {
     let wrong = || format!("{text:?} is not of the form SERVICE=REPLICAS");
     let (service, replicas) = text.rsplit_once('=').ok_or_else(wrong)?;
@@ -122,27 +117,18 @@ fn parse_scale(text: &str) -> Result<(String, u64), String> {
 pub async fn run(client: &Client, command: &ServiceCommand) -> anyhow::Result<()> {
     match command {
         ServiceCommand::Create(args) => create::run(client, args).await,
-        ServiceCommand::Ls { list } => ls(client, &[], list).await,
+        ServiceCommand::Ls(list) => ls(client, &[], list).await,
         ServiceCommand::Ps { services, list } => {
-            let mut ids = Vec::new();
-            for service in services {
-                ids.push(find(client, service).await?.id);
-            }
-            let matching: Vec<(&str, &str)> =
-                ids.iter().map(|id| ("service", id.as_str())).collect();
+            let services = find_all(services, async |it| find(client, it).await).await?;
+            let matching = Vec::from_iter(services.iter().map(|it| ("service", it.id.as_str())));
             task::list(client, &matching, list).await
         }
-        ServiceCommand::Inspect(inspect) => {
-            let mut found = Vec::new();
-            for service in &inspect.names {
-                // Scripts ask whether a service exists, or for an id to remove.
-                found.push(if crate::screen::is_terminal() {
-                    find(client, service).await?
-                } else {
-                    find_exact(client, service).await?
-                });
-            }
-            inspect.print(&found)
+        ServiceCommand::Inspect(args) if crate::screen::is_terminal() => {
+            args.print(&find_all(&args.names, async |it| find(client, it).await).await?)
+        }
+        // Scripts ask whether a service exists, or for an id to remove.
+        ServiceCommand::Inspect(args) => {
+            args.print(&find_all(&args.names, async |it| find_exact(client, it).await).await?)
         }
         ServiceCommand::Scale(args) => scale(client, args).await,
         ServiceCommand::Restart(args) => restart(client, args).await,
@@ -173,28 +159,18 @@ pub(super) async fn rm(client: &Client, names: &[String]) -> anyhow::Result<()> 
 /// # Errors
 /// When an API call fails or a service does not converge.
 pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
-    let mut changes = Vec::new();
-    for (name, replicas) in &args.scales {
-        let found = find_to_scale(client, name, *replicas).await;
-        match found.and_then(|found| {
-            Ok(proposal(&found, &scaled(&found.spec, *replicas)?, DataLossArgs::default()))
-        }) {
-            Ok(change) => changes.push(change),
-            Err(error) if args.plan || changes.is_empty() || !impact::is_mistake(&error) => {
-                return Err(error);
-            }
-            // The command scales the services before this one, and then fails.
-            Err(_) => break,
-        }
-    }
+    let propose = async |(name, replicas): &(String, u64)| {
+        let (service, spec) = scaled(client, name, *replicas).await?;
+        Ok(proposal(&service, &spec, DataLossArgs::default()))
+    };
+    let changes = impact::proposals(args.plan, &args.scales, propose).await?;
     if args.plan {
         return impact::plan(client, changes).await;
     }
     let shown = impact::announce(client, changes).await.warnings;
     let mut ids = Vec::new();
     for (name, replicas) in &args.scales {
-        let service = find_to_scale(client, name, *replicas).await?;
-        let spec = scaled(&service.spec, *replicas)?;
+        let (service, spec) = scaled(client, name, *replicas).await?;
         write(client, &service, &spec, None, DataLossArgs::default(), &shown).await?;
         println!("{name} scaled to {replicas}");
         ids.push((service.id, Goal::Spec));
@@ -236,27 +212,32 @@ async fn find_exact(client: &Client, text: &str) -> anyhow::Result<Service> {
     }
 }
 
-/// A short name may add replicas. Removing them deletes their logs and anonymous volumes.
-async fn find_to_scale(client: &Client, name: &str, wanted: u64) -> anyhow::Result<Service> {
+/// The service, and its spec with that many replicas.
+async fn scaled(
+    client: &Client,
+    name: &str,
+    wanted: u64,
+) -> anyhow::Result<(Service, ServiceSpec)> {
     let full = service_name::resolve(client, name).await?;
     let service = find_exact(client, &full).await?;
-    let removes = count(&service.spec).is_some_and(|now| wanted < now);
+    let mut spec = (*service.spec).clone();
+    let now = count(&spec).ok_or_else(|| {
+        UsageError(format!("{} runs on every node and has no number of replicas", spec.name))
+    })?;
+    // A short name may add replicas. Removing them deletes their logs and anonymous volumes.
     anyhow::ensure!(
-        full == name || !removes,
+        full == name || wanted >= now,
         "scaling down needs the full name: swarmctl scale {full}={wanted}"
     );
-    Ok(service)
+    set_count(&mut spec, wanted);
+    Ok((service, spec))
 }
 
-fn proposal(
-    service: &Service,
-    spec: &ServiceSpec,
-    DataLossArgs { accept_data_loss }: DataLossArgs,
-) -> ProposedChange {
+fn proposal(service: &Service, spec: &ServiceSpec, data_loss: DataLossArgs) -> ProposedChange {
     ProposedChange::UpdateService {
         service: service.id.clone(),
         spec: Box::new(spec.clone()),
-        accept_data_loss,
+        accept_data_loss: data_loss.accept_data_loss,
     }
 }
 
@@ -285,18 +266,13 @@ async fn write(
     data_loss: DataLossArgs,
     shown: &[String],
 ) -> anyhow::Result<()> {
-    let path = format!(
-        "/services/{}/update?version={}&registryAuthFrom=spec&hostIPFrom=spec{}",
-        service.id,
-        service.version.index,
-        data_loss.query()
-    );
+    let path = update_path(service, "registryAuthFrom=spec&hostIPFrom=spec", data_loss);
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, *login)).collect();
     let response: Option<model::api::ServiceUpdated> =
         client.post_with(&path, &headers, spec).await?;
     let mut warnings = response.and_then(|a| a.warnings).unwrap_or_default();
     warnings.retain(|warning| !shown.contains(warning));
-    impact::warn(&warnings);
+    warnings::print(&warnings);
     Ok(())
 }
 
@@ -311,44 +287,36 @@ async fn roll_back(
         accept_data_loss: data_loss.accept_data_loss,
     };
     impact::announce(client, vec![change]).await;
-    let path = format!(
-        "/services/{}/update?version={}&rollback=previous{}",
-        service.id,
-        service.version.index,
-        data_loss.query()
-    );
+    let path = update_path(service, "rollback=previous", data_loss);
     let _: serde_json::Value = client.post(&path, &*service.spec).await?;
     Ok(())
 }
 
-fn scaled(spec: &ServiceSpec, replicas: u64) -> anyhow::Result<ServiceSpec> {
-    anyhow::ensure!(
-        count(spec).is_some(),
-        UsageError(format!("{} runs on every node and has no number of replicas", spec.name))
-    );
-    let mut spec = spec.clone();
-    set_count(&mut spec, replicas);
-    Ok(spec)
+fn update_path(service: &Service, query: &str, data_loss: DataLossArgs) -> String {
+    let (id, version) = (&service.id, service.version.index);
+    format!("/services/{id}/update?version={version}&{query}{}", data_loss.query())
 }
 
 /// Lists services.
 ///
 /// # Errors
 /// When an API call fails.
-pub async fn ls(client: &Client, matching: &[(&str, &str)], args: &ListArgs) -> anyhow::Result<()> {
+pub async fn ls(
+    client: &Client,
+    matching: &[(&str, &str)],
+    args: &ListOptions,
+) -> anyhow::Result<()> {
     let path = format!("/services?status=true&filters={}", args.query(matching));
     let mut services: Vec<Service> = client.get(&path).await?;
     services.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
     let mut table = Table::new(&["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"]);
     for service in &services {
-        let container = service.spec.task_template.container_spec.as_ref();
-        let image = container.map_or("", |c| c.image.as_str());
         table.row([
             short(&service.id),
             &service.spec.name,
             mode(&service.spec),
             &(replicas(service) + &automation::note(service)),
-            image.split('@').next().unwrap_or_default(),
+            image_tag(&service.spec.task_template),
             &ports(&service.endpoint.ports),
         ]);
     }

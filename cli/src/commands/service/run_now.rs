@@ -1,20 +1,23 @@
 //! `job run --now`: starts a run of an existing job, outside its schedule.
 
 use anyhow::ensure;
-use model::api::{Progress, Verdict};
+use model::api::{Moment, Progress, Verdict};
 use model::automation::{Overlap, Schedule};
 use model::object::Goal;
 
 use super::{find, update};
 use crate::client::Client;
-use crate::commands::logs::LogsArgs;
 use crate::wait::{self, WaitArgs};
 
-/// Runs the job, and returns the arguments for the logs of this run.
+/// Runs the job, and returns its id and the start of this run.
 ///
 /// # Errors
 /// When the service is not a job, a run is in progress, or the run fails.
-pub async fn run_now(client: &Client, name: &str, wait: &WaitArgs) -> anyhow::Result<LogsArgs> {
+pub async fn run_now(
+    client: &Client,
+    name: &str,
+    wait: &WaitArgs,
+) -> anyhow::Result<(String, Moment)> {
     let service = find(client, name).await?;
     let schedule = Schedule::of(&service.spec);
     ensure!(
@@ -31,7 +34,7 @@ pub async fn run_now(client: &Client, name: &str, wait: &WaitArgs) -> anyhow::Re
     update(client, &service, &spec, None, Default::default()).await?;
     let started = find(client, &service.id).await?.updated_at;
     wait::converged(client, &[(service.id.clone(), Goal::Run)], wait).await?;
-    Ok(LogsArgs::of(&service.id).since(started))
+    Ok((service.id, started))
 }
 
 async fn is_running(client: &Client, id: &str) -> anyhow::Result<bool> {

@@ -469,7 +469,7 @@ impl Mode {
 }
 
 /// Sets the field if the flag was given.
-fn set<T: Clone>(field: &mut T, given: &Option<T>) {
+pub fn set<T: Clone>(field: &mut T, given: &Option<T>) {
     if let Some(given) = given {
         field.clone_from(given);
     }

@@ -10,10 +10,9 @@ use model::spec::{
     Protocol, SecretReference, ServiceSpec, Ulimit,
 };
 
-use super::create::put_variable;
 use super::find_exact;
-use super::settings::{Common, Number};
-use super::values::{self, Ports, Words};
+use super::settings::{Common, Number, set};
+use super::values::{self, Ports, Words, variable_name};
 use crate::client::Client;
 use crate::commands::common::label;
 use crate::wait;
@@ -211,12 +210,8 @@ impl UpdateArgs {
             spec.task_template.clear_image_platforms();
         }
         let container = spec.task_template.container_spec.get_or_insert_default();
-        if let Some(image) = &self.image {
-            container.image.clone_from(image);
-        }
-        if let Some(args) = &self.args {
-            container.args.clone_from(&args.0);
-        }
+        set(&mut container.image, &self.image);
+        set(&mut container.args, &self.args.clone().map(|words| words.0));
         if !self.lists.network_rm.is_empty() || !self.lists.network_add.is_empty() {
             self.lists.networks(client, spec).await?;
         }
@@ -233,18 +228,11 @@ impl UpdateArgs {
 
 impl Lists {
     fn container(&self, spec: &mut ServiceSpec) {
-        remove_keys(&mut spec.labels, &self.label_rm);
-        spec.labels.extend(self.label_add.iter().cloned());
+        merge_map(&mut spec.labels, &self.label_rm, &self.label_add);
         let container = spec.task_template.container_spec.get_or_insert_default();
-        container.env.retain(|variable| {
-            let name = variable.split('=').next().unwrap_or_default();
-            !self.env_rm.iter().any(|gone| gone == name)
-        });
-        for variable in &self.env_add {
-            put_variable(&mut container.env, variable);
-        }
-        remove_keys(&mut container.labels, &self.container_label_rm);
-        container.labels.extend(self.container_label_add.iter().cloned());
+        container.env.retain(|it| !self.env_rm.iter().any(|gone| gone == variable_name(it)));
+        replace(&mut container.env, &self.env_add, |it| variable_name(it).to_owned());
+        merge_map(&mut container.labels, &self.container_label_rm, &self.container_label_add);
         container.mounts.retain(|m| !self.mount_rm.contains(&m.target));
         for target in &self.mount_rm {
             container.labels.remove(&model::exclusive::label(target));
@@ -268,21 +256,12 @@ impl Lists {
         merge(&mut container.hosts, &[], &self.host_add);
         container.ulimits.retain(|u| !self.ulimit_rm.contains(&u.name));
         replace(&mut container.ulimits, &self.ulimit_add, |it| it.name.clone());
-        remove_keys(&mut container.sysctls, &self.sysctl_rm);
-        container.sysctls.extend(self.sysctl_add.iter().cloned());
-        container.capability_add.retain(|name| !self.cap_drop.contains(name));
-        container.capability_drop.retain(|name| !self.cap_add.contains(name));
-        merge(&mut container.capability_add, &[], &self.cap_add);
-        merge(&mut container.capability_drop, &[], &self.cap_drop);
-        let dns = [
-            &self.dns_add,
-            &self.dns_rm,
-            &self.dns_search_add,
-            &self.dns_search_rm,
-            &self.dns_option_add,
-            &self.dns_option_rm,
-        ];
-        if dns.iter().any(|list| !list.is_empty()) {
+        merge_map(&mut container.sysctls, &self.sysctl_rm, &self.sysctl_add);
+        merge(&mut container.capability_add, &self.cap_drop, &self.cap_add);
+        merge(&mut container.capability_drop, &self.cap_add, &self.cap_drop);
+        let added = [&self.dns_add, &self.dns_search_add, &self.dns_option_add];
+        let removed = [&self.dns_rm, &self.dns_search_rm, &self.dns_option_rm];
+        if added.iter().chain(&removed).any(|list| !list.is_empty()) {
             let dns = container.dns_config.get_or_insert_default();
             merge(&mut dns.nameservers, &self.dns_rm, &self.dns_add);
             merge(&mut dns.search, &self.dns_search_rm, &self.dns_search_add);
@@ -319,13 +298,10 @@ impl Lists {
             return;
         }
         let endpoint = spec.endpoint_spec.get_or_insert_default();
-        if let Some(mode) = &self.endpoint_mode {
-            endpoint.mode.clone_from(mode);
-        }
-        endpoint.ports.retain(|port| {
-            let own = (port.target_port, port.protocol.effective());
-            !self.publish_rm.contains(&own)
-        });
+        set(&mut endpoint.mode, &self.endpoint_mode);
+        endpoint
+            .ports
+            .retain(|it| !self.publish_rm.contains(&(it.target_port, it.protocol.effective())));
         // Like docker, treat the same target port with another published port as a separate entry.
         let key = |p: &PortConfig| (p.target_port, p.protocol.effective(), p.published_port);
         replace(&mut endpoint.ports, &added, key);
@@ -374,22 +350,23 @@ fn is_host(line: &str, gone: &str) -> bool {
     }
 }
 
-fn remove_keys(map: &mut model::spec::Labels, keys: &[String]) {
-    map.retain(|key, _| !keys.contains(key));
+fn merge_map(map: &mut model::spec::Labels, gone: &[String], added: &[(String, String)]) {
+    map.retain(|key, _| !gone.contains(key));
+    map.extend(added.iter().cloned());
 }
 
 /// Removes items, then adds those not yet present.
 fn merge(list: &mut Vec<String>, gone: &[String], added: &[String]) {
     list.retain(|item| !gone.contains(item));
-    for item in added {
-        if !list.contains(item) {
-            list.push(item.clone());
-        }
-    }
+    replace(list, added, String::clone);
 }
 
 /// Adds items, replacing equivalent ones.
-fn replace<T: Clone, K: PartialEq>(list: &mut Vec<T>, added: &[T], key: impl Fn(&T) -> K) {
+pub(super) fn replace<T: Clone, K: PartialEq>(
+    list: &mut Vec<T>,
+    added: &[T],
+    key: impl Fn(&T) -> K,
+) {
     for item in added {
         match list.iter_mut().find(|known| key(known) == key(item)) {
             Some(known) => *known = item.clone(),

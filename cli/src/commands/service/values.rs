@@ -217,10 +217,8 @@ pub fn mount(text: &str) -> Result<MountFlag, String> {
     configs.tmpfs_options = foreign(tmpfs != TmpfsOptions::default(), "tmpfs")?.map(|()| tmpfs);
     configs.image_options = foreign(image != ImageOptions::default(), "image")?.map(|()| image);
     match kind.as_str() {
-        "bind" | "image" if configs.source.is_empty() => Err(format!(
-            "type={kind} needs source={}",
-            if kind == "bind" { "PATH" } else { "IMAGE" }
-        )),
+        "bind" if configs.source.is_empty() => Err("type=bind needs source=PATH".to_owned()),
+        "image" if configs.source.is_empty() => Err("type=image needs source=IMAGE".to_owned()),
         "bind" if !configs.source.starts_with('/') => {
             Err(format!("source={}: a path of the host begins with /", configs.source))
         }
@@ -291,17 +289,13 @@ pub fn config(text: &str) -> Result<ConfigReference, String> {
     })
 }
 
-fn target(name: &str) -> FileTarget {
-    let root = "0".to_owned();
-    FileTarget { name: name.to_owned(), uid: root.clone(), gid: root, mode: 0o444 }
-}
-
 fn file(text: &str) -> Result<(String, FileTarget), String> {
-    if !text.contains('=') && !text.contains(',') {
-        return Ok((text.to_owned(), target(text)));
+    let mut configs =
+        FileTarget { name: String::new(), uid: "0".into(), gid: "0".into(), mode: 0o444 };
+    if !text.contains(['=', ',']) {
+        return Ok((text.to_owned(), FileTarget { name: text.to_owned(), ..configs }));
     }
     let mut source = String::new();
-    let mut configs = target("");
     for (key, value) in pairs(text)? {
         match key.as_str() {
             "source" | "src" => source = value,
@@ -373,16 +367,12 @@ pub fn generic(text: &str) -> Result<GenericResource, String> {
         .filter(|(kind, value)| !kind.is_empty() && !value.is_empty())
         .ok_or("expected KIND=NUMBER or KIND=NAME")?;
     let kind = kind.to_owned();
-    Ok(match value.parse() {
-        Ok(value) => GenericResource {
-            discrete_resource_spec: Some(DiscreteResource { kind, value }),
-            ..GenericResource::default()
-        },
-        Err(_) => GenericResource {
-            named_resource_spec: Some(NamedResource { kind, value: value.to_owned() }),
-            ..GenericResource::default()
-        },
-    })
+    let mut resource = GenericResource::default();
+    match value.parse() {
+        Ok(value) => resource.discrete_resource_spec = Some(DiscreteResource { kind, value }),
+        Err(_) => resource.named_resource_spec = Some(NamedResource { kind, value: value.into() }),
+    }
+    Ok(resource)
 }
 
 /// `name:address` as a line of `/etc/hosts`: `address name`.
@@ -397,7 +387,7 @@ pub fn host(text: &str) -> Result<String, String> {
 
 /// `NAME=VALUE`, or `NAME` to take the value from the environment.
 pub fn variable(text: &str) -> Result<String, String> {
-    let name = text.split('=').next().unwrap_or("");
+    let name = variable_name(text);
     if name.is_empty() || name.contains(char::is_whitespace) {
         return Err("expected NAME=VALUE".to_owned());
     }
@@ -406,6 +396,10 @@ pub fn variable(text: &str) -> Result<String, String> {
     }
     // As in docker, an unset variable is left to the image.
     Ok(std::env::var(name).map_or_else(|_| text.to_owned(), |value| format!("{name}={value}")))
+}
+
+pub fn variable_name(variable: &str) -> &str {
+    variable.split('=').next().unwrap_or_default()
 }
 
 /// Words of a command line.
@@ -458,11 +452,9 @@ fn unknown(key: &str, allowed: &[&str]) -> String {
 
 /// `key=value,key=value`; a value in double quotes may have commas.
 fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
-    let pairs = pairs_or_words(text)?;
-    let bare = |field: &str| !field.contains('=');
-    match fields(text)?.iter().find(|field| bare(field)) {
+    match fields(text)?.iter().find(|field| !field.contains('=')) {
         Some(field) => Err(format!("{field:?} is not of the form key=value")),
-        None => Ok(pairs),
+        None => pairs_or_words(text),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::client::{Client, encoded};
 use crate::commands::common::needs_newer_managers;
 use crate::commands::operations::{DetachArgs, FormatArgs, follow};
 use crate::names::{self, NameKind};
-use crate::output::{Table, bytes, print, printed};
+use crate::output::{Table, bytes};
 use crate::screen::printable;
 use crate::wait::operation::with_unit;
 
@@ -86,12 +86,8 @@ pub(super) async fn back_up(client: &Client, args: &BackupArgs) -> anyhow::Resul
 }
 
 pub(super) async fn snapshots(client: &Client, args: &SnapshotsArgs) -> anyhow::Result<()> {
-    list(
-        client,
-        &format!("/cluster-volumes/snapshots?all=1&name={}", encoded(&args.subject.name)),
-        &args.format,
-    )
-    .await
+    let path = format!("/cluster-volumes/snapshots?all=1&name={}", encoded(&args.subject.name));
+    list(client, &path, &args.format).await
 }
 
 pub(crate) async fn list(client: &Client, path: &str, args: &FormatArgs) -> anyhow::Result<()> {
@@ -113,7 +109,7 @@ pub(crate) async fn list(client: &Client, path: &str, args: &FormatArgs) -> anyh
         ];
         table.row(cells.iter().map(|it| printable(it)));
     }
-    print(&printed(&args.format, &all, &table)?)
+    args.format.print(&all, &table)
 }
 
 pub(super) async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> {

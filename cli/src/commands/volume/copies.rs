@@ -27,10 +27,6 @@ pub(super) fn is_forbidden(error: &CallError) -> bool {
 }
 
 /// `None` if only the host's engine can answer.
-pub(super) async fn fetch_if_possible(client: &Client, query: &str) -> Option<Vec<VolumeCopy>> {
-    or_warn(fetch(client, query).await)
-}
-
 pub(super) fn or_warn(copies: Result<Vec<VolumeCopy>, CallError>) -> Option<Vec<VolumeCopy>> {
     if let Err(error @ CallError::Refused { .. }) = &copies
         && (!is_unsupported(error) || crate::screen::is_terminal())

@@ -55,7 +55,7 @@ pub(super) async fn list(client: &Client, args: &LsArgs) -> anyhow::Result<()> {
     }
     if !listing.quiet && listing.format == Format::Table {
         if listing.filter.is_empty() {
-            if let Some(found) = copies::fetch_if_possible(client, "size=1").await {
+            if let Some(found) = copies::or_warn(copies::fetch(client, "size=1").await) {
                 return list_both(client, listing, found).await;
             }
         } else if crate::screen::is_terminal() {

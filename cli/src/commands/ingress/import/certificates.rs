@@ -52,11 +52,8 @@ pub(super) async fn ordered(
         };
         let store: Value =
             serde_json::from_str(&text).ok().with_context(|| format!("{path} is not JSON"))?;
-        let own = store
-            .as_object()
-            .into_iter()
-            .flatten()
-            .find(|(name, _)| name.eq_ignore_ascii_case(resolver));
+        let mut resolvers = store.as_object().into_iter().flatten();
+        let own = resolvers.find(|(name, _)| name.eq_ignore_ascii_case(resolver));
         for stored in own.and_then(|(_, it)| it["Certificates"].as_array()).into_iter().flatten() {
             let host = stored["domain"]["main"].as_str().unwrap_or("unnamed");
             let part = |key: &str| BASE64.decode(stored[key].as_str()?.as_bytes()).ok();
@@ -76,12 +73,8 @@ pub(super) async fn configured(
     translation: &mut Translation,
 ) -> anyhow::Result<Vec<Certificate>> {
     let mut found = Vec::new();
-    for place in file
-        .0
-        .keys()
-        .filter(|key| key.starts_with("tls."))
-        .filter_map(|key| key.strip_suffix(".certfile"))
-    {
+    let keys = file.0.keys().filter(|key| key.starts_with("tls."));
+    for place in keys.filter_map(|key| key.strip_suffix(".certfile")) {
         let (mut pem, mut name) = (String::new(), "inline");
         for key in ["keyfile", "certfile"] {
             // Traefik takes a path, or the content itself.

@@ -195,13 +195,8 @@ async fn static_config(container: &Container<'_>) -> anyhow::Result<Config> {
         .map(|it| format!("{it}/traefik"));
     let usual =
         places.iter().flat_map(|place| EXTENSIONS.map(|extension| [place, extension].concat()));
-    for path in flags
-        .lowercased()
-        .get("configfile")
-        .map(str::to_owned)
-        .into_iter()
-        .chain(usual.collect::<Vec<_>>())
-    {
+    let named = flags.lowercased().get("configfile").map(str::to_owned);
+    for path in named.into_iter().chain(usual) {
         if let Some(text) = container.file_of_start(&path).await? {
             return Config::of_file(&path, &text);
         }
@@ -276,8 +271,6 @@ async fn store(
     }
     let Some(default) = certificates.iter().find(|it| it.is_default) else { return Ok(None) };
     let stored = client.get::<IngressStatus>("/ingress").await?.certificates;
-    Ok(stored
-        .into_iter()
-        .find(|it| it.secret == default.secret.name)
-        .and_then(|it| it.hosts.into_iter().next()))
+    let stored = stored.into_iter().find(|it| it.secret == default.secret.name);
+    Ok(stored.and_then(|it| it.hosts.into_iter().next()))
 }

@@ -59,10 +59,8 @@ impl Translation {
             result.differ(format!("Traefik's {part} end with it; the ingress has its own metrics"));
         }
         result.definitions("file", dynamic);
-        for (kind, section) in
-            ["tcp", "udp"].map(|kind| (kind, dynamic.section(&format!("{kind}.routers"))))
-        {
-            for (name, _) in section.sections() {
+        for kind in ["tcp", "udp"] {
+            for (name, _) in dynamic.section(&format!("{kind}.routers")).sections() {
                 result.differ(format!(
                     "the {} router {name} is not served; publish its port instead",
                     kind.to_uppercase()
@@ -186,15 +184,12 @@ impl Translation {
                 self.set(key, port.to_string());
             }
         }
-        let is_on = |found: Option<(&str, u16)>, name| found.is_some_and(|(it, _)| it == name);
         let has_defaults = all.iter().any(|(_, config)| config.has("asdefault"));
         for (name, config) in &all {
-            let port = if is_on(http, *name) {
-                "http"
-            } else if is_on(https, *name) {
-                "https"
-            } else {
-                "other"
+            let port = match (http, https) {
+                (Some((it, _)), _) if it == *name => "http",
+                (_, Some((it, _))) if it == *name => "https",
+                _ => "other",
             };
             let prefix = format!("traefik.entrypoints.{name}");
             self.set(&format!("{prefix}.port"), port);

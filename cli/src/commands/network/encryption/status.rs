@@ -8,7 +8,7 @@ use model::wire::mesh::{Implementation, PathState};
 use serde_json::json;
 
 use crate::client::Client;
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print};
 use crate::screen::printable;
 
 pub(super) async fn show(client: &Client, format: &Format) -> anyhow::Result<()> {
@@ -26,7 +26,7 @@ pub(super) async fn show(client: &Client, format: &Format) -> anyhow::Result<()>
         let mut status = serde_json::to_value(cluster.encryption.unwrap_or_default())?;
         let entry = |it: &Node| json!({"ID": it.id, "Hostname": it.description.hostname, "Encryption": it.encryption});
         status["Nodes"] = nodes.iter().map(entry).collect();
-        print(&printed(format, &[status], &table)?)?;
+        format.print(&[status], &table)?;
     }
     let problems = problems(nodes.iter());
     ensure!(problems.is_empty(), "not all nodes can encrypt\n{problems}");
@@ -50,7 +50,7 @@ pub(super) async fn show_paths(client: &Client, name: &str, format: &Format) -> 
         };
         table.row([printable(&path.hostname), state.to_owned()].into_iter().chain(measured));
     }
-    print(&printed(format, &paths, &table)?)?;
+    format.print(&paths, &table)?;
     ensure!(
         paths.iter().all(|it| it.state != PathState::Unreachable),
         "{name} does not reach all nodes"
