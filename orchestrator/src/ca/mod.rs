@@ -16,8 +16,6 @@ use rcgen::{
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType, SerialNumber,
     date_time_ymd,
 };
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use transport::certificate::{digest_of, host_name, role_unit};
 
 use crate::host::random;
@@ -66,8 +64,7 @@ pub struct Authority {
 /// The operating system's random generator failed.
 pub fn new_root(now: Timestamp) -> Result<CaMaterial, CaError> {
     let key = KeyPair::generate().map_err(CaError::Authority)?;
-    let mut params = CertificateParams::default();
-    params.distinguished_name = DistinguishedName::new();
+    let mut params = params(now - BACKDATE, now + Millis::from_secs(ROOT_YEARS * 365 * 24 * 3600))?;
     params.distinguished_name.push(DnType::CommonName, ROOT_NAME);
     // One authority between it and a node: that which follows it in a rotation.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
@@ -76,10 +73,6 @@ pub fn new_root(now: Timestamp) -> Result<CaMaterial, CaError> {
         KeyUsagePurpose::CrlSign,
         KeyUsagePurpose::DigitalSignature,
     ];
-    params.serial_number = Some(serial()?);
-    params.not_before = date_time_ymd(1970, 1, 1) + since_1970(now - BACKDATE);
-    params.not_after = date_time_ymd(1970, 1, 1)
-        + since_1970(now + Millis::from_secs(ROOT_YEARS * 365 * 24 * 3600));
     let root = params.self_signed(&key).map_err(CaError::Authority)?;
     Ok(CaMaterial { cert_pem: root.pem(), key_pem: key.serialize_pem() })
 }
@@ -99,8 +92,7 @@ impl Authority {
     /// When certificate or key do not read.
     pub fn new(root: &CaMaterial) -> Result<Authority, CaError> {
         let key = KeyPair::from_pem(&root.key_pem).map_err(CaError::Authority)?;
-        let certificate = CertificateDer::from_pem_slice(root.cert_pem.as_bytes())
-            .map_err(|_| CaError::Authority(rcgen::Error::CouldNotParseCertificate))?;
+        let certificate = root::read(&root.cert_pem)?;
         root::check_name(&certificate)?;
         let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(CaError::Authority)?;
         let digest = digest_of(&certificate);
@@ -116,12 +108,9 @@ impl Authority {
         let present = Authority::new(&cluster.ca)?;
         let Some(rotation) = &cluster.rotation else { return Ok(present) };
         let next = Authority::new(&rotation.ca)?;
-        Ok(Authority {
-            issuer: next.issuer,
-            cross_pem: rotation.cross_cert_pem.clone(),
-            roots_pem: present.roots_pem + &next.roots_pem,
-            digest: present.digest,
-        })
+        let roots_pem = present.roots_pem + &next.roots_pem;
+        let cross_pem = rotation.cross_cert_pem.clone();
+        Ok(Authority { issuer: next.issuer, cross_pem, roots_pem, digest: present.digest })
     }
 
     /// The root certificates that nodes trust.
@@ -152,8 +141,7 @@ impl Authority {
     ) -> Result<String, CaError> {
         let request =
             CertificateSigningRequestParams::from_pem(csr_pem).map_err(CaError::Request)?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name = DistinguishedName::new();
+        let mut params = params(now - BACKDATE, now + lifetime)?;
         params.distinguished_name.push(DnType::CommonName, subject.node.to_string());
         params.distinguished_name.push(DnType::OrganizationalUnitName, role_unit(subject.role));
         params.distinguished_name.push(DnType::OrganizationName, subject.cluster.to_string());
@@ -164,23 +152,22 @@ impl Authority {
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
-        params.serial_number = Some(serial()?);
-        params.not_before = date_time_ymd(1970, 1, 1) + since_1970(now - BACKDATE);
-        params.not_after = date_time_ymd(1970, 1, 1) + since_1970(now + lifetime);
         let signed =
             params.signed_by(&request.public_key, &self.issuer).map_err(CaError::Authority)?;
         Ok(signed.pem() + &self.cross_pem)
     }
 }
 
-fn since_1970(at: Timestamp) -> Duration {
-    Duration::from_millis(at.0)
-}
-
-fn serial() -> Result<SerialNumber, CaError> {
-    let mut bytes = [0; 16];
-    random(&mut bytes)?;
+/// A certificate that is valid between these times, with a random serial number and no name yet.
+fn params(from: Timestamp, to: Timestamp) -> Result<CertificateParams, CaError> {
+    let mut serial = [0; 16];
+    random(&mut serial)?;
     // Positive, as RFC 5280 requires.
-    bytes[0] &= 0x7f;
-    Ok(SerialNumber::from_slice(&bytes))
+    serial[0] &= 0x7f;
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.serial_number = Some(SerialNumber::from_slice(&serial));
+    params.not_before = date_time_ymd(1970, 1, 1) + Duration::from_millis(from.0);
+    params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_millis(to.0);
+    Ok(params)
 }

@@ -7,22 +7,19 @@ use data_encoding::BASE64;
 use model::object::{CaMaterial, NodeTrust, RootRotation};
 use model::spec::Role;
 use model::{ClusterId, Millis, NodeId, Timestamp};
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
-};
+use rcgen::{BasicConstraints, DistinguishedName, DnType, DnValue, IsCa, KeyPair, KeyUsagePurpose};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use transport::certificate::{digest_of, issuer_id, role_unit, timestamp};
+use transport::client::BoxError;
 use transport::tls;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-use x509_parser::x509::AttributeTypeAndValue;
-use x509_parser::x509::X509Name;
+use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-use super::{Authority, CaError, Subject, new_request, new_secrets, serial, since_1970};
+use super::{Authority, CaError, Subject, new_request, new_secrets, params};
 
 /// How much of its life a root that is given must have before it: nodes' certificates end with it.
 const MIN_ROOT_VALIDITY: Millis = Millis::from_secs(365 * 24 * 3600);
@@ -46,15 +43,12 @@ pub fn rotation(present: &CaMaterial, next: CaMaterial) -> Result<RootRotation, 
     let der = read(&next.cert_pem)?;
     let (_, root) = X509Certificate::from_der(&der).map_err(|_| unreadable())?;
     let key = KeyPair::from_pem(&next.key_pem).map_err(CaError::Authority)?;
-    let mut params = CertificateParams::default();
+    let validity = root.validity();
+    let mut params = params(timestamp(validity.not_before), timestamp(validity.not_after))?;
     params.distinguished_name = name_of(root.subject())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.use_authority_key_identifier_extension = true;
-    params.serial_number = Some(serial()?);
-    let at = |time| date_time_ymd(1970, 1, 1) + since_1970(timestamp(time));
-    params.not_before = at(root.validity().not_before);
-    params.not_after = at(root.validity().not_after);
     let cross = params.signed_by(&key, &signer.issuer).map_err(CaError::Authority)?;
     Ok(RootRotation {
         cross_cert_pem: cross.pem(),
@@ -71,26 +65,18 @@ pub fn rotation(present: &CaMaterial, next: CaMaterial) -> Result<RootRotation, 
 /// Every problem there is.
 pub fn given(cert_pem: &str, key_pem: &str, now: Timestamp) -> Result<CaMaterial, Vec<String>> {
     let mut problems = Vec::new();
-    let certificate = match (cert_pem.is_empty(), key_pem.is_empty()) {
-        (true, _) => {
-            problems.push(
-                "if a signing CA key is provided, the signing CA cert must also be provided"
-                    .to_owned(),
-            );
-            None
-        }
-        (false, no_key) => {
-            if no_key {
-                problems.push(
-                    "CAConfig.SigningCAKey: the key of the certificate is needed; an authority \
-                     without it would be an external one, which is not supported"
-                        .to_owned(),
-                );
-            }
-            judged_certificate(cert_pem, now, &mut problems)
-        }
-    };
-    let key = if key_pem.is_empty() { None } else { judged_key(key_pem, &mut problems) };
+    if cert_pem.is_empty() {
+        let why = "if a signing CA key is provided, the signing CA cert must also be provided";
+        problems.push(why.to_owned());
+    } else if key_pem.is_empty() {
+        let why = "CAConfig.SigningCAKey: the key of the certificate is needed; an authority \
+            without it would be an external one, which is not supported";
+        problems.push(why.to_owned());
+    }
+    let certificate =
+        if cert_pem.is_empty() { None } else { judged_certificate(cert_pem, now, &mut problems) };
+    let wrong_key = |why| problems.push(format!("CAConfig.SigningCAKey: {why}"));
+    let key = if key_pem.is_empty() { None } else { judged_key(key_pem).map_err(wrong_key).ok() };
     if let (Some(der), Some(key)) = (&certificate, &key)
         && let Ok((_, parsed)) = X509Certificate::from_der(der)
         && parsed.public_key().subject_public_key.data.as_ref() != key.public_key_raw()
@@ -101,12 +87,9 @@ pub fn given(cert_pem: &str, key_pem: &str, now: Timestamp) -> Result<CaMaterial
         return Err(problems);
     };
     let material = CaMaterial { cert_pem: pem(&der), key_pem: key.serialize_pem() };
-    match holds(&material, &der, now) {
-        Ok(()) => Ok(material),
-        Err(why) => Err(vec![format!(
-            "CAConfig.SigningCACert: nodes would not accept what it signs: {why}"
-        )]),
-    }
+    holds(&material, &der, now).map(|()| material).map_err(|why| {
+        vec![format!("CAConfig.SigningCACert: nodes would not accept what it signs: {why}")]
+    })
 }
 
 /// Parses the certificate and lists its problems.
@@ -151,16 +134,9 @@ fn judged_certificate(
 }
 
 /// The key, if it is of a kind that hosts can check.
-fn judged_key(text: &str, problems: &mut Vec<String>) -> Option<KeyPair> {
-    let key = match PrivateKeyDer::from_pem_slice(text.as_bytes()) {
-        Ok(key) => key,
-        Err(_) => {
-            let why =
-                "CAConfig.SigningCAKey: it is not a private key in PEM form without a password";
-            problems.push(why.to_owned());
-            return None;
-        }
-    };
+fn judged_key(text: &str) -> Result<KeyPair, &'static str> {
+    let key = PrivateKeyDer::from_pem_slice(text.as_bytes())
+        .map_err(|_| "it is not a private key in PEM form without a password")?;
     let forms = match &key {
         PrivateKeyDer::Pkcs8(key) => vec![key.secret_pkcs8_der().to_vec()],
         PrivateKeyDer::Sec1(key) => {
@@ -172,33 +148,25 @@ fn judged_key(text: &str, problems: &mut Vec<String>) -> Option<KeyPair> {
     let read = forms.into_iter().find_map(|der| {
         KeyPair::try_from(&PrivateKeyDer::from(PrivatePkcs8KeyDer::from(der))).ok()
     });
-    if read.is_none() {
-        problems.push(
-            "CAConfig.SigningCAKey: its kind cannot be used; ECDSA on P-256 or P-384, Ed25519 and \
-             RSA from 2048 bits can"
-                .to_owned(),
-        );
-    }
-    read
+    read.ok_or(
+        "its kind cannot be used; ECDSA on P-256 or P-384, Ed25519 and RSA from 2048 bits can",
+    )
 }
 
 /// Signs a test certificate and verifies it as a host would.
-fn holds(root: &CaMaterial, der: &CertificateDer<'static>, now: Timestamp) -> Result<(), String> {
-    let authority = Authority::new(root).map_err(|e| e.to_string())?;
+fn holds(root: &CaMaterial, der: &CertificateDer<'static>, now: Timestamp) -> Result<(), BoxError> {
+    let authority = Authority::new(root)?;
     let subject =
         Subject { node: NodeId::default(), role: Role::Manager, cluster: ClusterId::default() };
-    let (_, request) = new_request().map_err(|e| e.to_string())?;
-    let signed = authority
-        .sign(&request, subject, now, Millis::from_secs(3600))
-        .map_err(|e| e.to_string())?;
-    let leaf = CertificateDer::from_pem_slice(signed.as_bytes()).map_err(|e| e.to_string())?;
-    let roots = tls::roots(std::slice::from_ref(der)).map_err(|e| e.to_string())?;
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), tls::provider())
-        .build()
-        .map_err(|e| e.to_string())?;
-    let name = ServerName::try_from(role_unit(Role::Manager)).map_err(|e| e.to_string())?;
-    let at = UnixTime::since_unix_epoch(since_1970(now));
-    verifier.verify_server_cert(&leaf, &[], &name, &[], at).map(|_| ()).map_err(|e| e.to_string())
+    let (_, request) = new_request()?;
+    let signed = authority.sign(&request, subject, now, Millis::from_secs(3600))?;
+    let leaf = CertificateDer::from_pem_slice(signed.as_bytes())?;
+    let roots = tls::roots(std::slice::from_ref(der))?;
+    let verifier =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), tls::provider()).build()?;
+    let name = ServerName::try_from(role_unit(Role::Manager))?;
+    let at = UnixTime::since_unix_epoch(Millis(now.0).into());
+    verifier.verify_server_cert(&leaf, &[], &name, &[], at).map(drop).map_err(Into::into)
 }
 
 /// A name as rcgen writes it again, so that certificates of the root name it byte for byte.
@@ -209,21 +177,17 @@ fn name_of(name: &X509Name<'_>) -> Result<DistinguishedName, CaError> {
         let (Some(value), None) = (values.next(), values.next()) else { return Err(unreadable()) };
         let oid = oid_of(value)?;
         let text = std::str::from_utf8(value.attr_value().data).map_err(|_| unreadable())?;
-        let kind = value.attr_value().header.tag();
-        let value = if kind == Tag::Utf8String {
-            DnValue::Utf8String(text.to_owned())
-        } else if kind == Tag::PrintableString {
-            DnValue::PrintableString(text.try_into().map_err(CaError::Authority)?)
-        } else if kind == Tag::Ia5String {
-            DnValue::Ia5String(text.try_into().map_err(CaError::Authority)?)
-        } else {
-            return Err(unreadable());
+        let value = match value.attr_value().header.tag() {
+            Tag::Utf8String => Ok(DnValue::Utf8String(text.to_owned())),
+            Tag::PrintableString => text.try_into().map(DnValue::PrintableString),
+            Tag::Ia5String => text.try_into().map(DnValue::Ia5String),
+            _ => return Err(unreadable()),
         };
         let kind = DnType::from_oid(&oid);
         if written.get(&kind).is_some() {
             return Err(unreadable());
         }
-        written.push(kind, value);
+        written.push(kind, value.map_err(CaError::Authority)?);
     }
     Ok(written)
 }
@@ -244,7 +208,7 @@ fn unreadable() -> CaError {
     CaError::Authority(rcgen::Error::CouldNotParseCertificate)
 }
 
-fn read(pem: &str) -> Result<CertificateDer<'static>, CaError> {
+pub(super) fn read(pem: &str) -> Result<CertificateDer<'static>, CaError> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| unreadable())
 }
 
@@ -264,10 +228,8 @@ const RSA: &[u8] = b"\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x0
 
 /// A key of an older form ("EC PRIVATE KEY", "RSA PRIVATE KEY") in that of PKCS #8 (RFC 5208).
 fn pkcs8(algorithm: &[u8], key: &[u8]) -> Vec<u8> {
-    let mut inner = vec![0x02, 0x01, 0x00];
-    inner.extend_from_slice(algorithm);
-    inner.extend(tagged(0x04, key));
-    tagged(0x30, &inner)
+    const VERSION: &[u8] = &[0x02, 0x01, 0x00];
+    tagged(0x30, &[VERSION, algorithm, &tagged(0x04, key)].concat())
 }
 
 /// A DER value: tag, length, content.

@@ -9,9 +9,6 @@ use subtle::ConstantTimeEq as _;
 
 use crate::host::random;
 
-/// Digits of a secret, base 36: 129 bits.
-const SECRET_DIGITS: usize = 25;
-
 /// Why a token is rejected. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
@@ -49,23 +46,14 @@ pub fn check_token(token: &str, digest: &str, secrets: &JoinSecrets) -> Result<R
     }
 }
 
-/// A new secret of entry.
+/// The secret part of a token: 128 random bits as 25 base-36 digits.
 ///
 /// # Errors
 /// The operating system's random generator failed.
 pub fn new_secret() -> io::Result<String> {
-    let mut secret = String::with_capacity(SECRET_DIGITS);
-    while secret.len() < SECRET_DIGITS {
-        let mut bytes = [0; 64];
-        random(&mut bytes)?;
-        // 252 is the largest multiple of 36 in a byte: larger values would favour some digits.
-        let fair = bytes.iter().filter(|byte| **byte < 252);
-        let digits = fair.map(|byte| {
-            char::from(b"0123456789abcdefghijklmnopqrstuvwxyz"[usize::from(byte % 36)])
-        });
-        secret.extend(digits.take(SECRET_DIGITS - secret.len()));
-    }
-    Ok(secret)
+    let mut bytes = [0; 16];
+    random(&mut bytes)?;
+    Ok(model::Id(u128::from_be_bytes(bytes)).to_string())
 }
 
 /// New secrets for both roles.

@@ -1,12 +1,16 @@
 //! Tests of root rotation and of user-supplied roots.
 
-use rcgen::{PKCS_ECDSA_P384_SHA384, PKCS_ED25519, SanType};
+use rcgen::{CertificateParams, PKCS_ECDSA_P384_SHA384, PKCS_ED25519, SanType, date_time_ymd};
 
 use transport::certificate::{host_name, trust_of};
 
 use super::*;
 use crate::ca::{NODE_LIFETIME, new_root};
 use crate::host::clock;
+
+fn since_1970(at: Timestamp) -> std::time::Duration {
+    Millis(at.0).into()
+}
 
 fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
     tls::certificates(pem.as_bytes()).expect("certificates")
