@@ -2,7 +2,7 @@
 //! each, and removes those that nothing needs. [`orchestrator_core::built_images`] decides.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
@@ -15,6 +15,7 @@ use orchestrator_core::built_images::{
 };
 use orchestrator_core::operations::image_copy;
 use orchestrator_core::upgrade::Feature;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use transport::backoff::Backoff;
 
@@ -31,15 +32,16 @@ const MAX_TRANSFERS: usize = 8;
 const SEARCH_BATCH: usize = 16;
 
 /// Why a node did not get an image.
-#[derive(Debug, thiserror::Error)]
-enum FetchError {
-    #[error("no task of this node needs it")]
-    NotNeeded,
-    #[error("no ready node has this build: bring back one that has, or deploy with --build")]
-    NoHolder,
-    /// Trying again may help.
-    #[error("it could not be copied from another node: {0}")]
-    Failed(String),
+type FetchError = (StatusCode, String);
+
+fn no_holder() -> FetchError {
+    let why = "no ready node has this build: bring back one that has, or deploy with --build";
+    (StatusCode::NOT_FOUND, why.to_owned())
+}
+
+/// Trying again may help.
+fn not_copied(why: &str) -> FetchError {
+    (StatusCode::SERVICE_UNAVAILABLE, format!("it could not be copied from another node: {why}"))
 }
 
 /// Copies built images between nodes.
@@ -68,7 +70,7 @@ impl ImageExchange {
 
     /// Runs until it is dropped, which must happen at the end of the term.
     pub async fn run(&self) {
-        *self.catalog() = ImageCatalog::default();
+        *self.catalog.lock() = ImageCatalog::default();
         let (began, mut rounds) = (Instant::now(), ROUNDS);
         loop {
             rounds.pause().await;
@@ -83,11 +85,11 @@ impl ImageExchange {
     async fn replicate(&self) -> bool {
         let (cluster, state) = (&*self.cluster, self.cluster.state());
         let (peers, needed) = (peers(&state), needed(&state));
-        let nodes = self.catalog().survey(&peers, &needed);
+        let nodes = self.catalog.lock().survey(&peers, &needed);
         self.survey(nodes).await;
         let mut succeeded = true;
         for image in &needed {
-            let spec = self.catalog().missing_copy(&peers, image);
+            let spec = self.catalog.lock().missing_copy(&peers, image);
             let Some(spec) = spec.filter(|it| image_copy::is_due(&state, it, clock())) else {
                 continue;
             };
@@ -106,15 +108,13 @@ impl ImageExchange {
     }
 
     async fn remove_unneeded(&self, now: Timestamp) {
-        let images = needed(&self.cluster.state());
-        let has_pressure = |node| {
-            self.cluster
-                .state()
-                .node(node)
-                .is_some_and(|it| it.description.conditions.disk_pressure)
-        };
-        let mut expired = self.catalog().expire(&images, now);
-        expired.extend(self.catalog().surplus(&images, has_pressure));
+        let state = self.cluster.state();
+        let images = needed(&state);
+        let has_pressure =
+            |node| state.node(node).is_some_and(|it| it.description.conditions.disk_pressure);
+        let mut expired = self.catalog.lock().expire(&images, now);
+        expired.extend(self.catalog.lock().surplus(&images, has_pressure));
+        drop(state);
         for (node, image) in expired {
             // A deposed leader does not know what is needed, and a deploy may have come in between.
             let Ok(state) = self.cluster.read().await else { return };
@@ -129,7 +129,7 @@ impl ImageExchange {
     /// Asks nodes for their images. Returns whether all have responded; the others count as empty.
     async fn survey(&self, mut nodes: BTreeSet<NodeId>) -> bool {
         let lists = image_transfer::list(&*self.cluster, nodes.clone()).await;
-        let mut catalog = self.catalog();
+        let mut catalog = self.catalog.lock();
         for (node, images) in lists {
             nodes.remove(&node);
             catalog.observe(node, images);
@@ -144,9 +144,9 @@ impl ImageExchange {
     async fn sources(&self, image: &str, to: NodeId) -> Result<Vec<NodeId>, FetchError> {
         let mut others = peers(&self.cluster.state());
         others.retain(|node| *node != to);
-        let (mut batches, mut error) = (others.chunks(SEARCH_BATCH), FetchError::NoHolder);
+        let (mut batches, mut error) = (others.chunks(SEARCH_BATCH), no_holder());
         loop {
-            let mut holders = self.catalog().holders(&others, image);
+            let mut holders = self.catalog.lock().holders(&others, image);
             if !holders.is_empty() {
                 // Different receivers begin with different sources.
                 holders.sort_by_key(|node| node.0.0 ^ to.0.0);
@@ -155,7 +155,7 @@ impl ImageExchange {
             let Some(batch) = batches.next() else { return Err(error) };
             let batch: BTreeSet<NodeId> = batch.iter().copied().collect();
             if !self.survey(batch).await {
-                error = FetchError::Failed("a node that may have it does not respond".to_owned());
+                error = not_copied("a node that may have it does not respond");
             }
         }
     }
@@ -165,14 +165,14 @@ impl ImageExchange {
         // Neither semaphore is ever closed.
         let _turn = receiver.acquire().await;
         let _transfer = self.transfers.acquire().await;
-        let mut error = FetchError::NoHolder;
+        let mut error = no_holder();
         for from in self.sources(image, to).await?.into_iter().take(MAX_ATTEMPTS) {
             match image_transfer::copy(&*self.cluster, image, from, to).await {
                 Ok(_) => {
-                    self.catalog().add(to, image);
+                    self.catalog.lock().add(to, image);
                     return Ok(());
                 }
-                Err(failure) => error = FetchError::Failed(failure.message),
+                Err(failure) => error = not_copied(&failure.message),
             }
             // It may have been pruned there.
             self.survey(BTreeSet::from([from])).await;
@@ -181,13 +181,9 @@ impl ImageExchange {
     }
 
     fn receiver(&self, node: NodeId) -> Arc<Semaphore> {
-        let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receivers = self.receivers.lock();
         receivers.retain(|_, receiver| Arc::strong_count(receiver) > 1);
         receivers.entry(node).or_insert_with(|| Arc::new(Semaphore::new(1))).clone()
-    }
-
-    fn catalog(&self) -> MutexGuard<'_, ImageCatalog> {
-        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -195,20 +191,11 @@ async fn fetch(
     extract::State(exchange): extract::State<Arc<ImageExchange>>,
     peer: AuthenticatedPeer,
     Json(image): Json<String>,
-) -> Result<Json<()>, (StatusCode, String)> {
-    let result = if may_fetch(&exchange.cluster.state(), peer.node, &image) {
-        exchange.deliver(&image, peer.node).await
-    } else {
-        Err(FetchError::NotNeeded)
-    };
-    result.map(Json).map_err(|error| {
-        let status = match error {
-            FetchError::NotNeeded => StatusCode::FORBIDDEN,
-            FetchError::NoHolder => StatusCode::NOT_FOUND,
-            FetchError::Failed(_) => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        (status, error.to_string())
-    })
+) -> Result<Json<()>, FetchError> {
+    if !may_fetch(&exchange.cluster.state(), peer.node, &image) {
+        return Err((StatusCode::FORBIDDEN, "no task of this node needs it".to_owned()));
+    }
+    exchange.deliver(&image, peer.node).await.map(Json)
 }
 
 async fn still_needed(

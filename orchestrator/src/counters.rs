@@ -3,8 +3,6 @@
 //! They are statics, because a process is one manager. This module imports none of the measured
 //! ones, so all of them can use it.
 
-use std::time::Duration;
-
 use model::metrics::{Counters, Histograms};
 
 /// How long it took to write an entry to the log.
@@ -15,9 +13,3 @@ pub(crate) static PROPOSED: Counters = Counters::new();
 pub(crate) static PLANS: Histograms = Histograms::new();
 /// Commands that the planner proposed.
 pub(crate) static PLANNED: Counters = Counters::new();
-
-/// The planner ran, and proposed this many commands.
-pub(crate) fn planned(took: Duration, commands: usize) {
-    PLANS.observe(&[], took.as_secs_f64());
-    PLANNED.add(&[], commands as u64);
-}

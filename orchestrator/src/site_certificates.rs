@@ -15,12 +15,9 @@ pub(crate) fn context(now: Timestamp) -> Context {
 
 /// Why a new secret is not the certificate that its labels say.
 pub(crate) fn invalid_certificate(labels: &Labels, data: &str) -> Option<String> {
-    let error = is_certificate(labels).then(|| parse(data))?.err()?;
+    let is_certificate = IngressSecret::of(labels) == Some(IngressSecret::Certificate);
+    let error = is_certificate.then(|| parse(data))?.err()?;
     Some(format!("it has the label {CERTIFICATE_LABEL}, but {error}"))
-}
-
-fn is_certificate(labels: &Labels) -> bool {
-    IngressSecret::of(labels) == Some(IngressSecret::Certificate)
 }
 
 pub(crate) fn parse(data: &str) -> Result<Coverage, String> {

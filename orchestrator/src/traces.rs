@@ -92,11 +92,8 @@ fn pattern(path: &str) -> String {
     format!("/{}", words.join("/"))
 }
 
-/// Services that a request is about to change.
-#[derive(Default)]
-pub(crate) struct TracedChange(Vec<Change>);
-
-struct Change {
+/// A service that a request is about to change.
+pub(crate) struct TracedChange {
     /// Which of the batch's commands it is.
     command: usize,
     service: String,
@@ -108,10 +105,8 @@ struct Change {
 /// A change is about to be proposed. A service followed for an earlier request stays with that one
 /// until this one is accepted.
 #[must_use]
-pub(crate) fn follow(state: &State, batch: &Batch) -> TracedChange {
-    let Some(request) = telemetry::current().first().copied() else {
-        return TracedChange::default();
-    };
+pub(crate) fn follow(state: &State, batch: &Batch) -> Vec<TracedChange> {
+    let Some(request) = telemetry::current().first().copied() else { return Vec::new() };
     let mut names = BTreeMap::new();
     let name_of = |id: ServiceId| state.service(id).map(|service| service.spec.name.clone());
     for (index, command) in batch.commands.iter().enumerate() {
@@ -137,31 +132,25 @@ pub(crate) fn follow(state: &State, batch: &Batch) -> TracedChange {
         if is_first {
             followed.insert(service.clone(), Followed::of(request, None));
         }
-        changes.push(Change { command, service, request, is_first });
+        changes.push(TracedChange { command, service, request, is_first });
     }
-    TracedChange(changes)
+    changes
 }
 
 /// Records the result of the proposal passed to [`follow`]; none if it is not known to be written.
-pub(crate) fn written(requested: TracedChange, applied: Option<&AppliedEntry>) {
-    if requested.0.is_empty() {
+pub(crate) fn written(requested: Vec<TracedChange>, applied: Option<&AppliedEntry>) {
+    if requested.is_empty() {
         return;
     }
     let mut followed = FOLLOWED.lock();
-    for Change { command, service, request, is_first } in requested.0 {
+    for TracedChange { command, service, request, is_first } in requested {
         let granted = applied.filter(|a| matches!(a.responses.get(command), Some(Ok(_))));
-        let is_ours = followed.get(&service).is_some_and(|known| known.request == request);
-        match granted {
-            Some(applied) if is_first && is_ours => {
-                if let Some(known) = followed.get_mut(&service) {
-                    known.written = Some(applied.revision);
-                }
-            }
-            Some(applied) => {
-                followed.insert(service, Followed::of(request, Some(applied.revision)));
-            }
-            None if is_first && is_ours => drop(followed.remove(&service)),
-            None => {}
+        let ours = followed.get_mut(&service).filter(|known| is_first && known.request == request);
+        match (granted.map(|applied| applied.revision), ours) {
+            (Some(at), Some(ours)) => ours.written = Some(at),
+            (Some(at), None) => drop(followed.insert(service, Followed::of(request, Some(at)))),
+            (None, Some(_)) => drop(followed.remove(&service)),
+            (None, None) => {}
         }
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use model::object::Secret;
 use model::wire::agent_call::{TRAFFIC, USAGE};
 use model::{NodeId, Timestamp};
 use orchestrator_core::automation::{Controller, ControllerKind, Controllers, Findings, Inquiry};
@@ -19,6 +20,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use crate::backend::ClusterApi;
 use crate::backend::node_call::{self, NodeCall};
 use crate::leader::Clock;
+use crate::site_certificates;
 
 /// The controllers of the current term, and the cluster that they act on.
 pub struct ControllerDriver {
@@ -100,18 +102,10 @@ impl ControllerDriver {
             assessment,
             join_all(inquiry.deliveries.iter().map(crate::webhook::deliver)),
         );
-        let certificates =
-            inquiry.certificates.iter().filter_map(|it| Some((it.id, acme::coverage(it)?)));
+        let coverage = |it: &Secret| Some((it.id, site_certificates::parse(&it.spec.data).ok()?));
+        let certificates = inquiry.certificates.iter().filter_map(|it| coverage(it)).collect();
         let renewal_times = times.into_iter().flatten().collect();
-        Findings {
-            usage,
-            traffic,
-            certificates: certificates.collect(),
-            renewal_times,
-            orders,
-            problems,
-            deliveries,
-        }
+        Findings { usage, traffic, certificates, renewal_times, orders, problems, deliveries }
     }
 
     /// Leaves out the nodes that have no figures yet.

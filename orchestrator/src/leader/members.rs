@@ -1,6 +1,5 @@
 //! Makes Raft's membership follow the nodes' roles, one change at a time.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use orchestrator_core::State;
@@ -17,15 +16,12 @@ pub(super) fn next(log: &Log<State>, state: &State) -> Option<MembershipChange> 
     let of =
         |member_role| members.iter().filter(move |m| m.member_role == member_role).map(|m| m.node);
     let last = members.iter().find(|m| m.node == log.node()).and_then(|m| m.matched).unwrap_or(0);
-    let caught_up: BTreeSet<_> = members
-        .iter()
-        .filter(|m| m.matched.is_some_and(|at| last.saturating_sub(at) <= MAX_LEARNER_LAG))
-        .map(|m| m.node)
-        .collect();
+    let is_close = |at| last.saturating_sub(at) <= MAX_LEARNER_LAG;
+    let caught_up = members.iter().filter(|m| m.matched.is_some_and(is_close));
     let raft = RaftMembers {
         voters: of(MemberRole::Voter).collect(),
         learners: of(MemberRole::Learner).collect(),
-        caught_up,
+        caught_up: caught_up.map(|m| m.node).collect(),
         leader: log.node(),
         addresses: members.iter().map(|m| (m.node, m.address.clone())).collect(),
     };
@@ -55,14 +51,10 @@ async fn transfer_and_demote(log: &Log<State>, node: model::NodeId) -> Result<()
         return log.demote(node).await;
     }
     // The leader does not take its own vote: the next leader does.
-    let next = log
-        .members()
-        .into_iter()
-        .filter(|m| m.member_role == MemberRole::Voter && m.node != node)
-        .max_by_key(|m| m.matched)
-        .map(|m| m.node);
+    let voters = log.members().into_iter().filter(|m| m.member_role == MemberRole::Voter);
+    let next = voters.filter(|m| m.node != node).max_by_key(|m| m.matched);
     match next {
-        Some(next) => log.transfer_leader(next).await,
+        Some(next) => log.transfer_leader(next.node).await,
         None => Err(MembershipError::Refused { why: "no other manager could lead".to_owned() }),
     }
 }

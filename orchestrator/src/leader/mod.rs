@@ -21,8 +21,7 @@ use telemetry::{TraceContext, within};
 use tokio::sync::watch;
 use transport::backoff::Backoff;
 
-use crate::log::WatchEvent as LogEvent;
-use crate::log::{Log, LogProposeError, StateWatch, latest};
+use crate::log::{Log, LogProposeError, latest};
 use crate::sessions::{Inbox, LeaderInfo, SessionTiming};
 
 pub use clock::Clock;
@@ -86,11 +85,11 @@ impl LeaderLoop {
         // Sessions of an earlier leadership may have left events behind.
         self.events.clear();
         self.clock.catch_up(start.state.clock());
-        let mut leader_sessions = LeaderSessions::new(term, start.state.clone(), self.clock.now());
+        let mut leader = LeaderSessions::new(term, start.state.clone(), self.clock.now());
         if let Some((node, silence)) = self.log.take_predecessor() {
-            leader_sessions.succeeds(node, silence.into());
+            leader.core.live.succeeds(node, silence.into());
         }
-        self.settings.send_replace(leader_sessions.settings());
+        self.settings.send_replace(leader.settings());
         self.publish_status(Some(term));
         tracing::info!(term, "leading");
 
@@ -106,7 +105,7 @@ impl LeaderLoop {
         let mut awake = Instant::now();
         loop {
             // The planner does not run while a plan is in flight, even if overdue.
-            let wake_at = if planning.is_none() { leader_sessions.wake_at() } else { None };
+            let wake_at = if planning.is_none() { leader.core.wake_at } else { None };
             let wake = tokio::time::sleep(self.clock.until(wake_at).min(tick));
             tick = TICK_INTERVAL;
             tokio::select! {
@@ -118,21 +117,21 @@ impl LeaderLoop {
                     self.publish_status(Some(term));
                 }
                 event = changes.next() => match event {
-                    Some(event) => take_changes(&mut leader_sessions, event, &mut changes),
+                    Some(event) => leader.applied(event, &mut changes),
                     None => break,
                 },
                 () = self.events.ready() => {}
                 written = finished(&mut reporting) => {
                     reset_if_all(&mut report_backoff, &written);
-                    leader_sessions.reported(&written);
+                    leader.reported(&written);
                 }
                 as_planned = finished(&mut planning) => {
                     reset_if_all(&mut plan_backoff, &as_planned);
-                    leader_sessions.settled(&as_planned);
+                    as_planned.into_iter().for_each(|it| leader.core.settled(&leader.state, it));
                 }
                 () = finished(&mut membership) => {}
                 answers = finished(&mut looking) => {
-                    leader_sessions.found(&answers);
+                    answers.into_iter().for_each(|(node, is_up)| leader.core.found(node, is_up));
                     probe_delay = hosts::PROBE_INTERVAL;
                 }
                 () = wake => {}
@@ -141,24 +140,24 @@ impl LeaderLoop {
             // By an older state, a node that has just joined would be told that it was removed,
             // and a plan would repeat the last one.
             if let Some(event) = changes.try_next() {
-                take_changes(&mut leader_sessions, event, &mut changes);
+                leader.applied(event, &mut changes);
             }
             let now = self.clock.now();
-            leader_sessions.slept(time_lost(&mut awake), now);
+            leader.core.slept(time_lost(&mut awake), now);
             for (event, deferred) in events {
-                leader_sessions.event(event, received_at(now, deferred.into()));
+                leader.event(event, received_at(now, deferred.into()));
             }
-            self.events.answer(|revision| leader_sessions.lagging_nodes(revision));
-            let settings = leader_sessions.settings();
+            self.events.answer(|revision| leader.core.lagging_nodes(&leader.state, revision));
+            let settings = leader.settings();
             self.settings.send_if_modified(|old| std::mem::replace(old, settings) != settings);
-            let reports = leader_sessions.reports();
+            let reports = leader.reports();
             if !reports.is_empty() {
                 let pause = report_backoff.next_delay();
                 let write = |batch| report(self.log.clone(), self.clock.now(), batch, pause);
                 reporting = Some(join_all(reports.into_iter().map(write)).boxed());
             }
             if planning.is_none() {
-                let batches = leader_sessions.plan(self.clock.now());
+                let batches = leader.plan(self.clock.now());
                 if !batches.is_empty() {
                     let pause = plan_backoff.next_delay();
                     planning =
@@ -166,11 +165,11 @@ impl LeaderLoop {
                 }
             }
             if looking.is_none() {
-                let unheard = self.unheard(&leader_sessions);
+                let unheard = self.unheard(&leader);
                 looking = (!unheard.is_empty()).then(|| hosts::probe(unheard, probe_delay).boxed());
             }
             if membership.is_none() {
-                match members::next(&self.log, leader_sessions.state()) {
+                match members::next(&self.log, &leader.state) {
                     Some(change) => {
                         let delay = membership_backoff.next_delay();
                         membership = Some(members::make(self.log.clone(), change, delay).boxed());
@@ -183,9 +182,9 @@ impl LeaderLoop {
     }
 
     /// The other managers whose agents this leader has never seen.
-    fn unheard(&self, leader_sessions: &LeaderSessions) -> Vec<(NodeId, String)> {
+    fn unheard(&self, leader: &LeaderSessions) -> Vec<(NodeId, String)> {
         let others = self.log.members().into_iter().filter(|member| member.node != self.log.node());
-        let unheard = others.filter(|member| !leader_sessions.has_heard(member.node));
+        let unheard = others.filter(|member| !leader.core.has_heard(&leader.state, member.node));
         unheard.map(|member| (member.node, member.address)).collect()
     }
 
@@ -195,11 +194,7 @@ impl LeaderLoop {
         let managers =
             self.log.members().into_iter().map(|member| (member.node, member.address)).collect();
         let now = LeaderInfo { leading, leader, managers };
-        self.leadership.send_if_modified(|old| {
-            let changed = *old != now;
-            *old = now;
-            changed
-        });
+        self.leadership.send_if_modified(|old| std::mem::replace(old, now) != *old);
     }
 }
 
@@ -212,35 +207,10 @@ fn time_lost(awake: &mut Instant) -> Millis {
 
 /// Awaits the future in the slot and clears it; pends forever if the slot is empty.
 async fn finished<T>(slot: &mut Option<BoxFuture<'static, T>>) -> T {
-    match slot {
-        Some(future) => {
-            let outcome = future.await;
-            *slot = None;
-            outcome
-        }
-        None => std::future::pending().await,
-    }
-}
-
-/// Everything that has been applied by now.
-fn take_changes(
-    leader_sessions: &mut LeaderSessions,
-    first: LogEvent<State>,
-    changes: &mut StateWatch<State>,
-) {
-    let mut event = Some(first);
-    let mut updates = Vec::new();
-    while let Some(next) = event {
-        match next {
-            LogEvent::Update(update) => updates.push(update),
-            LogEvent::Reset(published) => {
-                updates.clear();
-                leader_sessions.reset(published.state.clone());
-            }
-        }
-        event = changes.try_next();
-    }
-    leader_sessions.applied(&updates);
+    let Some(future) = slot else { return std::future::pending().await };
+    let outcome = future.await;
+    *slot = None;
+    outcome
 }
 
 /// Proposes a plan's batches in order, all at once: the log groups them. Reports for each whether

@@ -87,10 +87,8 @@ async fn send(
         };
         let request = request.header(ACCEPT, "application/json").body(full(body))?;
         let (head, body) = transport::web::call_out(request, trust).await?.into_parts();
-        Ok::<_, BoxError>((
-            head.status,
-            serde_json::from_slice(&client::read(body, MAX_RESPONSE).await?).unwrap_or_default(),
-        ))
+        let body = client::read(body, MAX_RESPONSE).await?;
+        Ok::<_, BoxError>((head.status, serde_json::from_slice(&body).unwrap_or_default()))
     };
     let why = match tokio::time::timeout(TIMEOUT, exchange).await {
         Ok(Ok(response)) => return Ok(response),

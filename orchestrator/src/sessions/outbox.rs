@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use futures_util::Stream;
 use model::wire::frame;
-use model::wire::orders::{Orders, OrdersDelta};
+use model::wire::orders::OrdersDelta;
 use model::wire::session::FromManager;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -37,15 +37,10 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Queue {
     frames: VecDeque<FromManager>,
-    orders: Option<Pending>,
+    /// Full orders or a delta, which follow the other frames.
+    orders: Option<FromManager>,
     is_closed: bool,
     reader: Option<Waker>,
-}
-
-#[derive(Debug)]
-enum Pending {
-    Full(Box<Orders>),
-    Delta(Box<OrdersDelta>),
 }
 
 impl Outbox {
@@ -54,37 +49,14 @@ impl Outbox {
         (outbox.clone(), OutboxReader(outbox))
     }
 
-    /// Replaces the pending orders with full ones.
-    pub fn snapshot(&self, orders: Orders) {
-        self.update(|queue| queue.orders = Some(Pending::Full(Box::new(orders))));
-    }
-
-    /// Adds a delta to the previous orders. A gap ends the session.
-    pub fn delta(&self, delta: OrdersDelta) {
-        self.update(|queue| {
-            queue.orders = match queue.orders.take() {
-                None => Some(Pending::Delta(Box::new(delta))),
-                Some(Pending::Full(mut orders)) => {
-                    orders.take(delta).ok().map(|()| Pending::Full(orders))
-                }
-                Some(Pending::Delta(earlier)) => {
-                    earlier.then(delta).ok().map(|both| Pending::Delta(Box::new(both)))
-                }
-            };
-            if queue.orders.is_none() {
-                queue.close();
-            }
-        });
-    }
-
     /// Sends a frame. An agent that has let [`MAX_QUEUED_FRAMES`] of them pile up loses its
     /// session, and begins a new one when it recovers.
     pub fn send(&self, frame: FromManager) {
-        self.update(|queue| {
-            queue.frames.push_back(frame);
-            if queue.frames.len() > MAX_QUEUED_FRAMES {
-                queue.close();
-            }
+        self.update(|queue| match frame {
+            FromManager::Orders { .. } => queue.orders = Some(frame),
+            FromManager::Delta { delta } => queue.merge(delta),
+            _ if queue.frames.len() >= MAX_QUEUED_FRAMES => queue.close(),
+            _ => queue.frames.push_back(frame),
         });
     }
 
@@ -130,11 +102,20 @@ impl Queue {
         (self.orders, self.is_closed) = (None, true);
     }
 
-    fn pop(&mut self) -> Option<FromManager> {
-        self.frames.pop_front().or_else(|| match self.orders.take()? {
-            Pending::Full(orders) => Some(FromManager::Orders { orders }),
-            Pending::Delta(delta) => Some(FromManager::Delta { delta }),
-        })
+    /// Adds a delta to the previous orders. A gap ends the session.
+    fn merge(&mut self, delta: Box<OrdersDelta>) {
+        self.orders = match self.orders.take() {
+            Some(FromManager::Orders { mut orders }) => {
+                orders.take(*delta).ok().map(|()| FromManager::Orders { orders })
+            }
+            Some(FromManager::Delta { delta: earlier }) => {
+                earlier.then(*delta).ok().map(|both| FromManager::Delta { delta: Box::new(both) })
+            }
+            _ => Some(FromManager::Delta { delta }),
+        };
+        if self.orders.is_none() {
+            self.close();
+        }
     }
 }
 
@@ -143,7 +124,7 @@ impl Stream for OutboxReader {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let mut queue = self.0.0.queue.lock();
-        let frame = queue.pop();
+        let frame = queue.frames.pop_front().or_else(|| queue.orders.take());
         if frame.is_none() && !queue.is_closed {
             queue.reader = Some(context.waker().clone());
             return Poll::Pending;
@@ -161,13 +142,10 @@ impl Drop for OutboxReader {
 
 /// A frame's bytes. One that cannot be written (too large) ends the session; it is logged here.
 fn encode(frame: &FromManager) -> Option<Bytes> {
-    match frame::encode(frame) {
-        Ok(bytes) => Some(Bytes::from(bytes)),
-        Err(error) => {
-            tracing::error!(%error, "a frame for an agent cannot be written");
-            None
-        }
-    }
+    frame::encode(frame)
+        .inspect_err(|error| tracing::error!(%error, "a frame for an agent cannot be written"))
+        .map(Bytes::from)
+        .ok()
 }
 
 #[cfg(test)]
@@ -176,7 +154,7 @@ mod tests {
     use futures_util::{FutureExt as _, StreamExt as _};
     use model::object::Revision;
     use model::wire::frame::Decoder;
-    use model::wire::orders::Fence;
+    use model::wire::orders::{Fence, Orders};
 
     fn orders(revision: u64) -> Orders {
         let fence = Fence { term: 1, revision: Revision(revision) };
@@ -192,10 +170,10 @@ mod tests {
     #[tokio::test]
     async fn deltas_that_wait_become_one() {
         let (outbox, mut inlet) = Outbox::new();
-        outbox.snapshot(orders(1));
+        outbox.send(FromManager::Orders { orders: Box::new(orders(1)) });
         assert!(matches!(frame(&mut inlet).await, FromManager::Orders { .. }));
-        outbox.delta(orders(1).delta_to(&orders(2)));
-        outbox.delta(orders(2).delta_to(&orders(3)));
+        outbox.send(FromManager::Delta { delta: Box::new(orders(1).delta_to(&orders(2))) });
+        outbox.send(FromManager::Delta { delta: Box::new(orders(2).delta_to(&orders(3))) });
         let FromManager::Delta { delta } = frame(&mut inlet).await else { panic!("a delta") };
         assert_eq!((delta.from.revision, delta.to.revision), (Revision(1), Revision(3)));
     }
@@ -203,8 +181,8 @@ mod tests {
     #[tokio::test]
     async fn a_delta_behind_waiting_orders_is_taken_into_them() {
         let (outbox, mut inlet) = Outbox::new();
-        outbox.snapshot(orders(1));
-        outbox.delta(orders(1).delta_to(&orders(2)));
+        outbox.send(FromManager::Orders { orders: Box::new(orders(1)) });
+        outbox.send(FromManager::Delta { delta: Box::new(orders(1).delta_to(&orders(2))) });
         let FromManager::Orders { orders } = frame(&mut inlet).await else { panic!("orders") };
         assert_eq!(orders.fence.revision, Revision(2));
     }
@@ -220,8 +198,8 @@ mod tests {
     #[tokio::test]
     async fn a_gap_ends_the_session() {
         let (outbox, mut inlet) = Outbox::new();
-        outbox.snapshot(orders(1));
-        outbox.delta(orders(2).delta_to(&orders(3)));
+        outbox.send(FromManager::Orders { orders: Box::new(orders(1)) });
+        outbox.send(FromManager::Delta { delta: Box::new(orders(2).delta_to(&orders(3))) });
         assert!(inlet.next().await.is_none());
     }
 

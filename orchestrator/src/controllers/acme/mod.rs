@@ -14,11 +14,9 @@ use instant_acme::{
     Account, AuthorizationStatus, ChallengeType, ExternalAccountKey, Identifier, NewAccount,
     NewOrder, Order, OrderStatus, RetryPolicy,
 };
-use model::object::{PendingChallenge, Secret};
+use model::object::PendingChallenge;
 use model::routing::{AcmeChallenge, IngressSettings};
-use orchestrator_core::automation::acme::{
-    CertificateOrder, ChallengeKind, Coverage, OrderOutcome,
-};
+use orchestrator_core::automation::acme::{CertificateOrder, ChallengeKind, OrderOutcome};
 use orchestrator_core::command::{AcmeChange, Batch, Command};
 use rcgen::{
     CertificateParams, CertificateSigningRequest, CustomExtension, DistinguishedName, KeyPair,
@@ -41,10 +39,6 @@ const DNS_ORDER_TIMEOUT: Duration = Duration::from_secs(1_200);
 /// With these an authority refuses a new order of an account that it has lost or deactivated.
 const INVALID_ACCOUNT: [&str; 2] =
     ["urn:ietf:params:acme:error:accountDoesNotExist", "urn:ietf:params:acme:error:unauthorized"];
-
-pub(super) fn coverage(certificate: &Secret) -> Option<Coverage> {
-    crate::site_certificates::parse(&certificate.spec.data).ok()
-}
 
 /// Carries the orders out side by side.
 pub(super) async fn fulfil(
@@ -107,11 +101,9 @@ async fn order(cluster: &dyn ClusterApi, wanted: &CertificateOrder, http: &AcmeH
     request.distinguished_name = DistinguishedName::new();
     let request = request.serialize_request(&key)?;
     let chain = match wanted.challenge {
-        ChallengeKind::Http => {
-            validate(cluster, &mut order, wanted, ChallengeType::Http01, &request).await?
-        }
-        ChallengeKind::TlsAlpn => {
-            validate(cluster, &mut order, wanted, ChallengeType::TlsAlpn01, &request).await?
+        ChallengeKind::Http | ChallengeKind::TlsAlpn => {
+            present_challenge(cluster, &mut order, wanted).await?;
+            finalize(&mut order, &request).await?
         }
         ChallengeKind::Dns => {
             let variables =
@@ -140,15 +132,8 @@ async fn new_order(
     account.new_order(&NewOrder::new(&names)).await
 }
 
-/// Answers a challenge through the ingress. Returns the chain.
-async fn validate(
-    cluster: &dyn ClusterApi,
-    order: &mut Order,
-    wanted: &CertificateOrder,
-    kind: ChallengeType,
-    request: &CertificateSigningRequest,
-) -> Result<String> {
-    present_challenge(cluster, order, &wanted.host, kind).await?;
+/// Waits for the authority to validate the challenge. Returns the chain.
+async fn finalize(order: &mut Order, request: &CertificateSigningRequest) -> Result<String> {
     let status = order.poll_ready(&POLLING).await;
     if !matches!(status, Ok(OrderStatus::Ready)) {
         match validation_error(order).await {
@@ -160,12 +145,14 @@ async fn validate(
     Ok(order.poll_certificate(&POLLING).await?)
 }
 
+/// Answers a challenge through the ingress.
 async fn present_challenge(
     cluster: &dyn ClusterApi,
     order: &mut Order,
-    host: &str,
-    kind: ChallengeType,
+    wanted: &CertificateOrder,
 ) -> Result<()> {
+    let (host, is_http) = (&wanted.host, wanted.challenge == ChallengeKind::Http);
+    let kind = if is_http { ChallengeType::Http01 } else { ChallengeType::TlsAlpn01 };
     let mut authorizations = order.authorizations();
     let Some(mut authorization) = authorizations.next().await.transpose()? else { return Ok(()) };
     if authorization.status == AuthorizationStatus::Valid {
@@ -175,7 +162,7 @@ async fn present_challenge(
         .challenge(kind.clone())
         .with_context(|| format!("the authority offers no {kind:?} challenge"))?;
     let proof = challenge.key_authorization();
-    let response = if kind == ChallengeType::Http01 {
+    let response = if is_http {
         let (token, key_authorization) = (challenge.token.clone(), proof.as_str().to_owned());
         AcmeChallenge::Http { token, key_authorization }
     } else {
@@ -191,13 +178,8 @@ async fn present_challenge(
 async fn validation_error(order: &mut Order) -> Option<String> {
     let mut authorizations = order.authorizations();
     let mut authorization = authorizations.next().await?.ok()?;
-    authorization
-        .refresh()
-        .await
-        .ok()?
-        .challenges
-        .iter()
-        .find_map(|challenge| challenge.error.as_ref()?.detail.clone())
+    let challenges = &authorization.refresh().await.ok()?.challenges;
+    challenges.iter().find_map(|challenge| challenge.error.as_ref()?.detail.clone())
 }
 
 fn contact(settings: &IngressSettings) -> String {
