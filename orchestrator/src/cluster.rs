@@ -42,13 +42,8 @@ impl ClusterApi for LiveCluster {
         async {
             let read = self.log.read().await;
             attempt::note_read(&read);
-            match read {
-                Ok(published) => Ok(published.state.clone()),
-                Err(error) => {
-                    tracing::debug!(%error, "a read found no leader");
-                    Err(ReadError::NoLeader)
-                }
-            }
+            let read = read.inspect_err(|error| tracing::debug!(%error, "a read found no leader"));
+            read.map(|published| published.state.clone()).map_err(|_| ReadError::NoLeader)
         }
         .boxed()
     }
@@ -68,14 +63,11 @@ impl ClusterApi for LiveCluster {
             let outcome = self.log.propose_batch(now, by, batch).await;
             traces::written(traced, outcome.as_ref().ok().map(|done| &*done.applied));
             attempt::note_write(&outcome);
-            match outcome {
-                Ok(done) => Ok(done.applied),
-                Err(log::LogProposeError::NotLeader { .. }) => Err(ProposeError::NoLeader),
-                Err(log::LogProposeError::Refused { why }) => Err(ProposeError::Refused { why }),
-                Err(log::LogProposeError::Unknown { waited_ms }) => {
-                    Err(ProposeError::Unknown { waited_ms })
-                }
-            }
+            outcome.map(|done| done.applied).map_err(|error| match error {
+                log::LogProposeError::NotLeader { .. } => ProposeError::NoLeader,
+                log::LogProposeError::Refused { why } => ProposeError::Refused { why },
+                log::LogProposeError::Unknown { waited_ms } => ProposeError::Unknown { waited_ms },
+            })
         }
         .boxed()
     }
@@ -103,7 +95,10 @@ impl ClusterApi for LiveCluster {
     fn members(&self) -> Members {
         let state = self.log.state();
         // A manager's agent and its Raft share a host: the node's state covers both.
-        let reachability = |node: NodeId| match state.state.node(node).map(|n| n.status.state) {
+        let reachability = |m: &log::Member| match state.state.node(m.node).map(|n| n.status.state)
+        {
+            // A learner has no vote yet, so it does not count towards the quorum.
+            _ if m.member_role == MemberRole::Learner => Reachability::Unknown,
             Some(NodeState::Ready) => Reachability::Reachable,
             Some(NodeState::Down | NodeState::Disconnected) => Reachability::Unreachable,
             Some(NodeState::Unknown) | None => Reachability::Unknown,
@@ -127,14 +122,7 @@ impl ClusterApi for LiveCluster {
             refused: self.sessions.refused(),
             left_behind: self.log.left_behind(),
             leader: leader.map(|leader| leader.node).filter(leads),
-            managers: members
-                .iter()
-                .map(|m| match m.member_role {
-                    MemberRole::Voter => (m.node, reachability(m.node)),
-                    // A learner has no vote yet, so it does not count towards the quorum.
-                    MemberRole::Learner => (m.node, Reachability::Unknown),
-                })
-                .collect(),
+            managers: members.iter().map(|m| (m.node, reachability(m))).collect(),
         }
     }
 
@@ -163,7 +151,7 @@ impl ClusterApi for LiveCluster {
                 Some(leader) => sessions::open_at(&self.pool, &leader, node, &request, body).await,
                 None => self.sessions.open(node, request, body).await,
             };
-            let stream = opened.map_err(|error| match error {
+            opened.map_err(|error| match error {
                 sessions::StreamError::NotConnected(_) => StreamError::NotConnected,
                 sessions::StreamError::Timeout(_) => {
                     StreamError::Timeout { waited_ms: Millis::from(OPEN_TIMEOUT).0 }
@@ -171,10 +159,7 @@ impl ClusterApi for LiveCluster {
                 sessions::StreamError::Malformed(_)
                 | sessions::StreamError::Body(_)
                 | sessions::StreamError::Relay(_) => StreamError::Broken { why: error.to_string() },
-            })?;
-            let body = stream.output.into_data_stream();
-            let body = body.map(|chunk| chunk.map_err(std::io::Error::other)).boxed();
-            Ok(NodeStream { head: stream.head, input: stream.input, body })
+            })
         }
         .boxed()
     }

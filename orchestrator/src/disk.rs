@@ -9,22 +9,21 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use axum::Router;
 use axum::body::Body;
 use axum::extract::State as Shared;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use axum::{Json, Router};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use model::api::{DISK_PATH, ErrorBody, LOG_INDEX_HEADER};
-use model::wire::start::{
-    CA_CERT, CERTIFICATES, LEDGER_FOLDER, MANAGER_FOLDER, NODE_CERT, NODE_KEY,
-};
+use model::api::{DISK_PATH, LOG_INDEX_HEADER};
+use model::wire::start::{CERTIFICATES, LEDGER_FOLDER, MANAGER_FOLDER};
 use orchestrator_core::State;
 use tokio::sync::watch;
 use transport::image_archive::streamed;
 
+use crate::backend::error_response;
 use crate::host::clock;
 use crate::log::time::blocking;
 use crate::log::{Log, SNAPSHOTS};
@@ -64,8 +63,7 @@ async fn archive(Shared(disk): Shared<Disk>) -> Response {
         Ok(entries) => entries,
         Err(error) => {
             let message = format!("this manager's disk cannot be saved: {error}");
-            return (StatusCode::INTERNAL_SERVER_ERROR, Json(ErrorBody { message }))
-                .into_response();
+            return error_response(StatusCode::INTERNAL_SERVER_ERROR, message);
         }
     };
     let body = streamed(move |out| write(&name, entries, out));
@@ -84,9 +82,8 @@ impl Disk {
         let mut entries = Vec::new();
         // The files may be in the middle of a renewal; the identity in use is consistent.
         let identity = self.identity.borrow().clone();
-        let [cert, key, ca] = identity.pems();
-        for (path, text) in [(CA_CERT, ca), (NODE_KEY, key), (NODE_CERT, cert)] {
-            let content = Content::Text(text.clone().into_bytes());
+        for (path, text) in identity.files() {
+            let content = Content::Text(text.into());
             entries.push(Entry { path: path.to_owned(), content });
         }
         for folder in [LEDGER_FOLDER, MANAGER_FOLDER] {

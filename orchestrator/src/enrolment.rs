@@ -45,8 +45,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Admits hosts and renews their certificates.
 #[derive(Clone)]
 pub struct Enrolment {
-    log: Log<State>,
-    pool: Arc<Pool>,
+    pub log: Log<State>,
+    pub pool: Arc<Pool>,
 }
 
 /// Why an enrolment request failed.
@@ -87,10 +87,9 @@ impl IntoResponse for EnrolmentError {
             EnrolmentError::Malformed
             | EnrolmentError::Token(TokenError::Malformed(_))
             | EnrolmentError::Ca(CaError::Request(_)) => StatusCode::BAD_REQUEST,
-            EnrolmentError::Token(TokenError::OtherCluster | TokenError::Secret) => {
-                StatusCode::FORBIDDEN
-            }
-            EnrolmentError::Unproven | EnrolmentError::NeedsToken(_) => StatusCode::FORBIDDEN,
+            EnrolmentError::Token(TokenError::OtherCluster | TokenError::Secret)
+            | EnrolmentError::Unproven
+            | EnrolmentError::NeedsToken(_) => StatusCode::FORBIDDEN,
             EnrolmentError::Peer(refusal) => return refusal.into_response(),
             EnrolmentError::Refused(_) | EnrolmentError::StillManager => StatusCode::CONFLICT,
             EnrolmentError::Ca(CaError::Authority(_) | CaError::Random(_)) => {
@@ -105,12 +104,6 @@ impl IntoResponse for EnrolmentError {
 }
 
 impl Enrolment {
-    /// Enrolment in the cluster of `log`.
-    #[must_use]
-    pub fn new(log: Log<State>, pool: Arc<Pool>) -> Enrolment {
-        Enrolment { log, pool }
-    }
-
     /// `/join` for anybody, `/renew` for nodes, `/trust` for managers.
     pub fn routes(&self) -> Router {
         let trust = Router::new().route("/trust", post(trust)).with_state(self.clone());
@@ -157,13 +150,9 @@ async fn join(
     let role = check_token(&asked.token, authority.digest(), &cluster.tokens)?;
     check_request(&asked.csr_pem)?;
     let (log, pool) = (enrolment.log.clone(), enrolment.pool.clone());
-    let here = Router::new().fallback(move || {
-        let (enrolment, asked) = (enrolment.clone(), asked.clone());
-        let (published, authority) = (published.clone(), authority.clone());
-        async move {
-            let cluster = published.state.cluster().ok_or(EnrolmentError::NoCluster)?;
-            enrolment.let_in(asked, role, cluster, &authority).await.map(Json)
-        }
+    let cluster = cluster.clone();
+    let here = Router::new().fallback(move || async move {
+        enrolment.let_in(asked, role, &cluster, &authority).await.map(Json)
     });
     let request = Request::from_parts(parts, Body::from(body));
     Ok(if forwarded {
@@ -240,7 +229,7 @@ pub async fn report_trust(
     log: &Log<State>,
     pool: &Arc<Pool>,
     trust: &NodeTrust,
-) -> Result<(), TellError> {
+) -> anyhow::Result<()> {
     let known = log.state();
     let Some(node) = known.state.node(log.node()) else { return Ok(()) };
     if node.spec.role == Role::Worker || node.manager_trust.as_ref() == Some(trust) {
@@ -249,7 +238,7 @@ pub async fn report_trust(
     match log.leadership().leader {
         Some(leader) if leader.node != log.node() => {
             let target = ManagerTarget::new(leader.node, &leader.address, ConnectionClass::Api);
-            let body = serde_json::to_vec(trust).map_err(|e| CallError::broken(&e))?;
+            let body = serde_json::to_vec(trust)?;
             let told =
                 timeout(REPORT_TIMEOUT, call(pool, &target, "/trust", Body::from(body))).await;
             told.unwrap_or(Err(CallError::Timeout { waited: REPORT_TIMEOUT }))?;
@@ -258,15 +247,6 @@ pub async fn report_trust(
         None => {}
     }
     Ok(())
-}
-
-/// Why the report did not reach the leader.
-#[derive(Debug, thiserror::Error)]
-pub enum TellError {
-    #[error(transparent)]
-    Call(#[from] CallError),
-    #[error(transparent)]
-    Propose(#[from] LogProposeError),
 }
 
 impl Enrolment {

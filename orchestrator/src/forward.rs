@@ -17,14 +17,13 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use model::api::ErrorBody;
 use tower::ServiceExt as _;
 use transport::backoff::Backoff;
 
 use crate::api::FORWARDED_PREFIX;
 use crate::api::containers::is_for_engine;
 use crate::attempt;
-use crate::backend::NO_LEADER;
+use crate::backend::{NO_LEADER, error_response};
 use crate::log::time::{Instant, sleep, timeout, timeout_at};
 use crate::log::{Leader, Leadership, Log, MAX_ENTRY, StateMachine, latest};
 use crate::transport::{CallError, Carrier, ConnectionClass, ManagerTarget};
@@ -53,9 +52,8 @@ const EVENTS: &str = "/events";
 
 /// The router for local clients: serves or forwards each request.
 pub fn local<M: StateMachine>(log: Log<M>, carrier: impl Carrier, api: Router) -> Router {
-    let relay = Forwarder::new(log, carrier, FORWARDED_PREFIX);
+    let relay = Arc::new(Forwarder::new(log, carrier, FORWARDED_PREFIX));
     Router::new().fallback(move |request: Request| {
-        let (relay, api) = (relay.clone(), api.clone());
         async move {
             // Requests for a container's node, or about this manager, need no leader. Nor do the
             // dashboard's files: the page has to open in order to say that there is none.
@@ -74,20 +72,14 @@ pub fn local<M: StateMachine>(log: Log<M>, carrier: impl Carrier, api: Router) -
 /// Forwards requests to the leader.
 pub struct Forwarder<M: StateMachine> {
     log: Log<M>,
-    carrier: Arc<dyn Carrier>,
+    carrier: Box<dyn Carrier>,
     /// The path prefix under which other managers accept them.
     prefix: &'static str,
 }
 
-impl<M: StateMachine> Clone for Forwarder<M> {
-    fn clone(&self) -> Self {
-        Forwarder { log: self.log.clone(), carrier: self.carrier.clone(), prefix: self.prefix }
-    }
-}
-
 impl<M: StateMachine> Forwarder<M> {
     pub fn new(log: Log<M>, carrier: impl Carrier, prefix: &'static str) -> Forwarder<M> {
-        Forwarder { log, carrier: Arc::new(carrier), prefix }
+        Forwarder { log, carrier: Box::new(carrier), prefix }
     }
 
     /// Serves the request with `here` if this manager leads, else forwards it.
@@ -106,21 +98,13 @@ impl<M: StateMachine> Forwarder<M> {
             let in_time = Instant::now() + pause < deadline;
             let retry = kept.as_ref().filter(|_| in_time);
             let outcome = match self.find(deadline).await {
-                ForwardTarget::Here => Some(lead(here.clone(), request).await),
-                ForwardTarget::There(leader) => match self
-                    .send_to_leader(&leader, request, retry)
-                    .await
-                {
+                Ok(None) => Some(lead(here.clone(), request).await),
+                Ok(Some(leader)) => match self.send_to_leader(&leader, request, retry).await {
                     Ok(response) => response,
                     Err(error) if retry.is_some_and(|kept| kept.may_retry_after(&error)) => None,
                     Err(error) => return unavailable(lost(&leader, &error)),
                 },
-                // With a quorum, a new leader would have been elected by now.
-                ForwardTarget::Unreached(leader, error) => {
-                    let why = silent(&leader, &error);
-                    return unavailable(format!("{NO_LEADER} ({why})"));
-                }
-                ForwardTarget::Nobody => return unavailable(NO_LEADER.to_owned()),
+                Err(message) => return unavailable(message),
             };
             if let Some(mut response) = outcome {
                 let unwritten = response.headers_mut().remove(UNWRITTEN).is_some();
@@ -155,41 +139,35 @@ impl<M: StateMachine> Forwarder<M> {
         }
     }
 
-    /// Finds the leader and connects to it. If it is unreachable, nothing has been sent, so this
-    /// waits for the next one.
-    async fn find(&self, deadline: Instant) -> ForwardTarget {
+    /// Finds the leader and connects to it; `None` is this manager. If it is unreachable, nothing
+    /// has been sent, so this waits for the next one.
+    async fn find(&self, deadline: Instant) -> Result<Option<Leader>, String> {
         let mut leadership = self.log.watch_leadership();
-        let mut unreached = None;
-        let mut backoff = BACKOFF;
+        let (mut unreached, mut backoff) = (String::new(), BACKOFF);
         loop {
             let pause = backoff.next_delay();
             let known = |now: &Leadership| has_leader(&self.log, now);
-            let now = match timeout_at(deadline, leadership.wait_for(known)).await {
-                Ok(Ok(now)) => now,
-                Ok(Err(_)) | Err(_) => return unreached.unwrap_or(ForwardTarget::Nobody),
-            };
-            let Some(leader) = now.leader.filter(|_| !now.is_leading) else {
-                return ForwardTarget::Here;
-            };
+            let Ok(Ok(now)) = timeout_at(deadline, leadership.wait_for(known)).await else { break };
+            let Some(leader) = now.leader.filter(|_| !now.is_leading) else { return Ok(None) };
             let target = target(&leader);
             let reached = tokio::select! {
                 biased;
-                reached = timeout_at(deadline, self.carrier.reach(&target)) => Some(reached),
-                () = replaced(&mut leadership, &leader) => None,
+                reached = timeout_at(deadline, self.carrier.reach(&target)) => reached,
+                () = replaced(&mut leadership, &leader) => continue,
             };
             match reached {
-                Some(Ok(Ok(()))) => return ForwardTarget::There(leader),
-                Some(Ok(Err(error))) if Instant::now() + pause < deadline => {
-                    unreached = Some(ForwardTarget::Unreached(leader.clone(), error));
-                    // Wait for a new leader, or retry this one.
-                    let _ = timeout(pause, replaced(&mut leadership, &leader)).await;
-                }
-                Some(Ok(Err(error))) => return ForwardTarget::Unreached(leader, error),
-                Some(Err(_)) => return unreached.unwrap_or(ForwardTarget::Nobody),
-                // The leader has changed.
-                None => {}
+                Ok(Ok(())) => return Ok(Some(leader)),
+                Ok(Err(error)) => unreached = format!(" ({})", silent(&leader, &error)),
+                Err(_) => break,
             }
+            if Instant::now() + pause >= deadline {
+                break;
+            }
+            // Wait for a new leader, or retry this one.
+            let _ = timeout(pause, replaced(&mut leadership, &leader)).await;
         }
+        // With a quorum, a new leader would have been elected by now.
+        Err(format!("{NO_LEADER}{unreached}"))
     }
 
     async fn forward(&self, leader: &Leader, mut request: Request) -> Result<Response, CallError> {
@@ -236,12 +214,7 @@ impl RepeatableRequest {
 
     /// Whether a retry is safe after this error: the request did not arrive, or is read-only.
     fn may_retry_after(&self, error: &CallError) -> bool {
-        match error {
-            CallError::Unreachable { .. } => true,
-            CallError::Broken { .. } | CallError::Timeout { .. } | CallError::Refused { .. } => {
-                self.only_reads()
-            }
-        }
+        matches!(error, CallError::Unreachable { .. }) || self.only_reads()
     }
 
     fn only_reads(&self) -> bool {
@@ -251,9 +224,8 @@ impl RepeatableRequest {
 
 /// The router for other managers: serves a request, or reports that this is not the leader.
 pub fn managers<M: StateMachine>(log: Log<M>, api: Router) -> Router {
-    let leading = Router::new().fallback(move |request: Request| {
-        let (log, api) = (log.clone(), api.clone());
-        async move { respond_as_leader(&log, request, api).await }
+    let leading = Router::new().fallback(move |request: Request| async move {
+        respond_as_leader(&log, request, api).await
     });
     Router::new().nest_service(FORWARDED_PREFIX, leading)
 }
@@ -281,15 +253,6 @@ pub async fn respond_as_leader<M: StateMachine>(
 /// A newly elected manager counts itself only once it has confirmed its leadership.
 fn has_leader<M: StateMachine>(log: &Log<M>, now: &Leadership) -> bool {
     now.is_leading || now.leader.as_ref().is_some_and(|leader| leader.node != log.node())
-}
-
-/// Where a request is served.
-enum ForwardTarget {
-    Here,
-    /// A connection to it is open.
-    There(Leader),
-    Unreached(Leader, CallError),
-    Nobody,
 }
 
 fn target(leader: &Leader) -> ManagerTarget {
@@ -339,5 +302,5 @@ fn lost(leader: &Leader, error: &CallError) -> String {
 }
 
 fn unavailable(message: String) -> Response {
-    (StatusCode::SERVICE_UNAVAILABLE, axum::Json(ErrorBody { message })).into_response()
+    error_response(StatusCode::SERVICE_UNAVAILABLE, message)
 }

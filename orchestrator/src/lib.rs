@@ -30,7 +30,6 @@ pub mod operations;
 mod rejoin;
 pub mod sessions;
 mod site_certificates;
-mod state_change;
 mod term;
 mod traces;
 pub mod transport;

@@ -21,7 +21,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use data_encoding::BASE64_NOPAD;
 use model::NodeId;
-use model::api::{ErrorBody, SwarmInfo, UnlockKey};
+use model::api::{SwarmInfo, UnlockKey};
 use orchestrator_core::State;
 use tokio::net::UnixListener;
 use tokio::sync::{mpsc, oneshot};
@@ -30,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
 use zeroize::Zeroizing;
 
+use crate::backend::error_response;
 use crate::host::random;
 use crate::log::Log;
 use crate::log::seal::{self, SealError, SecretKey};
@@ -106,15 +107,13 @@ pub(crate) async fn wait(
     let router = Router::new()
         .route("/_swarm/info", get(info))
         .route("/swarm/unlock", post(unlock))
-        .fallback(async || refusal(StatusCode::SERVICE_UNAVAILABLE, LOCKED))
+        .fallback(async || error_response(StatusCode::SERVICE_UNAVAILABLE, LOCKED))
         .with_state(waiting);
     let closing = CancellationToken::new();
     let until = closing.clone().cancelled_owned();
     // Keeps running after this returns, because the client has no response yet.
     let mut served =
-        tokio::spawn(
-            async move { axum::serve(socket, router).with_graceful_shutdown(until).await },
-        );
+        tokio::spawn(axum::serve(socket, router).with_graceful_shutdown(until).into_future());
     tracing::warn!("this manager is locked; waiting for its key (swarmctl unlock)");
     tokio::select! {
         Some((key, told)) = given.recv() => {
@@ -128,10 +127,6 @@ pub(crate) async fn wait(
     }
 }
 
-fn refusal(status: StatusCode, text: &str) -> Response {
-    (status, Json(ErrorBody { message: text.to_owned() })).into_response()
-}
-
 async fn info(Shared(waiting): Shared<Arc<WaitingForKey>>) -> Json<SwarmInfo> {
     Json(SwarmInfo {
         node_id: waiting.node.to_string(),
@@ -142,22 +137,20 @@ async fn info(Shared(waiting): Shared<Arc<WaitingForKey>>) -> Json<SwarmInfo> {
 
 async fn unlock(Shared(waiting): Shared<Arc<WaitingForKey>>, body: Bytes) -> Response {
     let Ok(UnlockKey { unlock_key }) = serde_json::from_slice(&body) else {
-        return refusal(
-            StatusCode::BAD_REQUEST,
-            "the request's body is not JSON with an UnlockKey",
-        );
+        let text = "the request's body is not JSON with an UnlockKey";
+        return error_response(StatusCode::BAD_REQUEST, text);
     };
     let Some(key) = parse_key(&unlock_key) else {
         let text = "no unlock key: it begins with SWMKEY-1- and is 52 characters long";
-        return refusal(StatusCode::BAD_REQUEST, text);
+        return error_response(StatusCode::BAD_REQUEST, text);
     };
     match seal::try_unlock(&waiting.key_file, &key) {
         Ok(()) => {}
         Err(SealError::Unreadable) => {
             let text = "swarm could not be unlocked: invalid key provided";
-            return refusal(StatusCode::UNAUTHORIZED, text);
+            return error_response(StatusCode::UNAUTHORIZED, text);
         }
-        Err(error) => return refusal(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+        Err(error) => return error_response(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
     }
     let (told, serving) = oneshot::channel();
     // An error means that another request was faster, or that the manager was killed.
@@ -168,17 +161,12 @@ async fn unlock(Shared(waiting): Shared<Arc<WaitingForKey>>, body: Bytes) -> Res
         Err(_) => "see its log for the reason".to_owned(),
     };
     let text = format!("the key is right, but the manager does not start: {why}");
-    refusal(StatusCode::INTERNAL_SERVER_ERROR, &text)
+    error_response(StatusCode::INTERNAL_SERVER_ERROR, text)
 }
 
 /// Locks this manager's data key according to the cluster's state, now and whenever that changes.
-/// `current` opens it now.
-pub(crate) async fn follow(
-    log: Log<State>,
-    key_file: PathBuf,
-    mut current: Option<SecretKey>,
-    closing: CancellationToken,
-) {
+/// `current` opens it now. Runs until it is dropped, or the log ends.
+pub(crate) async fn follow(log: Log<State>, key_file: PathBuf, mut current: Option<SecretKey>) {
     let (mut state, mut changes) = log.watch();
     let mut backoff = BACKOFF;
     loop {
@@ -188,10 +176,8 @@ pub(crate) async fn follow(
         if let Some(wanted) = known.filter(|wanted| *wanted != current) {
             match seal::relock(&key_file, current.as_ref(), wanted.as_ref()) {
                 Ok(()) => {
-                    tracing::info!(
-                        locked = wanted.is_some(),
-                        "the lock of this manager has changed"
-                    );
+                    let locked = wanted.is_some();
+                    tracing::info!(locked, "the lock of this manager has changed");
                     current = wanted;
                     backoff.reset();
                 }
@@ -202,7 +188,6 @@ pub(crate) async fn follow(
             }
         }
         tokio::select! {
-            () = closing.cancelled() => return,
             () = backoff.pause(), if tried_in_vain => {}
             change = changes.next_throttled() => match change {
                 Some(_) => state = log.state(),

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use axum::Router;
 use model::NodeId;
 use model::spec::Role;
-use model::wire::start::{BootstrapConfig, CA_CERT, MANAGER_FOLDER, NODE_CERT, NODE_KEY};
+use model::wire::start::{BootstrapConfig, MANAGER_FOLDER};
 use orchestrator_core::State;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
@@ -37,7 +37,7 @@ use crate::lock::{self, Unlocked};
 use crate::log::seal::{DATA_KEY, Seal, is_locked};
 use crate::log::{self, LevelSource, Log, LogProposeError, OpenError, RaftTiming, SecretKey};
 use crate::node_rights::{for_current_managers, for_raft_members};
-use crate::transport::{Identity, Paths, Pool, ServeError, Server, for_nodes};
+use crate::transport::{Identity, Pool, ServeError, Server, for_nodes};
 
 /// Where and how a manager runs.
 #[derive(Clone, Debug)]
@@ -147,7 +147,7 @@ impl Manager {
     /// # Errors
     /// See [`StartError`].
     pub async fn open(settings: ManagerSettings) -> Result<Manager, StartError> {
-        let identity = Identity::load(&paths(&settings.data_dir))?;
+        let identity = Identity::load(&settings.data_dir)?;
         let subject = identity.subject;
         if subject.role != Role::Manager {
             return Err(StartError::NotManager { role: subject.role });
@@ -224,7 +224,7 @@ impl Manager {
     /// Where this manager keeps the states that it gave up for the leader's.
     #[must_use]
     pub fn archive(&self) -> Archive {
-        Archive::new(self.settings.folder().join("replaced"), self.seal.clone())
+        Archive { directory: self.settings.folder().join("replaced"), seal: self.seal.clone() }
     }
 
     /// The source of this host's disk backup.
@@ -246,34 +246,29 @@ impl Manager {
         let socket = listen_local(&self.settings.api_socket)?;
         let requests = Requests::default();
         let (api, forwarded) = (requests.track(routes.local), requests.track(routes.managers));
-        let router = compose(&self.log, &self.pool, routes.nodes, forwarded).merge(routes.replicas);
-        let closing = CancellationToken::new();
-        let port = tokio::spawn(self.server.serve(
-            self.identity.subscribe(),
-            router,
-            self.log.runtime(),
-            closing.clone(),
-        ));
-        let local = tokio::spawn({
-            let closing = closing.clone();
-            async move {
-                let until = closing.cancelled_owned();
-                axum::serve(socket, api).with_graceful_shutdown(until).await
-            }
-        });
-        let follow = tokio::spawn(closing.clone().run_until_cancelled_owned(certificate::follow(
-            paths(&self.settings.data_dir),
+        let (log, pool) = (&self.log, self.pool);
+        let router = Enrolment { log: log.clone(), pool: pool.clone() }
+            .routes()
+            .merge(for_raft_members(log.routes(), log.clone()))
+            .merge(for_current_managers(forwarded, log.clone()))
+            .merge(for_nodes(routes.nodes, admission(log.clone())))
+            .merge(routes.replicas);
+        let (closing, identity) = (CancellationToken::new(), self.identity.subscribe());
+        let port =
+            tokio::spawn(self.server.serve(identity, router, log.runtime(), closing.clone()));
+        let local =
+            axum::serve(socket, api).with_graceful_shutdown(closing.clone().cancelled_owned());
+        let local = tokio::spawn(local.into_future());
+        let follow = certificate::follow(
+            self.settings.data_dir.clone(),
             self.identity,
-            self.log.clone(),
-            self.pool.clone(),
-        )));
+            log.clone(),
+            pool.clone(),
+        );
+        let follow = tokio::spawn(closing.clone().run_until_cancelled_owned(follow));
         let key = self.unlocked.as_ref().map(|unlocked| unlocked.key.clone());
-        let lock = tokio::spawn(lock::follow(
-            self.log.clone(),
-            self.settings.folder().join(DATA_KEY),
-            key,
-            closing.clone(),
-        ));
+        let lock = lock::follow(log.clone(), self.settings.folder().join(DATA_KEY), key);
+        let lock = tokio::spawn(closing.clone().run_until_cancelled_owned(lock));
         tracing::info!(listen = %self.settings.listen, node = %self.log.node(), "serving");
         if let Some(unlocked) = self.unlocked {
             unlocked.succeed();
@@ -296,23 +291,6 @@ impl Manager {
         // Streaming responses on the socket (events, logs) never end by themselves.
         local.abort();
         if planned { Ok(()) } else { Err(StartError::LogStopped) }
-    }
-}
-
-/// Everything on the TLS port.
-fn compose(log: &Log<State>, pool: &Arc<Pool>, nodes: Router, managers: Router) -> Router {
-    Router::new()
-        .merge(Enrolment::new(log.clone(), pool.clone()).routes())
-        .merge(for_raft_members(log.routes(), log.clone()))
-        .merge(for_current_managers(managers, log.clone()))
-        .merge(for_nodes(nodes, admission(log.clone())))
-}
-
-fn paths(data_dir: &Path) -> Paths {
-    Paths {
-        cert: data_dir.join(NODE_CERT),
-        key: data_dir.join(NODE_KEY),
-        ca: data_dir.join(CA_CERT),
     }
 }
 

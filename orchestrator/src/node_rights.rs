@@ -12,10 +12,10 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use model::NodeId;
-use model::api::ErrorBody;
 use model::spec::Role;
 use orchestrator_core::State;
 
+use crate::backend::error_response;
 use crate::log::{GREETING, Log};
 use crate::transport::{ManagerPeer, PeerRejection};
 
@@ -58,11 +58,7 @@ async fn admit_manager(
     }
     let is_allowed = move || is_manager(&log, peer.node);
     if !is_allowed() {
-        return (
-            StatusCode::SERVICE_UNAVAILABLE,
-            axum::Json(ErrorBody { message: DEMOTED.to_owned() }),
-        )
-            .into_response();
+        return error_response(StatusCode::SERVICE_UNAVAILABLE, DEMOTED);
     }
     let request = request.map(|body| cut_off(body, is_allowed.clone()));
     next.run(request).await.map(|body| cut_off(body, is_allowed))

@@ -1,6 +1,6 @@
 //! `/access`: tokens, grants and identity providers.
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use model::Millis;
@@ -11,11 +11,11 @@ use model::access::{
 use model::api::Moment;
 use orchestrator_core::access::ownership;
 use orchestrator_core::command::{AccessChange, Command};
-use orchestrator_core::{admission, state};
+use orchestrator_core::{State, admission};
 use sha2::{Digest as _, Sha256};
 
-use super::error::{ApiError, ApiResult, json};
 use super::request::JsonBody;
+use super::response::{ApiError, ApiResult, json, ok};
 use super::{Api, caller, write};
 use crate::host::{clock, random};
 use crate::oidc::Issuer;
@@ -42,22 +42,19 @@ async fn change(api: &Api, change: AccessChange) -> ApiResult<StatusCode> {
 }
 
 /// Without the sessions that have expired.
-pub(super) fn listed_tokens(state: &state::State) -> impl Iterator<Item = &ApiToken> {
+pub(super) fn listed_tokens(state: &State) -> impl Iterator<Item = &ApiToken> {
     let now = Some(Moment(clock()));
     state.tokens().filter(move |it| it.provider.is_none() || it.expires_at > now)
 }
 
-pub(super) async fn tokens(State(api): State<Api>) -> ApiResult {
+pub(super) async fn tokens(api: Api) -> ApiResult {
     let state = api.read().await?;
     let mut tokens = Vec::from_iter(listed_tokens(&state));
     tokens.sort_by_key(|it| (&it.provider, &it.user, it.created_at));
-    Ok(json(StatusCode::OK, &tokens))
+    ok(&tokens)
 }
 
-pub(super) async fn create_token(
-    State(api): State<Api>,
-    JsonBody(request): JsonBody<TokenRequest>,
-) -> ApiResult {
+pub(super) async fn create_token(api: Api, JsonBody(request): JsonBody<TokenRequest>) -> ApiResult {
     let (TokenRequest { name, binding, expires_in }, now) = (request, clock());
     let (issued, creation) = issue(ApiToken {
         user: format!("token:{name}"),
@@ -71,22 +68,19 @@ pub(super) async fn create_token(
     Ok(json(StatusCode::CREATED, &issued))
 }
 
-pub(super) async fn revoke_token(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-) -> ApiResult<StatusCode> {
+pub(super) async fn revoke_token(api: Api, Path(name): Path<String>) -> ApiResult<StatusCode> {
     change(&api, AccessChange::RevokeToken { name }).await
 }
 
-pub(super) async fn grants(State(api): State<Api>) -> ApiResult {
+pub(super) async fn grants(api: Api) -> ApiResult {
     let (state, caller) = (api.read().await?, caller::current());
     let visible =
         state.grants().filter(|it| ownership::sees_grants_of(&caller.permissions, &it.stack));
-    Ok(json(StatusCode::OK, &Vec::from_iter(visible)))
+    ok(&Vec::from_iter(visible))
 }
 
 pub(super) async fn update_grants(
-    State(api): State<Api>,
+    api: Api,
     JsonBody(update): JsonBody<GrantsUpdate>,
 ) -> ApiResult<StatusCode> {
     change(&api, AccessChange::UpdateGrants(update)).await
@@ -98,14 +92,14 @@ pub(super) fn without_secret(provider: &IdentityProvider) -> IdentityProvider {
     shown
 }
 
-pub(super) async fn providers(State(api): State<Api>) -> ApiResult {
+pub(super) async fn providers(api: Api) -> ApiResult {
     let providers = Vec::from_iter(api.read().await?.providers().map(|it| without_secret(it)));
-    Ok(json(StatusCode::OK, &providers))
+    ok(&providers)
 }
 
 /// Stores a provider once its keys could be fetched.
 pub(super) async fn set_provider(
-    State(api): State<Api>,
+    api: Api,
     JsonBody(mut spec): JsonBody<ProviderSpec>,
 ) -> ApiResult<StatusCode> {
     let command = Command::from(AccessChange::SetProvider(spec.clone()));
@@ -116,15 +110,12 @@ pub(super) async fn set_provider(
     change(&api, AccessChange::SetProvider(spec)).await
 }
 
-pub(super) async fn remove_provider(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-) -> ApiResult<StatusCode> {
+pub(super) async fn remove_provider(api: Api, Path(name): Path<String>) -> ApiResult<StatusCode> {
     change(&api, AccessChange::RemoveProvider { name }).await
 }
 
 pub(super) async fn map(
-    State(api): State<Api>,
+    api: Api,
     Path(provider): Path<String>,
     JsonBody(mapping): JsonBody<ClaimMapping>,
 ) -> ApiResult<StatusCode> {
@@ -132,7 +123,7 @@ pub(super) async fn map(
 }
 
 pub(super) async fn unmap(
-    State(api): State<Api>,
+    api: Api,
     Path(provider): Path<String>,
     JsonBody(mapping): JsonBody<ClaimMapping>,
 ) -> ApiResult<StatusCode> {

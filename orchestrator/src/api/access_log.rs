@@ -2,34 +2,29 @@
 
 use std::collections::BTreeSet;
 
-use axum::extract::State;
-use axum::http::StatusCode;
 use model::NodeId;
 use model::api::{ACCESS_LOG_PAGE, AccessLogEntry, AccessLogPage};
-use model::routing::is_ingress_node;
-use model::routing::status_range;
+use model::routing::{is_ingress_node, status_range};
 use model::wire::access_log::{AccessLogCursor, AccessLogQuery, NodeAccessLog};
 use model::wire::agent_call::ACCESS_LOG;
 
-use super::error::{ApiError, ApiResult, json};
 use super::node_call::{NodeCall, TIMEOUT, fetch_each};
 use super::request::Params;
+use super::response::{ApiError, ApiResult, ok};
 use super::{Api, caller, lookup};
-use crate::host::clock;
 
 /// Bounds the memory of one request, and the cursor's length in a URL.
 const MAX_NODES: usize = 500;
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
+pub(super) async fn list(api: Api, params: Params) -> ApiResult {
     let (mut query, is_tail) = (query(&params)?, !params.text("tail").is_empty());
     let mut cursor = AccessLogCursor::parse(params.text("cursor"))
         .ok_or_else(|| params.invalid("cursor", "the Cursor of an earlier response"))?;
     let (state, caller) = (api.read().await?, caller::current());
     if !caller.permissions.is_admin() {
-        query
-            .service
-            .iter()
-            .try_for_each(|name| lookup::deployed_service(&state, name).map(drop))?;
+        if let Some(name) = &query.service {
+            lookup::deployed_service(&state, name)?;
+        }
         let visible = state.routed_services().filter(|it| caller.deploys(it));
         query.visible = Some(visible.map(|it| it.spec.name.clone()).collect());
     }
@@ -48,7 +43,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
         NodeCall::post(ACCESS_LOG, &AccessLogQuery { after, ..query.clone() })
     };
     let (logs, missing) =
-        fetch_each::<NodeAccessLog>(&*api.0.cluster, &state, nodes, TIMEOUT, call).await;
+        fetch_each::<NodeAccessLog>(api.cluster(), &state, nodes, TIMEOUT, call).await;
     let dropped = logs.iter().fold(0_u64, |sum, (_, log)| sum.saturating_add(log.dropped));
     let merged = cursor.advance(logs, if is_tail { usize::MAX } else { query.limit });
     let surplus = merged.len().saturating_sub(query.limit);
@@ -56,33 +51,25 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
         node: state.node(node).map(|it| it.description.hostname.clone()).unwrap_or_default(),
         ..entry
     });
-    let page = AccessLogPage {
-        enabled: state.ingress_settings().access_log,
-        entries: entries.collect(),
-        cursor: cursor.encode(),
-        dropped,
-        missing,
-    };
-    Ok(json(StatusCode::OK, &page))
+    let (enabled, entries) = (state.ingress_settings().access_log, entries.collect());
+    ok(&AccessLogPage { enabled, entries, cursor: cursor.encode(), dropped, missing })
 }
 
 fn query(params: &Params) -> ApiResult<AccessLogQuery> {
     let given = |name| Some(params.text(name).to_owned()).filter(|text| !text.is_empty());
-    let limit = given("tail").map_or(Some(ACCESS_LOG_PAGE), |text| text.parse().ok());
-    let client = given("client").map(|text| text.parse()).transpose();
+    let tail = |text: &str| text.parse().ok().filter(|it: &usize| *it <= ACCESS_LOG_PAGE);
+    let tail = params.parsed("tail", &format!("0 to {ACCESS_LOG_PAGE}"), tail)?;
     let statuses: Option<_> = params.list("status").map(status_range).collect();
     Ok(AccessLogQuery {
         after: None,
-        limit: limit
-            .filter(|limit| *limit <= ACCESS_LOG_PAGE)
-            .ok_or_else(|| params.invalid("tail", &format!("0 to {ACCESS_LOG_PAGE}")))?,
-        since: params.time("since", clock())?,
-        until: params.time("until", clock())?,
+        limit: tail.unwrap_or(ACCESS_LOG_PAGE),
+        since: params.time("since")?,
+        until: params.time("until")?,
         service: given("service"),
         visible: None,
         host: given("host"),
         path_prefix: given("path"),
-        client: client.map_err(|_| params.invalid("client", "an IP address"))?,
+        client: params.parsed("client", "an IP address", |text| text.parse().ok())?,
         request_id: given("requestId"),
         statuses: statuses
             .ok_or_else(|| params.invalid("status", "codes such as 404, 5xx or 400-403"))?,

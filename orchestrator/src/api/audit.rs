@@ -1,39 +1,32 @@
 //! `/audit`: reads the log, and takes the agents' records of requests that wrote no entry.
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use model::access::{AUDIT_PAGE, AuditPage, AuditRecord, matches_pattern};
 use orchestrator_core::access::audit;
 use orchestrator_core::command::{Batch, Command};
 
 use super::Api;
-use super::error::{ApiResult, json};
 use super::request::{JsonBody, Params};
-use crate::host::clock;
+use super::response::{ApiResult, ok};
 
 pub(super) const OUTCOMES: [&str; 4] = ["ok", "denied", "failed", "unknown"];
 
 pub(super) async fn append(
-    State(api): State<Api>,
+    api: Api,
     JsonBody(records): JsonBody<Vec<AuditRecord>>,
 ) -> ApiResult<StatusCode> {
     let state = api.read().await?;
     audit::check_level(&state)?;
-    let commands = records
-        .into_iter()
-        .map(|it| Command::Audit(Box::new(audit::describe(&state, it, None))))
-        .collect();
+    let described = records.into_iter().map(|it| audit::describe(&state, it, None));
+    let commands = described.map(|it| Command::Audit(Box::new(it))).collect();
     drop(state);
-    api.0.cluster.propose(Batch { commands, base: None }, None).await?;
+    api.cluster().propose(Batch { commands, base: None }, None).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn page(State(api): State<Api>, params: Params) -> ApiResult {
-    let number = |name| {
-        let given = Some(params.text(name)).filter(|it| !it.is_empty());
-        given.map(str::parse::<u64>).transpose().map_err(|_| params.invalid(name, "a number"))
-    };
-    let (since, until) = (params.time("since", clock())?, params.time("until", clock())?);
+pub(super) async fn page(api: Api, params: Params) -> ApiResult {
+    let number = |name| params.parsed(name, "a number", |text| text.parse::<u64>().ok());
+    let (since, until) = (params.time("since")?, params.time("until")?);
     if !params.list("outcome").all(|it| OUTCOMES.contains(&it)) {
         return Err(params.invalid("outcome", &OUTCOMES.join(", ")));
     }
@@ -57,17 +50,13 @@ pub(super) async fn page(State(api): State<Api>, params: Params) -> ApiResult {
     audit::check_level(&state)?;
     let mut after = number("after")?.unwrap_or(0);
     if let Some(tail) = number("tail")? {
-        after = state
-            .audit_after(after)
-            .rev()
-            .filter(matches)
-            .nth(tail as usize)
-            .map_or(after, |it| it.sequence);
+        let before_tail = state.audit_after(after).rev().filter(matches).nth(tail as usize);
+        after = before_tail.map_or(after, |it| it.sequence);
     }
     let records =
         Vec::from_iter(state.audit_after(after).filter(matches).take(AUDIT_PAGE).cloned());
     let more = records.len() == AUDIT_PAGE;
     let last = if more { records.last() } else { state.audit_after(0).next_back() };
     let next = last.map_or(0, |it| it.sequence);
-    Ok(json(StatusCode::OK, &AuditPage { records, next, more }))
+    ok(&AuditPage { records, next, more })
 }

@@ -1,39 +1,30 @@
 //! `/backup`: exports and restores everything that clients have written, as one document.
 
-use axum::extract::{Path, State};
-use axum::http::{HeaderValue, StatusCode, header};
-use axum::response::Response;
+use axum::extract::Path;
 use model::api::{Backup, RestoreReply};
 use orchestrator_core::admission::Admitted;
 use orchestrator_core::admission::stack::{self, Jobs, RestoreMode};
 use orchestrator_core::backup;
 use orchestrator_core::command::{CommandError, Response as Done};
 
-use super::error::{ApiError, ApiResult, json};
 use super::request::{JsonBody, Params};
+use super::response::{ApiError, ApiResult, ok, ok_uncached};
 use super::write::context;
 use super::{Api, lookup, upgrade};
 
-pub(super) async fn take(State(api): State<Api>) -> ApiResult {
-    Ok(respond(&backup::take(&*api.read().await?)))
+pub(super) async fn take(api: Api) -> ApiResult {
+    ok_uncached(&backup::take(&*api.read().await?))
 }
 
-pub(super) async fn replaced(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
+pub(super) async fn replaced(api: Api, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let node = lookup::node(&state, &id)?;
-    let replaced = api.0.cluster.replaced_state(node.id).await;
-    Ok(respond(&backup::take(&replaced.map_err(|error| upgrade::not_transferred(node, &error))?)))
-}
-
-fn respond(backup: &Backup) -> Response {
-    let mut response = json(StatusCode::OK, backup);
-    // It contains secrets, so it must not be cached.
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
+    let replaced = api.cluster().replaced_state(node.id).await;
+    ok_uncached(&backup::take(&replaced.map_err(|error| upgrade::not_transferred(node, &error))?))
 }
 
 pub(super) async fn restore(
-    State(api): State<Api>,
+    api: Api,
     params: Params,
     JsonBody(backup): JsonBody<Backup>,
 ) -> ApiResult {
@@ -47,7 +38,7 @@ pub(super) async fn restore(
         let responses = commit(&api, plan.batches, plan.commands).await?;
         stack::write_ids(&mut reply.changes, &responses[plan.preliminary..]);
     }
-    Ok(json(StatusCode::OK, &reply))
+    ok(&reply)
 }
 
 /// Proposes the batches, which have `all` commands, until one is refused.

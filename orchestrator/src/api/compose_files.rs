@@ -1,9 +1,6 @@
 //! `/compose`: converts uploaded Compose files to a stack request, for the dashboard. It changes nothing, and
 //! reads no file and no variable of this host.
 
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::Response;
 use compose::path::absolute;
 use compose::quantity::image::is_same_tag;
 use compose::{Colour, Deployed, Input, InputFile, MemoryReader};
@@ -12,13 +9,12 @@ use model::access::AccessRole;
 use model::api::{ComposeProject, ComposeReply, StackRequest};
 use model::built_image::is_built;
 use model::spec::{CopyPolicy, ServiceSpec, StackSource};
-use orchestrator_core::state;
+use orchestrator_core::State;
 use tokio::sync::Semaphore;
 
-use super::Api;
-use super::caller;
-use super::error::{ApiError, json};
 use super::request::JsonBody;
+use super::response::{ApiError, ApiResult, ok};
+use super::{Api, caller};
 
 /// Where the uploaded files appear to be. Deep, so that `../` still leads below `UPLOAD_ROOT`.
 const PROJECT_DIR: &str = "/.upload/-/-/-/-/-/-/-";
@@ -27,10 +23,7 @@ const UPLOAD_ROOT: &str = "/.upload";
 /// A large file takes up to 200 MiB to read, so projects are read one at a time.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-pub(super) async fn convert(
-    State(api): State<Api>,
-    JsonBody(project): JsonBody<ComposeProject>,
-) -> Result<Response, ApiError> {
+pub(super) async fn convert(api: Api, JsonBody(project): JsonBody<ComposeProject>) -> ApiResult {
     caller::current().require_role(AccessRole::Deployer, &project.stack)?;
     let turn = TURN.acquire().await;
     let state = api.read().await?;
@@ -39,26 +32,22 @@ pub(super) async fn convert(
         let _turn = turn;
         let deployed = edited.as_ref().map(|(source, services)| Deployed { source, services });
         load(&state, project, deployed)
-    })
-    .await;
-    let loaded =
-        loaded.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))?;
-    let reply = loaded.map_err(ApiError::bad_request)?;
-    Ok(json(StatusCode::OK, &reply))
+    });
+    ok(&loaded.await.map_err(ApiError::internal)?.map_err(ApiError::bad_request)?)
 }
 
 /// The source and the services of the revision that the project is an edit of.
 fn edited(
-    state: &state::State,
+    state: &State,
     project: &ComposeProject,
-) -> Result<Option<(StackSource, Vec<ServiceSpec>)>, ApiError> {
+) -> ApiResult<Option<(StackSource, Vec<ServiceSpec>)>> {
     let Some(number) = project.revision else { return Ok(None) };
     let stack = &project.stack;
     let newest = state.stack(stack).and_then(|it| it.newest()).filter(|it| it.number == number);
     let Some(newest) = newest else {
         let message =
             format!("stack {stack} is no longer at revision {number}: open its file again");
-        return Err(ApiError::new(StatusCode::CONFLICT, message));
+        return Err(ApiError::conflict(message));
     };
     let Some(mut source) = newest.request.source.as_deref().cloned() else { return Ok(None) };
     // A rollback leaves a migration on its newer build; the older one would run again.
@@ -73,7 +62,7 @@ fn edited(
 }
 
 fn load(
-    state: &state::State,
+    state: &State,
     project: ComposeProject,
     deployed: Option<Deployed<'_>>,
 ) -> Result<ComposeReply, String> {
@@ -134,13 +123,10 @@ fn refuse_relative_mounts(request: &StackRequest) -> Result<(), String> {
         let mounts =
             service.task_template.container_spec.iter().flat_map(|container| &container.mounts);
         for mount in mounts.filter(|mount| mount.source.starts_with(UPLOAD_ROOT)) {
-            if copied.iter().any(|it| it.service == service.name && it.target == mount.target) {
-                continue;
+            let (name, target) = (&service.name, &mount.target);
+            if !copied.iter().any(|it| it.service == *name && it.target == *target) {
+                lines.push(format!("{name}: the mount at {target} has a relative source\n"));
             }
-            lines.push(format!(
-                "{}: the mount at {} has a relative source\n",
-                service.name, mount.target
-            ));
         }
     }
     if lines.is_empty() {
@@ -152,18 +138,15 @@ fn refuse_relative_mounts(request: &StackRequest) -> Result<(), String> {
 }
 
 /// No registry is asked here, so an unchanged tag keeps the digest that it was pinned to.
-fn keep_digests(state: &state::State, request: &mut StackRequest) {
+fn keep_digests(state: &State, request: &mut StackRequest) {
     for spec in &mut request.services {
-        let running = state.service_named(&spec.name);
-        let running =
-            running.and_then(|service| service.spec.task_template.container_spec.as_ref());
+        let Some(deployed) = state.service_named(&spec.name) else { continue };
+        let running = &deployed.spec.task_template.container_spec;
         if let (Some(running), Some(container)) = (running, &mut spec.task_template.container_spec)
             && is_same_tag(&running.image, &container.image)
         {
             container.image.clone_from(&running.image);
         }
-        if let Some(deployed) = state.service_named(&spec.name) {
-            spec.task_template.keep_image_platforms(&deployed.spec.task_template);
-        }
+        spec.task_template.keep_image_platforms(&deployed.spec.task_template);
     }
 }

@@ -11,18 +11,18 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, Request};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use model::NodeId;
 use model::object::Task;
-use model::wire::session::StreamRequest;
-use orchestrator_core::state;
+use orchestrator_core::State;
 use serde_json::Value;
 
-use super::error::{ApiError, ApiResult};
+use super::node_call::NodeCall;
+use super::response::{ApiError, ApiResult};
 use super::{Api, caller, container_access, raw_stream, render};
 use crate::backend::{NodeStream, StreamError};
 use crate::sessions::RequestBody;
@@ -50,24 +50,21 @@ pub(crate) fn is_for_engine(path: &str) -> bool {
     }
 }
 
-pub(super) async fn of_container(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    request: Request,
-) -> ApiResult {
-    of_container_below(State(api), Path((id, String::new())), request).await
+pub(super) async fn of_container(api: Api, Path(id): Path<String>, request: Request) -> ApiResult {
+    of_container_below(api, Path((id, String::new())), request).await
 }
 
 pub(super) async fn of_container_below(
-    State(api): State<Api>,
+    api: Api,
     Path((id, rest)): Path<(String, String)>,
     request: Request,
 ) -> ApiResult {
     let (node, container) = find(&api, &id).await?;
     let request = container_access::of_container(&rest, request).await?;
     let creates_exec = rest == "exec" && request.method() == Method::POST;
-    let response =
-        forward_to_engine(&api, node, &format!("/containers/{container}"), &rest, request).await?;
+    let separator = if rest.is_empty() { "" } else { "/" };
+    let path = format!("/containers/{container}{separator}{rest}");
+    let response = forward_to_engine(&api, node, &path, request).await?;
     if creates_exec && response.status() == StatusCode::CREATED {
         return with_node(response, node).await;
     }
@@ -75,7 +72,7 @@ pub(super) async fn of_container_below(
 }
 
 pub(super) async fn of_exec(
-    State(api): State<Api>,
+    api: Api,
     Path((id, rest)): Path<(String, String)>,
     request: Request,
 ) -> ApiResult {
@@ -83,16 +80,16 @@ pub(super) async fn of_exec(
     let none = || ApiError::new(StatusCode::NOT_FOUND, format!("No such exec instance: {id}"));
     let (exec, node) = id.rsplit_once('.').ok_or_else(none)?;
     let node: NodeId = node.parse().map_err(|_| none())?;
-    if !is_hex(exec) || api.0.cluster.state().node(node).is_none() {
+    if !is_hex(exec) || api.cluster().state().node(node).is_none() {
         return Err(none());
     }
-    forward_to_engine(&api, node, &format!("/exec/{exec}"), &rest, request).await
+    forward_to_engine(&api, node, &format!("/exec/{exec}/{rest}"), request).await
 }
 
 /// The node and the full id of a container.
 async fn find(api: &Api, id: &str) -> ApiResult<(NodeId, String)> {
     // The local state may be slightly stale, but it is available without a leader.
-    let mut found = search(&api.0.cluster.state(), id)?;
+    let mut found = search(&api.cluster().state(), id)?;
     if found.is_none()
         && let Ok(state) = api.read().await
     {
@@ -101,7 +98,7 @@ async fn find(api: &Api, id: &str) -> ApiResult<(NodeId, String)> {
     found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("No such container: {id}")))
 }
 
-fn search(state: &state::State, id: &str) -> ApiResult<Option<(NodeId, String)>> {
+fn search(state: &State, id: &str) -> ApiResult<Option<(NodeId, String)>> {
     let place = |task: Option<&Arc<Task>>| {
         let Some(task) = task else { return Ok(None) };
         caller::current().authorizer(state).exec(task)?;
@@ -133,41 +130,32 @@ fn is_hex(text: &str) -> bool {
 pub(super) async fn forward_to_engine(
     api: &Api,
     node: NodeId,
-    what: &str,
-    rest: &str,
+    path: &str,
     mut request: Request,
 ) -> ApiResult {
     let upgrade =
         request.headers().contains_key(header::UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let (head, body) = request.into_parts();
-    let SentBody { header: length, body } = match upgrade {
-        // The raw stream follows the body, so the body's length must be known.
-        Some(_) => SentBody::buffered(body).await?,
-        None => SentBody::streamed(&head.headers, body),
-    };
-    let mut path = what.to_owned();
-    if !rest.is_empty() {
-        path.push('/');
-        path.push_str(rest);
+    let (delimiter, body) = delimited(&head.headers, body).await?;
+    let is_kept = |name: &HeaderName| !HOP_BY_HOP.contains(name) && name != header::CONTENT_LENGTH;
+    let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+    let headers = head.headers.iter().filter(|(name, _)| is_kept(name));
+    let headers = headers.map(|(name, value)| (name.to_string(), text(value)));
+    let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let mut call = NodeCall::new(head.method.as_str(), &format!("{path}{query}"), body);
+    call.request.headers.extend(headers.chain([delimiter]));
+    if upgrade.is_some() {
+        call = call.upgraded();
     }
-    if let Some(query) = head.uri.query() {
-        path.push('?');
-        path.push_str(query);
-    }
-    let method = head.method.to_string();
-    let headers = headers_for_engine(&head.headers, length, upgrade.is_some());
-    let stream_request = StreamRequest { method, path, headers };
-    let opened = api.0.cluster.open_stream(node, stream_request, body).await;
+    let opened = api.cluster().open_stream(node, call.request, call.body).await;
     let stream = opened.map_err(|error| cannot_reach(api, node, &error))?;
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::from_u16(stream.head.status)
         .map_err(|_| ApiError::new(StatusCode::BAD_GATEWAY, "the node's engine gave no status"))?;
     for (name, value) in &stream.head.headers {
-        let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), HeaderValue::from_str(value))
-        else {
-            continue;
-        };
-        if !HOP_BY_HOP.contains(&name) {
+        if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), HeaderValue::from_str(value))
+            && !HOP_BY_HOP.contains(&name)
+        {
             response.headers_mut().append(name, value);
         }
     }
@@ -180,66 +168,33 @@ pub(super) async fn forward_to_engine(
             let body = raw_stream::reporting_loss(stream.body);
             tokio::spawn(raw_stream::copy_both_ways(client, NodeStream { body, ..stream }));
         }
-        _ => {
-            *response.body_mut() = Body::from_stream(stream.body);
-        }
+        _ => *response.body_mut() = Body::from_stream(stream.body),
     }
     Ok(response)
 }
 
-/// A request's body, and the header that delimits it.
-struct SentBody {
-    header: (HeaderName, String),
-    body: RequestBody,
-}
-
-impl SentBody {
-    async fn buffered(body: Body) -> ApiResult<SentBody> {
+/// The header that delimits a request's body, and the body.
+async fn delimited(headers: &HeaderMap, body: Body) -> ApiResult<((String, String), RequestBody)> {
+    let sized = |length: &str| (header::CONTENT_LENGTH.to_string(), length.to_owned());
+    // A raw stream follows the body, so the body's length must be known.
+    if headers.contains_key(header::UPGRADE) {
         let bytes = super::middleware::read_body(body).await?;
-        let header = (header::CONTENT_LENGTH, bytes.len().to_string());
-        Ok(SentBody { header, body: stream::iter([Ok(bytes)]).boxed() })
+        return Ok((sized(&bytes.len().to_string()), stream::iter([Ok(bytes)]).boxed()));
     }
-
-    fn streamed(headers: &HeaderMap, body: Body) -> SentBody {
-        let length = headers.get(header::CONTENT_LENGTH).and_then(|v| v.to_str().ok());
-        let header = match length {
-            Some(length) => (header::CONTENT_LENGTH, length.to_owned()),
-            None if axum::body::HttpBody::is_end_stream(&body) => {
-                (header::CONTENT_LENGTH, "0".to_owned())
-            }
-            None => (header::TRANSFER_ENCODING, "chunked".to_owned()),
-        };
-        let body = body.into_data_stream().map(|chunk| chunk.map_err(std::io::Error::other));
-        SentBody { header, body: body.boxed() }
-    }
-}
-
-/// The client's headers without the hop-by-hop ones.
-fn headers_for_engine(
-    from: &HeaderMap,
-    (length, value): (HeaderName, String),
-    upgrades: bool,
-) -> Vec<(String, String)> {
-    let kept = from
-        .iter()
-        .filter(|(name, _)| !HOP_BY_HOP.contains(name) && *name != header::CONTENT_LENGTH);
-    let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let mut headers: Vec<(String, String)> =
-        kept.map(|(name, value)| (name.to_string(), text(value))).collect();
-    headers.push((length.to_string(), value));
-    if upgrades {
-        headers.push((header::CONNECTION.to_string(), "Upgrade".to_owned()));
-        headers.push((header::UPGRADE.to_string(), "tcp".to_owned()));
-    }
-    headers
+    let delimiter = match headers.get(header::CONTENT_LENGTH).and_then(|v| v.to_str().ok()) {
+        Some(length) => sized(length),
+        None if axum::body::HttpBody::is_end_stream(&body) => sized("0"),
+        None => (header::TRANSFER_ENCODING.to_string(), "chunked".to_owned()),
+    };
+    Ok((delimiter, body.into_data_stream().map(|it| it.map_err(std::io::Error::other)).boxed()))
 }
 
 fn cannot_reach(api: &Api, node: NodeId, error: &StreamError) -> ApiError {
-    let state = api.0.cluster.state();
+    let state = api.cluster().state();
     let host =
         state.node(node).map_or_else(|| node.to_string(), |n| n.description.hostname.clone());
     let why = match error {
-        StreamError::NotConnected if api.0.cluster.members().leader.is_none() => {
+        StreamError::NotConnected if api.cluster().members().leader.is_none() => {
             crate::backend::NO_LEADER.to_owned()
         }
         error => error.to_string(),

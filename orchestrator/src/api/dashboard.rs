@@ -7,17 +7,16 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::extract::Path;
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use model::access::AccessRole;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::Api;
-use super::caller;
-use super::error::{ApiError, ApiResult};
 use super::request::Params;
+use super::response::{ApiError, ApiResult};
+use super::{Api, caller};
 
 /// How long another manager has to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +48,7 @@ pub(super) async fn index(headers: HeaderMap) -> Response {
 
 /// The page's permissions, which are those of its user. This is served without a leader too, so
 /// with `managers=1` it also says who is missing then.
-pub(super) async fn settings(State(api): State<Api>, params: Params) -> Json<Value> {
+pub(super) async fn settings(api: Api, params: Params) -> Json<Value> {
     let caller = caller::current();
     let mut settings = json!({
         "api": "../",
@@ -68,7 +67,7 @@ pub(super) async fn settings(State(api): State<Api>, params: Params) -> Json<Val
 
 /// Only a leader tracks which managers answer, so their ports are tried.
 async fn silent_managers(api: &Api) -> Vec<String> {
-    let (state, me) = (api.0.cluster.state(), api.0.cluster.node());
+    let (state, me) = (api.cluster().state(), api.cluster().node());
     let mut attempts = Vec::new();
     for node in state.managers().filter(|node| node.id != me) {
         let Some(address) = node.manager_address.clone() else { continue };
@@ -83,9 +82,7 @@ async fn silent_managers(api: &Api) -> Vec<String> {
 }
 
 pub(super) async fn asset(Path(path): Path<String>, headers: HeaderMap) -> ApiResult {
-    let found = content(&path);
-    let content = found.ok_or_else(ApiError::no_such_page)?;
-    Ok(file(&path, content, &headers))
+    Ok(file(&path, content(&path).ok_or_else(ApiError::no_such_page)?, &headers))
 }
 
 fn content(path: &str) -> Option<&'static [u8]> {
@@ -99,15 +96,11 @@ fn file(path: &str, content: &'static [u8], headers: &HeaderMap) -> Response {
     let kept = path.starts_with("assets/");
     let about = about(path, if kept { "max-age=31536000, immutable" } else { "no-cache" });
     let known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known == tag.as_str());
-    let mut response = if known {
-        (StatusCode::NOT_MODIFIED, about).into_response()
-    } else {
-        (about, content).into_response()
-    };
-    if let Ok(tag) = HeaderValue::try_from(tag) {
-        response.headers_mut().insert(header::ETAG, tag);
+    let tag = [(header::ETAG, tag)];
+    if known {
+        return (StatusCode::NOT_MODIFIED, about, tag).into_response();
     }
-    response
+    (about, tag, content).into_response()
 }
 
 fn about(path: &str, cache: &'static str) -> [(HeaderName, &'static str); 4] {

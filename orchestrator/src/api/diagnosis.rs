@@ -1,31 +1,30 @@
 //! `/status`, `/ingress`, `/explain`, and a service's progress and diff. The rules are in
 //! [`orchestrator_core::diagnosis`].
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::extract::Path;
 use model::api::{ClusterStatus, IngressStatus};
 use model::object::{Revision, Service};
 use orchestrator_core::access::views;
 use orchestrator_core::automation::acme::Renewals;
 use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, ingress, progress, status};
-use orchestrator_core::{state, volumes};
+use orchestrator_core::{State, volumes};
 use transport::certificate::validity;
 
-use super::error::{ApiError, ApiResult, json};
 use super::request::Params;
+use super::response::{ApiError, ApiResult, ok};
 use super::{Api, ClusterApi, caller, lookup, node_call, render, tasks};
 use crate::host::clock;
 use crate::operations::queries;
 
-pub(super) async fn status(State(api): State<Api>) -> ApiResult {
+pub(super) async fn status(api: Api) -> ApiResult {
     let renewals = api.controllers().renewals.clone();
-    let whole = assess(&*api.0.cluster, renewals).await?;
-    let state = api.0.cluster.state();
+    let whole = assess(api.cluster(), renewals).await?;
+    let state = api.cluster().state();
     let mut shown = status::abridge(views::status(&state, &caller::current().permissions, whole));
     let in_doubt = volumes::to_measure(&state, &shown.problems);
-    let found = queries::inspect_copies(&*api.0.cluster, &in_doubt, node_call::TIMEOUT).await;
+    let found = queries::inspect_copies(api.cluster(), &in_doubt, node_call::TIMEOUT).await;
     volumes::add_measurements(&state, &mut shown.problems, &found);
-    Ok(json(StatusCode::OK, &shown))
+    ok(&shown)
 }
 
 /// The status with all problems.
@@ -42,35 +41,29 @@ pub(crate) async fn assess(
             ingress::status(&state, &renewals, crate::site_certificates::parse, clock()).routes;
         status::assess(&state, &members, &routes, ca.map(|(_, expiry)| expiry), now)
     });
-    status.await.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))
+    status.await.map_err(ApiError::internal)
 }
 
-pub(super) async fn ingress(State(api): State<Api>) -> ApiResult {
+pub(super) async fn ingress(api: Api) -> ApiResult {
     let state = api.read().await?;
-    Ok(json(
-        StatusCode::OK,
-        &views::ingress(&state, &caller::current().permissions, ingress_status(&api, &state)),
-    ))
+    ok(&views::ingress(&state, &caller::current().permissions, ingress_status(&api, &state)))
 }
 
-pub(super) async fn retry_orders(State(api): State<Api>) -> ApiResult {
+pub(super) async fn retry_orders(api: Api) -> ApiResult {
     // Only the leader's controllers order certificates.
     api.read().await?;
     let mut hosts = Vec::new();
     api.0.controllers.send_modify(|all| hosts = all.renewals.request_retry());
-    Ok(json(StatusCode::OK, &model::api::RetriedOrders { hosts }))
+    ok(&model::api::RetriedOrders { hosts })
 }
 
-fn ingress_status(api: &Api, state: &state::State) -> IngressStatus {
+fn ingress_status(api: &Api, state: &State) -> IngressStatus {
     // A copy, so that the controllers do not wait while certificates are parsed.
     let renewals = api.controllers().renewals.clone();
     ingress::status(state, &renewals, crate::site_certificates::parse, clock())
 }
 
-pub(super) async fn explain(
-    State(api): State<Api>,
-    Path((kind, id)): Path<(String, String)>,
-) -> ApiResult {
+pub(super) async fn explain(api: Api, Path((kind, id)): Path<(String, String)>) -> ApiResult {
     let state = api.read().await?;
     let now = clock().max(state.clock());
     let caller = caller::current();
@@ -83,39 +76,29 @@ pub(super) async fn explain(
             explain::service(&state, service, &notes(&api, &state, service), now)
         }
         "task" => explain::task(&state, tasks::find(&state, &id)?),
-        "node" => explain::node(
-            &state,
-            lookup::node(&state, &id)?,
-            &api.0.cluster.members(),
-            telemetry::version(),
-            now,
-        ),
+        "node" => {
+            let (node, members) = (lookup::node(&state, &id)?, api.cluster().members());
+            explain::node(&state, node, &members, telemetry::version(), now)
+        }
         other => {
             let message = format!("cannot explain {other:?}: service, task or node");
             return Err(ApiError::bad_request(message));
         }
     };
-    Ok(json(StatusCode::OK, &explained))
+    ok(&explained)
 }
 
-fn notes(api: &Api, state: &state::State, service: &Service) -> ServiceNotes {
+fn notes(api: &Api, state: &State, service: &Service) -> ServiceNotes {
     let trial = api.controllers().trials.explain(state, service);
-    let autoscaler = service
-        .settings
-        .autoscale
-        .as_ref()
-        .map(|settings| api.controllers().autoscaler.explain(service, settings));
+    let autoscale = service.settings.autoscale.as_ref();
+    let autoscaler = autoscale.map(|it| api.controllers().autoscaler.explain(service, it));
     let routes = state
         .is_routed(&service.spec)
         .then(|| ingress::sentences(ingress_status(api, state), service));
     ServiceNotes { trial, autoscaler, routes: routes.unwrap_or_default() }
 }
 
-pub(super) async fn progress(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    params: Params,
-) -> ApiResult {
+pub(super) async fn progress(api: Api, Path(id): Path<String>, params: Params) -> ApiResult {
     let state = api.read().await?;
     let service = lookup::service(&state, &id)?;
     let trial = api.controllers().trials.explain(&state, service);
@@ -128,17 +111,17 @@ pub(super) async fn progress(
     let mut report = progress::report(&state, service, trial, clock());
     if let Some(newest) = report.revision {
         let revision = wanted.min(newest);
-        let lagging = api.0.cluster.lagging_nodes(Revision(revision)).await?;
+        let lagging = api.cluster().lagging_nodes(Revision(revision)).await?;
         report.revision = Some(revision);
         progress::add_lagging(&mut report, &state, &lagging);
     }
-    Ok(json(StatusCode::OK, &report))
+    ok(&report)
 }
 
 /// From a service's previous spec to its current one.
-pub(super) async fn diff(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
+pub(super) async fn diff(api: Api, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let service = render::service(&state, lookup::service(&state, &id)?);
     let changed = service.previous_spec.map(|previous| diff::fields(&previous, &service.spec));
-    Ok(json(StatusCode::OK, &changed.unwrap_or_default()))
+    ok(&changed.unwrap_or_default())
 }

@@ -14,6 +14,7 @@ use orchestrator_core::command::{ChangeKind, ObjectKey, ObjectRef};
 use orchestrator_core::state::State;
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::events;
 use super::watch::Rendered;
@@ -35,12 +36,8 @@ pub(super) enum Watched {
     ByKey(ObjectKey),
 }
 
-/// One object that changed.
-#[derive(Clone, Debug)]
-pub(super) struct ChangedObject {
-    pub(super) object: Watched,
-    pub(super) kind: ChangeKind,
-}
+/// The objects that changed, each with its last change.
+pub(super) type ChangedObjects = Vec<(Watched, ChangeKind)>;
 
 /// An event, and the stack that its object had.
 pub(super) struct StackEvent {
@@ -51,7 +48,7 @@ pub(super) struct StackEvent {
 /// What one batch of entries did.
 pub(super) struct BufferedChanges {
     pub(super) after: Arc<State>,
-    pub(super) touched: Vec<ChangedObject>,
+    pub(super) touched: ChangedObjects,
     pub(super) events: Vec<Arc<StackEvent>>,
     /// Changes were missed before this: restart from `after`.
     pub(super) reset: bool,
@@ -67,12 +64,13 @@ pub(super) struct EventBuffer {
     reached: watch::Sender<u64>,
 }
 
+#[derive(Default)]
 struct BufferContent {
     now: Arc<State>,
     /// Everything after this revision is in `changes`.
     from: u64,
     /// The changed objects, by revision.
-    changes: VecDeque<(u64, Vec<ChangedObject>)>,
+    changes: VecDeque<(u64, ChangedObjects)>,
     /// Length of all lists in `changes`.
     number: usize,
     events: VecDeque<Arc<StackEvent>>,
@@ -94,9 +92,7 @@ pub(super) struct TooOld {
 
 impl EventBuffer {
     /// Subscribes to the cluster's changes. The task ends when their stream does.
-    pub(super) fn follow(
-        cluster: &Arc<dyn ClusterApi>,
-    ) -> (Arc<EventBuffer>, tokio::task::JoinHandle<()>) {
+    pub(super) fn follow(cluster: &dyn ClusterApi) -> (Arc<EventBuffer>, AbortOnDropHandle<()>) {
         let (now, mut state_changes) = cluster.watch();
         let event_buffer = Arc::new(EventBuffer::new(now));
         let kept = event_buffer.clone();
@@ -105,17 +101,11 @@ impl EventBuffer {
                 kept.take(next);
             }
         });
-        (event_buffer, task)
+        (event_buffer, AbortOnDropHandle::new(task))
     }
 
     fn new(now: Arc<State>) -> EventBuffer {
-        let kept = BufferContent {
-            from: now.revision().0,
-            now,
-            changes: VecDeque::new(),
-            number: 0,
-            events: VecDeque::new(),
-        };
+        let kept = BufferContent { from: now.revision().0, now, ..BufferContent::default() };
         let reached = watch::Sender::new(kept.from);
         EventBuffer { kept: Mutex::new(kept), steps: broadcast::Sender::new(BACKLOG), reached }
     }
@@ -128,25 +118,22 @@ impl EventBuffer {
             StateChange::Applied { after, applied } => {
                 let mut touched = BTreeMap::new();
                 let changes = applied.iter().flat_map(|a| a.changes.iter());
-                let mut found = Vec::new();
+                let mut events = Vec::new();
                 for change in changes {
                     if let Some(event) = events::of(&kept.now, &after, change) {
                         let stack = [&after, &kept.now]
                             .into_iter()
                             .find_map(|state| ownership::of_object(state, change.object));
-                        found.push(StackEvent { event, stack: stack.map(str::to_owned) });
+                        events
+                            .push(Arc::new(StackEvent { event, stack: stack.map(str::to_owned) }));
                     }
                     // The last change wins.
                     touched.insert(Watched::ById(change.object), change.kind);
                 }
                 let keyed = applied.iter().flat_map(|entry| &entry.keyed);
                 touched.extend(keyed.map(|it| (Watched::ByKey(it.key.clone()), it.kind)));
-                let touched: Vec<ChangedObject> = touched
-                    .into_iter()
-                    .map(|(object, kind)| ChangedObject { object, kind })
-                    .collect();
+                let touched = Vec::from_iter(touched);
                 kept.note(after.revision().0, touched.clone());
-                let events: Vec<Arc<StackEvent>> = found.into_iter().map(Arc::new).collect();
                 kept.events.extend(events.iter().cloned());
                 let surplus = kept.events.len().saturating_sub(MAX_EVENTS);
                 kept.events.drain(..surplus);
@@ -172,42 +159,36 @@ impl EventBuffer {
         let _ = self.reached.subscribe().wait_for(|reached| *reached >= revision).await;
     }
 
+    fn position(&self, kept: &BufferContent) -> BufferPosition {
+        BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() }
+    }
+
     /// The current position.
     pub(super) fn here(&self) -> BufferPosition {
-        let kept = self.kept.lock();
-        BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() }
+        self.position(&self.kept.lock())
     }
 
     /// The buffered events and the current position.
     pub(super) fn with_events(&self) -> (Vec<Arc<StackEvent>>, BufferPosition) {
         let kept = self.kept.lock();
-        let place = BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() };
-        (kept.events.iter().cloned().collect(), place)
+        (kept.events.iter().cloned().collect(), self.position(&kept))
     }
 
     /// The objects changed after `revision`, each once, and the current position.
-    pub(super) fn since(
-        &self,
-        revision: u64,
-    ) -> Result<(Vec<ChangedObject>, BufferPosition), TooOld> {
+    pub(super) fn since(&self, revision: u64) -> Result<(ChangedObjects, BufferPosition), TooOld> {
         let kept = self.kept.lock();
         if revision < kept.from {
             return Err(TooOld { oldest: kept.from });
         }
         let first = kept.changes.partition_point(|(at, _)| *at <= revision);
-        let touched: BTreeMap<Watched, ChangeKind> = kept
-            .changes
-            .range(first..)
-            .flat_map(|(_, touched)| touched.iter().map(|t| (t.object.clone(), t.kind)))
-            .collect();
-        let touched =
-            touched.into_iter().map(|(object, kind)| ChangedObject { object, kind }).collect();
-        Ok((touched, BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() }))
+        let later = kept.changes.range(first..).flat_map(|(_, touched)| touched);
+        let touched = BTreeMap::from_iter(later.cloned());
+        Ok((Vec::from_iter(touched), self.position(&kept)))
     }
 }
 
 impl BufferContent {
-    fn note(&mut self, revision: u64, touched: Vec<ChangedObject>) {
+    fn note(&mut self, revision: u64, touched: ChangedObjects) {
         self.number += touched.len();
         self.changes.push_back((revision, touched));
         while self.number > MAX_CHANGES {

@@ -1,54 +1,49 @@
 //! `/events`: what happened to services, nodes, networks, secrets and configs, in Docker's format.
 
-use axum::body::{Body, Bytes};
-use axum::extract::State;
-use axum::http::header;
-use axum::response::IntoResponse;
+use axum::body::Bytes;
 use model::api::{Actor, Event};
 use model::object::{Node, Service};
 use model::spec::{Labels, ModeKind};
+use orchestrator_core::State;
 use orchestrator_core::command::{ChangeKind, ObjectChange, ObjectRef};
-use orchestrator_core::state;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
-use super::Api;
-use super::caller;
-use super::error::ApiResult;
 use super::event_buffer::StackEvent;
 use super::filter::Filters;
 use super::request::Params;
+use super::response::{ApiResult, streamed};
+use super::{Api, caller};
 use crate::host::clock;
 
-const FILTERS: &[&str] = &[
+/// The filters that name an object of their kind.
+const KINDS: &[&str] = &[
     "config",
     "container",
     "daemon",
-    "event",
     "image",
-    "label",
     "network",
     "node",
     "plugin",
-    "scope",
     "secret",
     "service",
-    "type",
     "volume",
 ];
 
 /// Lines queued for a slow client.
 const QUEUE: usize = 64;
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
-    let filters = params.filters(FILTERS)?;
-    let since = params.time("since", clock())?;
-    let until = params.time("until", clock())?;
+pub(super) async fn list(api: Api, params: Params) -> ApiResult {
+    let filters = params.filters(&[KINDS, &["event", "label", "scope", "type"]].concat())?;
+    let since = params.time("since")?;
+    let until = params.time("until")?;
     // Without a leader, this manager's buffer is the best there is.
     let buffer = api.event_buffer().await.unwrap_or(&api.0.event_buffer);
-    let (past, mut place) = buffer.with_events();
-    let (lines, queue) = mpsc::channel::<Result<Bytes, std::io::Error>>(QUEUE);
+    let (mut events, mut place) = buffer.with_events();
+    // Without `since` no past events are requested.
+    if since.is_none() && until.is_none_or(|until| until > clock()) {
+        events.clear();
+    }
+    let (lines, response) = streamed("application/json", QUEUE);
     let caller = caller::current();
     tokio::spawn(async move {
         let is_wanted = |StackEvent { event, stack }: &StackEvent| {
@@ -58,13 +53,6 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
                 && wanted(event, &filters)
                 && (event.r#type == "node" || caller.sees_stack(stack.as_deref()))
         };
-        // Without `since` no past events are requested.
-        for event in past.iter().filter(|_| since.is_some() || until.is_some_and(|u| u <= clock()))
-        {
-            if is_wanted(event) && lines.send(Ok(line(&event.event))).await.is_err() {
-                return;
-            }
-        }
         let ends = async {
             match until {
                 Some(until) => tokio::time::sleep(until.since(clock()).into()).await,
@@ -73,27 +61,24 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
         };
         tokio::pin!(ends);
         loop {
-            let step = tokio::select! {
-                step = place.steps.recv() => step,
+            for event in events {
+                if is_wanted(&event) && lines.send(Ok(line(&event.event))).await.is_err() {
+                    return;
+                }
+            }
+            events = tokio::select! {
+                step = place.steps.recv() => match step {
+                    Ok(step) => step.events.clone(),
+                    // Events are best effort: a slow client loses those it missed.
+                    Err(RecvError::Lagged(_)) => Vec::new(),
+                    Err(RecvError::Closed) => return,
+                },
                 () = &mut ends => return,
                 () = lines.closed() => return,
             };
-            match step {
-                Ok(step) => {
-                    for event in step.events.iter().filter(|e| is_wanted(e)) {
-                        if lines.send(Ok(line(&event.event))).await.is_err() {
-                            return;
-                        }
-                    }
-                }
-                // Events are best effort: a slow client loses those it missed.
-                Err(RecvError::Lagged(_)) => {}
-                Err(RecvError::Closed) => return,
-            }
         }
     });
-    let body = Body::from_stream(ReceiverStream::new(queue));
-    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+    Ok(response)
 }
 
 fn line(event: &Event) -> Bytes {
@@ -105,34 +90,15 @@ fn line(event: &Event) -> Bytes {
 fn wanted(event: &Event, filters: &Filters) -> bool {
     let name = event.actor.attributes.get("name").map_or("", String::as_str);
     let is_it = |value: &str| value == event.actor.id || value == name;
-    let kinds = [
-        "config",
-        "container",
-        "daemon",
-        "image",
-        "network",
-        "node",
-        "plugin",
-        "secret",
-        "service",
-        "volume",
-    ];
     filters.is("type", &event.r#type)
         && filters.is("scope", &event.scope)
         && filters.is("event", &event.action)
         && filters.labels("label", &event.actor.attributes)
-        && kinds.iter().all(|kind| match filters.values(kind) {
-            None => true,
-            Some(mut values) => *kind == event.r#type && values.any(is_it),
-        })
+        && KINDS.iter().all(|kind| filters.any(kind, |value| *kind == event.r#type && is_it(value)))
 }
 
 /// The event for a change, if the change is visible to clients.
-pub(super) fn of(
-    before: &state::State,
-    after: &state::State,
-    change: &ObjectChange,
-) -> Option<Event> {
+pub(super) fn of(before: &State, after: &State, change: &ObjectChange) -> Option<Event> {
     let mut attributes = Labels::new();
     let mut action = match change.kind {
         ChangeKind::Created => "create",
@@ -191,16 +157,12 @@ pub(super) fn of(
 
 /// Writes `what.old` and `what.new` when they differ.
 fn differs(attributes: &mut Labels, what: &str, old: &str, new: &str) -> bool {
-    if old == new {
-        return false;
+    for (age, value) in [("old", old), ("new", new)] {
+        if old != new && !value.is_empty() {
+            attributes.insert(format!("{what}.{age}"), value.to_owned());
+        }
     }
-    if !old.is_empty() {
-        attributes.insert(format!("{what}.old"), old.to_owned());
-    }
-    if !new.is_empty() {
-        attributes.insert(format!("{what}.new"), new.to_owned());
-    }
-    true
+    old != new
 }
 
 /// None when clients see no difference.

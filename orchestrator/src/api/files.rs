@@ -2,18 +2,18 @@
 
 use std::ops::Bound;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use model::Id;
 use model::api::{Config, Secret};
 use model::spec::{ConfigSpec, SecretSpec};
+use orchestrator_core::State;
 use orchestrator_core::admission::FileSpec;
 use orchestrator_core::command::ObjectRef;
-use orchestrator_core::state;
 use serde::Serialize;
 
-use super::error::{ApiResult, json};
 use super::request::{JsonBody, Params};
+use super::response::{ApiResult, ok};
 use super::{Api, caller, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "name", "names"];
@@ -22,15 +22,15 @@ const FILTERS: &[&str] = &["id", "label", "name", "names"];
 pub(super) trait FileKind: Serialize + Sized {
     type Spec: FileSpec;
 
-    fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self>;
-    fn find(state: &state::State, text: &str) -> ApiResult<(Id, Self)>;
+    fn list(state: &State, start: Bound<Id>) -> impl Iterator<Item = Self>;
+    fn find(state: &State, text: &str) -> ApiResult<(Id, Self)>;
     fn id_and_spec(&self) -> (&str, &Self::Spec);
 }
 
 impl FileKind for Secret {
     type Spec = SecretSpec;
 
-    fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self> {
+    fn list(state: &State, start: Bound<Id>) -> impl Iterator<Item = Self> {
         let caller = caller::current();
         state
             .secrets_from(start)
@@ -38,7 +38,7 @@ impl FileKind for Secret {
             .map(|secret| render::secret(secret))
     }
 
-    fn find(state: &state::State, text: &str) -> ApiResult<(Id, Self)> {
+    fn find(state: &State, text: &str) -> ApiResult<(Id, Self)> {
         lookup::secret(state, text).map(|secret| (secret.id.0, render::secret(secret)))
     }
 
@@ -50,7 +50,7 @@ impl FileKind for Secret {
 impl FileKind for Config {
     type Spec = ConfigSpec;
 
-    fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self> {
+    fn list(state: &State, start: Bound<Id>) -> impl Iterator<Item = Self> {
         let caller = caller::current();
         state
             .configs_from(start)
@@ -58,7 +58,7 @@ impl FileKind for Config {
             .map(|config| render::config(config))
     }
 
-    fn find(state: &state::State, text: &str) -> ApiResult<(Id, Self)> {
+    fn find(state: &State, text: &str) -> ApiResult<(Id, Self)> {
         lookup::config(state, text).map(|config| (config.id.0, render::config(config)))
     }
 
@@ -67,7 +67,7 @@ impl FileKind for Config {
     }
 }
 
-pub(super) async fn list<F: FileKind>(State(api): State<Api>, params: Params) -> ApiResult {
+pub(super) async fn list<F: FileKind>(api: Api, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     let state = api.read().await?;
     let wanted = F::list(&state, page::start(&params)).filter(|file| {
@@ -80,23 +80,17 @@ pub(super) async fn list<F: FileKind>(State(api): State<Api>, params: Params) ->
     page::list(&params, wanted, |file| file.id_and_spec().0)
 }
 
-pub(super) async fn inspect<F: FileKind>(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> ApiResult {
+pub(super) async fn inspect<F: FileKind>(api: Api, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
-    Ok(json(StatusCode::OK, &F::find(&state, &id)?.1))
+    ok(&F::find(&state, &id)?.1)
 }
 
-pub(super) async fn create<F: FileKind>(
-    State(api): State<Api>,
-    JsonBody(spec): JsonBody<F::Spec>,
-) -> ApiResult {
+pub(super) async fn create<F: FileKind>(api: Api, JsonBody(spec): JsonBody<F::Spec>) -> ApiResult {
     super::services::created(api.propose(spec.create()).await?)
 }
 
 pub(super) async fn update<F: FileKind>(
-    State(api): State<Api>,
+    api: Api,
     Path(id): Path<String>,
     params: Params,
     JsonBody(spec): JsonBody<F::Spec>,
@@ -108,10 +102,7 @@ pub(super) async fn update<F: FileKind>(
     Ok(StatusCode::OK)
 }
 
-pub(super) async fn remove<F: FileKind>(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> ApiResult<StatusCode> {
+pub(super) async fn remove<F: FileKind>(api: Api, Path(id): Path<String>) -> ApiResult<StatusCode> {
     let state = api.read().await?;
     let (id, _) = F::find(&state, &id)?;
     api.write(state, F::Spec::remove(id)).await?;

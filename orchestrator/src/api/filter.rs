@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::spec::Labels;
 use serde::Deserialize;
 
-use super::error::{ApiError, ApiResult};
+use super::response::{ApiError, ApiResult};
 
 /// The filters of a list request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,8 +79,7 @@ impl Filters {
 
     /// Refuses a value of the key that is not one of `known`.
     pub(super) fn only(&self, key: &str, known: &[&str]) -> ApiResult<()> {
-        let wrong = self.values(key).and_then(|mut values| values.find(|v| !known.contains(v)));
-        match wrong {
+        match self.values(key).and_then(|mut values| values.find(|v| !known.contains(v))) {
             Some(value) => Err(ApiError::bad_request(format!("Invalid {key} filter: '{value}'"))),
             None => Ok(()),
         }

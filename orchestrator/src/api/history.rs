@@ -4,26 +4,20 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
-use axum::extract::State;
-use axum::http::header;
-use axum::response::IntoResponse as _;
+use axum::body::Bytes;
 use model::Timestamp;
 use model::access::AccessRole;
 use model::api::{ADMIN_KINDS, HISTORY_KINDS, HistoryLevel, HistoryRecord};
 use orchestrator_core::access::ownership;
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::broadcast;
 use tokio::task::spawn_blocking;
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::Api;
 use super::caller::{self, Caller};
-use super::error::ApiResult;
 use super::request::Params;
+use super::response::{ApiResult, Chunks, streamed};
 use crate::history::HistoryStore;
 use crate::host::clock;
-
-type Chunks = mpsc::Sender<io::Result<Bytes>>;
 
 /// Which records a client wants.
 struct HistoryQuery {
@@ -36,7 +30,7 @@ struct HistoryQuery {
     caller: Arc<Caller>,
 }
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
+pub(super) async fn list(api: Api, params: Params) -> ApiResult {
     params
         .list("stack")
         .try_for_each(|it| caller::current().require_role(AccessRole::Viewer, it))?;
@@ -47,7 +41,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
     let live = recorder.live.subscribe();
     let mut written = recorder.written.clone();
     let written = written.wait_for(|written| *written >= revision).await.map_or(revision, |at| *at);
-    let (store, (chunks, body)) = (recorder.store.clone(), mpsc::channel(1));
+    let (store, (chunks, response)) = (recorder.store.clone(), streamed("application/x-ndjson", 1));
     tokio::spawn(async move {
         let serve = async {
             send_past(&store, &query, written, &chunks).await;
@@ -62,8 +56,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
             () = chunks.closed() => {}
         }
     });
-    let body = Body::from_stream(ReceiverStream::new(body));
-    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
+    Ok(response)
 }
 
 /// Searches backwards for the first record, then sends forwards, so that one segment is in memory at a time.
@@ -117,12 +110,9 @@ impl HistoryQuery {
             return Err(params.invalid("kinds", &HISTORY_KINDS.join(", ")));
         }
         Ok(HistoryQuery {
-            since: params.time("since", clock())?.unwrap_or_default(),
-            until: params.time("until", clock())?.unwrap_or(Timestamp(u64::MAX)),
-            limit: match params.text("limit") {
-                "" => usize::MAX,
-                text => text.parse().map_err(|_| params.invalid("limit", "a number"))?,
-            },
+            since: params.time("since")?.unwrap_or_default(),
+            until: params.time("until")?.unwrap_or(Timestamp(u64::MAX)),
+            limit: params.parsed("limit", "a number", |it| it.parse().ok())?.unwrap_or(usize::MAX),
             level: match params.text("level") {
                 "" | "info" => HistoryLevel::Info,
                 "warning" => HistoryLevel::Warning,

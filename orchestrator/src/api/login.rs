@@ -4,21 +4,20 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::Response;
 use model::Millis;
 use model::access::{ApiToken, Identity, IdentityProvider, LoginOption, LoginProof, LoginResult};
 use model::api::Moment;
 use orchestrator_core::access::identity;
 use orchestrator_core::command::{AccessChange, Command};
-use orchestrator_core::{admission, state};
+use orchestrator_core::{State, admission};
 use serde_json::Value;
 use transport::jwt::{self, JwtError};
 
 use super::access::{digest, issue};
-use super::error::{ApiError, ApiResult, json};
 use super::request::JsonBody;
+use super::response::{ApiError, ApiResult, ok};
 use super::{Api, caller, write};
 use crate::host::clock;
 use crate::oidc::{self, OidcError};
@@ -42,14 +41,12 @@ fn unauthorized(message: String) -> ApiError {
 }
 
 fn bearer(headers: &HeaderMap) -> &str {
-    headers
-        .get(header::AUTHORIZATION)
-        .and_then(|it| it.to_str().ok()?.strip_prefix("Bearer "))
-        .unwrap_or_default()
+    let value = headers.get(header::AUTHORIZATION);
+    value.and_then(|it| it.to_str().ok()?.strip_prefix("Bearer ")).unwrap_or_default()
 }
 
 /// Reads the leader's state, so that a revocation holds on all managers as soon as it is acknowledged.
-pub(super) async fn authenticate(State(api): State<Api>, headers: HeaderMap) -> ApiResult {
+pub(super) async fn authenticate(api: Api, headers: HeaderMap) -> ApiResult {
     let (state, token) = (api.read().await?, bearer(&headers));
     let identity = if jwt::unverified_claims(token).is_some() {
         let provider = provider_of(&state, token)?;
@@ -57,11 +54,11 @@ pub(super) async fn authenticate(State(api): State<Api>, headers: HeaderMap) -> 
     } else {
         identity::of_token(&state, &digest(token), clock())
     };
-    Ok(json(StatusCode::OK, &identity.map_err(unauthorized)?))
+    ok(&identity.map_err(unauthorized)?)
 }
 
 /// The provider that a token claims to be from and for.
-fn provider_of(state: &state::State, token: &str) -> ApiResult<Arc<IdentityProvider>> {
+fn provider_of(state: &State, token: &str) -> ApiResult<Arc<IdentityProvider>> {
     let claims = jwt::unverified_claims(token).ok_or(OidcError::Token(JwtError::Malformed))?;
     let audiences =
         claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
@@ -72,13 +69,8 @@ fn provider_of(state: &state::State, token: &str) -> ApiResult<Arc<IdentityProvi
         (JwtError::Issuer, "iss")
     };
     let found = of_issuer.find(|it| audiences.iter().any(|audience| *audience == it.spec.audience));
-    found.cloned().ok_or_else(|| {
-        unauthorized(format!(
-            "{} ({claim} is {:.100})",
-            OidcError::Token(error),
-            claims[claim].to_string()
-        ))
-    })
+    let (error, value) = (OidcError::Token(error), claims[claim].to_string());
+    found.cloned().ok_or_else(|| unauthorized(format!("{error} ({claim} is {value:.100})")))
 }
 
 async fn interactive(api: &Api, name: &str) -> ApiResult<Arc<IdentityProvider>> {
@@ -86,37 +78,28 @@ async fn interactive(api: &Api, name: &str) -> ApiResult<Arc<IdentityProvider>> 
     found.ok_or_else(|| ApiError::not_found("provider", name))
 }
 
-pub(super) async fn options(State(api): State<Api>) -> ApiResult {
+pub(super) async fn options(api: Api) -> ApiResult {
     let state = api.read().await?;
     let options = state.providers().map(|it| &it.spec).map(|spec| LoginOption {
         provider: spec.name.clone(),
         interactive: spec.interactive,
         audience: spec.audience.clone(),
     });
-    Ok(json(StatusCode::OK, &Vec::from_iter(options)))
+    ok(&Vec::from_iter(options))
 }
 
 /// The page adds its address, state, nonce and PKCE challenge.
-pub(super) async fn authorization_url(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-) -> ApiResult {
+pub(super) async fn authorization_url(api: Api, Path(name): Path<String>) -> ApiResult {
     let spec = &interactive(&api, &name).await?.spec;
-    Ok(json(StatusCode::OK, &oidc::authorization_url(&api.0.issuers, spec).await?))
+    ok(&oidc::authorization_url(&api.0.issuers, spec).await?)
 }
 
-pub(super) async fn start_device_flow(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-) -> ApiResult {
+pub(super) async fn start_device_flow(api: Api, Path(name): Path<String>) -> ApiResult {
     let spec = &interactive(&api, &name).await?.spec;
-    Ok(json(StatusCode::OK, &oidc::start_device_flow(&api.0.issuers, spec).await?))
+    ok(&oidc::start_device_flow(&api.0.issuers, spec).await?)
 }
 
-pub(super) async fn exchange(
-    State(api): State<Api>,
-    JsonBody(proof): JsonBody<LoginProof>,
-) -> ApiResult {
+pub(super) async fn exchange(api: Api, JsonBody(proof): JsonBody<LoginProof>) -> ApiResult {
     let provider = match &proof {
         LoginProof::IdentityToken(token) => provider_of(&*api.read().await?, token)?,
         LoginProof::DeviceCode { provider, .. }
@@ -127,7 +110,7 @@ pub(super) async fn exchange(
         Err(OidcError::Refused { code }) if code == "slow_down" => LoginResult::SlowDown,
         claims => open_session(&api, &provider, &claims?).await?,
     };
-    Ok(json(StatusCode::OK, &result))
+    ok(&result)
 }
 
 async fn open_session(
@@ -156,21 +139,15 @@ async fn change_own_session(api: &Api, change: AccessChange) -> ApiResult<()> {
     Ok(())
 }
 
-pub(super) async fn whoami(State(api): State<Api>, headers: HeaderMap) -> Response {
-    let (caller, state) = (caller::current(), api.0.cluster.state());
+pub(super) async fn whoami(api: Api, headers: HeaderMap) -> ApiResult {
+    let (caller, state) = (caller::current(), api.cluster().state());
     let expires_at = state.token(&digest(bearer(&headers))).and_then(|it| it.expires_at);
-    json(
-        StatusCode::OK,
-        &Identity {
-            user: caller.name.clone().unwrap_or_default(),
-            roles: caller.permissions.clone(),
-            expires_at,
-        },
-    )
+    let user = caller.name.clone().unwrap_or_default();
+    ok(&Identity { user, roles: caller.permissions.clone(), expires_at })
 }
 
 /// A token that an admin created stays valid, since others may use it too.
-pub(super) async fn logout(State(api): State<Api>, headers: HeaderMap) -> ApiResult<StatusCode> {
+pub(super) async fn logout(api: Api, headers: HeaderMap) -> ApiResult<StatusCode> {
     let state = api.read().await?;
     if let Some(session) = state.token(&digest(bearer(&headers))).filter(|it| it.provider.is_some())
     {

@@ -8,13 +8,15 @@ use orchestrator_core::command::ObjectRef;
 use orchestrator_core::state::{Lookup, State};
 
 use super::caller;
-use super::error::{ApiError, ApiResult};
+use super::response::{ApiError, ApiResult};
 
 pub(super) fn found<'a, T>(kind: &str, text: &str, lookup: Lookup<'a, T>) -> ApiResult<&'a Arc<T>> {
     match lookup {
         Lookup::One(object) => Ok(object),
         Lookup::None => Err(ApiError::not_found(kind, text)),
-        Lookup::Several => Err(ApiError::ambiguous(kind, text)),
+        Lookup::Several => Err(ApiError::bad_request(format!(
+            "{kind} {text} is ambiguous (2 or more matches found)"
+        ))),
     }
 }
 
@@ -26,11 +28,8 @@ pub(super) fn service<'a>(state: &'a State, text: &str) -> ApiResult<&'a Arc<Ser
 /// A service that the caller may change.
 pub(super) fn deployed_service<'a>(state: &'a State, text: &str) -> ApiResult<&'a Arc<Service>> {
     let (service, caller) = (service(state, text)?, caller::current());
-    caller
-        .require(caller.deploys(service), || {
-            format!("service {text} is not in a stack that you deploy")
-        })
-        .map(|()| service)
+    let why = || format!("service {text} is not in a stack that you deploy");
+    caller.require(caller.deploys(service), why).map(|()| service)
 }
 
 pub(super) fn task<'a>(state: &'a State, text: &str) -> ApiResult<&'a Arc<Task>> {

@@ -12,15 +12,12 @@ use tower::ServiceExt as _;
 
 use super::caller::{self, Caller};
 use super::encode::ResponsePreferences;
-use super::error::{self, ApiError, ApiResult};
+use super::response::{self, ApiError, ApiResult};
 use crate::traces;
 
 /// Serves `inner` with and without a version prefix.
 pub(super) fn serve(inner: Router) -> Router {
-    Router::new().fallback(move |request: Request| {
-        let inner = inner.clone();
-        async move { respond(inner, request).await }
-    })
+    Router::new().fallback(move |request: Request| respond(inner.clone(), request))
 }
 
 async fn respond(inner: Router, request: Request) -> Response {
@@ -36,11 +33,11 @@ async fn respond(inner: Router, request: Request) -> Response {
         Err(error) => error.into_response(),
     };
     span.set("http.response.status_code", u64::from(response.status().as_u16()));
-    if let Some(refused) = response.extensions().get::<ApiError>() {
-        span.fail(&*refused.message);
-    }
     let mut response = match response.extensions().get::<ApiError>() {
-        Some(refused) => error::body(refused, !ours),
+        Some(refused) => {
+            span.fail(&*refused.message);
+            response::body(refused, !ours)
+        }
         None => wishes.grant(response).await,
     };
     // A request can fail after a part of it was written; the agent records that too.
@@ -96,13 +93,8 @@ pub(super) fn is_own_client(headers: &HeaderMap) -> bool {
 
 /// The URI without its version, if it has one.
 fn strip_version(uri: &Uri) -> ApiResult<Option<Uri>> {
-    let path = uri.path();
-    let Some((version, rest)) = path
-        .strip_prefix("/v")
-        .map(|p| p.split_once('/').map_or((p, ""), |(version, rest)| (version, rest)))
-    else {
-        return Ok(None);
-    };
+    let Some(path) = uri.path().strip_prefix("/v") else { return Ok(None) };
+    let (version, rest) = path.split_once('/').unwrap_or((path, ""));
     let Some(requested) = parse_version(version) else { return Ok(None) };
     if Some(requested) > parse_version(API_VERSION) {
         return Err(ApiError::bad_request(format!(

@@ -25,7 +25,6 @@ pub(crate) mod containers;
 mod dashboard;
 pub(crate) mod diagnosis;
 mod encode;
-mod error;
 mod event_buffer;
 mod events;
 mod files;
@@ -49,6 +48,7 @@ mod rebalance;
 mod render;
 mod repositories;
 mod request;
+mod response;
 mod rollouts;
 mod routes;
 mod services;
@@ -67,12 +67,14 @@ mod write;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
 use orchestrator_core::automation::Controllers;
 use orchestrator_core::state::State;
 use tokio::sync::watch::{Ref, Sender};
 
 pub use crate::backend::ClusterApi;
-pub use error::{ApiError, ApiResult};
+pub use response::{ApiError, ApiResult};
 
 use event_buffer::EventBuffer;
 use parking_lot::Mutex;
@@ -109,16 +111,15 @@ impl Api {
         history: HistoryStore,
         controllers: Sender<Controllers>,
     ) -> Api {
-        let (state, changes) = cluster.watch();
-        let recorder = Recorder::start(state, changes, history);
-        let (event_buffer, feeder) = EventBuffer::follow(&cluster);
+        let recorder = Recorder::start(&*cluster, history);
+        let (event_buffer, feeder) = EventBuffer::follow(&*cluster);
         Api(Arc::new(Inner {
             cluster,
             event_buffer,
             recorder,
             issuers: Default::default(),
             controllers,
-            _feeder: AbortOnDropHandle::new(feeder),
+            _feeder: feeder,
             authorities: Mutex::default(),
         }))
     }
@@ -126,10 +127,14 @@ impl Api {
     /// All routes. On TCP they must be mounted behind authentication.
     pub fn router(&self) -> Router {
         let routes = routes::router()
-            .fallback(no_such_page)
-            .method_not_allowed_fallback(no_such_page)
+            .fallback(async || ApiError::no_such_page())
+            .method_not_allowed_fallback(async || ApiError::no_such_page())
             .with_state(self.clone());
         middleware::serve(routes)
+    }
+
+    fn cluster(&self) -> &dyn ClusterApi {
+        &*self.0.cluster
     }
 
     /// The state, containing everything acknowledged before this call.
@@ -160,6 +165,10 @@ impl Api {
     }
 }
 
-async fn no_such_page() -> ApiError {
-    ApiError::no_such_page()
+impl FromRequestParts<Api> for Api {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(_: &mut Parts, api: &Api) -> Result<Api, Self::Rejection> {
+        Ok(api.clone())
+    }
 }

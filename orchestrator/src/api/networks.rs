@@ -3,25 +3,25 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use model::NetworkId;
 use model::api::NetworkCreated;
 use model::object::Network;
 use model::spec::NetworkSpec;
+use orchestrator_core::State;
 use orchestrator_core::check::PREDEFINED_NETWORKS;
 use orchestrator_core::command::{Command, ObjectRef};
-use orchestrator_core::state;
 
-use super::error::{ApiError, ApiResult, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params};
+use super::response::{ApiError, ApiResult, json, ok};
 use super::{Api, caller, lookup, page, render};
 
 const FILTERS: &[&str] = &["dangling", "driver", "id", "label", "name", "scope", "type"];
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
+pub(super) async fn list(api: Api, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     filters.only("type", &["builtin", "custom"])?;
     filters.only("scope", &["global", "local", "swarm"])?;
@@ -50,7 +50,7 @@ fn wanted(network: &Network, filters: &Filters) -> bool {
 }
 
 /// The networks that have a task, a standalone container or a virtual address.
-fn used_networks(state: &state::State) -> BTreeSet<NetworkId> {
+fn used_networks(state: &State) -> BTreeSet<NetworkId> {
     let of_services = state.services().flat_map(|service| service.endpoint.vips.keys().copied());
     let live = state.tasks().filter(|task| !task.status.state.is_terminal());
     let attached = state.networks().filter(|it| !it.containers.is_empty()).map(|it| it.id);
@@ -60,11 +60,7 @@ fn used_networks(state: &state::State) -> BTreeSet<NetworkId> {
         .collect()
 }
 
-pub(super) async fn inspect(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    params: Params,
-) -> ApiResult {
+pub(super) async fn inspect(api: Api, Path(id): Path<String>, params: Params) -> ApiResult {
     let state = api.read().await?;
     let scope = params.text("scope");
     if !matches!(scope, "" | "swarm") {
@@ -72,32 +68,24 @@ pub(super) async fn inspect(
     }
     let network = match lookup::network(&state, &id) {
         Ok(network) => network,
-        Err(e) => {
-            return match render::predefined(&state, &id) {
-                Some(network) => Ok(json(StatusCode::OK, &network)),
-                None => Err(e),
-            };
-        }
+        Err(error) => return ok(&render::predefined(&state, &id).ok_or(error)?),
     };
     let mut shown = render::network(network);
     // Services of several stacks may be on it.
     if params.flag("verbose") && caller::current().permissions.views_all() {
         shown.services = render::network_services(&state, network);
     }
-    Ok(json(StatusCode::OK, &shown))
+    ok(&shown)
 }
 
-pub(super) async fn create(
-    State(api): State<Api>,
-    JsonBody(spec): JsonBody<NetworkSpec>,
-) -> ApiResult {
+pub(super) async fn create(api: Api, JsonBody(spec): JsonBody<NetworkSpec>) -> ApiResult {
     let written = api.propose(Command::CreateNetwork { spec: Box::new(spec) }).await?;
     let reply =
         NetworkCreated { id: written.id()?.to_string(), warning: written.warnings.join("; ") };
     Ok(json(StatusCode::CREATED, &reply))
 }
 
-pub(super) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
+pub(super) async fn remove(api: Api, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     if PREDEFINED_NETWORKS.contains(&id.as_str()) && state.network_named(&id).is_none() {
         let message = format!("{id} is a pre-defined network and cannot be removed");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use model::object::Node;
@@ -10,10 +10,10 @@ use model::spec::NodeSpec;
 use model::wire::agent_call::MESH_PATHS;
 use orchestrator_core::command::{Command, Force};
 
-use super::error::{ApiResult, json};
 use super::filter::Filters;
 use super::node_call::NodeCall;
 use super::request::{JsonBody, Params};
+use super::response::{ApiResult, ok};
 use super::{Api, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "membership", "name", "node.label", "role"];
@@ -21,12 +21,12 @@ const FILTERS: &[&str] = &["id", "label", "membership", "name", "node.label", "r
 /// Commands inspect a node before they change it, so a silent one must not hold them up.
 const PATHS_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
+pub(super) async fn list(api: Api, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     filters.only("role", &["manager", "worker"])?;
     filters.only("membership", &["accepted", "pending"])?;
     let state = api.read().await?;
-    let (members, authorities) = (api.0.cluster.members(), api.authorities(&state));
+    let (members, authorities) = (api.cluster().members(), api.authorities(&state));
     let nodes = state.nodes_from(page::start(&params)).filter(|node| wanted(node, &filters));
     let nodes = nodes.map(|node| render::node(&state, node, &members, &authorities));
     page::list(&params, nodes, |shown| &shown.id)
@@ -43,21 +43,21 @@ fn wanted(node: &Node, filters: &Filters) -> bool {
         && filters.is("membership", "accepted")
 }
 
-pub(super) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
+pub(super) async fn inspect(api: Api, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let node = lookup::node(&state, &id)?;
-    let (members, authorities) = (api.0.cluster.members(), api.authorities(&state));
+    let (members, authorities) = (api.cluster().members(), api.authorities(&state));
     let mut shown = render::node(&state, node, &members, &authorities);
     if let Some(encryption) = shown.encryption.as_mut().filter(|_| node.status.takes_orders()) {
-        let paths = NodeCall::post(MESH_PATHS, &()).json(&*api.0.cluster, node.id);
+        let paths = NodeCall::post(MESH_PATHS, &()).json(api.cluster(), node.id);
         encryption.paths =
             tokio::time::timeout(PATHS_TIMEOUT, paths).await.ok().and_then(Result::ok);
     }
-    Ok(json(StatusCode::OK, &shown))
+    ok(&shown)
 }
 
 pub(super) async fn update(
-    State(api): State<Api>,
+    api: Api,
     Path(id): Path<String>,
     params: Params,
     JsonBody(spec): JsonBody<NodeSpec>,
@@ -69,11 +69,7 @@ pub(super) async fn update(
     Ok(StatusCode::OK.into_response())
 }
 
-pub(super) async fn remove(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    params: Params,
-) -> ApiResult {
+pub(super) async fn remove(api: Api, Path(id): Path<String>, params: Params) -> ApiResult {
     let force = if params.flag("force") { Force::Yes } else { Force::No };
     let state = api.read().await?;
     let id = lookup::node(&state, &id)?.id;

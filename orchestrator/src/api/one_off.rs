@@ -1,18 +1,18 @@
 //! `/services/{id}/run…`: create, start and renew a one-off command.
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use model::ServiceId;
 use model::api::OneOffRequest;
 use orchestrator_core::admission::Request;
 use orchestrator_core::command::{Command, OneOffChange};
 
-use super::error::ApiResult;
 use super::request::JsonBody;
+use super::response::ApiResult;
 use super::{Api, lookup, services};
 
 pub(super) async fn create(
-    State(api): State<Api>,
+    api: Api,
     Path(id): Path<String>,
     JsonBody(request): JsonBody<OneOffRequest>,
 ) -> ApiResult {
@@ -21,11 +21,11 @@ pub(super) async fn create(
     services::created(api.write(state, Request::OneOff(id, Box::new(request))).await?)
 }
 
-pub(super) async fn start(State(api): State<Api>, Path(id): Path<String>) -> ApiResult<StatusCode> {
+pub(super) async fn start(api: Api, Path(id): Path<String>) -> ApiResult<StatusCode> {
     write(&api, &id, |id| OneOffChange::Start { id }).await
 }
 
-pub(super) async fn renew(State(api): State<Api>, Path(id): Path<String>) -> ApiResult<StatusCode> {
+pub(super) async fn renew(api: Api, Path(id): Path<String>) -> ApiResult<StatusCode> {
     write(&api, &id, |id| OneOffChange::Renew { id }).await
 }
 

@@ -10,8 +10,8 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use model::Id;
 use serde::Serialize;
 
-use super::error::{ApiError, ApiResult, json};
 use super::request::Params;
+use super::response::{ApiError, ApiResult, json, ok};
 
 /// The id after which the next page begins.
 const CONTINUE: HeaderName = HeaderName::from_static("x-swarmctl-continue");
@@ -29,7 +29,7 @@ pub(super) fn list<T: Serialize>(
 ) -> ApiResult {
     let (limit, after) = (params.text("limit"), params.text("continue"));
     if !params.has("limit") && after.is_empty() {
-        return Ok(json(StatusCode::OK, &all.collect::<Vec<_>>()));
+        return ok(&all.collect::<Vec<_>>());
     }
     let limit = match limit.parse() {
         Ok(0) | Err(_) if params.has("limit") => {

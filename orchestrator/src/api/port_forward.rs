@@ -1,18 +1,18 @@
 //! `/tasks/{id}/port-forward`: one TCP connection to a port of a task, published or not.
 
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, Request};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse as _;
 use model::wire::agent_call::{CONNECT, ContainerPort};
 
-use super::error::{ApiError, ApiResult};
 use super::node_call::NodeCall;
 use super::request::Params;
+use super::response::{ApiError, ApiResult};
 use super::{Api, raw_stream, tasks};
 
 /// Switches to a raw stream, as Docker's `attach` does.
 pub(super) async fn connect(
-    State(api): State<Api>,
+    api: Api,
     Path(id): Path<String>,
     params: Params,
     mut request: Request,
@@ -28,7 +28,7 @@ pub(super) async fn connect(
     let client = hyper::upgrade::on(&mut request);
     let (node, container) = tasks::running_container(&*api.read().await?, &id)?;
     let call = NodeCall::post(CONNECT, &ContainerPort { container, port }).upgraded();
-    tokio::spawn(raw_stream::copy_both_ways(client, call.open(&*api.0.cluster, node).await?));
+    tokio::spawn(raw_stream::copy_both_ways(client, call.open(api.cluster(), node).await?));
     let headers = [(header::CONNECTION, "Upgrade"), (header::UPGRADE, "tcp")];
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }

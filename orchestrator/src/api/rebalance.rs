@@ -6,22 +6,20 @@
 
 use std::collections::BTreeSet;
 
-use axum::extract::State;
-use axum::http::StatusCode;
 use model::NodeId;
 use model::api::{LeftService, RebalanceReply, TaskMove};
 use model::object::Slot;
 use orchestrator_core::command::Command;
 use orchestrator_core::diagnosis::describe::slot_name;
 use orchestrator_core::plan::{Left, PlannedMove, Rebalance, rebalance};
-use orchestrator_core::{state, volumes};
+use orchestrator_core::{State, volumes};
 
-use super::error::{ApiResult, json};
 use super::request::Params;
+use super::response::{ApiResult, ok};
 use super::{Api, image_volumes, lookup};
 
 /// `services=` is a comma-separated list; the default is all services.
-pub(super) async fn run(State(api): State<Api>, params: Params) -> ApiResult {
+pub(super) async fn run(api: Api, params: Params) -> ApiResult {
     let state = api.read().await?;
     let mut only = BTreeSet::new();
     for name in params.text("services").split(',').map(str::trim).filter(|n| !n.is_empty()) {
@@ -31,13 +29,11 @@ pub(super) async fn run(State(api): State<Api>, params: Params) -> ApiResult {
     let (mut judged, mut with_data, mut left) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     let found = loop {
         let (found, known) = (rebalance(&state, &only, &with_data), with_data.len());
-        for planned in found
-            .moves
-            .iter()
-            .filter(|it| !accepts_loss && judged.insert(it.task))
-            .collect::<Vec<_>>()
-        {
-            if let Some(stays) = stays_with_data(&api, &state, planned).await {
+        for planned in &found.moves {
+            if !accepts_loss
+                && judged.insert(planned.task)
+                && let Some(stays) = stays_with_data(&api, &state, planned).await
+            {
                 with_data.insert(planned.task);
                 left.push(stays);
             }
@@ -53,15 +49,11 @@ pub(super) async fn run(State(api): State<Api>, params: Params) -> ApiResult {
     }
     let mut reply = shown(&state, &found, dry_run);
     reply.left.extend(left);
-    Ok(json(StatusCode::OK, &reply))
+    ok(&reply)
 }
 
 /// Why the task stays, with the harmless way to move it, if the move would part it from its data.
-async fn stays_with_data(
-    api: &Api,
-    state: &state::State,
-    planned: &PlannedMove,
-) -> Option<LeftService> {
+async fn stays_with_data(api: &Api, state: &State, planned: &PlannedMove) -> Option<LeftService> {
     let task = state.task(planned.task)?;
     let name = slot_name(state, task);
     let reason = match volumes::needed_by(state, task).first() {
@@ -71,20 +63,17 @@ async fn stays_with_data(
             host(state, planned.to),
             host(state, planned.from)
         ),
-        None => image_volumes::check(&*api.0.cluster, state, &[task]).await.err()?.message,
+        None => image_volumes::check(api.cluster(), state, &[task]).await.err()?.message,
     };
-    Some(LeftService {
-        service: state.service(task.service)?.spec.name.clone(),
-        reason,
-        task: name,
-    })
+    let service = state.service(task.service)?.spec.name.clone();
+    Some(LeftService { service, reason, task: name })
 }
 
-fn host(state: &state::State, id: NodeId) -> String {
+fn host(state: &State, id: NodeId) -> String {
     state.node(id).map(|n| n.description.hostname.clone()).unwrap_or_else(|| id.to_string())
 }
 
-fn shown(state: &state::State, found: &Rebalance, dry_run: bool) -> RebalanceReply {
+fn shown(state: &State, found: &Rebalance, dry_run: bool) -> RebalanceReply {
     let name_of = |id| state.service(id).map(|s| s.spec.name.clone()).unwrap_or_default();
     let moves = found.moves.iter().map(|it| TaskMove {
         name: match it.slot {

@@ -9,8 +9,8 @@ use model::spec::STACK_LABEL;
 use model::{Millis, Timestamp};
 use orchestrator_core::admission::Logins;
 
-use super::error::{ApiError, ApiResult};
 use super::filter::Filters;
+use super::response::{ApiError, ApiResult};
 
 /// The query's parameters, in order.
 #[derive(Clone, Debug, Default)]
@@ -24,13 +24,12 @@ impl<S: Sync> FromRequestParts<S> for Params {
             .map_err(|e| ApiError::bad_request(e.body_text()))?;
         let mut names: Vec<&str> = pairs.iter().map(|(name, _)| name.as_str()).collect();
         names.sort_unstable();
-        match names.windows(2).find(|pair| pair[0] == pair[1]) {
-            Some(pair) => Err(ApiError::bad_request(format!(
-                "{}: given more than once in the query",
-                pair[0]
-            ))),
-            None => Ok(Params(pairs)),
+        if let Some([name, _]) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(ApiError::bad_request(format!(
+                "{name}: given more than once in the query"
+            )));
         }
+        Ok(Params(pairs))
     }
 }
 
@@ -43,6 +42,17 @@ impl Params {
     /// The value; empty when there is none.
     pub(super) fn text(&self, name: &str) -> &str {
         self.0.iter().find(|(n, _)| n == name).map_or("", |(_, value)| value.trim())
+    }
+
+    /// The value as `parse` reads it; `None` if it is absent or empty.
+    pub(super) fn parsed<T>(
+        &self,
+        name: &str,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> ApiResult<Option<T>> {
+        let given = Some(self.text(name)).filter(|text| !text.is_empty());
+        given.map(|text| parse(text).ok_or_else(|| self.invalid(name, expected))).transpose()
     }
 
     /// The items of a comma-separated value.
@@ -85,14 +95,14 @@ impl Params {
         })
     }
 
-    /// A time: seconds since 1970 with decimals, RFC 3339, or a duration before `now` such as
+    /// A time: seconds since 1970 with decimals, RFC 3339, or a duration before now such as
     /// `10m`. None when absent or 0, as some clients always send it.
-    pub(super) fn time(&self, name: &str, now: Timestamp) -> ApiResult<Option<Timestamp>> {
+    pub(super) fn time(&self, name: &str) -> ApiResult<Option<Timestamp>> {
         let text = self.text(name);
         if text.is_empty() {
             return Ok(None);
         }
-        match parse_time(text, now) {
+        match parse_time(text, crate::host::clock()) {
             Some(Timestamp(0)) => Ok(None),
             Some(at) => Ok(Some(at)),
             None => Err(ApiError::bad_request(format!(
@@ -140,20 +150,13 @@ impl<S: Send + Sync, T: Readable> FromRequest<S> for JsonBody<T> {
     async fn from_request(request: Request, _: &S) -> ApiResult<Self> {
         let kind = request.headers().get(header::CONTENT_TYPE);
         let kind = kind.map_or("", |value| value.to_str().unwrap_or("?")).to_owned();
-        let is_json = kind.is_empty()
-            || kind
-                .split(';')
-                .next()
-                .is_some_and(|k| k.trim().eq_ignore_ascii_case("application/json"));
-        if !is_json {
+        let media_type = kind.split(';').next().unwrap_or_default().trim();
+        if !kind.is_empty() && !media_type.eq_ignore_ascii_case("application/json") {
             return Err(ApiError::bad_request(format!(
                 "unsupported Content-Type header ({kind}): must be 'application/json'"
             )));
         }
-        // The middleware has buffered it and enforced the limit.
-        let text = axum::body::to_bytes(request.into_body(), usize::MAX)
-            .await
-            .map_err(|e| ApiError::bad_request(format!("the body cannot be read: {e}")))?;
+        let text = super::middleware::read_body(request.into_body()).await?;
         if text.trim_ascii().is_empty() {
             return Err(ApiError::bad_request("got EOF while reading request body"));
         }

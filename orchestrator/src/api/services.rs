@@ -1,6 +1,6 @@
 //! `/services`.
 
-use axum::extract::{FromRequest as _, Path, Request, State};
+use axum::extract::{FromRequest as _, Path, Request};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use model::api::{Created, ServiceUpdated};
@@ -9,16 +9,16 @@ use model::spec::{ModeKind, ServiceSpec};
 use orchestrator_core::admission::{self, AuthFrom, HostIpFrom, UpdateOptions};
 use orchestrator_core::command::{Command, ObjectRef, RegistryAuth, ServiceChange};
 
-use super::error::{ApiError, ApiResult, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params, registry_auth};
+use super::response::{ApiError, ApiResult, json, ok};
 use super::write::Written;
 use super::{Api, caller, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "mode", "name", "runtime"];
 const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"];
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> ApiResult {
+pub(super) async fn list(api: Api, params: Params) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     filters.only("mode", MODES)?;
     let (state, caller) = (api.read().await?, caller::current());
@@ -57,30 +57,23 @@ fn wanted(service: &Service, filters: &Filters) -> bool {
         && filters.is("runtime", if runtime.is_empty() { "container" } else { runtime })
 }
 
-pub(super) async fn inspect(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    params: Params,
-) -> ApiResult {
+pub(super) async fn inspect(api: Api, Path(id): Path<String>, params: Params) -> ApiResult {
     let state = api.read().await?;
     let mut shown = render::docker_service(&state, lookup::service(&state, &id)?);
     if params.flag("insertDefaults") {
         shown.spec = render::with_defaults(&shown.spec).into();
         shown.previous_spec = shown.previous_spec.map(|spec| render::with_defaults(&spec).into());
     }
-    Ok(json(StatusCode::OK, &shown))
+    ok(&shown)
 }
 
 pub(super) async fn create(
-    State(api): State<Api>,
+    api: Api,
     headers: HeaderMap,
     JsonBody(spec): JsonBody<ServiceSpec>,
 ) -> ApiResult {
-    let registry_auth = registry_auth(&headers);
-    created(
-        api.propose(Command::CreateService { spec: without_client_options(spec), registry_auth })
-            .await?,
-    )
+    let (spec, registry_auth) = (without_client_options(spec), registry_auth(&headers));
+    created(api.propose(Command::CreateService { spec, registry_auth }).await?)
 }
 
 /// dockerode repeats a request's parameters in its body, the registry's password among them.
@@ -98,7 +91,7 @@ pub(super) fn created(written: Written) -> ApiResult {
 }
 
 pub(super) async fn update(
-    State(api): State<Api>,
+    api: Api,
     Path(id): Path<String>,
     params: Params,
     headers: HeaderMap,
@@ -141,10 +134,10 @@ pub(super) async fn update(
     let request = admission::Request::Write(command, options);
     let warnings = api.write(state, request).await?.warnings;
     let warnings = (!warnings.is_empty()).then_some(warnings);
-    Ok(json(StatusCode::OK, &ServiceUpdated { warnings }))
+    ok(&ServiceUpdated { warnings })
 }
 
-pub(super) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
+pub(super) async fn remove(api: Api, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let id = lookup::service(&state, &id)?.id;
     api.write(state, Command::RemoveService { id }).await?;

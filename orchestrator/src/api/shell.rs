@@ -4,18 +4,18 @@
 //! The server's last message is text too: `{"ExitCode": 0}` or `{"Error": "…"}`.
 
 use axum::body::Bytes;
+use axum::extract::Path;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
-use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use transport::client::encoded;
 
-use super::error::{ApiError, ApiResult};
 use super::node_call::NodeCall;
 use super::request::Params;
+use super::response::{ApiError, ApiResult};
 use super::{Api, tasks};
 use crate::backend::NodeStream;
 
@@ -37,7 +37,7 @@ struct TerminalSize {
 }
 
 pub(super) async fn open(
-    State(api): State<Api>,
+    api: Api,
     Path(id): Path<String>,
     params: Params,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
@@ -77,12 +77,12 @@ async fn run(
         "Env": ["TERM=xterm-256color"], "Cmd": command,
     });
     let create = NodeCall::post(&format!("/containers/{}/exec", encoded(&container)), &spec);
-    let created: Value = create.json(&*api.0.cluster, node).await?;
+    let created: Value = create.json(api.cluster(), node).await?;
     let exec = format!("/exec/{}", encoded(created["Id"].as_str().unwrap_or("")));
     let start = NodeCall::post(&format!("{exec}/start"), &json!({"Tty": true})).upgraded();
-    let NodeStream { input, body: mut output, .. } = start.open(&*api.0.cluster, node).await?;
+    let NodeStream { input, body: mut output, .. } = start.open(api.cluster(), node).await?;
     let resize = |TerminalSize { cols, rows }| {
-        NodeCall::post(&format!("{exec}/resize?h={rows}&w={cols}"), &()).open(&*api.0.cluster, node)
+        NodeCall::post(&format!("{exec}/resize?h={rows}&w={cols}"), &()).open(api.cluster(), node)
     };
     let (mut to_client, mut from_client) = socket.split();
     let inward = async {
@@ -115,7 +115,7 @@ async fn run(
         () = inward => {}
         () = outward => {}
     }
-    let ended: Value = NodeCall::get(&format!("{exec}/json")).json(&*api.0.cluster, node).await?;
+    let ended: Value = NodeCall::get(&format!("{exec}/json")).json(api.cluster(), node).await?;
     ended["ExitCode"]
         .as_i64()
         .ok_or_else(|| ApiError::unavailable("the connection to the task was lost"))

@@ -2,38 +2,36 @@
 
 use std::error::Error as _;
 
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use model::api::{OPERATION_HEADER, Peer, SwarmInfo, UnlockKey};
 use model::object::Cluster;
 use model::spec::ClusterSpec;
+use orchestrator_core::State;
 use orchestrator_core::admission::{Refusal, admit};
 use orchestrator_core::command::{Command, CommandError, NewUnlockKey, RootChange};
-use orchestrator_core::state;
 
-use super::error::{ApiError, json};
 use super::request::{JsonBody, Params};
+use super::response::{ApiError, ApiResult, ok};
 use super::write::context;
 use super::{Api, render};
 use crate::host::clock;
 use crate::{ca, lock};
 
-fn cluster(state: &state::State) -> Result<&Cluster, ApiError> {
+fn cluster(state: &State) -> ApiResult<&Cluster> {
     let none = || ApiError::unavailable("the cluster is being set up; try again in a moment");
     state.cluster().map(AsRef::as_ref).ok_or_else(none)
 }
 
-pub(super) async fn inspect(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn inspect(api: Api) -> ApiResult {
     let state = api.read().await?;
-    Ok(json(StatusCode::OK, &render::swarm(cluster(&state)?, &api.authorities(&state))))
+    ok(&render::swarm(cluster(&state)?, &api.authorities(&state)))
 }
 
 pub(super) async fn update(
-    State(api): State<Api>,
+    api: Api,
     params: Params,
     JsonBody(mut spec): JsonBody<ClusterSpec>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let version = params.version("swarm")?;
     let locked = spec.encryption_config.auto_lock_managers;
     let rotate_key = params.flag("rotateManagerUnlockKey");
@@ -50,7 +48,8 @@ pub(super) async fn update(
         // Not admitted, because the version is stale.
         _ => None,
     };
-    let rotate = |name: &str| params.flag(name).then(new_secret).transpose();
+    let rotate =
+        |name: &str| params.flag(name).then(ca::new_secret).transpose().map_err(no_numbers);
     let command = Command::UpdateCluster {
         version,
         spec: Box::new(spec),
@@ -59,27 +58,27 @@ pub(super) async fn update(
         unlock_key: key.map(|key| NewUnlockKey { key, rotate: rotate_key }),
         root: root.map(Box::new),
     };
-    let newest = |state: &state::State| {
+    let newest = |state: &State| {
         state.all_operations().rfind(|it| it.spec.kind.follows_settings()).map(|it| it.number)
     };
     let before = newest(&state);
     api.write(state, command).await?;
-    let begun = newest(&api.0.cluster.state()).filter(|it| Some(*it) > before);
+    let begun = newest(&api.cluster().state()).filter(|it| Some(*it) > before);
     Ok((begun.map(|it| [(OPERATION_HEADER, it)]), ()).into_response())
 }
 
 /// The change to the certificate authority: the request may supply a certificate and key, or the
 /// spec may force a new one.
 fn root_change(
-    state: &state::State,
+    state: &State,
     current: &Cluster,
     spec: &ClusterSpec,
     (given, key): (String, String),
-) -> Result<Option<RootChange>, ApiError> {
+) -> ApiResult<Option<RootChange>> {
     let now = clock();
     let broken = |e: ca::CaError| {
         let why = e.source().map_or_else(String::new, |why| format!(": {why}"));
-        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("{e}{why}"))
+        ApiError::internal(format!("{e}{why}"))
     };
     let next = if !(given.is_empty() && key.is_empty()) {
         ca::given(&given, &key, now).map_err(|mut problems| {
@@ -103,35 +102,23 @@ fn root_change(
         let present = ca::trust_in(&current.ca.cert_pem).map_err(broken)?;
         return Ok(Some(RootChange::Keep { present }));
     }
-    match &current.rotation {
-        // This rotation is already in progress.
-        Some(rotation) if rotation.ca.cert_pem == next.cert_pem => Ok(None),
-        Some(_) | None => {
-            let rotation = ca::rotation(&current.ca, next).map_err(broken)?;
-            Ok(Some(RootChange::Rotate(Box::new(rotation))))
-        }
+    // This rotation is already in progress.
+    if current.rotation.as_ref().is_some_and(|it| it.ca.cert_pem == next.cert_pem) {
+        return Ok(None);
     }
-}
-
-/// The secret part of a token: 128 random bits as 25 base-36 digits.
-fn new_secret() -> Result<String, ApiError> {
-    let mut bytes = [0; 16];
-    match getrandom::fill(&mut bytes) {
-        Ok(()) => Ok(model::Id(u128::from_be_bytes(bytes)).to_string()),
-        Err(e) => Err(ApiError::unavailable(format!("the host gives no random numbers: {e}"))),
-    }
+    Ok(Some(RootChange::Rotate(Box::new(ca::rotation(&current.ca, next).map_err(broken)?))))
 }
 
 /// The unlock key; as in Docker, it is empty when autolock is off.
-pub(super) async fn unlock_key(State(api): State<Api>) -> Result<Response, ApiError> {
+pub(super) async fn unlock_key(api: Api) -> ApiResult {
     let state = api.read().await?;
     let unlock_key = cluster(&state)?.unlock_key.clone().unwrap_or_default();
-    Ok(json(StatusCode::OK, &UnlockKey { unlock_key }))
+    ok(&UnlockKey { unlock_key })
 }
 
 /// A manager that is locked has no API yet: `crate::lock` responds in its place.
 pub(super) async fn unlock() -> ApiError {
-    ApiError::new(StatusCode::CONFLICT, "swarm is not locked")
+    ApiError::conflict("swarm is not locked")
 }
 
 pub(super) async fn already_part() -> ApiError {
@@ -143,42 +130,32 @@ pub(super) async fn already_part() -> ApiError {
 
 /// The `Swarm` block of this manager's `/info`. Served from local state, without a quorum: clients
 /// use it to find out what is wrong.
-pub(super) async fn info(State(api): State<Api>) -> Response {
-    let state = api.0.cluster.state();
-    let me = api.0.cluster.node();
-    let remote_managers: Vec<Peer> = state
-        .managers()
-        .filter_map(|node| {
-            let addr = node.manager_address.clone()?;
-            Some(Peer { node_id: node.id.to_string(), addr })
-        })
-        .collect();
+pub(super) async fn info(api: Api) -> ApiResult {
+    let state = api.cluster().state();
+    let me = api.cluster().node();
+    let remote_managers = Vec::from_iter(state.managers().filter_map(|node| {
+        Some(Peer { node_id: node.id.to_string(), addr: node.manager_address.clone()? })
+    }));
     let address = state.node(me).map(|node| node.description.address.clone());
-    let members = api.0.cluster.members();
+    let members = api.cluster().members();
     let error = match (members.left_behind, members.leader) {
         (Some(why), _) => why,
         (None, None) => crate::backend::NO_LEADER,
         (None, Some(_)) => "",
     };
-    let warnings = match remote_managers.len() {
-        2 => vec![TWO_MANAGERS.to_owned()],
-        _ => Vec::new(),
-    };
-    json(
-        StatusCode::OK,
-        &SwarmInfo {
-            node_id: me.to_string(),
-            node_addr: address.unwrap_or_default(),
-            local_node_state: "active".to_owned(),
-            control_available: true,
-            error: error.to_owned(),
-            nodes: u64::try_from(state.nodes().len()).unwrap_or(u64::MAX),
-            managers: u64::try_from(remote_managers.len()).unwrap_or(u64::MAX),
-            remote_managers: Some(remote_managers),
-            cluster: state.cluster().map(|c| render::cluster_info(c, &api.authorities(&state))),
-            warnings,
-        },
-    )
+    let warnings = Vec::from_iter((remote_managers.len() == 2).then(|| TWO_MANAGERS.to_owned()));
+    ok(&SwarmInfo {
+        node_id: me.to_string(),
+        node_addr: address.unwrap_or_default(),
+        local_node_state: "active".to_owned(),
+        control_available: true,
+        error: error.to_owned(),
+        nodes: u64::try_from(state.nodes().len()).unwrap_or(u64::MAX),
+        managers: u64::try_from(remote_managers.len()).unwrap_or(u64::MAX),
+        remote_managers: Some(remote_managers),
+        cluster: state.cluster().map(|c| render::cluster_info(c, &api.authorities(&state))),
+        warnings,
+    })
 }
 
 const TWO_MANAGERS: &str = "WARNING: Running Swarm in a two-manager configuration. This \

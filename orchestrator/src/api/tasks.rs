@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds as _};
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::Path;
+use axum::http::HeaderMap;
 use model::Id;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task};
 use model::spec::Labels;
+use orchestrator_core::State;
 use orchestrator_core::command::ObjectRef;
-use orchestrator_core::state;
 
-use super::error::{ApiError, ApiResult, json};
 use super::filter::Filters;
 use super::middleware::is_own_client;
-use super::render::{self, States, TaskView};
+use super::render::{self, Detail, States, TaskView};
 use super::request::Params;
+use super::response::{ApiError, ApiResult, ok};
 use super::{Api, caller, lookup, page};
 
 const FILTERS: &[&str] =
@@ -25,12 +25,12 @@ const FILTERS: &[&str] =
 const DESIRED: &[&str] =
     &["accepted", "complete", "draining", "ready", "remove", "running", "shutdown"];
 
-pub(super) async fn list(State(api): State<Api>, params: Params, headers: HeaderMap) -> ApiResult {
+pub(super) async fn list(api: Api, params: Params, headers: HeaderMap) -> ApiResult {
     let filters = params.filters(FILTERS)?;
     filters.only("desired-state", DESIRED)?;
     let up_to_date = filters.flag("_up-to-date")?;
     let (state, caller) = (api.read().await?, caller::current());
-    let mut view = TaskView::new(&state, states(&headers));
+    let mut view = TaskView::new(&state, states(&headers), Detail::Whole);
     let tasks = candidates(&state, &filters, page::start(&params))?
         .filter(|task| wanted(&state, task, &filters) && is_as_current(&state, task, up_to_date))
         .filter(|task| caller.sees(&state, ObjectRef::Service(task.service)))
@@ -48,10 +48,10 @@ pub(super) fn states(headers: &HeaderMap) -> States {
 ///
 /// A service or node that does not exist is a 404, as in Docker.
 fn candidates<'a>(
-    state: &'a state::State,
+    state: &'a State,
     filters: &Filters,
     start: Bound<Id>,
-) -> Result<Box<dyn Iterator<Item = &'a Arc<Task>> + 'a>, ApiError> {
+) -> ApiResult<Box<dyn Iterator<Item = &'a Arc<Task>> + 'a>> {
     let mut nodes = None;
     if let Some(names) = filters.values("node") {
         let ids: Result<BTreeSet<_>, _> =
@@ -89,7 +89,7 @@ fn candidates<'a>(
 
 /// The service, also one that is being removed when its full id is given: clients that wait for the
 /// removal request its last tasks.
-fn service_with_tasks(state: &state::State, name: &str) -> ApiResult<model::ServiceId> {
+fn service_with_tasks(state: &State, name: &str) -> ApiResult<model::ServiceId> {
     if let Some(service) = name.parse().ok().and_then(|id| state.service(id)) {
         caller::current().require_visible(state, ObjectRef::Service(service.id), name)?;
         return Ok(service.id);
@@ -97,7 +97,7 @@ fn service_with_tasks(state: &state::State, name: &str) -> ApiResult<model::Serv
     lookup::service(state, name).map(|s| s.id)
 }
 
-fn wanted(state: &state::State, task: &Task, filters: &Filters) -> bool {
+fn wanted(state: &State, task: &Task, filters: &Filters) -> bool {
     let service = state.service(task.service);
     let none = Labels::new();
     let labels = service.map_or(&none, |s| &s.spec.labels);
@@ -128,7 +128,7 @@ fn desires(desired: Desired, is_job: bool, value: &str) -> bool {
 }
 
 /// Whether the task has its service's current template, if that filter is set.
-fn is_as_current(state: &state::State, task: &Task, up_to_date: Option<bool>) -> bool {
+fn is_as_current(state: &State, task: &Task, up_to_date: Option<bool>) -> bool {
     up_to_date.is_none_or(|requested| {
         let current = state.service(task.service).is_some_and(|s| {
             s.is_current(task.template) && s.job.is_none_or(|j| j.iteration == task.job_iteration)
@@ -137,18 +137,14 @@ fn is_as_current(state: &state::State, task: &Task, up_to_date: Option<bool>) ->
     })
 }
 
-pub(super) async fn inspect(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    headers: HeaderMap,
-) -> ApiResult {
+pub(super) async fn inspect(api: Api, Path(id): Path<String>, headers: HeaderMap) -> ApiResult {
     let state = api.read().await?;
     let task = find(&state, &id)?;
-    Ok(json(StatusCode::OK, &TaskView::new(&state, states(&headers)).show(task)))
+    ok(&TaskView::new(&state, states(&headers), Detail::Whole).show(task))
 }
 
 /// The current task of a slot, by the slot's name: `web.2`.
-fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<Task>> {
+fn named<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Task>> {
     let (service, slot) = name.rsplit_once('.')?;
     let service = state.service_named(service)?;
     let newest = |slot| state.tasks_in(service.id, slot).min_by_key(|task| task.desired);
@@ -164,16 +160,13 @@ fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<Task>> {
 }
 
 /// The task that an id or a name such as `web.1` stands for.
-pub(super) fn find<'a>(state: &'a state::State, text: &str) -> ApiResult<&'a Arc<Task>> {
+pub(super) fn find<'a>(state: &'a State, text: &str) -> ApiResult<&'a Arc<Task>> {
     let task = lookup::task(state, text).or_else(|error| named(state, text).ok_or(error))?;
     caller::current().require_visible(state, ObjectRef::Task(task.id), text).map(|()| task)
 }
 
 /// The node and the container of a task that is running or waits for its first health check.
-pub(super) fn running_container(
-    state: &state::State,
-    text: &str,
-) -> ApiResult<(model::NodeId, String)> {
+pub(super) fn running_container(state: &State, text: &str) -> ApiResult<(model::NodeId, String)> {
     let task = find(state, text)?;
     caller::current().authorizer(state).exec(task)?;
     let is_up = task.status.state >= model::TaskState::Starting && !task.status.state.is_terminal();
@@ -181,9 +174,6 @@ pub(super) fn running_container(
         task.status.container.as_ref().filter(|container| is_up && !container.id.is_empty());
     task.node.zip(container.map(|container| container.id.clone())).ok_or_else(|| {
         let (name, state) = (render::slot_name(state, task), task.status.state);
-        ApiError::new(
-            StatusCode::CONFLICT,
-            format!("task {name} is not running: its state is {state}"),
-        )
+        ApiError::conflict(format!("task {name} is not running: its state is {state}"))
     })
 }

@@ -1,21 +1,20 @@
 //! `/swarm/upgrade`, `/swarm/finalize` and `/nodes/{id}/resync`.
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::extract::Path;
 use model::FeatureLevel;
 use model::api::{NodeVersion, UpgradeStatus};
 use model::object::Node;
 use model::spec::Role;
 use orchestrator_core::upgrade::{self, ManagerStates};
 
-use super::error::{ApiError, ApiResult, json};
+use super::response::{ApiError, ApiResult, ok};
 use super::{Api, lookup};
 use crate::consistency::TransferError;
 
-pub(super) async fn show(State(api): State<Api>) -> ApiResult {
+pub(super) async fn show(api: Api) -> ApiResult {
     let mut managers = compare(&api).await?;
     let state = api.read().await?;
-    let leader = api.0.cluster.members().leader;
+    let leader = api.cluster().members().leader;
     let nodes = state.nodes().map(|node| NodeVersion {
         id: node.id.to_string(),
         hostname: node.description.hostname.clone(),
@@ -30,32 +29,32 @@ pub(super) async fn show(State(api): State<Api>) -> ApiResult {
     let (level, latest_level) = (state.level(), FeatureLevel::LATEST);
     let remaining_steps =
         if level < latest_level { upgrade::remaining_steps(&state) } else { String::new() };
-    Ok(json(StatusCode::OK, &UpgradeStatus { level, latest_level, remaining_steps, nodes }))
+    ok(&UpgradeStatus { level, latest_level, remaining_steps, nodes })
 }
 
-pub(super) async fn finalize(State(api): State<Api>) -> ApiResult {
+pub(super) async fn finalize(api: Api) -> ApiResult {
     let managers = compare(&api).await?;
     let state = api.read().await?;
     if let Some(command) = upgrade::finalize(&state, &managers)? {
         api.write(state, command).await?;
     }
-    show(State(api)).await
+    show(api).await
 }
 
-pub(super) async fn resync(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
+pub(super) async fn resync(api: Api, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let node = lookup::node(&state, &id)?;
-    api.0.cluster.resync(node.id).await.map_err(|error| not_transferred(node, &error))?;
+    api.cluster().resync(node.id).await.map_err(|error| not_transferred(node, &error))?;
     let managers = compare(&api).await?;
-    Ok(json(StatusCode::OK, &managers.get(&node.id).cloned().unwrap_or_default()))
+    ok(&managers.get(&node.id).cloned().unwrap_or_default())
 }
 
 pub(super) fn not_transferred(node: &Node, error: &TransferError) -> ApiError {
-    ApiError::new(StatusCode::CONFLICT, format!("node {}: {error}", node.description.hostname))
+    ApiError::conflict(format!("node {}: {error}", node.description.hostname))
 }
 
 /// Reads first, so that without a leader the error says so.
 async fn compare(api: &Api) -> ApiResult<ManagerStates> {
     api.read().await?;
-    Ok(api.0.cluster.compare_states().await)
+    Ok(api.cluster().compare_states().await)
 }

@@ -5,24 +5,23 @@
 
 use std::collections::BTreeSet;
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use model::api::{ClusterUsage, TrafficHistory, UsageHistory, UsagePoint, UsageRange};
+use axum::extract::Path;
+use model::api::{TrafficHistory, UsageHistory, UsagePoint, UsageRange};
 use model::wire::agent_call::{NodeUsage, TRAFFIC_HISTORY, USAGE, USAGE_HISTORY, UsageQuery};
 use model::{NodeId, ServiceId};
 use orchestrator_core::command::ObjectRef;
 use orchestrator_core::diagnosis::usage;
 
-use super::error::{ApiError, ApiResult, json};
 use super::node_call::{NodeCall, fetch};
 use super::request::Params;
+use super::response::{ApiError, ApiResult, ok};
 use super::{Api, caller, lookup, tasks};
 
 /// In a cluster of up to this many nodes, a service's history is fetched from all of them, so that it
 /// includes tasks that are no longer on record.
 const MAX_BROADCAST: usize = 256;
 
-pub(super) async fn current(State(api): State<Api>, params: Params) -> ApiResult {
+pub(super) async fn current(api: Api, params: Params) -> ApiResult {
     let state = api.read().await?;
     let services = params.list("services").map(|name| Ok(lookup::service(&state, name)?.id));
     let services = services.collect::<ApiResult<BTreeSet<ServiceId>>>()?;
@@ -36,13 +35,10 @@ pub(super) async fn current(State(api): State<Api>, params: Params) -> ApiResult
             tasks.filter(|task| !task.status.state.is_terminal()).filter_map(|task| task.node),
         );
     }
-    let (responses, missing) =
-        fetch::<Option<NodeUsage>>(&*api.0.cluster, &state, nodes, || NodeCall::post(USAGE, &()))
-            .await;
-    let mut usage = ClusterUsage {
-        missing,
-        ..usage::summarize(&state, responses, &services, params.flag("tasks"))
-    };
+    let call = || NodeCall::post(USAGE, &());
+    let (responses, missing) = fetch::<Option<NodeUsage>>(api.cluster(), &state, nodes, call).await;
+    let mut usage = usage::summarize(&state, responses, &services, params.flag("tasks"));
+    usage.missing = missing;
     let caller = caller::current();
     if !caller.permissions.views_all() {
         usage.services.retain(|it| caller.sees_service(&state, &it.id));
@@ -50,11 +46,11 @@ pub(super) async fn current(State(api): State<Api>, params: Params) -> ApiResult
             .tasks
             .retain(|it| it.id.parse().is_ok_and(|id| caller.sees(&state, ObjectRef::Task(id))));
     }
-    Ok(json(StatusCode::OK, &usage))
+    ok(&usage)
 }
 
 pub(super) async fn history(
-    State(api): State<Api>,
+    api: Api,
     Path((kind, id)): Path<(String, String)>,
     params: Params,
 ) -> ApiResult {
@@ -85,29 +81,20 @@ pub(super) async fn history(
             )));
         }
     }
-    let (responses, missing) = fetch::<Vec<UsagePoint>>(&*api.0.cluster, &state, nodes, || {
-        NodeCall::post(USAGE_HISTORY, &query)
-    })
-    .await;
+    let call = || NodeCall::post(USAGE_HISTORY, &query);
+    let (responses, missing) = fetch::<Vec<UsagePoint>>(api.cluster(), &state, nodes, call).await;
     let points = responses.into_iter().flat_map(|(_, points)| points);
     let points = usage::series(&query, points, crate::host::clock());
-    Ok(json(StatusCode::OK, &UsageHistory { step: range.step(), points, missing }))
+    ok(&UsageHistory { step: range.step(), points, missing })
 }
 
-pub(super) async fn traffic(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    params: Params,
-) -> ApiResult {
+pub(super) async fn traffic(api: Api, Path(id): Path<String>, params: Params) -> ApiResult {
     let (range, state) = (range(&params)?, api.read().await?);
     let query = UsageQuery { range, service: Some(lookup::service(&state, &id)?.id), slot: None };
     let nodes = state.proxying_nodes(query.service.into_iter()).map(|node| node.id).collect();
     let (responses, missing) =
-        fetch(&*api.0.cluster, &state, nodes, || NodeCall::post(TRAFFIC_HISTORY, &query)).await;
-    Ok(json(
-        StatusCode::OK,
-        &TrafficHistory { step: range.step(), points: usage::traffic(responses), missing },
-    ))
+        fetch(api.cluster(), &state, nodes, || NodeCall::post(TRAFFIC_HISTORY, &query)).await;
+    ok(&TrafficHistory { step: range.step(), points: usage::traffic(responses), missing })
 }
 
 fn range(params: &Params) -> ApiResult<UsageRange> {

@@ -1,27 +1,20 @@
 //! `/cluster-volumes/…`: begins moves, backups and restores.
 
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::{BackupSnapshot, MoveRequest, OperationStatus, VolumeRestoreRequest};
 use model::object::{BackupOptions, OperationPhase, OperationSpec};
+use orchestrator_core::State;
 use orchestrator_core::command::VolumeChange;
-use orchestrator_core::state;
 use orchestrator_core::volumes::backups::BackupTarget;
 use orchestrator_core::volumes::operations::blockers;
 use orchestrator_core::volumes::{requests, restores};
 
-use super::error::{ApiError, json};
 use super::request::{JsonBody, Params};
+use super::response::{ApiError, ApiResult, ok};
 use super::write::context;
 use super::{Api, caller, image_volumes, lookup, operations, repositories};
 
-pub(super) async fn begin(
-    api: &Api,
-    specs: Vec<OperationSpec>,
-    dry_run: bool,
-) -> Result<Response, ApiError> {
-    Ok(json(StatusCode::OK, &begin_all(api, specs, dry_run).await?))
+pub(super) async fn begin(api: &Api, specs: Vec<OperationSpec>, dry_run: bool) -> ApiResult {
+    ok(&begin_all(api, specs, dry_run).await?)
 }
 
 /// Begins none unless all are admitted.
@@ -29,13 +22,13 @@ async fn begin_all(
     api: &Api,
     specs: Vec<OperationSpec>,
     dry_run: bool,
-) -> Result<Vec<OperationStatus>, ApiError> {
+) -> ApiResult<Vec<OperationStatus>> {
     let state = api.read().await?;
     specs.iter().try_for_each(|it| requests::check(&state, &VolumeChange::Begin(it.clone())))?;
     let at_risk = Vec::from_iter(
         specs.iter().flat_map(|it| blockers::tasks_at_risk(&state, it, OperationPhase::Queued)),
     );
-    image_volumes::check(&*api.0.cluster, &state, &at_risk).await?;
+    image_volumes::check(api.cluster(), &state, &at_risk).await?;
     let mut begun = Vec::new();
     for spec in specs {
         begun.push(operations::begin(api, &state, spec, dry_run).await?);
@@ -43,16 +36,13 @@ async fn begin_all(
     Ok(begun)
 }
 
-pub(super) async fn move_volume(
-    State(api): State<Api>,
-    JsonBody(wish): JsonBody<MoveRequest>,
-) -> Result<Response, ApiError> {
+pub(super) async fn move_volume(api: Api, JsonBody(wish): JsonBody<MoveRequest>) -> ApiResult {
     let spec = requests::to_move(&*api.read().await?, &wish)?;
     begin(&api, Vec::from_iter(spec), wish.dry_run).await
 }
 
 /// The backups that a name stands for, all of which the caller must deploy.
-fn targets<'a>(state: &'a state::State, name: &str) -> Result<Vec<BackupTarget<'a>>, ApiError> {
+fn targets<'a>(state: &'a State, name: &str) -> ApiResult<Vec<BackupTarget<'a>>> {
     let targets = requests::targets(state, name)?;
     targets
         .iter()
@@ -60,7 +50,7 @@ fn targets<'a>(state: &'a state::State, name: &str) -> Result<Vec<BackupTarget<'
     Ok(targets)
 }
 
-pub(super) async fn back_up(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn back_up(api: Api, params: Params) -> ApiResult {
     let (state, name) = (api.read().await?, params.text("name"));
     let targets = targets(&state, name)?;
     let wished = BackupOptions {
@@ -78,17 +68,17 @@ pub(super) async fn back_up(State(api): State<Api>, params: Params) -> Result<Re
     } else {
         return begin(&api, specs, false).await;
     };
-    Err(ApiError::new(StatusCode::CONFLICT, problem))
+    Err(ApiError::conflict(problem))
 }
 
 /// The snapshots that `name` stands for, each with its repository: the service's own, or any if it
 /// is gone. Only admins find those. With `needs_all`, every repository has to answer.
 async fn snapshots_named(
     api: &Api,
-    state: &state::State,
+    state: &State,
     name: &str,
     needs_all: bool,
-) -> Result<Vec<(String, BackupSnapshot)>, ApiError> {
+) -> ApiResult<Vec<(String, BackupSnapshot)>> {
     let (mut found, mut failure) = (Vec::new(), None);
     let (is_admin, targets) =
         (caller::current().permissions.is_admin(), requests::targets(state, name));
@@ -104,41 +94,29 @@ async fn snapshots_named(
     failure.filter(|_| needs_all || found.is_empty()).map_or(Ok(found), Err)
 }
 
-pub(super) async fn snapshots(
-    State(api): State<Api>,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(super) async fn snapshots(api: Api, params: Params) -> ApiResult {
     let (state, name) = (api.read().await?, params.text("name"));
     if let Err(refusal) = requests::targets(&state, name) {
         let found = snapshots_named(&api, &state, name, false).await?;
         let found = Vec::from_iter(found.into_iter().map(|(_, it)| it));
-        return if found.is_empty() {
-            Err(refusal.into())
-        } else {
-            Ok(repositories::listed(found, &params))
-        };
+        if found.is_empty() {
+            return Err(refusal.into());
+        }
+        return Ok(repositories::listed(found, &params));
     }
     let (targets, mut found) = (targets(&state, name)?, Vec::new());
     for same in
         targets.chunk_by(|a, b| a.policy.repository == b.policy.repository).collect::<Vec<_>>()
     {
-        let all = repositories::snapshots_in(
-            &api,
-            &repositories::access(&state, &same[0].policy.repository)?,
-        )
-        .await?;
-        found.extend(
-            all.into_iter()
-                .filter(|it| same.iter().any(|target| target.replica.to_string() == it.subject)),
-        );
+        let access = repositories::access(&state, &same[0].policy.repository)?;
+        let all = repositories::snapshots_in(&api, &access).await?;
+        let subjects = Vec::from_iter(same.iter().map(|target| target.replica.to_string()));
+        found.extend(all.into_iter().filter(|it| subjects.contains(&it.subject)));
     }
     Ok(repositories::listed(found, &params))
 }
 
-pub(super) async fn restore(
-    State(api): State<Api>,
-    JsonBody(wish): JsonBody<VolumeRestoreRequest>,
-) -> Result<Response, ApiError> {
+pub(super) async fn restore(api: Api, JsonBody(wish): JsonBody<VolumeRestoreRequest>) -> ApiResult {
     let state = api.read().await?;
     let targets = requests::targets(&state, &wish.name);
     let target = match targets.as_deref() {
@@ -150,11 +128,9 @@ pub(super) async fn restore(
         }
         Ok(several) => {
             let replicas = Vec::from_iter(several.iter().map(|it| it.replica.to_string()));
-            return Err(ApiError::bad_request(format!(
-                "{} has several backups; name one of {}",
-                wish.name,
-                replicas.join(", ")
-            )));
+            let (name, replicas) = (&wish.name, replicas.join(", "));
+            let message = format!("{name} has several backups; name one of {replicas}");
+            return Err(ApiError::bad_request(message));
         }
         Err(refusal) if !wish.from.is_empty() => return Err(refusal.clone().into()),
         Err(_) => None,
@@ -198,5 +174,5 @@ pub(super) async fn restore(
         );
     }
     begun[0].snapshot = Some(snapshot.clone());
-    Ok(json(StatusCode::OK, &begun))
+    ok(&begun)
 }

@@ -5,9 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::IntoResponse as _;
 use model::NodeId;
 use model::api::{ClusterVolumes, VolumeClaims, VolumeCopy, VolumeNodeState};
 use model::storage::VolumeName;
@@ -18,16 +17,16 @@ use orchestrator_core::admission::takeover;
 use orchestrator_core::volumes::catalog::{self, removal};
 use transport::client::encoded;
 
-use super::error::{ApiError, json};
 use super::node_call::{NodeCall, TIMEOUT, fetch_each};
 use super::request::{JsonBody, Params};
+use super::response::{ApiError, ApiResult, ok};
 use super::write::context;
 use super::{Api, caller, lookup};
 
 /// Deleting many files is slow. The client waits for two minutes.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(100);
 
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(api: Api, params: Params) -> ApiResult {
     let filters = params.filters(&["name", "service", "dangling"])?;
     let dangling = filters.flag("dangling")?;
     let state = api.read().await?;
@@ -53,20 +52,20 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let nodes = wanted.keys().copied().collect();
     let call = |node: NodeId| NodeCall::post(VOLUME_SIZES, &wanted.get(&node));
     let (sizes, missing) =
-        fetch_each::<VolumeSizes>(&*api.0.cluster, &state, nodes, TIMEOUT, call).await;
+        fetch_each::<VolumeSizes>(api.cluster(), &state, nodes, TIMEOUT, call).await;
     let sizes: BTreeMap<NodeId, VolumeSizes> = sizes.into_iter().collect();
     let volumes = found.into_iter().map(|(node, copy)| {
         let name = VolumeName(copy.name.clone());
         VolumeCopy { size: sizes.get(&node).and_then(|sizes| sizes.get(&name)).copied(), ..copy }
     });
-    Ok(json(StatusCode::OK, &ClusterVolumes { volumes: volumes.collect(), missing }))
+    ok(&ClusterVolumes { volumes: volumes.collect(), missing })
 }
 
 pub(super) async fn claim(
-    State(api): State<Api>,
+    api: Api,
     params: Params,
     JsonBody(claims): JsonBody<VolumeClaims>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     let service = lookup::service(&state, required(&params, "service")?)?;
     let slots = claims.slots.iter().map(|it| (it.slot, it.node_id)).collect();
@@ -75,16 +74,16 @@ pub(super) async fn claim(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-pub(super) async fn forget(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn forget(api: Api, params: Params) -> ApiResult {
     let name = VolumeName(required(&params, "name")?.to_owned());
     let node = if params.has("node") { required(&params, "node")? } else { "" };
     let state = api.read().await?;
     let (node, copy) = removal::copy_to_forget(&state, &name, node)?;
     api.write(state, Command::ForgetVolume { name, node }).await?;
-    Ok(json(StatusCode::OK, &VolumeCopy { forgotten: true, ..copy }))
+    ok(&VolumeCopy { forgotten: true, ..copy })
 }
 
-pub(super) async fn choose(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn choose(api: Api, params: Params) -> ApiResult {
     let name = VolumeName(required(&params, "name")?.to_owned());
     let state = api.read().await?;
     // The record of a removed node of that name has nothing to use.
@@ -94,10 +93,10 @@ pub(super) async fn choose(State(api): State<Api>, params: Params) -> Result<Res
     api.write(state, Command::UseVolume { name: name.clone(), node }).await?;
     let copies = catalog::list(&*api.read().await?, &name.0, "")?.into_iter();
     let volumes = copies.map(|(_, copy)| copy).collect();
-    Ok(json(StatusCode::OK, &ClusterVolumes { volumes, missing: Vec::new() }))
+    ok(&ClusterVolumes { volumes, missing: Vec::new() })
 }
 
-pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn remove(api: Api, params: Params) -> ApiResult {
     let name = VolumeName(required(&params, "name")?.to_owned());
     let node = required(&params, "node")?;
     let node = removal::node_to_remove_from(&*api.read().await?, &name, node)?;
@@ -115,24 +114,22 @@ pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Res
         })?;
     } else if !existed && !params.flag("force") {
         // The engine's words, which scripts match.
-        return Err(ApiError::new(
-            StatusCode::NOT_FOUND,
-            format!("get {}: no such volume", name.0),
-        ));
+        let message = format!("get {}: no such volume", name.0);
+        return Err(ApiError::new(StatusCode::NOT_FOUND, message));
     }
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Returns whether the engine had the volume. Nothing is forced, so the engine refuses if a
 /// container takes the volume meanwhile.
-async fn delete_on(api: &Api, name: &VolumeName, node: NodeId) -> Result<bool, ApiError> {
+async fn delete_on(api: &Api, name: &VolumeName, node: NodeId) -> ApiResult<bool> {
     let path = format!("/volumes/{}", encoded(&name.0));
     if !call_engine(api, node, NodeCall::get(&path)).await? {
         return Ok(false);
     }
     let filters = encoded(&serde_json::json!({"volume": [name]}).to_string());
     let call = NodeCall::get(&format!("/containers/json?all=1&filters={filters}"));
-    let holders: Vec<removal::HoldingContainer> = call.json(&*api.0.cluster, node).await?;
+    let holders: Vec<removal::HoldingContainer> = call.json(api.cluster(), node).await?;
     removal::check_holders(&*api.read().await?, name, node, &holders)?;
     for holder in holders {
         let call = NodeCall::delete(&format!("/containers/{}", encoded(&holder.id)));
@@ -142,17 +139,16 @@ async fn delete_on(api: &Api, name: &VolumeName, node: NodeId) -> Result<bool, A
 }
 
 /// Makes the call; false if the engine has no such object.
-async fn call_engine(api: &Api, node: NodeId, call: NodeCall) -> Result<bool, ApiError> {
-    match call.open(&*api.0.cluster, node).await {
-        Ok(stream) if stream.head.status < 300 => Ok(true),
+async fn call_engine(api: &Api, node: NodeId, call: NodeCall) -> ApiResult<bool> {
+    match call.open(api.cluster(), node).await {
         // The engine redirects names such as `..`.
-        Ok(_) => Ok(false),
+        Ok(stream) => Ok(stream.head.status < 300),
         Err(error) if error.status == StatusCode::NOT_FOUND => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-fn required<'a>(params: &'a Params, key: &str) -> Result<&'a str, ApiError> {
+fn required<'a>(params: &'a Params, key: &str) -> ApiResult<&'a str> {
     match params.text(key) {
         "" => Err(ApiError::bad_request(format!("the {key} of the volume is missing"))),
         value => Ok(value),

@@ -10,28 +10,24 @@
 //! Keyed kinds are sent only if `kinds=` names them, because older clients do not know them.
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::StatusCode;
 use model::api::ADMIN_KINDS;
+use orchestrator_core::State;
 use orchestrator_core::command::{ChangeKind, KeyedKind, ObjectKey, ObjectKind, ObjectRef};
-use orchestrator_core::state;
 use orchestrator_core::volumes::catalog::Catalog;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::caller::{self, Caller};
-use super::error::ApiError;
-use super::event_buffer::{BufferPosition, ChangedObject, Watched};
+use super::event_buffer::{BufferPosition, ChangedObjects, Watched};
 use super::render::{self, Detail, States, TaskView};
 use super::request::Params;
+use super::response::{ApiError, ApiResult, Chunks, streamed};
 use super::{Api, watch_keyed};
 
 /// Lines queued for a slow client.
@@ -62,7 +58,7 @@ struct Selection {
 }
 
 impl Selection {
-    fn select<'a>(&mut self, state: &state::State, changes: &'a [Rendered]) -> Vec<Cow<'a, str>> {
+    fn select<'a>(&mut self, state: &State, changes: &'a [Rendered]) -> Vec<Cow<'a, str>> {
         let (catalog, views_all) = (Catalog::new(state), self.caller.permissions.views_all());
         let selected = changes.iter().filter_map(|change| match change {
             Rendered::Shared(object, text) if self.kinds.contains(&object.kind().name()) => {
@@ -92,9 +88,7 @@ impl Selection {
     }
 }
 
-type Lines = mpsc::Sender<Result<Bytes, std::io::Error>>;
-
-pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn list(api: Api, params: Params) -> ApiResult {
     let mut selection = Selection {
         kinds: kinds(params.text("kinds"))?,
         caller: caller::current(),
@@ -130,19 +124,17 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
         }
     };
     let reset = since == "0";
-    let (lines, queue) = mpsc::channel(QUEUE);
+    let (lines, response) = streamed("application/x-ndjson", QUEUE);
     tokio::spawn(caller::scope(caller::current(), async move {
         let revision = place.now.revision().0;
-        if send(&lines, revision, reset, selection.select(&place.now, &first)).await.is_some() {
-            drop(first);
-            follow(&api, place, selection, detail, &lines).await;
-        }
+        send(&lines, revision, reset, selection.select(&place.now, &first)).await?;
+        drop(first);
+        follow(&api, place, selection, detail, &lines).await
     }));
-    let body = Body::from_stream(ReceiverStream::new(queue));
-    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
+    Ok(response)
 }
 
-fn kinds(text: &str) -> Result<Vec<&'static str>, ApiError> {
+fn kinds(text: &str) -> ApiResult<Vec<&'static str>> {
     let (caller, default) = (caller::current(), ObjectKind::ALL.iter().map(|kind| kind.name()));
     let all = default.clone().chain(KeyedKind::ALL.iter().map(|kind| kind.name()));
     let mut requested = Vec::new();
@@ -156,40 +148,38 @@ fn kinds(text: &str) -> Result<Vec<&'static str>, ApiError> {
     Ok(if requested.is_empty() { default.collect() } else { requested })
 }
 
+/// Returns when the client has disconnected, or the buffer is gone.
 async fn follow(
     api: &Api,
     mut place: BufferPosition,
     mut selection: Selection,
     detail: Detail,
-    lines: &Lines,
-) {
+    lines: &Chunks,
+) -> Option<()> {
     let mut revision = place.now.revision().0;
     loop {
         let step = tokio::select! {
             step = place.steps.recv() => step,
-            () = lines.closed() => return,
+            () = lines.closed() => return None,
             () = tokio::time::sleep(KEEP_ALIVE) => {
-                if send(lines, revision, false, Vec::new()).await.is_none() {
-                    return;
-                }
+                send(lines, revision, false, Vec::new()).await?;
                 continue;
             }
         };
-        let sent = match step {
+        match step {
             Ok(step) if step.reset => {
                 revision = step.after.revision().0;
                 let all = everything(api, &step.after, detail);
-                send(lines, revision, true, selection.select(&step.after, &all)).await
+                send(lines, revision, true, selection.select(&step.after, &all)).await?;
             }
             Ok(step) => {
                 revision = step.after.revision().0;
                 let rendered = step.rendered[detail as usize]
                     .get_or_init(|| render(api, &step.after, &step.touched, detail));
                 let selected = selection.select(&step.after, rendered);
-                if selected.is_empty() {
-                    continue;
+                if !selected.is_empty() {
+                    send(lines, revision, false, selected).await?;
                 }
-                send(lines, revision, false, selected).await
             }
             // The client lagged: catch up from the event buffer, or send a full snapshot.
             Err(RecvError::Lagged(_)) => {
@@ -204,47 +194,35 @@ async fn follow(
                     }
                 };
                 revision = place.now.revision().0;
-                send(lines, revision, reset, selection.select(&place.now, &resumed)).await
+                send(lines, revision, reset, selection.select(&place.now, &resumed)).await?;
             }
-            Err(RecvError::Closed) => return,
-        };
-        if sent.is_none() {
-            return;
+            Err(RecvError::Closed) => return None,
         }
     }
 }
 
 /// Sends the changes in lines; only the last line has the revision. None
 /// when the client has disconnected.
-async fn send(lines: &Lines, revision: u64, reset: bool, changes: Vec<Cow<'_, str>>) -> Option<()> {
-    let mut chunks = changes.chunks(CHUNK).peekable();
-    let mut first = true;
-    loop {
-        let chunk = chunks.next().unwrap_or_default();
-        let is_last = chunks.peek().is_none();
-        let mut text = format!("{{\"Revision\":{}", if is_last { revision } else { 0 });
-        if reset && first {
-            text.push_str(",\"Reset\":true");
-        }
-        text.push_str(",\"Changes\":[");
-        for (i, change) in chunk.iter().enumerate() {
-            if i > 0 {
-                text.push(',');
-            }
-            text.push_str(change);
-        }
-        text.push_str("]}\n");
+async fn send(
+    lines: &Chunks,
+    revision: u64,
+    reset: bool,
+    changes: Vec<Cow<'_, str>>,
+) -> Option<()> {
+    let (mut chunks, count) = (changes.chunks(CHUNK), changes.len().div_ceil(CHUNK).max(1));
+    for line in 1..=count {
+        let revision = if line == count { revision } else { 0 };
+        let reset = if reset && line == 1 { ",\"Reset\":true" } else { "" };
+        let changes = chunks.next().unwrap_or_default().join(",");
+        let text = format!("{{\"Revision\":{revision}{reset},\"Changes\":[{changes}]}}\n");
         lines.send(Ok(text.into())).await.ok()?;
-        first = false;
-        if is_last {
-            return Some(());
-        }
     }
+    Some(())
 }
 
 /// A full snapshot: every object as a `create` change.
-fn everything(api: &Api, state: &Arc<state::State>, detail: Detail) -> Vec<Rendered> {
-    let created = |object| ChangedObject { object, kind: ChangeKind::Created };
+fn everything(api: &Api, state: &State, detail: Detail) -> Vec<Rendered> {
+    let created = |object| (object, ChangeKind::Created);
     // An object comes after those that it refers to.
     let mut kinds = ObjectKind::ALL.to_vec();
     kinds.sort_by_key(|kind| matches!(kind, ObjectKind::Service | ObjectKind::Task));
@@ -255,64 +233,35 @@ fn everything(api: &Api, state: &Arc<state::State>, detail: Detail) -> Vec<Rende
 }
 
 /// Serializes the changes, each object as it is in `state`.
-fn render(
-    api: &Api,
-    state: &Arc<state::State>,
-    touched: &[ChangedObject],
-    detail: Detail,
-) -> Vec<Rendered> {
-    let mut view = TaskView::new(state, States::Exact).in_detail(detail);
-    let mut authorities = None;
-    let mut rendered = Vec::with_capacity(touched.len());
-    for ChangedObject { object, kind } in touched {
-        let object = match object {
-            Watched::ById(object) => object,
-            Watched::ByKey(key) => {
-                rendered.push(Rendered::Keyed(key.clone(), *kind));
-                continue;
-            }
-        };
-        let (id, shown) = match object {
-            ObjectRef::Cluster => {
-                let cluster = state.cluster();
-                let info = cluster.map(|c| render::cluster_info(c, &api.authorities(state)));
-                (cluster.map(|c| c.id.to_string()).unwrap_or_default(), text(info.as_ref()))
-            }
-            ObjectRef::Node(id) => {
-                let authorities = authorities.get_or_insert_with(|| api.authorities(state));
-                let members = api.0.cluster.members();
-                let node = state.node(*id).map(|n| render::node(state, n, &members, authorities));
-                let node = node.map(|node| render::node_in(detail, node));
-                (id.to_string(), text(node.as_ref()))
-            }
-            ObjectRef::Service(id) => {
-                let service = state.service(*id).filter(|s| s.removed.is_none());
-                let service = service.map(|service| {
-                    let mut shown = render::service(state, service);
-                    shown.service_status = Some(render::service_status(state, service));
-                    render::service_in(detail, shown)
-                });
-                (id.to_string(), text(service.as_ref()))
-            }
-            ObjectRef::Task(id) => {
-                let task = state.task(*id).map(|task| view.show(task));
-                (id.to_string(), text(task.as_ref()))
-            }
-            ObjectRef::Network(id) => {
-                let network = state.network(*id).filter(|n| n.removed.is_none());
-                (id.to_string(), text(network.map(|n| render::network(n)).as_ref()))
-            }
-            ObjectRef::Secret(id) => {
-                (id.to_string(), text(state.secret(*id).map(|s| render::secret(s)).as_ref()))
-            }
-            ObjectRef::Config(id) => {
-                (id.to_string(), text(state.config(*id).map(|c| render::config(c)).as_ref()))
-            }
-        };
-        rendered
-            .push(Rendered::Shared(*object, change_text(object.kind().name(), id, *kind, shown)));
-    }
-    rendered
+fn render(api: &Api, state: &State, touched: &ChangedObjects, detail: Detail) -> Vec<Rendered> {
+    let mut view = TaskView::new(state, States::Exact, detail);
+    let authorities = LazyCell::new(|| api.authorities(state));
+    let mut show = |object| match object {
+        ObjectRef::Cluster => text(render::cluster_info(state.cluster()?, &authorities)),
+        ObjectRef::Node(id) => {
+            let node = render::node(state, state.node(id)?, &api.cluster().members(), &authorities);
+            text(render::node_in(detail, node))
+        }
+        ObjectRef::Service(id) => {
+            let service = state.service(id).filter(|it| it.removed.is_none())?;
+            text(render::service_in(detail, render::counted_service(state, service)))
+        }
+        ObjectRef::Task(id) => text(view.show(state.task(id)?)),
+        ObjectRef::Network(id) => {
+            text(render::network(state.network(id).filter(|it| it.removed.is_none())?))
+        }
+        ObjectRef::Secret(id) => text(render::secret(state.secret(id)?)),
+        ObjectRef::Config(id) => text(render::config(state.config(id)?)),
+    };
+    let rendered = touched.iter().map(|(object, kind)| match object {
+        Watched::ByKey(key) => Rendered::Keyed(key.clone(), *kind),
+        Watched::ById(object) => {
+            let id = object.id().or_else(|| Some(state.cluster()?.id.0));
+            let id = id.map(|id| id.to_string()).unwrap_or_default();
+            Rendered::Shared(*object, change_text(object.kind().name(), id, *kind, show(*object)))
+        }
+    });
+    rendered.collect()
 }
 
 fn change_text(kind: &str, id: String, change: ChangeKind, shown: Option<String>) -> String {
@@ -332,6 +281,6 @@ fn change_text(kind: &str, id: String, change: ChangeKind, shown: Option<String>
     text + "}"
 }
 
-fn text<T: serde::Serialize>(object: Option<&T>) -> Option<String> {
-    object.and_then(|object| serde_json::to_string(object).ok())
+fn text(object: impl serde::Serialize) -> Option<String> {
+    serde_json::to_string(&object).ok()
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use model::access::{AuditOutcome, AuditRecord};
 use model::{FeatureLevel, Id};
 use orchestrator_core::State;
@@ -32,10 +31,7 @@ impl Written {
     pub(super) fn id(&self) -> ApiResult<Id> {
         match &self.response {
             Response::Created { id, .. } => Ok(*id),
-            other => {
-                let message = format!("unexpected answer {other:?}");
-                Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message))
-            }
+            other => Err(ApiError::internal(format!("unexpected answer {other:?}"))),
         }
     }
 }
@@ -70,10 +66,8 @@ impl Api {
                 }
                 Some(response) => return Ok(Written { response: response.clone()?, warnings }),
                 None => {
-                    return Err(ApiError::new(
-                        StatusCode::INTERNAL_SERVER_ERROR,
-                        "the log answered nothing; read before trying again",
-                    ));
+                    let message = "the log answered nothing; read before trying again";
+                    return Err(ApiError::internal(message));
                 }
             }
         }
@@ -94,13 +88,8 @@ impl Api {
         let (caller, state, mut batch) =
             (caller::current(), self.0.cluster.state(), admitted.into_batch());
         let record = caller.audit.clone().filter(|_| state.level() >= FeatureLevel::V3);
-        let record = record.map(|it| {
-            audit::describe(
-                &state,
-                AuditRecord { outcome: AuditOutcome::Ok, ..it },
-                batch.commands.first(),
-            )
-        });
+        let record = record.map(|it| AuditRecord { outcome: AuditOutcome::Ok, ..it });
+        let record = record.map(|it| audit::describe(&state, it, batch.commands.first()));
         drop(state);
         let position = batch.commands.len();
         batch.commands.extend(record.map(|it| Command::Audit(Box::new(it))));

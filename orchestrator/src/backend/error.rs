@@ -43,19 +43,19 @@ impl ApiError {
         ApiError::new(StatusCode::NOT_FOUND, "page not found")
     }
 
-    /// 400: a prefix of several ids.
-    pub(crate) fn ambiguous(kind: &str, name: &str) -> ApiError {
-        ApiError::bad_request(format!("{kind} {name} is ambiguous (2 or more matches found)"))
+    /// 409.
+    pub(crate) fn conflict(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::CONFLICT, message)
+    }
+
+    /// 500.
+    pub(crate) fn internal(error: impl ToString) -> ApiError {
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
     }
 
     /// 503.
     pub(crate) fn unavailable(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
-    }
-
-    fn with_rpc(mut self, code: &'static str) -> ApiError {
-        self.rpc = Some(code);
-        self
     }
 
     /// The message as Docker's engine words it.
@@ -75,27 +75,25 @@ impl From<model::wire::volumes::JobError> for ApiError {
 
 impl From<CommandError> for ApiError {
     fn from(refusal: CommandError) -> Self {
-        let message = refusal.to_string();
-        match refusal {
-            CommandError::NotFound { .. } => ApiError::new(StatusCode::NOT_FOUND, message),
+        let (status, rpc) = match refusal {
+            CommandError::NotFound { .. } => (StatusCode::NOT_FOUND, None),
             CommandError::NameTaken { .. } | CommandError::Exists { .. } => {
-                ApiError::new(StatusCode::CONFLICT, message).with_rpc("AlreadyExists")
+                (StatusCode::CONFLICT, Some("AlreadyExists"))
             }
-            CommandError::Stale { .. } => {
-                ApiError::new(StatusCode::CONFLICT, message).with_rpc("Unknown")
-            }
+            CommandError::Stale { .. } => (StatusCode::CONFLICT, Some("Unknown")),
             CommandError::Invalid { .. } | CommandError::InUse { .. } => {
-                ApiError::bad_request(message).with_rpc("InvalidArgument")
+                (StatusCode::BAD_REQUEST, Some("InvalidArgument"))
             }
             CommandError::Precondition { .. } => {
-                ApiError::bad_request(message).with_rpc("FailedPrecondition")
+                (StatusCode::BAD_REQUEST, Some("FailedPrecondition"))
             }
             CommandError::NotImplemented { .. } => {
-                ApiError::new(StatusCode::NOT_IMPLEMENTED, message).with_rpc("Unimplemented")
+                (StatusCode::NOT_IMPLEMENTED, Some("Unimplemented"))
             }
-            CommandError::Unavailable { .. } => ApiError::unavailable(message),
-            CommandError::Outdated { .. } => ApiError::new(StatusCode::CONFLICT, message),
-        }
+            CommandError::Unavailable { .. } => (StatusCode::SERVICE_UNAVAILABLE, None),
+            CommandError::Outdated { .. } => (StatusCode::CONFLICT, None),
+        };
+        ApiError { status, rpc, message: refusal.to_string() }
     }
 }
 
@@ -135,4 +133,9 @@ impl IntoResponse for ApiError {
         response.extensions_mut().insert(self);
         response
     }
+}
+
+/// An error in Docker's format, for routes that are not behind the API's middleware.
+pub(crate) fn error_response(status: StatusCode, message: impl Into<String>) -> Response {
+    (status, axum::Json(model::api::ErrorBody { message: message.into() })).into_response()
 }

@@ -79,10 +79,8 @@ pub(crate) async fn provide(
         let report = NodeCall::upload("/images/load?quiet=1", archive).open(cluster, to).await?;
         report.body.count().await;
     }
-    has(cluster, to, image)
-        .await?
-        .then_some(())
-        .ok_or_else(|| ApiError::unavailable("its engine did not load it"))
+    let is_loaded = has(cluster, to, image).await?;
+    if is_loaded { Ok(()) } else { Err(ApiError::unavailable("its engine did not load it")) }
 }
 
 /// Sends `to` the layers of an image that it lacks.

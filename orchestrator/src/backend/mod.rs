@@ -10,22 +10,21 @@ pub(crate) mod node_call;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use model::NodeId;
 use model::object::Revision;
-use model::wire::session::{StreamHead, StreamRequest};
+use model::wire::session::StreamRequest;
 use orchestrator_core::command::{AppliedEntry, Batch};
 pub use orchestrator_core::diagnosis::managers::{LogTrouble, Members, Reachability};
 use orchestrator_core::state::State;
 use orchestrator_core::upgrade::ManagerStates;
-use tokio::sync::mpsc;
 
+pub(crate) use self::error::error_response;
 pub use self::error::{ApiError, ApiResult};
 use crate::consistency::TransferError;
+pub use crate::sessions::NodeStream;
 use crate::sessions::RequestBody;
-pub use crate::state_change::StateChange;
 
 /// The cluster as the API sees it.
 pub trait ClusterApi: Send + Sync + 'static {
@@ -72,13 +71,13 @@ pub trait ClusterApi: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<NodeStream, StreamError>>;
 }
 
-/// The response of a node's engine.
-pub struct NodeStream {
-    pub head: StreamHead,
-    /// Once the engine has switched to a raw stream: its input. Dropping it ends that half.
-    pub input: mpsc::Sender<Bytes>,
-    /// The streamed body. Dropping it cancels the request.
-    pub body: BoxStream<'static, std::io::Result<Bytes>>,
+/// An update to the state.
+#[derive(Clone, Debug)]
+pub enum StateChange {
+    /// Entries applied, oldest first, and the state after the last.
+    Applied { after: Arc<State>, applied: Vec<Arc<AppliedEntry>> },
+    /// Changes were missed: restart from this state.
+    Reset(Arc<State>),
 }
 
 /// Why a proposal did not take effect, or may not have.

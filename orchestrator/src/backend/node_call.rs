@@ -28,51 +28,44 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request that has not been sent yet.
 pub(crate) struct NodeCall {
-    request: StreamRequest,
-    body: RequestBody,
+    pub(crate) request: StreamRequest,
+    pub(crate) body: RequestBody,
 }
 
 impl NodeCall {
+    pub(crate) fn new(method: &str, path: &str, body: RequestBody) -> NodeCall {
+        let (method, path) = (method.to_owned(), path.to_owned());
+        NodeCall { request: StreamRequest { method, path, headers: Vec::new() }, body }
+    }
+
+    fn header(mut self, name: &str, value: &str) -> NodeCall {
+        self.request.headers.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
     pub(crate) fn get(path: &str) -> NodeCall {
-        let request =
-            StreamRequest { method: "GET".to_owned(), path: path.to_owned(), headers: Vec::new() };
-        NodeCall { request, body: stream::empty().boxed() }
+        NodeCall::new("GET", path, stream::empty().boxed())
     }
 
     pub(crate) fn delete(path: &str) -> NodeCall {
-        let mut call = NodeCall::get(path);
-        call.request.method = "DELETE".to_owned();
-        call
+        NodeCall::new("DELETE", path, stream::empty().boxed())
     }
 
     pub(crate) fn post(path: &str, body: &impl Serialize) -> NodeCall {
         let body = Bytes::from(serde_json::to_vec(body).unwrap_or_default());
-        let headers = vec![
-            ("content-type".to_owned(), "application/json".to_owned()),
-            ("content-length".to_owned(), body.len().to_string()),
-        ];
-        NodeCall {
-            request: StreamRequest { method: "POST".to_owned(), path: path.to_owned(), headers },
-            body: stream::iter([Ok(body)]).boxed(),
-        }
+        NodeCall::new("POST", path, stream::iter([Ok(body.clone())]).boxed())
+            .header("content-type", "application/json")
+            .header("content-length", &body.len().to_string())
     }
 
     /// A `POST` with a body of unknown length.
     pub(crate) fn upload(path: &str, body: RequestBody) -> NodeCall {
-        let headers = vec![("transfer-encoding".to_owned(), "chunked".to_owned())];
-        NodeCall {
-            request: StreamRequest { method: "POST".to_owned(), path: path.to_owned(), headers },
-            body,
-        }
+        NodeCall::new("POST", path, body).header("transfer-encoding", "chunked")
     }
 
     /// Asks for a raw stream after the response.
-    pub(crate) fn upgraded(mut self) -> NodeCall {
-        let headers = [("connection", "Upgrade"), ("upgrade", "tcp")];
-        self.request
-            .headers
-            .extend(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        self
+    pub(crate) fn upgraded(self) -> NodeCall {
+        self.header("connection", "Upgrade").header("upgrade", "tcp")
     }
 
     /// Sends it. A refusal becomes an error with the node's status and message.

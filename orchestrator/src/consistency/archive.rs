@@ -23,15 +23,11 @@ const MAX_NAMES: usize = 1_000;
 
 /// The directory of replaced states. Its functions block.
 pub struct Archive {
-    directory: PathBuf,
-    seal: Arc<Seal>,
+    pub(crate) directory: PathBuf,
+    pub(crate) seal: Arc<Seal>,
 }
 
 impl Archive {
-    pub(crate) fn new(directory: PathBuf, seal: Arc<Seal>) -> Archive {
-        Archive { directory, seal }
-    }
-
     /// Saves `old`, if it differs from `new` in anything that users wrote. Fails if that is beyond
     /// `scope`.
     pub(super) fn keep(&self, old: &State, new: &State, scope: ResyncScope) -> io::Result<()> {

@@ -9,7 +9,7 @@ mod replica;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use futures_util::future::{join, join_all};
 use http::StatusCode;
 use model::NodeId;
@@ -73,15 +73,8 @@ impl Consistency {
     /// Compares the states whenever this manager leads, until its log ends.
     #[must_use]
     pub fn start(log: Log<State>, pool: Arc<Pool>, archive: Archive) -> Arc<Consistency> {
-        let (digester, known) = (Mutex::default(), Mutex::default());
-        let this = Arc::new(Consistency {
-            log,
-            pool,
-            archive,
-            digester,
-            runtime: Handle::current(),
-            known,
-        });
+        let (digester, known, runtime) = (Mutex::default(), Mutex::default(), Handle::current());
+        let this = Arc::new(Consistency { log, pool, archive, digester, runtime, known });
         tokio::spawn(this.clone().run());
         this
     }
@@ -225,15 +218,14 @@ impl Consistency {
         let member = self.log.members().into_iter().find(|member| member.node == node);
         let target = target(&member.ok_or(TransferError::NotManager)?, ConnectionClass::Api);
         let transfer = async {
-            let response =
-                call(&self.pool, &target, path, body).await.map_err(|error| match error {
-                    CallError::Refused { status: StatusCode::NOT_FOUND, .. } => {
-                        TransferError::TooOld
-                    }
-                    CallError::Refused { why, .. } => TransferError::Failed(why),
-                    error => failed(error),
-                })?;
-            axum::body::to_bytes(response.into_body(), usize::MAX).await.map_err(failed)
+            match call(&self.pool, &target, path, body).await {
+                Ok(response) => to_bytes(response.into_body(), usize::MAX).await.map_err(failed),
+                Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => {
+                    Err(TransferError::TooOld)
+                }
+                Err(CallError::Refused { why, .. }) => Err(TransferError::Failed(why)),
+                Err(error) => Err(failed(error)),
+            }
         };
         Ok(timeout(TRANSFER_TIMEOUT, transfer).await.map_err(failed)??.into())
     }

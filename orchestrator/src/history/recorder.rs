@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::store::HistoryStore;
-use crate::state_change::StateChange;
+use crate::backend::{ClusterApi, StateChange};
 
 /// Changes that one write may cover.
 const MAX_BATCH: usize = 1_024;
@@ -32,11 +32,8 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    pub(crate) fn start(
-        state: Arc<State>,
-        changes: BoxStream<'static, StateChange>,
-        store: HistoryStore,
-    ) -> Recorder {
+    pub(crate) fn start(cluster: &dyn ClusterApi, store: HistoryStore) -> Recorder {
+        let (state, changes) = cluster.watch();
         let (progress, written) = watch::channel(state.revision().0);
         let (store, live) = (Arc::new(store), broadcast::Sender::new(BACKLOG));
         let task = tokio::spawn(record(state, changes, store.clone(), progress, live.clone()));

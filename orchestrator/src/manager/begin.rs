@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use model::object::Revision;
 use model::spec::Role;
-use model::wire::start::{BootstrapConfig, DATA_PATH_PORT};
+use model::wire::start::{BootstrapConfig, DATA_PATH_PORT, NODE_CERT};
 use orchestrator_core::command::{
     Batch, Bootstrap, Command, Entry, JoinNode, clear_pools, first_node,
 };
 use orchestrator_core::{State, check};
 
-use super::{ManagerSettings, StartError, paths};
+use super::{ManagerSettings, StartError};
 use crate::ca::{Authority, CaError, NODE_LIFETIME, Subject, new_request, new_root, new_secrets};
 use crate::host::{clock, random, write_secret};
 use crate::lock;
@@ -42,6 +42,7 @@ pub(super) fn prepare(
     random(&mut relay_key).map_err(CaError::from)?;
     let seed = u64::from_be_bytes(seed);
     let ca = new_root(now)?;
+    let is_locked = start.spec.encryption_config.auto_lock_managers;
     let bootstrap = Bootstrap {
         seed,
         spec: start.spec.clone(),
@@ -58,13 +59,7 @@ pub(super) fn prepare(
             port => port,
         },
         relay_key: data_encoding::HEXLOWER.encode(&relay_key),
-        unlock_key: start
-            .spec
-            .encryption_config
-            .auto_lock_managers
-            .then(lock::new_key)
-            .transpose()
-            .map_err(CaError::from)?,
+        unlock_key: is_locked.then(lock::new_key).transpose().map_err(CaError::from)?,
         node: JoinNode {
             description: start.description,
             role: Role::Manager,
@@ -86,15 +81,15 @@ pub(super) fn prepare(
     let authority = Authority::new(&ca)?;
     let cert = authority.sign(&request, subject, now, NODE_LIFETIME)?;
     let identity = Identity::new(&cert, &key, authority.roots_pem())?;
-    let paths = paths(&settings.data_dir);
+    let cert = settings.data_dir.join(NODE_CERT);
     let in_file = |path: &Path| {
         let path = path.to_owned();
         move |source| StartError::File { path, source }
     };
-    for path in [folder, paths.cert.parent().unwrap_or(folder)] {
+    for path in [folder, cert.parent().unwrap_or(folder)] {
         fs::create_dir_all(path).map_err(in_file(path))?;
     }
-    identity.store(&paths).map_err(in_file(&paths.cert))?;
+    identity.store(&settings.data_dir).map_err(in_file(&cert))?;
     let file = first_entry_file(folder);
     let text = serde_json::to_vec(&entry).map_err(io::Error::from).map_err(in_file(&file))?;
     write_secret(&file, &text).map_err(in_file(&file))

@@ -4,13 +4,14 @@
 //! With an invalid certificate nobody can be asked for another, so a manager then issues its own.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use futures_util::StreamExt as _;
 use inotify::{EventStream, Inotify, WatchMask};
+use model::wire::start::NODE_CERT;
 use orchestrator_core::State;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -21,7 +22,7 @@ use crate::ca::Authority;
 use crate::enrolment::{certify, report_trust};
 use crate::host::{clock, write_secret};
 use crate::log::Log;
-use crate::transport::{Identity, Paths, Pool};
+use crate::transport::{Identity, Pool};
 
 /// Until the files are loaded and the state records them, and on a host without inotify.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
@@ -31,23 +32,24 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
 pub(super) async fn follow(
-    paths: Paths,
+    data_dir: PathBuf,
     identity: watch::Sender<Arc<Identity>>,
     log: Log<State>,
     pool: Arc<Pool>,
 ) {
-    let mut files = DirectoryWatch::new(&paths.cert.with_file_name("."))
+    let cert = data_dir.join(NODE_CERT);
+    let mut files = DirectoryWatch::new(&cert.with_file_name("."))
         .inspect_err(|error| tracing::warn!(%error, "cannot watch the certificate; polling it"));
     // The inode reveals a replaced file even if the modification time is unchanged.
-    let version = || fs::metadata(&paths.cert).ok().map(|m| (m.modified().ok(), m.ino()));
+    let version = || fs::metadata(&cert).ok().map(|m| (m.modified().ok(), m.ino()));
     // None yet: it may have been renewed while this manager waited for its key.
     let (mut seen, mut backoff) = (None, BACKOFF);
     loop {
         let now = version();
         if now != seen {
-            match Identity::load(&paths) {
+            match Identity::load(&data_dir) {
                 Ok(new) => {
-                    if !new.is(&identity.borrow()) {
+                    if new.pems != identity.borrow().pems {
                         tracing::info!("the certificate has been renewed");
                         identity.send_replace(Arc::new(new));
                     }
@@ -60,7 +62,7 @@ pub(super) async fn follow(
         }
         let current = identity.borrow().clone();
         if now == seen
-            && let Err(error) = reissue_if_invalid(&paths, &current, &log.state().state)
+            && let Err(error) = reissue_if_invalid(&cert, &current, &log.state().state)
         {
             tracing::error!(%error, "cannot replace this manager's invalid certificate");
         }
@@ -79,15 +81,15 @@ pub(super) async fn follow(
 }
 
 /// Keeps the key, so that only one file changes. The agent finds it there.
-fn reissue_if_invalid(paths: &Paths, identity: &Identity, state: &State) -> anyhow::Result<()> {
-    let ([cert_pem, key_pem, _], Subject { node, role, .. }) = (identity.pems(), identity.subject);
+fn reissue_if_invalid(cert: &Path, identity: &Identity, state: &State) -> anyhow::Result<()> {
+    let ([cert_pem, key_pem, _], Subject { node, role, .. }) = (&identity.pems, identity.subject);
     let is_invalid =
         validity(cert_pem.as_bytes()).is_some_and(|(from, to)| !(from..to).contains(&clock()));
     let Some(cluster) = state.cluster().filter(|_| is_invalid && state.node(node).is_some()) else {
         return Ok(());
     };
     let issued = certify(&Authority::of(cluster)?, cluster, node, role, &request_for(key_pem)?)?;
-    write_secret(&paths.cert, issued.cert_pem.as_bytes())?;
+    write_secret(cert, issued.cert_pem.as_bytes())?;
     tracing::warn!(
         "this manager's certificate was not valid by its clock; it has issued a new one"
     );

@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
-use super::{Manager, ManagerSettings, Routes, StartError, paths};
+use super::{Manager, ManagerSettings, Routes, StartError};
 use crate::ca::{join_token, new_request, new_secret};
 use crate::log::{Log, LogProposeError, MemberRole, RaftTiming};
 use crate::transport::{CallError, ConnectionClass, Identity, ManagerTarget, Pool, call};
@@ -146,7 +146,7 @@ impl Running {
 
     /// By its files.
     fn identity(&self) -> Identity {
-        Identity::load(&paths(self.folder.path())).expect("its identity")
+        Identity::load(self.folder.path()).expect("its identity")
     }
 }
 
@@ -194,11 +194,10 @@ async fn join_manager_as(serve: Serve, first: &Running, by: &Running) -> Running
     let reply: JoinReply = ask(&by.pool(), &by.target(), "/join", &request).await.expect("let in");
     assert_eq!(reply.role, Role::Manager);
     let folder = tempfile::tempdir().expect("a folder");
-    let paths = paths(folder.path());
-    std::fs::create_dir_all(paths.cert.parent().expect("a folder")).expect("made");
+    std::fs::create_dir_all(folder.path().join(model::wire::start::CERTIFICATES)).expect("made");
     let Certificate { cert_pem, ca_pem, .. } = &reply.certificate;
     let identity = Identity::new(cert_pem, &key, ca_pem).expect("an identity");
-    identity.store(&paths).expect("stored");
+    identity.store(folder.path()).expect("stored");
     let mut settings = settings(folder.path(), listen);
     settings.level.peers = vec![by.listen.to_string()];
     let manager = Manager::open(settings).await.expect("a manager");

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::IntoResponse as _;
 use axum::routing::get;
 use axum::{Json, Router};
 use model::lifecycle::{Desired, TaskState};
@@ -19,6 +20,7 @@ use model::spec::{Labels, Protocol};
 use orchestrator_core::State;
 use serde::{Deserialize, Serialize};
 
+use crate::backend::error_response;
 use crate::log::Log;
 
 /// The default metrics port of agents; the request may override it.
@@ -40,29 +42,15 @@ struct DiscoveryQuery {
 
 pub(super) fn routes(log: Log<State>) -> Router {
     let of_nodes = log.clone();
-    let nodes =
-        move |asked: Result<Query<DiscoveryQuery>, axum::extract::rejection::QueryRejection>| {
-            let state = of_nodes.state().state.clone();
-            async move {
-                match asked {
-                    Ok(Query(asked)) => {
-                        Json(nodes(&state, asked.port.unwrap_or(DEFAULT_AGENT_PORT)))
-                            .into_response()
-                    }
-                    Err(_) => refused("port is a number from 0 to 65535"),
-                }
-            }
+    let nodes = move |asked: Result<Query<DiscoveryQuery>, QueryRejection>| async move {
+        let Ok(Query(asked)) = asked else {
+            return error_response(StatusCode::BAD_REQUEST, "port is a number from 0 to 65535");
         };
-    let tasks = move || {
-        let state = log.state().state.clone();
-        async move { Json(tasks(&state)) }
+        Json(nodes(&of_nodes.state().state, asked.port.unwrap_or(DEFAULT_AGENT_PORT)))
+            .into_response()
     };
+    let tasks = move || async move { Json(tasks(&log.state().state)) };
     Router::new().route("/prometheus/nodes", get(nodes)).route("/prometheus/tasks", get(tasks))
-}
-
-fn refused(message: &str) -> Response {
-    let body = model::api::ErrorBody { message: message.to_owned() };
-    (StatusCode::BAD_REQUEST, Json(body)).into_response()
 }
 
 /// Every node, at its agent's port for metrics.

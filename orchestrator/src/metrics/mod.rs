@@ -18,6 +18,7 @@ use model::lifecycle::{Desired, TaskState};
 use model::metrics::{Family, Page};
 use model::object::{NodeState, RolloutState, Service, Task};
 use model::spec::ModeKind;
+use model::wire::volumes::CLUSTER_SUBJECT;
 use orchestrator_core::State;
 use orchestrator_core::diagnosis::tunnels;
 
@@ -178,22 +179,10 @@ pub fn of_state(state: &State) -> String {
     let succeeded = |s: &Service| s.last_success().map_or(0.0, |at| at.0 as f64 / 1_000.0);
     page.all(&RUN_SUCCESS, scheduled().map(|s| (vec![&*s.spec.name], succeeded(s))));
     backups(&mut page, state);
-    let services: Vec<Counts> = state
-        .services()
-        .filter(|s| s.removed.is_none() && s.one_off.is_none())
-        .map(|s| Counts::of(state, s))
-        .collect();
-    let families: [(&Family, ValueOf); 7] = [
-        (&WANTED, |c| c.wanted),
-        (&RUNNING, |c| c.running),
-        (&UNPLACED, |c| c.unplaced),
-        (&FAILING, |c| c.failing),
-        (&OUTDATED, |c| c.outdated),
-        (&UPDATING, |c| c.updating),
-        (&PAUSED, |c| c.paused),
-    ];
-    for (family, value) in families {
-        page.all(family, services.iter().map(|counts| (vec![&*counts.service], value(counts))));
+    let services = state.services().filter(|s| s.removed.is_none() && s.one_off.is_none());
+    let services = Vec::from_iter(services.map(|s| (&*s.spec.name, service_gauges(state, s))));
+    for (index, family) in SERVICE_GAUGES.into_iter().enumerate() {
+        page.all(family, services.iter().map(|(name, values)| (vec![*name], values[index])));
     }
     page.into_text()
 }
@@ -210,55 +199,33 @@ fn backups(page: &mut Page, state: &State) {
     }
     for it in state.repositories() {
         let last = it.record(&model::object::BackupSubject::Cluster).and_then(|it| it.last_success);
-        page.sample(
-            &BACKUP_SUCCESS,
-            &[&it.spec.name, model::wire::volumes::CLUSTER_SUBJECT],
-            seconds(last),
-        );
+        page.sample(&BACKUP_SUCCESS, &[&it.spec.name, CLUSTER_SUBJECT], seconds(last));
     }
 }
 
-/// One of a service's numbers.
-type ValueOf = fn(&Counts) -> f64;
+const SERVICE_GAUGES: [&Family; 7] =
+    [&WANTED, &RUNNING, &UNPLACED, &FAILING, &OUTDATED, &UPDATING, &PAUSED];
 
-/// One service's tasks, counted.
-#[derive(Debug, Default, PartialEq)]
-struct Counts {
-    service: String,
-    wanted: f64,
-    running: f64,
-    unplaced: f64,
-    failing: f64,
-    outdated: f64,
-    updating: f64,
-    paused: f64,
-}
-
-impl Counts {
-    fn of(state: &State, service: &Service) -> Counts {
-        let live: Vec<&Task> = state
-            .tasks_of(service.id)
-            .map(AsRef::as_ref)
-            .filter(|t| t.desired <= Desired::Running && !t.status.state.is_terminal())
-            .filter(|t| !state.is_unreachable(t))
-            .collect();
-        let count = |is: &dyn Fn(&Task) -> bool| live.iter().filter(|t| is(t)).count() as f64;
-        let updating = matches!(&service.rollout, Some(r) if r.state == RolloutState::Running);
-        let wanted = match service.spec.mode.kind() {
-            ModeKind::Replicated { replicas } => replicas as f64,
-            ModeKind::Global | ModeKind::GlobalJob | ModeKind::ReplicatedJob { .. } => {
-                live.len() as f64
-            }
-        };
-        Counts {
-            service: service.spec.name.clone(),
-            wanted,
-            running: count(&|t| t.status.state == TaskState::Running),
-            unplaced: count(&|t| t.node.is_none()),
-            failing: count(&|t| t.restarts.in_a_row > 0 && t.status.state < TaskState::Running),
-            outdated: if updating { count(&|t| !service.is_current(t.template)) } else { 0.0 },
-            updating: flag(updating),
-            paused: flag(matches!(&service.rollout, Some(r) if r.state == RolloutState::Paused)),
+/// In the order of [`SERVICE_GAUGES`].
+fn service_gauges(state: &State, service: &Service) -> [f64; 7] {
+    let live: Vec<&Task> = state
+        .tasks_of(service.id)
+        .map(AsRef::as_ref)
+        .filter(|t| t.desired <= Desired::Running && !t.status.state.is_terminal())
+        .filter(|t| !state.is_unreachable(t))
+        .collect();
+    let count = |is: &dyn Fn(&Task) -> bool| live.iter().filter(|t| is(t)).count() as f64;
+    let updating = matches!(&service.rollout, Some(r) if r.state == RolloutState::Running);
+    let wanted = match service.spec.mode.kind() {
+        ModeKind::Replicated { replicas } => replicas as f64,
+        ModeKind::Global | ModeKind::GlobalJob | ModeKind::ReplicatedJob { .. } => {
+            live.len() as f64
         }
-    }
+    };
+    let running = count(&|t| t.status.state == TaskState::Running);
+    let unplaced = count(&|t| t.node.is_none());
+    let failing = count(&|t| t.restarts.in_a_row > 0 && t.status.state < TaskState::Running);
+    let outdated = if updating { count(&|t| !service.is_current(t.template)) } else { 0.0 };
+    let paused = matches!(&service.rollout, Some(r) if r.state == RolloutState::Paused);
+    [wanted, running, unplaced, failing, outdated, flag(updating), flag(paused)]
 }

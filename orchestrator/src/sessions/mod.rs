@@ -29,7 +29,7 @@ use tokio::sync::watch;
 pub use inbox::Inbox;
 pub use outbox::Outbox;
 pub use serve::{SessionTiming, for_managers, routes};
-pub use streams::{OPEN_TIMEOUT, RequestBody, SAVE_PATH, Stream, StreamError, Streams, open_at};
+pub use streams::{NodeStream, OPEN_TIMEOUT, RequestBody, SAVE_PATH, StreamError, open_at};
 
 /// A refused agent calls again sooner than this.
 const REFUSAL_LIFE: Duration = Duration::from_secs(45);
@@ -79,7 +79,7 @@ pub struct Sessions {
     newest: Mutex<BTreeMap<NodeId, (u64, Outbox, Holder)>>,
     refused: Mutex<BTreeMap<NodeId, (AgentRefusal, Instant)>>,
     started: Instant,
-    pub streams: Streams,
+    streams: streams::Streams,
 }
 
 impl Sessions {
@@ -100,7 +100,7 @@ impl Sessions {
             newest: Mutex::default(),
             refused: Mutex::default(),
             started: Instant::now(),
-            streams: Streams::default(),
+            streams: Default::default(),
         };
         (Arc::new(sessions), inbox)
     }
@@ -145,12 +145,8 @@ impl Sessions {
     ) -> Result<u64, Verdict> {
         let (now, silence) = (self.now(), self.settings.borrow().silence);
         let mut newest = self.newest.lock();
-        match duplicates::judge(
-            newest.get_mut(&node).map(|(.., holder)| holder),
-            instance,
-            silence,
-            now,
-        ) {
+        let holder = newest.get_mut(&node).map(|(.., holder)| holder);
+        match duplicates::judge(holder, instance, silence, now) {
             Verdict::Accept => {}
             refusal => return Err(refusal),
         }

@@ -169,10 +169,8 @@ async fn serve(
     let confirm_renewals = async {
         while let Some(frame) = unconfirmed.recv().await {
             if (sessions.confirm_leadership)(term).await {
-                sessions
-                    .events
-                    .send(event(SessionEventKind::Frame { frame }), Priority::Urgent)
-                    .await;
+                let renewal = event(SessionEventKind::Frame { frame });
+                sessions.events.send(renewal, Priority::Urgent).await;
             }
         }
     };

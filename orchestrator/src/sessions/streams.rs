@@ -20,7 +20,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::future::ready;
 use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt as _, stream};
 use model::NodeId;
 use model::wire::frame::{Decoder, encode};
 use model::wire::session::{FromManager, StreamHead, StreamRequest};
@@ -70,22 +70,21 @@ pub enum StreamError {
     Relay(String),
 }
 
-/// An open stream.
-#[derive(Debug)]
-pub struct Stream {
-    /// The engine's status and headers.
+/// The response of a node's engine.
+pub struct NodeStream {
     pub head: StreamHead,
-    /// The engine's bytes. Ends when the engine ends, or breaks off with an error.
-    pub output: Body,
-    /// Bytes for the engine; dropping it ends that half.
+    /// Once the engine has switched to a raw stream: its input. Dropping it ends that half.
     pub input: mpsc::Sender<Bytes>,
+    /// The streamed body. Dropping it cancels the request.
+    pub body: BoxStream<'static, std::io::Result<Bytes>>,
 }
 
 /// Streams that were requested and have not been opened yet.
 #[derive(Debug, Default)]
-pub struct Streams {
+pub(super) struct Streams {
     next: AtomicU64,
-    waiting: Mutex<BTreeMap<u64, (NodeId, oneshot::Sender<StreamEnds>)>>,
+    /// By node too, so that only the one that was asked can open a stream.
+    waiting: Mutex<BTreeMap<(NodeId, u64), oneshot::Sender<StreamEnds>>>,
 }
 
 /// The data from the agent's request.
@@ -107,7 +106,7 @@ impl Sessions {
         node: NodeId,
         request: StreamRequest,
         body: RequestBody,
-    ) -> Result<Stream, StreamError> {
+    ) -> Result<NodeStream, StreamError> {
         let is_quick = is_quick(&request);
         let continues = has_raw_input(&request);
         let StreamEnds { body: output, input, whole } = self.ask(node, request).await?;
@@ -136,11 +135,12 @@ impl Sessions {
     /// Has the agent of `node` open its end; its engine has not answered yet.
     async fn ask(&self, node: NodeId, request: StreamRequest) -> Result<StreamEnds, StreamError> {
         let outbox = self.outbox(node).ok_or(StreamError::NotConnected(node))?;
-        let (stream, opened) = self.streams.expect(node);
+        let stream = self.streams.next.fetch_add(1, Ordering::Relaxed);
+        let (waiter, opened) = oneshot::channel();
+        self.streams.waiting.lock().insert((node, stream), waiter);
+        let _forget = Forget { streams: &self.streams, stream: (node, stream) };
         outbox.send(FromManager::Open { stream, request });
-        let waiting = Forget { streams: &self.streams, stream };
         let ends = tokio::time::timeout(OPEN_TIMEOUT, opened).await;
-        drop(waiting);
         ends.map_err(|_| StreamError::Timeout(node))?.map_err(|_| StreamError::NotConnected(node))
     }
 }
@@ -155,19 +155,15 @@ async fn head_of(
     is_quick: bool,
     output: Body,
     input: mpsc::Sender<Bytes>,
-) -> Result<Stream, StreamError> {
-    let head = async {
-        match first_frame(output).await {
-            Some((head, output)) => Ok(Stream { head, output, input }),
-            None => Err(StreamError::Malformed(node)),
-        }
-    };
-    if is_quick {
-        let head = tokio::time::timeout(OPEN_TIMEOUT, head).await;
-        head.unwrap_or(Err(StreamError::Timeout(node)))
+) -> Result<NodeStream, StreamError> {
+    let frame = first_frame(output);
+    let frame = if is_quick {
+        tokio::time::timeout(OPEN_TIMEOUT, frame).await.map_err(|_| StreamError::Timeout(node))?
     } else {
-        head.await
-    }
+        frame.await
+    };
+    let (head, body) = frame.ok_or(StreamError::Malformed(node))?;
+    Ok(NodeStream { head, input, body })
 }
 
 /// Sends a request body until the receiver is dropped. Fails if the body breaks off.
@@ -197,23 +193,23 @@ fn nowhere() -> mpsc::Sender<Bytes> {
 /// Unregisters a pending stream, also on cancellation.
 struct Forget<'a> {
     streams: &'a Streams,
-    stream: u64,
+    stream: (NodeId, u64),
 }
 
 impl Drop for Forget<'_> {
     fn drop(&mut self) {
-        self.streams.forget(self.stream);
+        self.streams.waiting.lock().remove(&self.stream);
     }
 }
 
 /// The first frame of a body, and what follows it.
-async fn first_frame<T: DeserializeOwned>(body: Body) -> Option<(T, Body)> {
-    let mut body = body.into_data_stream();
+async fn first_frame<T: DeserializeOwned>(body: Body) -> Option<(T, RequestBody)> {
+    let mut body = body.into_data_stream().map_err(std::io::Error::other);
     let mut decoder = Decoder::<T>::default();
     loop {
         if let Some(frame) = decoder.next_frame().ok()? {
             let rest = stream::iter([Ok(Bytes::from(decoder.into_rest()))]);
-            return Some((frame, Body::from_stream(rest.chain(body))));
+            return Some((frame, rest.chain(body).boxed()));
         }
         decoder.push(&body.next().await?.ok()?);
     }
@@ -229,7 +225,7 @@ pub async fn open_at(
     node: NodeId,
     request: &StreamRequest,
     body: RequestBody,
-) -> Result<Stream, StreamError> {
+) -> Result<NodeStream, StreamError> {
     let relay = |why: String| StreamError::Relay(format!("the leading manager: {why}"));
     let target = ManagerTarget::new(leader.node, &leader.address, ConnectionClass::Streams);
     let first = encode(request).map_err(|e| relay(e.to_string()))?;
@@ -252,10 +248,7 @@ pub async fn open_at(
         let text = axum::body::to_bytes(body, MAX_REFUSAL).await.unwrap_or_default();
         return Err(StreamError::Relay(String::from_utf8_lossy(&text).into_owned()));
     }
-    match first_frame(body).await {
-        Some((head, output)) => Ok(Stream { head, output, input }),
-        None => Err(StreamError::Malformed(node)),
-    }
+    head_of(node, false, body, input).await
 }
 
 /// `POST /node-stream/{node}`, from a manager that does not lead.
@@ -263,17 +256,14 @@ pub(super) async fn relay(
     State(sessions): State<Arc<Sessions>>,
     Path(node): Path<NodeId>,
     body: Body,
-) -> Response {
-    let Some((request, rest)) = first_frame::<StreamRequest>(body).await else {
-        return (StatusCode::BAD_REQUEST, "no request came").into_response();
+) -> Result<Body, (StatusCode, String)> {
+    let Some((request, mut rest)) = first_frame::<StreamRequest>(body).await else {
+        return Err((StatusCode::BAD_REQUEST, "no request came".to_owned()));
     };
+    let failed = |error: StreamError| (StatusCode::BAD_GATEWAY, error.to_string());
     let is_quick = is_quick(&request);
-    let StreamEnds { body: output, input, whole } = match sessions.ask(node, request).await {
-        Ok(ends) => ends,
-        Err(error) => return (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
-    };
+    let StreamEnds { body, input, whole } = sessions.ask(node, request).await.map_err(failed)?;
     tokio::spawn(async move {
-        let mut rest = rest.into_data_stream();
         loop {
             tokio::select! {
                 chunk = rest.next() => match chunk {
@@ -288,39 +278,10 @@ pub(super) async fn relay(
         }
     });
     // Its own input is discarded; the engine gets the other end's.
-    let Stream { head, output, .. } = match head_of(node, is_quick, output, nowhere()).await {
-        Ok(stream) => stream,
-        Err(error) => return (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
-    };
-    let Ok(head) = encode(&head) else {
-        return (StatusCode::BAD_GATEWAY, "the engine's answer is too large").into_response();
-    };
-    let head = stream::iter([Ok(Bytes::from(head))]);
-    Response::new(Body::from_stream(head.chain(output.into_data_stream())))
-}
-
-impl Streams {
-    fn expect(&self, node: NodeId) -> (u64, oneshot::Receiver<StreamEnds>) {
-        let stream = self.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, receiver) = oneshot::channel();
-        let mut waiting = self.waiting.lock();
-        waiting.insert(stream, (node, sender));
-        (stream, receiver)
-    }
-
-    fn forget(&self, stream: u64) {
-        self.waiting.lock().remove(&stream);
-    }
-
-    /// The waiter of a stream, if `node` is the one that was asked.
-    fn claim(&self, stream: u64, node: NodeId) -> Option<oneshot::Sender<StreamEnds>> {
-        let mut waiting = self.waiting.lock();
-        if waiting.get(&stream).is_some_and(|(asked, _)| *asked == node) {
-            waiting.remove(&stream).map(|(_, sender)| sender)
-        } else {
-            None
-        }
-    }
+    let opened = head_of(node, is_quick, body, nowhere()).await.map_err(failed)?;
+    let head = encode(&opened.head)
+        .map_err(|_| (StatusCode::BAD_GATEWAY, "the engine's answer is too large".to_owned()))?;
+    Ok(Body::from_stream(stream::iter([Ok(Bytes::from(head))]).chain(opened.body)))
 }
 
 /// Chunks, and a failure after them unless they are `whole`.
@@ -342,11 +303,8 @@ pub(super) async fn serve(
 ) -> Response {
     let (input, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let (whole, told) = oneshot::channel();
-    let taken = sessions
-        .streams
-        .claim(stream, peer.node)
-        .is_some_and(|waiter| waiter.send(StreamEnds { body, input, whole }).is_ok());
-    if !taken {
+    let waiter = sessions.streams.waiting.lock().remove(&(peer.node, stream));
+    if waiter.is_none_or(|waiter| waiter.send(StreamEnds { body, input, whole }).is_err()) {
         return (StatusCode::NOT_FOUND, "no request waits for this stream").into_response();
     }
     Response::new(Body::from_stream(until_complete(ReceiverStream::new(chunks), told)))

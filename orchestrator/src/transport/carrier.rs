@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::future::BoxFuture;
-use http::{Method, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -34,7 +34,7 @@ pub trait Carrier: Send + Sync + 'static {
 
 impl Carrier for Arc<Pool> {
     fn reach<'c>(&'c self, target: &'c ManagerTarget) -> BoxFuture<'c, Result<(), CallError>> {
-        Box::pin(Pool::reach(self, target))
+        Box::pin(async move { self.connection(target).await.map(drop) })
     }
 
     fn send<'c>(
@@ -60,9 +60,7 @@ pub async fn call(
     path: &str,
     body: Body,
 ) -> Result<Response<Body>, CallError> {
-    let request = Request::builder()
-        .method(Method::POST)
-        .uri(path)
+    let request = Request::post(path)
         .header(http::header::CONTENT_TYPE, "application/json")
         .body(body)
         .map_err(|e| CallError::broken(&e))?;

@@ -92,17 +92,12 @@ pub struct Pool {
 type Connection = SendRequest<Coalesced<Body>>;
 
 struct Slot {
-    state: watch::Sender<ConnectionState>,
+    dialled: Dialled,
     used: Instant,
 }
 
-#[derive(Clone)]
-enum ConnectionState {
-    None,
-    Dialling,
-    Open(Connection),
-    Failed(CallError),
-}
+/// The outcome of an attempt to connect; `None` while it lasts.
+type Dialled = watch::Receiver<Option<Result<Connection, String>>>;
 
 impl Pool {
     /// Each new connection uses the latest `identity`.
@@ -137,72 +132,42 @@ impl Pool {
             .path_and_query(path)
             .build()
             .map_err(|e| CallError::broken(&e))?;
-        connection
-            .send_request(request.map(Coalesced::new))
-            .await
-            .map_err(|e| CallError::broken(&e))
-    }
-
-    /// Waits until a connection to `target` is open. Nothing is sent.
-    ///
-    /// # Errors
-    /// [`CallError::Unreachable`].
-    pub async fn reach(self: &Arc<Self>, target: &ManagerTarget) -> Result<(), CallError> {
-        self.connection(target).await.map(|_| ())
+        let response = connection.send_request(request.map(Coalesced::new)).await;
+        response.map_err(|e| CallError::broken(&e))
     }
 
     /// Returns the connection to `target`, opening it or waiting for it if needed.
-    async fn connection(self: &Arc<Self>, target: &ManagerTarget) -> Result<Connection, CallError> {
+    pub(super) async fn connection(
+        self: &Arc<Self>,
+        target: &ManagerTarget,
+    ) -> Result<Connection, CallError> {
         let mut slot = self.slot(target);
-        loop {
-            let state = slot.borrow_and_update().clone();
-            match state {
-                ConnectionState::Open(connection) => return Ok(connection),
-                ConnectionState::Failed(error) => return Err(error),
-                ConnectionState::None | ConnectionState::Dialling => {
-                    if slot.changed().await.is_err() {
-                        let why = "the pool has been closed".to_owned();
-                        return Err(CallError::Unreachable {
-                            address: target.address.clone(),
-                            why,
-                        });
-                    }
-                }
-            }
-        }
+        let dialled = slot.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        let dialled = dialled.unwrap_or_else(|| Err("the pool has been closed".to_owned()));
+        dialled.map_err(|why| CallError::Unreachable { address: target.address.clone(), why })
     }
 
     /// A view of the slot of `target`, in which a connection is open or being opened.
-    fn slot(self: &Arc<Self>, target: &ManagerTarget) -> watch::Receiver<ConnectionState> {
+    fn slot(self: &Arc<Self>, target: &ManagerTarget) -> Dialled {
         let mut slots = self.slots.lock();
-        let Slot { state: slot, used } = slots.entry(target.clone()).or_insert_with(|| {
-            if target.class != ConnectionClass::Raft {
-                tokio::spawn(evict_when_idle(Arc::downgrade(self), target.clone()));
+        if let Some(Slot { dialled, used }) = slots.get_mut(target) {
+            *used = Instant::now();
+            match &*dialled.borrow() {
+                Some(Err(_)) => {}
+                Some(Ok(connection)) if connection.is_closed() => {}
+                Some(Ok(_)) | None => return dialled.clone(),
             }
-            Slot { state: watch::Sender::new(ConnectionState::None), used: Instant::now() }
-        });
-        *used = Instant::now();
-        let usable = match &*slot.borrow() {
-            ConnectionState::Open(connection) => !connection.is_closed(),
-            ConnectionState::Dialling => true,
-            ConnectionState::None | ConnectionState::Failed(_) => false,
-        };
-        if !usable {
-            slot.send_replace(ConnectionState::Dialling);
-            let identity = self.identity.borrow().clone();
-            let (told, target, limit) = (slot.clone(), target.clone(), self.connect_timeout);
-            tokio::spawn(async move {
-                let state = match dial(&identity, &target, limit).await {
-                    Ok(connection) => ConnectionState::Open(connection),
-                    Err(why) => {
-                        let address = target.address;
-                        ConnectionState::Failed(CallError::Unreachable { address, why })
-                    }
-                };
-                told.send_replace(state);
-            });
+        } else if target.class != ConnectionClass::Raft {
+            tokio::spawn(evict_when_idle(Arc::downgrade(self), target.clone()));
         }
-        slot.subscribe()
+        let (outcome, dialled) = watch::channel(None);
+        slots.insert(target.clone(), Slot { dialled: dialled.clone(), used: Instant::now() });
+        let identity = self.identity.borrow().clone();
+        let (target, limit) = (target.clone(), self.connect_timeout);
+        tokio::spawn(async move {
+            outcome.send_replace(Some(dial(&identity, &target, limit).await));
+        });
+        dialled
     }
 
     /// Removes the slot of `target` if it is idle at `now`; otherwise returns when it may be.

@@ -1,10 +1,11 @@
 //! This manager's certificate and key, and its server and client TLS settings.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 
 use model::object::NodeTrust;
+use model::wire::start::{CA_CERT, NODE_CERT, NODE_KEY};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, ServerConfig};
 use transport::certificate::Subject;
@@ -17,43 +18,37 @@ use crate::host::write_secret;
 /// ALPN of connections that carry Raft: still HTTP/2, but served on Raft's thread.
 pub(super) const ALPN_RAFT: &[u8] = b"swarmctl-raft";
 
-/// Where a host keeps its certificate.
-#[derive(Clone, Debug)]
-pub struct Paths {
-    pub cert: PathBuf,
-    pub key: PathBuf,
-    pub ca: PathBuf,
-}
-
 /// This manager's identity.
 pub struct Identity {
     pub subject: Subject,
     /// Its issuer and its trusted roots.
     pub trust: NodeTrust,
-    server: Arc<ServerConfig>,
+    /// A client certificate is optional, but must be from this cluster's root and currently valid.
+    pub(super) server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     raft_client: Arc<ClientConfig>,
-    pems: [String; 3],
+    /// Certificate, key and roots.
+    pub(crate) pems: [String; 3],
 }
 
 impl Identity {
-    /// The identity of the files at `paths`.
+    /// The identity of the files in `data_dir`.
     ///
     /// # Errors
     /// See [`IdentityError`].
-    pub fn load(paths: &Paths) -> Result<Identity, IdentityError> {
-        Identity::new(&read(&paths.cert)?, &read(&paths.key)?, &read(&paths.ca)?)
+    pub fn load(data_dir: &Path) -> Result<Identity, IdentityError> {
+        let read = |file| read(&data_dir.join(file));
+        Identity::new(&read(NODE_CERT)?, &read(NODE_KEY)?, &read(CA_CERT)?)
     }
 
-    /// Writes the identity to `paths`, each file atomically, readable by its owner only.
+    /// Writes the identity to `data_dir`, each file atomically, readable by its owner only.
     ///
     /// # Errors
     /// Those of the file system.
-    pub fn store(&self, paths: &Paths) -> io::Result<()> {
-        let [cert, key, ca] = &self.pems;
-        write_secret(&paths.ca, ca.as_bytes())?;
-        write_secret(&paths.key, key.as_bytes())?;
-        write_secret(&paths.cert, cert.as_bytes())
+    pub fn store(&self, data_dir: &Path) -> io::Result<()> {
+        self.files()
+            .iter()
+            .try_for_each(|(file, pem)| write_secret(&data_dir.join(file), pem.as_bytes()))
     }
 
     /// Builds an identity from PEM data: the host's certificate chain, its key, and the root certificates.
@@ -77,23 +72,10 @@ impl Identity {
         })
     }
 
-    /// Whether it has the same PEM data.
-    #[must_use]
-    pub fn is(&self, other: &Identity) -> bool {
-        self.pems == other.pems
-    }
-
-    /// Its PEM data: certificate, key, roots.
-    #[must_use]
-    pub fn pems(&self) -> &[String; 3] {
-        &self.pems
-    }
-
-    /// The server settings: a client certificate is optional, but must be from this cluster's root
-    /// and currently valid.
-    #[must_use]
-    pub fn server_config(&self) -> Arc<ServerConfig> {
-        self.server.clone()
+    /// Its files in the data directory. The certificate comes last, because readers watch it.
+    pub(crate) fn files(&self) -> [(&'static str, &str); 3] {
+        let [cert, key, ca] = &self.pems;
+        [(CA_CERT, ca), (NODE_KEY, key), (NODE_CERT, cert)]
     }
 
     /// How this host calls others: with its certificate, and only those that have one of the root.

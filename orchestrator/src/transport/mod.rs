@@ -15,7 +15,7 @@ mod tests;
 pub use self::carrier::{Carrier, call};
 pub(crate) use self::carrier::{call_json, read_json};
 pub use self::client::{CallError, ConnectionClass, ManagerTarget, Pool};
-pub use self::identity::{Identity, Paths};
+pub use self::identity::Identity;
 pub use self::peer::{
     Admission, AuthenticatedPeer, ManagerPeer, PeerRejection, anybody, for_managers, for_nodes,
 };

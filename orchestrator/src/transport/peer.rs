@@ -6,12 +6,11 @@ use axum::Router;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::{Next, from_extractor, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 use model::spec::Role;
 use model::{ClusterId, NodeId};
-use transport::certificate::Subject;
 
 /// The host at the other end of a connection. Its certificate has been verified: signed by this
 /// cluster's root, valid now, of this cluster.
@@ -49,12 +48,6 @@ pub type Admission =
 #[must_use]
 pub fn anybody() -> Admission {
     Arc::new(|_| Box::pin(std::future::ready(Ok(()))))
-}
-
-impl From<Subject> for AuthenticatedPeer {
-    fn from(Subject { node, role, cluster }: Subject) -> Self {
-        AuthenticatedPeer { node, role, cluster }
-    }
 }
 
 impl IntoResponse for PeerRejection {
@@ -96,22 +89,12 @@ pub fn for_nodes(router: Router, admission: Admission) -> Router {
 
 /// `router` for managers only.
 pub fn for_managers(router: Router, admission: Admission) -> Router {
-    router.layer(from_fn_with_state(admission, admit_manager))
+    for_nodes(router, admission).layer(from_extractor::<ManagerPeer>())
 }
 
 async fn admit_node(
     State(admission): State<Admission>,
     peer: AuthenticatedPeer,
-    request: Request,
-    next: Next,
-) -> Result<Response, PeerRejection> {
-    admission(peer).await?;
-    Ok(next.run(request).await)
-}
-
-async fn admit_manager(
-    State(admission): State<Admission>,
-    ManagerPeer(peer): ManagerPeer,
     request: Request,
     next: Next,
 ) -> Result<Response, PeerRejection> {

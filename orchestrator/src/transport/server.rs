@@ -188,14 +188,14 @@ impl SharedServer {
         start: StartHandshake<TcpStream>,
         runtime: Handle,
     ) -> io::Result<()> {
-        let config = self.identity.borrow().server_config();
+        let config = self.identity.borrow().server.clone();
         let stream = start.into_stream(config).await?;
         let own = self.identity.borrow().subject;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let peer = match certificate.map(Subject::of) {
             None => None,
-            Some(Ok(subject)) if subject.cluster == own.cluster => {
-                Some(AuthenticatedPeer::from(subject))
+            Some(Ok(Subject { node, role, cluster })) if cluster == own.cluster => {
+                Some(AuthenticatedPeer { node, role, cluster })
             }
             Some(Ok(subject)) => {
                 return Err(io::Error::other(format!("of another cluster: {}", subject.cluster)));
@@ -244,10 +244,7 @@ impl SharedServer {
             ended = connection.as_mut() => ended,
             () = self.stop.cancelled() => {
                 connection.as_mut().graceful_shutdown();
-                match timeout(SHUTDOWN_GRACE, connection).await {
-                    Ok(ended) => ended,
-                    Err(_) => return,
-                }
+                timeout(SHUTDOWN_GRACE, connection).await.unwrap_or(Ok(()))
             }
         };
         if let Err(error) = ended {

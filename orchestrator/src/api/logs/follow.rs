@@ -10,12 +10,13 @@ use orchestrator_core::state::State;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 
-use super::{Frames, LogOwner, LogQuery, TaskLog};
+use super::{LogOwner, LogQuery, TaskLog};
 use crate::api::Api;
 use crate::api::event_buffer::Watched;
+use crate::api::response::Chunks;
 
 /// Ends when the client disconnects, or with the log of a single task.
-pub(super) async fn follow(api: Api, of: LogOwner, log_query: LogQuery, frames: &Frames) {
+pub(super) async fn follow(api: Api, of: LogOwner, log_query: LogQuery, frames: &Chunks) {
     let mut place = api.0.event_buffer.here();
     let mut state = place.now.clone();
     let mut readers =
@@ -38,8 +39,8 @@ pub(super) async fn follow(api: Api, of: LogOwner, log_query: LogQuery, frames: 
         match step {
             Ok(step) if !step.reset => {
                 state = step.after.clone();
-                for changed in &step.touched {
-                    let Watched::ById(ObjectRef::Task(id)) = changed.object else { continue };
+                for (object, _) in &step.touched {
+                    let Watched::ById(ObjectRef::Task(id)) = *object else { continue };
                     match state.task(id) {
                         Some(task) if of.includes(task) => readers.begin(&state, task),
                         Some(_) => {}
@@ -60,7 +61,7 @@ pub(super) async fn follow(api: Api, of: LogOwner, log_query: LogQuery, frames: 
 /// Copies each task's log to the client, once.
 struct Readers<'a> {
     api: &'a Api,
-    frames: &'a Frames,
+    frames: &'a Chunks,
     log_query: LogQuery,
     begun: BTreeSet<TaskId>,
     running: JoinSet<()>,

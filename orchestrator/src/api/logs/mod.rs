@@ -11,20 +11,17 @@ mod source;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::body::{Body, Bytes};
-use axum::extract::{Path, State};
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::Path;
+use axum::response::Response;
 use model::log_stream::LogLine;
 use model::object::Task;
 use model::{ServiceId, TaskId, Timestamp};
-use orchestrator_core::state;
+use orchestrator_core::State;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 use self::source::{LogItem, LogSource};
-use super::error::{ApiError, ApiResult};
 use super::request::Params;
+use super::response::{ApiError, ApiResult, Chunks, streamed};
 use super::{Api, lookup, stacks, tasks};
 use crate::host::clock;
 
@@ -59,7 +56,7 @@ enum LogOwner {
 }
 
 impl LogOwner {
-    fn tasks(&self, state: &state::State) -> Vec<Arc<Task>> {
+    fn tasks(&self, state: &State) -> Vec<Arc<Task>> {
         match self {
             LogOwner::Stack(ids) => {
                 ids.iter().flat_map(|id| state.tasks_of(*id)).cloned().collect()
@@ -78,13 +75,7 @@ impl LogOwner {
     }
 }
 
-type Frames = mpsc::Sender<Result<Bytes, std::io::Error>>;
-
-pub(super) async fn of_stack(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-    params: Params,
-) -> ApiResult {
+pub(super) async fn of_stack(api: Api, Path(name): Path<String>, params: Params) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
     let services: Vec<_> =
@@ -95,28 +86,18 @@ pub(super) async fn of_stack(
     Ok(respond(api, state, LogOwner::Stack(services), log_query))
 }
 
-pub(super) async fn of_service(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    params: Params,
-) -> ApiResult {
+pub(super) async fn of_service(api: Api, Path(id): Path<String>, params: Params) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
-    let service = lookup::service(&state, &id)?;
-    let of = LogOwner::Service(service.id);
-    Ok(respond(api, state.clone(), of, log_query))
+    let of = LogOwner::Service(lookup::service(&state, &id)?.id);
+    Ok(respond(api, state, of, log_query))
 }
 
-pub(super) async fn of_task(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    params: Params,
-) -> ApiResult {
+pub(super) async fn of_task(api: Api, Path(id): Path<String>, params: Params) -> ApiResult {
     let log_query = log_query(&params)?;
     let state = api.read().await?;
-    let task = tasks::find(&state, &id)?;
-    let of = LogOwner::Task(task.id);
-    Ok(respond(api, state.clone(), of, log_query))
+    let of = LogOwner::Task(tasks::find(&state, &id)?.id);
+    Ok(respond(api, state, of, log_query))
 }
 
 fn log_query(params: &Params) -> ApiResult<LogQuery> {
@@ -124,7 +105,7 @@ fn log_query(params: &Params) -> ApiResult<LogQuery> {
     if !stdout && !stderr {
         return Err(ApiError::bad_request("Bad parameters: you must choose at least one stream"));
     }
-    let since = params.time("since", clock())?;
+    let since = params.time("since")?;
     let tail = match params.text("tail") {
         number if number.parse::<u64>().is_ok() => number.to_owned(),
         // Like the engine, treat anything but a number as `all`.
@@ -146,14 +127,14 @@ fn engine_time(at: Timestamp) -> String {
     format!("{}.{:03}", at.0 / 1_000, at.0 % 1_000)
 }
 
-fn respond(api: Api, state: Arc<state::State>, of: LogOwner, log_query: LogQuery) -> Response {
+fn respond(api: Api, state: Arc<State>, of: LogOwner, log_query: LogQuery) -> Response {
     let terminal = is_raw(&state, &of);
     let kind = if terminal {
         "application/vnd.docker.raw-stream"
     } else {
         "application/vnd.docker.multiplexed-stream"
     };
-    let (frames, queue) = mpsc::channel(QUEUE);
+    let (frames, response) = streamed(kind, QUEUE);
     tokio::spawn(async move {
         let log_query = LogQuery { framed: !terminal, ..log_query };
         if log_query.follow {
@@ -167,8 +148,7 @@ fn respond(api: Api, state: Arc<state::State>, of: LogOwner, log_query: LogQuery
             }
         }
     });
-    let body = Body::from_stream(ReceiverStream::new(queue));
-    (StatusCode::OK, [(header::CONTENT_TYPE, kind)], body).into_response()
+    response
 }
 
 /// The client has disconnected.
@@ -182,12 +162,7 @@ struct TaskLog {
 
 impl TaskLog {
     /// None while the task has no container.
-    fn open(
-        api: &Api,
-        state: &state::State,
-        task: &Arc<Task>,
-        log_query: &LogQuery,
-    ) -> Option<TaskLog> {
+    fn open(api: &Api, state: &State, task: &Arc<Task>, log_query: &LogQuery) -> Option<TaskLog> {
         let source = LogSource::of(task, has_terminal(state, task))?;
         let (sender, items) = mpsc::channel(QUEUE);
         tokio::spawn(source.read(api.clone(), log_query.clone(), sender));
@@ -195,7 +170,7 @@ impl TaskLog {
     }
 
     /// The next line. Missing ones are reported to the client on the way.
-    async fn next(&mut self, frames: &Frames) -> Result<Option<LogLine>, ClientGone> {
+    async fn next(&mut self, frames: &Chunks) -> Result<Option<LogLine>, ClientGone> {
         loop {
             match self.items.recv().await {
                 Some(LogItem::Line(line)) => return Ok(Some(line)),
@@ -208,7 +183,7 @@ impl TaskLog {
 
 /// Merges several logs by time. Each log is sorted, so the earliest of their next lines always
 /// comes next.
-async fn merge(mut logs: Vec<TaskLog>, frames: &Frames) -> Result<(), ClientGone> {
+async fn merge(mut logs: Vec<TaskLog>, frames: &Chunks) -> Result<(), ClientGone> {
     let mut heads = BTreeMap::new();
     let mut to_read = 0..logs.len();
     loop {
@@ -225,7 +200,7 @@ async fn merge(mut logs: Vec<TaskLog>, frames: &Frames) -> Result<(), ClientGone
 
 /// Whether the response is unframed. As with an engine, the spec of the service or task decides
 /// (clients check it too); tasks of older specs may differ.
-fn is_raw(state: &state::State, of: &LogOwner) -> bool {
+fn is_raw(state: &State, of: &LogOwner) -> bool {
     match *of {
         LogOwner::Stack(_) => false,
         LogOwner::Service(id) => state.service(id).is_some_and(|service| {
@@ -235,7 +210,7 @@ fn is_raw(state: &state::State, of: &LogOwner) -> bool {
     }
 }
 
-fn has_terminal(state: &state::State, task: &Task) -> bool {
+fn has_terminal(state: &State, task: &Task) -> bool {
     let template = state.service(task.service).and_then(|s| s.templates.get(&task.template));
     template.and_then(|t| t.task.container_spec.as_ref()).is_some_and(|c| c.tty)
 }
@@ -251,7 +226,7 @@ struct LogWriter {
 }
 
 impl LogWriter {
-    fn new(state: &state::State, task: &Task, log_query: &LogQuery) -> LogWriter {
+    fn new(state: &State, task: &Task, log_query: &LogQuery) -> LogWriter {
         let node = task.node.map(|n| n.to_string()).unwrap_or_default();
         // Sorted by key, as clients show them.
         let details = format!(
@@ -269,7 +244,7 @@ impl LogWriter {
         }
     }
 
-    async fn line(&self, line: LogLine, frames: &Frames) -> Result<(), ClientGone> {
+    async fn line(&self, line: LogLine, frames: &Chunks) -> Result<(), ClientGone> {
         let time = if self.timestamps && !line.time.is_empty() {
             format!("{} ", line.time)
         } else {
@@ -289,7 +264,7 @@ impl LogWriter {
     }
 
     /// Reports on the task's stderr that lines are missing, and why.
-    async fn missing(&self, why: &str, frames: &Frames) -> Result<(), ClientGone> {
+    async fn missing(&self, why: &str, frames: &Chunks) -> Result<(), ClientGone> {
         if !self.stderr {
             return Ok(());
         }

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use axum::extract::State;
-use axum::http::StatusCode;
 use model::NodeId;
 use model::access::AccessRole;
 use model::api::{LOG_PAGE, LogEntry, LogPage};
@@ -12,11 +10,10 @@ use model::wire::agent_call::LOGS;
 use model::wire::logs::{LogMatches, LogPosition, LogSearch};
 use transport::backoff::Backoff;
 
-use crate::api::error::{ApiError, ApiResult, json};
 use crate::api::node_call::{NodeCall, fetch_each};
 use crate::api::request::Params;
+use crate::api::response::{ApiError, ApiResult, ok};
 use crate::api::{Api, caller, lookup};
-use crate::host::clock;
 
 const TIMEOUT: Duration = Duration::from_secs(25);
 /// Agents need a moment to find a new leader.
@@ -26,7 +23,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from
 const NODE_BYTES: usize = 1 << 20;
 const TOTAL_BYTES: usize = 16 << 20;
 
-pub(in crate::api) async fn page(State(api): State<Api>, params: Params) -> ApiResult {
+pub(in crate::api) async fn page(api: Api, params: Params) -> ApiResult {
     let (mut search, state) = (search(&params)?, api.read().await?);
     let caller = caller::current();
     if state.service_named(&search.name).is_some() {
@@ -44,7 +41,7 @@ pub(in crate::api) async fn page(State(api): State<Api>, params: Params) -> ApiR
     let (mut results, mut backoff, began) = (Vec::new(), BACKOFF, Instant::now());
     let missing = loop {
         let (found, missing) =
-            fetch_each::<LogMatches>(&*api.0.cluster, &state, nodes.clone(), TIMEOUT, call).await;
+            fetch_each::<LogMatches>(api.cluster(), &state, nodes.clone(), TIMEOUT, call).await;
         results.extend(found.into_iter().inspect(|(node, _)| {
             nodes.remove(node);
         }));
@@ -68,18 +65,16 @@ pub(in crate::api) async fn page(State(api): State<Api>, params: Params) -> ApiR
         ..entry
     });
     let cursor = cursor.map(LogPosition::cursor).unwrap_or_default();
-    Ok(json(StatusCode::OK, &LogPage { entries: entries.collect(), cursor, more, known, missing }))
+    ok(&LogPage { entries: entries.collect(), cursor, more, known, missing })
 }
 
 fn search(params: &Params) -> ApiResult<LogSearch> {
-    let given = |name| Some(params.text(name)).filter(|text| !text.is_empty());
     let pattern = params.text("pattern").to_owned();
     regex_syntax::parse(&pattern).map_err(|error| ApiError::bad_request(error.to_string()))?;
     let field =
         |line: &str| line.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
     let fields: Option<_> = params.text("fields").lines().map(field).collect();
-    let cursor = given("cursor").map(|text| LogPosition::parse(text).ok_or(())).transpose();
-    let limit = given("limit").map_or(Some(LOG_PAGE), |text| text.parse().ok());
+    let limit = |text: &str| text.parse().ok().filter(|it: &usize| (1..=LOG_PAGE).contains(it));
     let permissions = &caller::current().permissions;
     Ok(LogSearch {
         name: params.text("name").to_owned(),
@@ -88,14 +83,11 @@ fn search(params: &Params) -> ApiResult<LogSearch> {
         pattern,
         fields: fields.ok_or_else(|| params.invalid("fields", "KEY=VALUE in each line"))?,
         ignore_case: params.flag("ignoreCase"),
-        since: params.time("since", clock())?,
-        until: params.time("until", clock())?,
+        since: params.time("since")?,
+        until: params.time("until")?,
         newest: params.flag("newest"),
-        cursor: cursor
-            .map_err(|()| params.invalid("cursor", "the Cursor of an earlier response"))?,
-        limit: limit
-            .filter(|limit| (1..=LOG_PAGE).contains(limit))
-            .ok_or_else(|| params.invalid("limit", &format!("1 to {LOG_PAGE}")))?,
+        cursor: params.parsed("cursor", "the Cursor of an earlier response", LogPosition::parse)?,
+        limit: params.parsed("limit", &format!("1 to {LOG_PAGE}"), limit)?.unwrap_or(LOG_PAGE),
         max_bytes: NODE_BYTES,
     })
 }

@@ -15,8 +15,8 @@ use transport::backoff::Backoff;
 
 use super::{ClientGone, LogQuery, engine_time};
 use crate::api::Api;
-use crate::api::error::ApiResult;
 use crate::api::node_call::NodeCall;
+use crate::api::response::ApiResult;
 use crate::backend::NodeStream;
 use crate::host::clock;
 
@@ -51,27 +51,26 @@ impl LogSource {
     ///
     /// When following, an interrupted log is resumed as long as the task may still run, so an
     /// unreachable node does not end the stream.
-    pub(super) async fn read(self, api: Api, log_query: LogQuery, items: mpsc::Sender<LogItem>) {
-        let mut after = log_query.since.clone();
-        let mut tail = log_query.tail.clone();
+    pub(super) async fn read(self, api: Api, mut query: LogQuery, items: mpsc::Sender<LogItem>) {
         let mut reported = false;
         let mut backoff = BACKOFF;
         loop {
             let mut may_recover = true;
-            let broke = match self.open(&api, &log_query, &after, &tail).await {
+            let broke = match self.open(&api, &query).await {
                 Ok(stream) => {
-                    if tail == "0" {
+                    if query.tail == "0" {
                         // From here on nothing is past, also if no line arrives before a break.
-                        (after, tail) = (engine_time(clock()), "all".to_owned());
+                        (query.since, query.tail) = (engine_time(clock()), "all".to_owned());
                     }
-                    let before = after.clone();
-                    let Ok(false) = self.forward(stream.body, &mut after, &items).await else {
+                    let before = query.since.clone();
+                    let Ok(false) = self.forward(stream.body, &mut query.since, &items).await
+                    else {
                         return;
                     };
                     // Otherwise the same request is repeated, with its limit on past lines.
-                    if after != before {
+                    if query.since != before {
                         backoff.reset();
-                        tail = "all".to_owned();
+                        query.tail = "all".to_owned();
                     }
                     "the connection to its engine ended".to_owned()
                 }
@@ -83,13 +82,11 @@ impl LogSource {
                     error.message
                 }
             };
-            if !reported {
-                reported = true;
-                if items.send(LogItem::Missing(broke)).await.is_err() {
-                    return;
-                }
+            if !reported && items.send(LogItem::Missing(broke)).await.is_err() {
+                return;
             }
-            if !log_query.follow || !may_recover || !self.may_run(&api) {
+            reported = true;
+            if !query.follow || !may_recover || !self.may_run(&api) {
                 return;
             }
             tokio::select! {
@@ -101,30 +98,20 @@ impl LogSource {
 
     /// Whether more of the log may come.
     fn may_run(&self, api: &Api) -> bool {
-        let state = api.0.cluster.state();
+        let state = api.cluster().state();
         state.task(self.task).is_some_and(|t| !t.status.state.is_terminal())
     }
 
-    async fn open(
-        &self,
-        api: &Api,
-        log_query: &LogQuery,
-        after: &str,
-        tail: &str,
-    ) -> ApiResult<NodeStream> {
-        let yes = |flag| if flag { 1 } else { 0 };
+    async fn open(&self, api: &Api, query: &LogQuery) -> ApiResult<NodeStream> {
+        let [stdout, stderr, follow] = [query.stdout, query.stderr, query.follow].map(u8::from);
         let mut path = format!(
-            "/containers/{}/logs?stdout={}&stderr={}&follow={}&timestamps=1&tail={tail}",
-            self.container,
-            yes(log_query.stdout),
-            yes(log_query.stderr),
-            yes(log_query.follow),
+            "/containers/{}/logs?stdout={stdout}&stderr={stderr}&follow={follow}&timestamps=1&tail={}",
+            self.container, query.tail
         );
-        if !after.is_empty() {
-            path.push_str("&since=");
-            path.push_str(after);
+        if !query.since.is_empty() {
+            path += &format!("&since={}", query.since);
         }
-        NodeCall::get(&path).open(&*api.0.cluster, self.node).await
+        NodeCall::get(&path).open(api.cluster(), self.node).await
     }
 
     /// Forwards lines; true when the log ended normally.

@@ -69,10 +69,7 @@ impl Authorities {
     /// A node's trust root and issuer, as reported by its agent or its manager, whichever lags. A
     /// node that has not reported is assumed to match the cluster, except during a rotation.
     pub(in crate::api) fn node(&self, node: &Node) -> TlsInfo {
-        let manager = match node.spec.role {
-            Role::Manager => Some(node.manager_trust.as_ref()),
-            Role::Worker => None,
-        };
+        let manager = (node.spec.role == Role::Manager).then_some(node.manager_trust.as_ref());
         let parts = [Some(node.description.trust.as_ref()), manager];
         let reported: Vec<&NodeTrust> = parts.into_iter().flatten().flatten().collect();
         let silent = parts.into_iter().flatten().any(|reported| reported.is_none());

@@ -17,27 +17,21 @@ pub(in crate::api) enum Detail {
 
 /// The node at the given level of detail.
 pub(in crate::api) fn node(detail: Detail, mut node: Node) -> Node {
-    match detail {
-        Detail::Whole => {}
-        Detail::Brief => {
-            node.description.tls_info = TlsInfo::default();
-            node.description.engine.plugins.clear();
-            node.description.capabilities.clear();
-        }
+    if detail == Detail::Brief {
+        node.description.tls_info = TlsInfo::default();
+        node.description.engine.plugins.clear();
+        node.description.capabilities.clear();
     }
     node
 }
 
 /// The service at the given level of detail.
 pub(in crate::api) fn service(detail: Detail, mut service: Service) -> Service {
-    match detail {
-        Detail::Whole => {}
-        Detail::Brief => {
-            service.spec = spec(&service.spec);
-            service.previous_spec = service.previous_spec.as_deref().map(spec);
-            service.endpoint.spec = Default::default();
-            service.endpoint.virtual_ips.clear();
-        }
+    if detail == Detail::Brief {
+        service.spec = spec(&service.spec);
+        service.previous_spec = service.previous_spec.as_deref().map(spec);
+        service.endpoint.spec = Default::default();
+        service.endpoint.virtual_ips.clear();
     }
     service
 }

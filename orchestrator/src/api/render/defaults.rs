@@ -1,7 +1,7 @@
 //! The defaults that Docker's engine shows with `insertDefaults=true`. They are never stored.
 
 use model::spec::{
-    DEFAULT_MONITOR, DnsConfig, EndpointSpec, Protocol, PublishMode, ResourceRequirements,
+    DEFAULT_MONITOR, DnsConfig, EndpointSpec, PortConfig, PublishMode, ResourceRequirements,
     RestartPolicy, ServiceSpec, UpdateConfig,
 };
 
@@ -14,48 +14,42 @@ pub(in crate::api) fn with_defaults(spec: &ServiceSpec) -> ServiceSpec {
     if let Some(container) = &mut spec.task_template.container_spec {
         container.stop_grace_period.get_or_insert(10 * SECOND);
         container.dns_config.get_or_insert_with(DnsConfig::default);
-        if container.isolation.is_empty() {
-            container.isolation = "default".to_owned();
-        }
+        fill(&mut container.isolation, "default");
     }
-    if spec.task_template.runtime.is_empty() {
-        spec.task_template.runtime = "container".to_owned();
-    }
+    fill(&mut spec.task_template.runtime, "container");
     spec.task_template.resources.get_or_insert_with(ResourceRequirements::default);
     let restart = spec.task_template.restart_policy.get_or_insert_with(RestartPolicy::default);
-    if restart.condition.is_empty() {
-        restart.condition = if is_job { "on-failure" } else { "any" }.to_owned();
-    }
+    fill(&mut restart.condition, if is_job { "on-failure" } else { "any" });
     restart.delay.get_or_insert(5 * SECOND);
     restart.max_attempts.get_or_insert(0);
     spec.update_config = Some(filled(spec.update_config.take()));
     spec.rollback_config = Some(filled(Some(spec.effective_rollback())));
     let endpoint = spec.endpoint_spec.get_or_insert_with(EndpointSpec::default);
-    if endpoint.mode.is_empty() {
-        endpoint.mode = "vip".to_owned();
-    }
-    for port in &mut endpoint.ports {
-        if port.protocol == Protocol::Unset {
-            port.protocol = Protocol::Tcp;
-        }
-        if port.publish_mode == PublishMode::Unset {
-            port.publish_mode = PublishMode::Ingress;
-        }
-    }
+    fill(&mut endpoint.mode, "vip");
+    endpoint.ports.iter_mut().for_each(fill_port);
     spec
+}
+
+pub(super) fn fill_port(port: &mut PortConfig) {
+    port.protocol = port.protocol.effective();
+    if port.publish_mode == PublishMode::Unset {
+        port.publish_mode = PublishMode::Ingress;
+    }
+}
+
+fn fill(field: &mut String, default: &str) {
+    if field.is_empty() {
+        field.push_str(default);
+    }
 }
 
 fn filled(config: Option<UpdateConfig>) -> UpdateConfig {
     let mut config = config.unwrap_or_else(UpdateConfig::absent);
-    if config.failure_action.is_empty() {
-        config.failure_action = "pause".to_owned();
-    }
+    fill(&mut config.failure_action, "pause");
     if config.monitor <= 0 {
         config.monitor = i64::try_from(DEFAULT_MONITOR.0).unwrap_or(5_000) * 1_000_000;
     }
-    if config.order.is_empty() {
-        config.order = "stop-first".to_owned();
-    }
+    fill(&mut config.order, "stop-first");
     config
 }
 

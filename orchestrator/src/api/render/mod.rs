@@ -19,7 +19,7 @@ pub(super) use defaults::with_defaults;
 pub(super) use network::{network, predefined, services as network_services};
 pub(super) use node::node;
 pub(super) use orchestrator_core::diagnosis::describe::{service_status, slot_name, task_name};
-pub(super) use service::{docker_service, service};
+pub(super) use service::{counted_service, docker_service, service};
 pub(super) use swarm::{cluster_info, swarm};
 pub(super) use task::{TaskView, node_of};
 

@@ -23,24 +23,17 @@ pub(in crate::api) fn node(
     let plugins = reported.engine.plugins.iter().flat_map(|(kind, names)| {
         names.iter().map(|name| Plugin { r#type: kind.clone(), name: name.clone() })
     });
-    let manager_status = match (node.spec.role, &node.manager_address) {
-        (Role::Manager, Some(address)) => Some(ManagerStatus {
-            leader: members.leader == Some(node.id),
-            reachability: members
-                .managers
-                .get(&node.id)
-                .copied()
-                .unwrap_or(Reachability::Unknown)
-                .name()
-                .to_owned(),
-            addr: address.clone(),
-            behind: match members.logs.get(&node.id) {
-                Some(LogTrouble::Behind { entries }) => *entries,
-                Some(_) | None => 0,
-            },
-        }),
-        (Role::Manager, None) | (Role::Worker, _) => None,
-    };
+    let reachability = members.managers.get(&node.id).copied().unwrap_or(Reachability::Unknown);
+    let address = node.manager_address.clone().filter(|_| node.spec.role == Role::Manager);
+    let manager_status = address.map(|addr| ManagerStatus {
+        leader: members.leader == Some(node.id),
+        reachability: reachability.name().to_owned(),
+        addr,
+        behind: match members.logs.get(&node.id) {
+            Some(LogTrouble::Behind { entries }) => *entries,
+            Some(_) | None => 0,
+        },
+    });
     Node {
         id: node.id.to_string(),
         version: node.meta.version.into(),

@@ -5,27 +5,17 @@ use model::api::{
     ServiceAutomation, TrialStatus, VirtualIp,
 };
 use model::object;
-use model::spec::PublishMode;
 use orchestrator_core::diagnosis::describe::{complete, update_status};
 use orchestrator_core::state::State;
 
 /// A service. Clients fail on a replicated service without a replica count: it is always filled in.
 pub(in crate::api) fn service(state: &State, service: &object::Service) -> Service {
     let spec = complete(&service.shown_spec());
-    let endpoint = service.endpoint.ports.iter().map(|port| {
-        let mut port = port.clone();
-        port.protocol = port.protocol.effective();
-        if port.publish_mode == PublishMode::Unset {
-            port.publish_mode = PublishMode::Ingress;
-        }
-        port
-    });
+    let mut ports = service.endpoint.ports.clone();
+    ports.iter_mut().for_each(super::defaults::fill_port);
     let virtual_ips = service.endpoint.vips.iter().map(|(network, address)| VirtualIp {
         network_id: network.to_string(),
-        addr: match state.network(*network) {
-            Some(network) => format!("{address}/{}", network.subnet.prefix),
-            None => format!("{address}/32"),
-        },
+        addr: format!("{address}/{}", state.network(*network).map_or(32, |it| it.subnet.prefix)),
     });
     Service {
         id: service.id.to_string(),
@@ -34,7 +24,7 @@ pub(in crate::api) fn service(state: &State, service: &object::Service) -> Servi
         updated_at: service.meta.updated_at.into(),
         endpoint: Endpoint {
             spec: spec.endpoint_spec.clone().unwrap_or_default(),
-            ports: endpoint.collect(),
+            ports,
             virtual_ips: virtual_ips.collect(),
         },
         spec,
@@ -44,6 +34,11 @@ pub(in crate::api) fn service(state: &State, service: &object::Service) -> Servi
         job_status: job_status(service),
         automation: automation(service),
     }
+}
+
+/// A service with the counts of its tasks.
+pub(in crate::api) fn counted_service(state: &State, stored: &object::Service) -> Service {
+    Service { service_status: Some(super::service_status(state, stored)), ..service(state, stored) }
 }
 
 /// A service on Docker's routes. On the others `PreviousSpec` is the target of a rollback.
@@ -78,16 +73,9 @@ fn automation(service: &object::Service) -> Option<ServiceAutomation> {
 
 /// A job's status, which clients require.
 fn job_status(service: &object::Service) -> Option<JobStatus> {
-    let is_job = super::is_job(&service.spec);
-    is_job.then(|| {
-        let job = service.job.unwrap_or_default();
-        JobStatus {
-            job_iteration: Index { index: job.iteration },
-            last_execution: if job.last_execution.0 == 0 {
-                service.meta.created_at.into()
-            } else {
-                job.last_execution.into()
-            },
-        }
-    })
+    let job = service.job.unwrap_or_default();
+    let last = if job.last_execution.0 == 0 { service.meta.created_at } else { job.last_execution };
+    let status =
+        JobStatus { job_iteration: Index { index: job.iteration }, last_execution: last.into() };
+    super::is_job(&service.spec).then_some(status)
 }

@@ -30,21 +30,15 @@ pub(in crate::api) struct TaskView<'a> {
 }
 
 impl<'a> TaskView<'a> {
-    pub(in crate::api) fn new(state: &'a State, states: States) -> TaskView<'a> {
+    pub(in crate::api) fn new(state: &'a State, states: States, detail: Detail) -> TaskView<'a> {
         TaskView {
             state,
             states,
-            detail: Detail::Whole,
+            detail,
             specs: BTreeMap::new(),
             networks: BTreeMap::new(),
             unmet: BTreeMap::new(),
         }
-    }
-
-    /// Sets the level of detail.
-    pub(in crate::api) fn in_detail(mut self, detail: Detail) -> TaskView<'a> {
-        self.detail = detail;
-        self
     }
 
     /// The task as clients see it.

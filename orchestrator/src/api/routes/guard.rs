@@ -9,7 +9,7 @@ use model::api_routes::{ROUTES, RouteRole};
 use orchestrator_core::access::audit::action;
 
 use crate::api::caller::Caller;
-use crate::api::{ApiError, error};
+use crate::api::{ApiError, ApiResult, response};
 
 /// Puts the guard in front of the router's routes.
 pub(crate) fn guarded<S: Clone + Send + Sync + 'static>(router: Router<S>) -> Router<S> {
@@ -27,12 +27,12 @@ async fn guard(
     let route = route.as_str().trim_start_matches(crate::api::FORWARDED_PREFIX);
     match check(&request, route, name) {
         Ok(()) => next.run(request).await,
-        Err(refusal) => error::body(&refusal, false),
+        Err(refusal) => response::body(&refusal, false),
     }
 }
 
 /// `name` is the first parameter in the path.
-fn check(request: &Request, route: &str, name: &str) -> Result<(), ApiError> {
+fn check(request: &Request, route: &str, name: &str) -> ApiResult<()> {
     let (caller, method) = (Caller::of(request.headers()), request.method());
     let row = ROUTES.iter().find(|row| row.path == route && row.accepts(method.as_str()));
     let (role, permissions) = (row.ok_or_else(ApiError::no_such_page)?.role, &caller.permissions);

@@ -38,15 +38,15 @@ const FRAMES: &[&str] =
 /// The response of a node's engine, passed on unchanged.
 const FROM_ENGINE: &[&str] = &["application/json"];
 
-pub(super) fn operations() -> impl Iterator<Item = Operation> {
-    ROUTES.iter().filter_map(operation)
+pub(super) fn operations() -> impl Iterator<Item = (&'static ApiRoute, Operation)> {
+    ROUTES.iter().filter_map(|route| Some((route, operation(route.name)?)))
 }
 
-fn operation(route: &'static ApiRoute) -> Option<Operation> {
+fn operation(name: RouteName) -> Option<Operation> {
     use RouteName::*;
-    Some(match route.name {
+    Some(match name {
         // Services
-        ServiceList => serve(route, services::list, "List services")
+        ServiceList => serve(services::list, "List services")
             .query(&[
                 text("filters"),
                 flag("status"),
@@ -55,15 +55,14 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
                 text("continue"),
             ])
             .returns::<Vec<api::Service>>(),
-        ServiceCreate => serve(route, services::create, "Create a service")
+        ServiceCreate => serve(services::create, "Create a service")
             .takes::<ServiceSpec>()
-            .status(201)
-            .returns::<api::Created>(),
-        ServiceInspect => serve(route, services::inspect, "Inspect a service")
+            .creates::<api::Created>(),
+        ServiceInspect => serve(services::inspect, "Inspect a service")
             .query(&[flag("insertDefaults")])
             .returns::<api::Service>(),
-        ServiceRemove => serve(route, services::remove, "Remove a service"),
-        ServiceUpdate => serve(route, services::update, "Update a service, or roll it back")
+        ServiceRemove => serve(services::remove, "Remove a service"),
+        ServiceUpdate => serve(services::update, "Update a service, or roll it back")
             .query(&[
                 VERSION,
                 one_of("rollback", &["previous"]),
@@ -73,143 +72,128 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
             ])
             .takes::<ServiceSpec>()
             .returns::<api::ServiceUpdated>(),
-        RunCreate => serve(route, one_off::create, "Create the job for a one-off command")
+        RunCreate => serve(one_off::create, "Create the job for a one-off command")
             .takes::<api::OneOffRequest>()
-            .status(201)
-            .returns::<api::Created>(),
-        RunStart => serve(route, one_off::start, "Start a one-off command's container"),
-        RunRenew => serve(route, one_off::renew, "Keep a one-off command for a minute"),
-        ServiceLogs => serve(route, logs::of_service, "The log of every task of a service")
+            .creates::<api::Created>(),
+        RunStart => serve(one_off::start, "Start a one-off command's container"),
+        RunRenew => serve(one_off::renew, "Keep a one-off command for a minute"),
+        ServiceLogs => serve(logs::of_service, "The log of every task of a service")
             .query(LOGS)
             .streams(FRAMES),
-        ServiceProgress => {
-            serve(route, diagnosis::progress, "How far a service is from what was asked")
-                .query(&[number("revision", 0)])
-                .returns::<api::Progress>()
+        ServiceProgress => serve(diagnosis::progress, "How far a service is from what was asked")
+            .query(&[number("revision", 0)])
+            .returns::<api::Progress>(),
+        ServiceDiff => {
+            serve(diagnosis::diff, "What the last update changed").returns::<Vec<api::FieldDiff>>()
         }
-        ServiceDiff => serve(route, diagnosis::diff, "What the last update changed")
-            .returns::<Vec<api::FieldDiff>>(),
-        RolloutPause => serve(route, rollouts::pause, "Hold an update, a rollback or a trial"),
-        RolloutResume => serve(route, rollouts::resume, "Continue after a pause"),
-        RolloutPromote => {
-            serve(route, rollouts::promote, "End a trial in favour of the new version")
-        }
-        RolloutAbort => serve(route, rollouts::abort, "End an update or a trial, and go back"),
+        RolloutPause => serve(rollouts::pause, "Hold an update, a rollback or a trial"),
+        RolloutResume => serve(rollouts::resume, "Continue after a pause"),
+        RolloutPromote => serve(rollouts::promote, "End a trial in favour of the new version"),
+        RolloutAbort => serve(rollouts::abort, "End an update or a trial, and go back"),
 
         // Tasks, nodes and their storage
-        TaskList => serve(route, tasks::list, "List tasks").query(LIST).returns::<Vec<api::Task>>(),
-        TaskInspect => serve(route, tasks::inspect, "Inspect a task").returns::<api::Task>(),
-        TaskLogs => serve(route, logs::of_task, "The log of a task").query(LOGS).streams(FRAMES),
-        TaskShell => serve(route, shell::open, "Open a terminal in a task (WebSocket)")
+        TaskList => serve(tasks::list, "List tasks").query(LIST).returns::<Vec<api::Task>>(),
+        TaskInspect => serve(tasks::inspect, "Inspect a task").returns::<api::Task>(),
+        TaskLogs => serve(logs::of_task, "The log of a task").query(LOGS).streams(FRAMES),
+        TaskShell => serve(shell::open, "Open a terminal in a task (WebSocket)")
             .query(&[number("cols", 1), number("rows", 1), text("command")])
             .status(101),
         TaskPortForward => {
-            serve(route, port_forward::connect, "Connect to a TCP port of a task (Upgrade: tcp)")
+            serve(port_forward::connect, "Connect to a TCP port of a task (Upgrade: tcp)")
                 .query(&[number("port", 1).required()])
                 .status(101)
         }
-        NodeList => serve(route, nodes::list, "List nodes").query(LIST).returns::<Vec<api::Node>>(),
-        NodeInspect => serve(route, nodes::inspect, "Inspect a node").returns::<api::Node>(),
-        NodeRemove => serve(route, nodes::remove, "Remove a node").query(&[flag("force")]),
-        NodeUpdate => serve(route, nodes::update, "Update a node: role, availability, labels")
+        NodeList => serve(nodes::list, "List nodes").query(LIST).returns::<Vec<api::Node>>(),
+        NodeInspect => serve(nodes::inspect, "Inspect a node").returns::<api::Node>(),
+        NodeRemove => serve(nodes::remove, "Remove a node").query(&[flag("force")]),
+        NodeUpdate => serve(nodes::update, "Update a node: role, availability, labels")
             .query(&[VERSION])
             .takes::<NodeSpec>(),
-        ImageLoad => serve(
-            route,
-            node_storage::load_image,
-            "Load an image archive (tar) into a node's engine",
-        )
-        .query(&[flag("quiet")])
-        .streams(FROM_ENGINE),
-        ImageInspect => {
-            serve(route, node_storage::inspect_image, "Inspect an image of a node's engine")
+        ImageLoad => {
+            serve(node_storage::load_image, "Load an image archive (tar) into a node's engine")
+                .query(&[flag("quiet")])
                 .streams(FROM_ENGINE)
         }
+        ImageInspect => serve(node_storage::inspect_image, "Inspect an image of a node's engine")
+            .streams(FROM_ENGINE),
         ImageOffer => {
-            serve(route, node_storage::offer_image, "Ask which layers of a built image a node has")
+            serve(node_storage::offer_image, "Ask which layers of a built image a node has")
                 .takes::<ImageLayers>()
                 .returns::<PresentLayers>()
         }
         ImageImport => serve(
-            route,
             node_storage::import_image,
             "Send a node the other layers of a built image (tar.gz)",
         )
         .query(&[text("image").required()])
         .returns::<ReceivedImage>(),
-        ImageCopy => serve(route, node_storage::copy_image, "Copy a built image from another node")
+        ImageCopy => serve(node_storage::copy_image, "Copy a built image from another node")
             .query(&[text("image").required(), text("from").required()])
             .returns::<ReceivedImage>(),
-        NodeVolumes => serve(route, node_storage::volumes, "List the volumes of a node's engine")
-            .streams(FROM_ENGINE),
-        VolumeList => serve(route, volumes::list, "List the local volumes of all nodes")
+        NodeVolumes => {
+            serve(node_storage::volumes, "List the volumes of a node's engine").streams(FROM_ENGINE)
+        }
+        VolumeList => serve(volumes::list, "List the local volumes of all nodes")
             .query(&[text("name"), text("node"), text("filters"), flag("size")])
             .returns::<api::ClusterVolumes>(),
-        VolumeRemove => serve(route, volumes::remove, "Delete a node's copy of a volume")
+        VolumeRemove => serve(volumes::remove, "Delete a node's copy of a volume")
             .query(&[text("name").required(), text("node").required(), flag("force")])
             .status(204),
-        VolumeClaim => {
-            serve(route, volumes::claim, "Name the nodes with the data of a service's slots")
-                .query(&[text("service").required()])
-                .takes::<api::VolumeClaims>()
-                .status(204)
-        }
-        VolumeForget => serve(route, volumes::forget, "Give up a node's copy of a volume")
+        VolumeClaim => serve(volumes::claim, "Name the nodes with the data of a service's slots")
+            .query(&[text("service").required()])
+            .takes::<api::VolumeClaims>()
+            .status(204),
+        VolumeForget => serve(volumes::forget, "Give up a node's copy of a volume")
             .query(&[text("name").required(), text("node")])
             .returns::<api::VolumeCopy>(),
-        VolumeUse => serve(route, volumes::choose, "Make a node's copy of a volume the valid one")
+        VolumeUse => serve(volumes::choose, "Make a node's copy of a volume the valid one")
             .query(&[text("name").required(), text("node").required()])
             .returns::<api::ClusterVolumes>(),
 
         // Networks, secrets and configs
-        NetworkList => serve(route, networks::list, "List the cluster's networks")
+        NetworkList => serve(networks::list, "List the cluster's networks")
             .query(LIST)
             .returns::<Vec<api::Network>>(),
-        NetworkCreate => serve(route, networks::create, "Create a network")
+        NetworkCreate => serve(networks::create, "Create a network")
             .takes::<NetworkSpec>()
-            .status(201)
-            .returns::<api::NetworkCreated>(),
-        NetworkInspect => serve(route, networks::inspect, "Inspect a network")
+            .creates::<api::NetworkCreated>(),
+        NetworkInspect => serve(networks::inspect, "Inspect a network")
             .query(&[one_of("scope", &["swarm", "local", "global"]), flag("verbose")])
             .returns::<api::Network>(),
-        NetworkRemove => serve(route, networks::remove, "Remove a network").status(204),
-        SecretList => serve(route, files::list::<api::Secret>, "List secrets")
+        NetworkRemove => serve(networks::remove, "Remove a network").status(204),
+        SecretList => serve(files::list::<api::Secret>, "List secrets")
             .query(LIST)
             .returns::<Vec<api::Secret>>(),
-        SecretCreate => serve(route, files::create::<api::Secret>, "Create a secret")
+        SecretCreate => serve(files::create::<api::Secret>, "Create a secret")
             .takes::<SecretSpec>()
-            .status(201)
-            .returns::<api::Created>(),
+            .creates::<api::Created>(),
         SecretInspect => {
-            serve(route, files::inspect::<api::Secret>, "Inspect a secret").returns::<api::Secret>()
+            serve(files::inspect::<api::Secret>, "Inspect a secret").returns::<api::Secret>()
         }
-        SecretRemove => serve(route, files::remove::<api::Secret>, "Remove a secret").status(204),
-        SecretUpdate => serve(route, files::update::<api::Secret>, "Update a secret's labels")
+        SecretRemove => serve(files::remove::<api::Secret>, "Remove a secret").status(204),
+        SecretUpdate => serve(files::update::<api::Secret>, "Update a secret's labels")
             .query(&[VERSION])
             .takes::<SecretSpec>(),
-        ConfigList => serve(route, files::list::<api::Config>, "List configs")
+        ConfigList => serve(files::list::<api::Config>, "List configs")
             .query(LIST)
             .returns::<Vec<api::Config>>(),
-        ConfigCreate => serve(route, files::create::<api::Config>, "Create a config")
+        ConfigCreate => serve(files::create::<api::Config>, "Create a config")
             .takes::<ConfigSpec>()
-            .status(201)
-            .returns::<api::Created>(),
+            .creates::<api::Created>(),
         ConfigInspect => {
-            serve(route, files::inspect::<api::Config>, "Inspect a config").returns::<api::Config>()
+            serve(files::inspect::<api::Config>, "Inspect a config").returns::<api::Config>()
         }
-        ConfigRemove => serve(route, files::remove::<api::Config>, "Remove a config").status(204),
-        ConfigUpdate => serve(route, files::update::<api::Config>, "Update a config's labels")
+        ConfigRemove => serve(files::remove::<api::Config>, "Remove a config").status(204),
+        ConfigUpdate => serve(files::update::<api::Config>, "Update a config's labels")
             .query(&[VERSION])
             .takes::<ConfigSpec>(),
 
         // Stacks
-        ComposeConvert => {
-            serve(route, compose_files::convert, "Convert Compose files to a stack request")
-                .takes::<api::ComposeProject>()
-                .returns::<api::ComposeReply>()
-        }
-        StackList => serve(route, stacks::list, "List stacks").returns::<Vec<api::StackSummary>>(),
-        StackDeploy => serve(route, stacks::deploy, "Deploy a stack, whole or not at all")
+        ComposeConvert => serve(compose_files::convert, "Convert Compose files to a stack request")
+            .takes::<api::ComposeProject>()
+            .returns::<api::ComposeReply>(),
+        StackList => serve(stacks::list, "List stacks").returns::<Vec<api::StackSummary>>(),
+        StackDeploy => serve(stacks::deploy, "Deploy a stack, whole or not at all")
             .query(&[
                 flag("dryRun"),
                 text("prune"),
@@ -218,30 +202,29 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
             ])
             .takes::<api::StackRequest>()
             .returns::<api::StackReply>(),
-        StackRemove => serve(route, stacks::remove, "Remove a stack")
+        StackRemove => serve(stacks::remove, "Remove a stack")
             .query(&[flag("dryRun")])
             .returns::<api::StackReply>(),
         StackServices => {
-            serve(route, stacks::services, "List a stack's services").returns::<Vec<api::Service>>()
+            serve(stacks::services, "List a stack's services").returns::<Vec<api::Service>>()
         }
-        StackRevisions => serve(route, stacks::history, "What was deployed under a stack's name")
+        StackRevisions => serve(stacks::history, "What was deployed under a stack's name")
             .returns::<Vec<api::StackRevisionSummary>>(),
-        StackRevision => serve(route, stacks::revision, "What one deployment asked for")
+        StackRevision => serve(stacks::revision, "What one deployment asked for")
             .returns::<api::StackRevisionBody>(),
-        StackDiff => serve(route, stacks::diff, "Compare two revisions")
+        StackDiff => serve(stacks::diff, "Compare two revisions")
             .query(&[number("from", 0).required(), number("to", 0).required()])
             .returns::<Vec<api::ObjectDiff>>(),
-        StackLogs => serve(route, logs::of_stack, "The log of every task of a stack")
-            .query(LOGS)
-            .streams(FRAMES),
-        StackRollback => serve(route, stacks::rollback, "Deploy a revision once more")
+        StackLogs => {
+            serve(logs::of_stack, "The log of every task of a stack").query(LOGS).streams(FRAMES)
+        }
+        StackRollback => serve(stacks::rollback, "Deploy a revision once more")
             .query(&[number("to", 0), flag("dryRun"), flag("acceptDataLoss")])
             .returns::<api::StackReply>(),
 
         // The cluster
-        SwarmInspect => serve(route, swarm::inspect, "Inspect the cluster").returns::<api::Swarm>(),
+        SwarmInspect => serve(swarm::inspect, "Inspect the cluster").returns::<api::Swarm>(),
         SwarmUpdate => serve(
-            route,
             swarm::update,
             "Update the cluster's settings; the header Swarmctl-Operation names what that begins",
         )
@@ -252,19 +235,19 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
             flag("rotateManagerUnlockKey"),
         ])
         .takes::<ClusterSpec>(),
-        SwarmUnlockKey => serve(route, swarm::unlock_key, "The key that unlocks managers")
-            .returns::<api::UnlockKey>(),
-        SwarmUnlock => serve(route, swarm::unlock, "Unlock a manager").takes::<api::UnlockKey>(),
-        SwarmInit => serve(route, swarm::already_part, "Start a cluster with this host")
+        SwarmUnlockKey => {
+            serve(swarm::unlock_key, "The key that unlocks managers").returns::<api::UnlockKey>()
+        }
+        SwarmUnlock => serve(swarm::unlock, "Unlock a manager").takes::<api::UnlockKey>(),
+        SwarmInit => serve(swarm::already_part, "Start a cluster with this host")
             .takes::<api::InitRequest>()
             .returns::<String>(),
-        SwarmJoin => serve(route, swarm::already_part, "Enter a cluster with this host")
-            .takes::<api::JoinBody>(),
-        SwarmInfo => {
-            serve(route, swarm::info, "The Swarm part of /info").returns::<api::SwarmInfo>()
+        SwarmJoin => {
+            serve(swarm::already_part, "Enter a cluster with this host").takes::<api::JoinBody>()
         }
+        SwarmInfo => serve(swarm::info, "The Swarm part of /info").returns::<api::SwarmInfo>(),
         IngressLogs => {
-            serve(route, access_log::list, "The access log: its tail, or the page after a cursor")
+            serve(access_log::list, "The access log: its tail, or the page after a cursor")
                 .query(&[
                     number("tail", 0),
                     text("cursor"),
@@ -280,54 +263,51 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
                 ])
                 .returns::<api::AccessLogPage>()
         }
-        IngressRetry => {
-            serve(route, diagnosis::retry_orders, "Repeat failed orders of certificates now")
-                .returns::<api::RetriedOrders>()
-        }
-        Ingress => serve(route, diagnosis::ingress, "HTTP routes and their certificates")
+        IngressRetry => serve(diagnosis::retry_orders, "Repeat failed orders of certificates now")
+            .returns::<api::RetriedOrders>(),
+        Ingress => serve(diagnosis::ingress, "HTTP routes and their certificates")
             .returns::<api::IngressStatus>(),
-        Rebalance => serve(route, rebalance::run, "Spread tasks over the nodes again")
+        Rebalance => serve(rebalance::run, "Spread tasks over the nodes again")
             .query(&[text("services"), flag("dryRun"), flag("acceptDataLoss")])
             .returns::<api::RebalanceReply>(),
-        Backup => serve(route, backup::take, "Everything that clients have written")
-            .returns::<api::Backup>(),
-        BackupReplaced => serve(route, backup::replaced, "The state that a manager gave up")
-            .returns::<api::Backup>(),
-        SwarmUpgrade => {
-            serve(route, upgrade::show, "The feature level, versions and managers' digests")
-                .returns::<api::UpgradeStatus>()
+        Backup => {
+            serve(backup::take, "Everything that clients have written").returns::<api::Backup>()
         }
-        SwarmFinalize => serve(route, upgrade::finalize, "Raise the feature level")
+        BackupReplaced => {
+            serve(backup::replaced, "The state that a manager gave up").returns::<api::Backup>()
+        }
+        SwarmUpgrade => serve(upgrade::show, "The feature level, versions and managers' digests")
             .returns::<api::UpgradeStatus>(),
-        NodeResync => serve(route, upgrade::resync, "Give a manager the leader's state")
+        SwarmFinalize => {
+            serve(upgrade::finalize, "Raise the feature level").returns::<api::UpgradeStatus>()
+        }
+        NodeResync => serve(upgrade::resync, "Give a manager the leader's state")
             .returns::<api::ManagerState>(),
-        Restore => serve(route, backup::restore, "Restore a backup")
+        Restore => serve(backup::restore, "Restore a backup")
             .query(&[flag("replace"), flag("jobs"), flag("dryRun")])
             .takes::<api::Backup>()
             .returns::<api::RestoreReply>(),
-        OpenApi => serve(route, openapi::show, "This document").returns::<Map<String, Value>>(),
+        OpenApi => serve(openapi::show, "This document").returns::<Map<String, Value>>(),
 
         // Observation
-        Events => serve(route, events::list, "What happens, as it happens")
+        Events => serve(events::list, "What happens, as it happens")
             .query(&[text("filters"), text("since"), text("until")])
             .lines::<api::Event>("application/json"),
-        Watch => serve(route, watch::list, "Objects as they change, resumable")
+        Watch => serve(watch::list, "Objects as they change, resumable")
             .query(&[text("since"), text("kinds"), one_of("view", &["whole", "brief"])])
             .lines::<api::WatchLine>("application/x-ndjson"),
-        Explain => serve(route, diagnosis::explain, "What the planner thinks, and why not")
+        Explain => serve(diagnosis::explain, "What the planner thinks, and why not")
             .returns::<api::Explanation>(),
-        ExplainImpact => serve(route, impact::of_changes, "What changes would cost; none is made")
+        ExplainImpact => serve(impact::of_changes, "What changes would cost; none is made")
             .takes::<api::ImpactRequest>()
             .returns::<api::ImpactReply>(),
-        NodeImpact => serve(route, impact::of_drain, "What a drain waits for and has left down")
+        NodeImpact => serve(impact::of_drain, "What a drain waits for and has left down")
             .returns::<Vec<api::Impact>>(),
-        Status => serve(
-            route,
-            diagnosis::status,
-            "The cluster's health, and each problem with its remedy",
-        )
-        .returns::<api::ClusterStatus>(),
-        History => serve(route, history::list, "What happened on all hosts, and who requested it")
+        Status => {
+            serve(diagnosis::status, "The cluster's health, and each problem with its remedy")
+                .returns::<api::ClusterStatus>()
+        }
+        History => serve(history::list, "What happened on all hosts, and who requested it")
             .query(&[
                 text("since"),
                 text("until"),
@@ -341,18 +321,16 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
                 one_of("view", &["whole", "brief"]),
             ])
             .lines::<api::HistoryRecord>("application/x-ndjson"),
-        Usage => serve(route, usage::current, "Current resource usage")
+        Usage => serve(usage::current, "Current resource usage")
             .query(&[text("nodes"), text("services"), flag("tasks")])
             .returns::<api::ClusterUsage>(),
-        UsageHistory => {
-            serve(route, usage::history, "Past resource usage of a node, service or task")
-                .query(&[one_of("range", &["hour", "day"])])
-                .returns::<api::UsageHistory>()
-        }
-        ServiceTraffic => serve(route, usage::traffic, "Past requests for a service's HTTP routes")
+        UsageHistory => serve(usage::history, "Past resource usage of a node, service or task")
+            .query(&[one_of("range", &["hour", "day"])])
+            .returns::<api::UsageHistory>(),
+        ServiceTraffic => serve(usage::traffic, "Past requests for a service's HTTP routes")
             .query(&[one_of("range", &["hour", "day"])])
             .returns::<api::TrafficHistory>(),
-        LogSearch => serve(route, logs::search::page, "Search the stored logs of tasks")
+        LogSearch => serve(logs::search::page, "Search the stored logs of tasks")
             .query(&[
                 text("name"),
                 text("text"),
@@ -367,130 +345,110 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
                 text("cursor"),
             ])
             .returns::<api::LogPage>(),
-        NotificationList => serve(route, notifications::list, "List notification channels")
+        NotificationList => serve(notifications::list, "List notification channels")
             .returns::<Vec<api::ChannelStatus>>(),
-        NotificationSet => {
-            serve(route, notifications::set, "Add or replace a notification channel")
-                .takes::<model::object::ChannelSpec>()
-                .status(204)
-        }
+        NotificationSet => serve(notifications::set, "Add or replace a notification channel")
+            .takes::<model::object::ChannelSpec>()
+            .status(204),
         NotificationRemove => {
-            serve(route, notifications::remove, "Remove a notification channel").status(204)
+            serve(notifications::remove, "Remove a notification channel").status(204)
         }
-        NotificationTest => {
-            serve(route, notifications::test, "Send a test notification").status(204)
-        }
+        NotificationTest => serve(notifications::test, "Send a test notification").status(204),
 
         // Moves, backups and restores
-        VolumeMove => serve(route, volume_operations::move_volume, "Move a volume to another node")
+        VolumeMove => serve(volume_operations::move_volume, "Move a volume to another node")
             .takes::<api::MoveRequest>()
             .returns::<Vec<api::OperationStatus>>(),
-        VolumeBackup => serve(route, volume_operations::back_up, "Back up a service's volumes now")
+        VolumeBackup => serve(volume_operations::back_up, "Back up a service's volumes now")
             .query(&[text("name").required(), flag("verify"), flag("accept_data_loss")])
             .returns::<Vec<api::OperationStatus>>(),
-        VolumeSnapshots => serve(route, volume_operations::snapshots, "List a service's snapshots")
+        VolumeSnapshots => serve(volume_operations::snapshots, "List a service's snapshots")
             .query(&[text("name").required(), flag("all")])
             .returns::<Vec<api::BackupSnapshot>>(),
-        VolumeRestore => serve(route, volume_operations::restore, "Restore a snapshot")
+        VolumeRestore => serve(volume_operations::restore, "Restore a snapshot")
             .takes::<api::VolumeRestoreRequest>()
             .returns::<Vec<api::OperationStatus>>(),
         VolumeOperationList => {
-            serve(route, operations::list_of_volumes, "List moves, backups and restores")
+            serve(operations::list_of_volumes, "List moves, backups and restores")
                 .returns::<Vec<api::OperationStatus>>()
         }
-        VolumeOperationInspect => serve(route, operations::inspect, "Inspect a volume operation")
+        VolumeOperationInspect => serve(operations::inspect, "Inspect a volume operation")
             .returns::<api::OperationStatus>(),
-        VolumeOperationCancel => {
-            serve(route, operations::cancel, "Cancel a volume operation").status(204)
-        }
-        RepositoryList => serve(route, repositories::list, "List backup repositories")
+        VolumeOperationCancel => serve(operations::cancel, "Cancel a volume operation").status(204),
+        RepositoryList => serve(repositories::list, "List backup repositories")
             .returns::<Vec<api::RepositoryStatus>>(),
         RepositorySet => {
-            serve(route, repositories::set, "Add or replace a repository; true if it was created")
+            serve(repositories::set, "Add or replace a repository; true if it was created")
                 .takes::<model::object::RepositorySpec>()
                 .returns::<bool>()
         }
-        RepositoryRemove => serve(route, repositories::remove, "Forget a repository").status(204),
-        RepositorySnapshots => {
-            serve(route, repositories::snapshots, "List a repository's snapshots")
-                .query(&[flag("all")])
-                .returns::<Vec<api::BackupSnapshot>>()
-        }
-        RepositoryCheck => serve(route, repositories::check, "Check and prune a repository")
+        RepositoryRemove => serve(repositories::remove, "Forget a repository").status(204),
+        RepositorySnapshots => serve(repositories::snapshots, "List a repository's snapshots")
+            .query(&[flag("all")])
+            .returns::<Vec<api::BackupSnapshot>>(),
+        RepositoryCheck => serve(repositories::check, "Check and prune a repository")
             .returns::<Vec<api::OperationStatus>>(),
-        RepositoryBackup => serve(route, repositories::back_up, "Back up the cluster now")
+        RepositoryBackup => serve(repositories::back_up, "Back up the cluster now")
             .returns::<Vec<api::OperationStatus>>(),
-        RepositoryUnlock => {
-            serve(route, repositories::unlock, "Remove a repository's locks").status(204)
-        }
-        RecoveryRead => {
-            serve(route, repositories::recover, "Read a cluster's backup from a repository")
-                .query(&[text("snapshot"), flag("images")])
-                .takes::<model::object::RepositoryAccess>()
-                .returns::<api::Recovery>()
-        }
-        OperationList => serve(route, operations::list, "List running and recent operations")
+        RepositoryUnlock => serve(repositories::unlock, "Remove a repository's locks").status(204),
+        RecoveryRead => serve(repositories::recover, "Read a cluster's backup from a repository")
+            .query(&[text("snapshot"), flag("images")])
+            .takes::<model::object::RepositoryAccess>()
+            .returns::<api::Recovery>(),
+        OperationList => serve(operations::list, "List running and recent operations")
             .returns::<Vec<api::OperationStatus>>(),
-        OperationInspect => {
-            serve(route, operations::inspect, "Inspect an operation, with its children")
-                .returns::<api::OperationStatus>()
-        }
-        OperationCancel => serve(route, operations::cancel, "Cancel an operation").status(204),
-        Drain => serve(route, operations::drain, "Move all data off nodes, and drain them")
+        OperationInspect => serve(operations::inspect, "Inspect an operation, with its children")
+            .returns::<api::OperationStatus>(),
+        OperationCancel => serve(operations::cancel, "Cancel an operation").status(204),
+        Drain => serve(operations::drain, "Move all data off nodes, and drain them")
             .takes::<api::DrainRequest>()
             .returns::<api::OperationPlan>(),
-        Recover => serve(route, operations::recover, "Recover a lost cluster from a repository")
+        Recover => serve(operations::recover, "Recover a lost cluster from a repository")
             .takes::<api::RecoveryRequest>()
             .returns::<api::OperationPlan>(),
 
         // Tokens, logins, grants and the audit log
-        TokenList => {
-            serve(route, access::tokens, "List tokens and sessions").returns::<Vec<ApiToken>>()
-        }
-        TokenCreate => serve(route, access::create_token, "Create a token")
+        TokenList => serve(access::tokens, "List tokens and sessions").returns::<Vec<ApiToken>>(),
+        TokenCreate => serve(access::create_token, "Create a token")
             .takes::<TokenRequest>()
-            .status(201)
-            .returns::<IssuedToken>(),
-        TokenRemove => {
-            serve(route, access::revoke_token, "Revoke a token or a session").status(204)
+            .creates::<IssuedToken>(),
+        TokenRemove => serve(access::revoke_token, "Revoke a token or a session").status(204),
+        GrantList => {
+            serve(access::grants, "List what stacks are granted").returns::<Vec<StackGrants>>()
         }
-        GrantList => serve(route, access::grants, "List what stacks are granted")
-            .returns::<Vec<StackGrants>>(),
-        GrantUpdate => serve(route, access::update_grants, "Add and remove grants of a stack")
+        GrantUpdate => serve(access::update_grants, "Add and remove grants of a stack")
             .takes::<GrantsUpdate>()
             .status(204),
-        ProviderList => serve(route, access::providers, "List identity providers")
-            .returns::<Vec<IdentityProvider>>(),
-        ProviderSet => serve(route, access::set_provider, "Add or replace an identity provider")
+        ProviderList => {
+            serve(access::providers, "List identity providers").returns::<Vec<IdentityProvider>>()
+        }
+        ProviderSet => serve(access::set_provider, "Add or replace an identity provider")
             .takes::<ProviderSpec>()
             .status(204),
         ProviderRemove => {
-            serve(route, access::remove_provider, "Remove a provider and end its sessions")
-                .status(204)
+            serve(access::remove_provider, "Remove a provider and end its sessions").status(204)
         }
         ProviderMap => {
-            serve(route, access::map, "Map claims to a role").takes::<ClaimMapping>().status(204)
+            serve(access::map, "Map claims to a role").takes::<ClaimMapping>().status(204)
         }
-        ProviderUnmap => serve(route, access::unmap, "Remove a mapping and end its sessions")
+        ProviderUnmap => serve(access::unmap, "Remove a mapping and end its sessions")
             .takes::<ClaimMapping>()
             .status(204),
-        SessionInspect => {
-            serve(route, login::whoami, "The caller's name and roles").returns::<Identity>()
+        SessionInspect => serve(login::whoami, "The caller's name and roles").returns::<Identity>(),
+        SessionRemove => serve(login::logout, "End the caller's session").status(204),
+        LoginOptions => {
+            serve(login::options, "The providers to log in with").returns::<Vec<LoginOption>>()
         }
-        SessionRemove => serve(route, login::logout, "End the caller's session").status(204),
-        LoginOptions => serve(route, login::options, "The providers to log in with")
-            .returns::<Vec<LoginOption>>(),
         LoginAuthorization => {
-            serve(route, login::authorization_url, "Where a browser logs in").returns::<String>()
+            serve(login::authorization_url, "Where a browser logs in").returns::<String>()
         }
-        LoginDevice => serve(route, login::start_device_flow, "Begin a device flow")
-            .returns::<DeviceAuthorization>(),
-        LoginToken => {
-            serve(route, login::exchange, "Exchange a code or an identity token for a session")
-                .takes::<LoginProof>()
-                .returns::<LoginResult>()
+        LoginDevice => {
+            serve(login::start_device_flow, "Begin a device flow").returns::<DeviceAuthorization>()
         }
-        AuditRead => serve(route, audit::page, "Read the audit log")
+        LoginToken => serve(login::exchange, "Exchange a code or an identity token for a session")
+            .takes::<LoginProof>()
+            .returns::<LoginResult>(),
+        AuditRead => serve(audit::page, "Read the audit log")
             .query(&[
                 number("after", 0),
                 number("tail", 0),
@@ -502,20 +460,20 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
             ])
             .returns::<AuditPage>(),
         Authenticate => {
-            serve(route, login::authenticate, "The holder of a bearer token").returns::<Identity>()
+            serve(login::authenticate, "The holder of a bearer token").returns::<Identity>()
         }
-        AuditAppend => serve(route, audit::append, "Append to the audit log")
-            .takes::<Vec<AuditRecord>>()
-            .status(204),
+        AuditAppend => {
+            serve(audit::append, "Append to the audit log").takes::<Vec<AuditRecord>>().status(204)
+        }
 
         // Requests for a node's engine, which Docker documents, and the files of the dashboard
-        Container => undocumented(route, containers::of_container),
-        ContainerSubpath => undocumented(route, containers::of_container_below),
-        Exec => undocumented(route, containers::of_exec),
-        DashboardRedirect => undocumented(route, dashboard::to_page),
-        DashboardIndex => undocumented(route, dashboard::index),
-        DashboardSettings => undocumented(route, dashboard::settings),
-        DashboardAsset => undocumented(route, dashboard::asset),
+        Container => undocumented(containers::of_container),
+        ContainerSubpath => undocumented(containers::of_container_below),
+        Exec => undocumented(containers::of_exec),
+        DashboardRedirect => undocumented(dashboard::to_page),
+        DashboardIndex => undocumented(dashboard::index),
+        DashboardSettings => undocumented(dashboard::settings),
+        DashboardAsset => undocumented(dashboard::asset),
 
         // Served by each manager for itself, or by the agent
         Metrics | PrometheusNodes | PrometheusTasks | Disk | SwarmLeave => return None,

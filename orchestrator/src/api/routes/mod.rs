@@ -11,7 +11,8 @@ use axum::Router;
 use super::Api;
 
 pub(super) fn router() -> Router<Api> {
-    let router = handlers::operations()
-        .fold(Router::new(), |router, it| router.route(it.route.path, it.handler));
+    let router = handlers::operations().fold(Router::new(), |router, (route, it)| {
+        router.route(route.path, (it.mount)(route.method))
+    });
     guard::guarded(router)
 }

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use model::api;
+use model::api_routes::ApiRoute;
 use schemars::generate::{Contract, SchemaGenerator, SchemaSettings};
 use serde_json::{Map, Value, json};
 
@@ -38,13 +39,13 @@ fn document() -> Value {
     let mut shapes =
         Shapes { sent: generator(Contract::Deserialize), answered: generator(Contract::Serialize) };
     let mut paths = Map::new();
-    let operations = Vec::from_iter(handlers::operations().filter(|it| it.summary.is_some()));
-    for operation in &operations {
-        let entry = paths.entry(operation.route.path).or_insert_with(|| json!({}));
-        entry[operation.method()] = described(&mut shapes, operation);
-        if let Some(kind) = operation.route.path.strip_suffix("/create") {
+    let operations = Vec::from_iter(handlers::operations().filter(|(_, it)| it.summary.is_some()));
+    for (route, operation) in &operations {
+        let entry = paths.entry(route.path).or_insert_with(|| json!({}));
+        entry[method(route)] = described(&mut shapes, route, operation);
+        if let Some(kind) = route.path.strip_suffix("/create") {
             let status = operation.status.to_string();
-            entry[operation.method()]["responses"][status]["links"] = links(kind, &operations);
+            entry[method(route)]["responses"][status]["links"] = links(kind, &operations);
         }
     }
     let error = shapes.answered.subschema_for::<api::ErrorBody>();
@@ -75,12 +76,13 @@ fn document() -> Value {
 }
 
 /// What can be done with the object of a kind that has just been created.
-fn links(kind: &str, operations: &[Operation]) -> Value {
+fn links(kind: &str, operations: &[(&ApiRoute, Operation)]) -> Value {
     let id = if kind == "/networks" { "$response.body#/Id" } else { "$response.body#/ID" };
     let one = format!("{kind}/{{id}}");
-    let of_it = operations.iter().filter(|operation| operation.route.path.starts_with(&one));
-    let link = |operation| {
-        let name = operation_id(operation);
+    let of_it =
+        operations.iter().map(|(route, _)| *route).filter(|route| route.path.starts_with(&one));
+    let link = |route| {
+        let name = operation_id(route);
         (name.clone(), json!({"operationId": name, "parameters": {"id": id}}))
     };
     Value::Object(of_it.map(link).collect())
@@ -133,8 +135,8 @@ fn fits_null(schema: &Value) -> bool {
         || one_of(&schema["oneOf"])
 }
 
-fn described(shapes: &mut Shapes, operation: &Operation) -> Value {
-    let in_path = operation.route.path.split('/').filter_map(|word| {
+fn described(shapes: &mut Shapes, route: &ApiRoute, operation: &Operation) -> Value {
+    let in_path = route.path.split('/').filter_map(|word| {
         let name = word.strip_prefix('{')?.strip_suffix('}')?;
         Some(json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
     });
@@ -161,9 +163,9 @@ fn described(shapes: &mut Shapes, operation: &Operation) -> Value {
     };
     let refused = json!({"$ref": "#/components/responses/Refused"});
     let mut described = json!({
-        "operationId": operation_id(operation),
+        "operationId": operation_id(route),
         "summary": operation.summary,
-        "x-access": operation.route.role,
+        "x-access": route.role,
         "parameters": parameters,
         "responses": {operation.status.to_string(): answer, "default": refused},
     });
@@ -190,9 +192,13 @@ fn parameter(values: ParameterType) -> Value {
     }
 }
 
+/// The method as OpenAPI spells it.
+fn method(route: &ApiRoute) -> String {
+    format!("{:?}", route.method).to_lowercase()
+}
+
 /// `get_services_id_logs`.
-fn operation_id(operation: &Operation) -> String {
-    let words = operation.route.path.split(|c: char| !c.is_ascii_alphanumeric());
-    let words = std::iter::once(operation.method()).chain(words.filter(|word| !word.is_empty()));
-    words.collect::<Vec<_>>().join("_")
+fn operation_id(route: &ApiRoute) -> String {
+    let words = route.path.split(|c: char| !c.is_ascii_alphanumeric());
+    words.filter(|word| !word.is_empty()).fold(method(route), |id, word| id + "_" + word)
 }

@@ -1,8 +1,8 @@
-//! A route with its handler, and the description of its requests and responses.
+//! A route's handler, and the description of its requests and responses.
 
 use axum::handler::Handler;
 use axum::routing::{self, MethodRouter};
-use model::api_routes::{ApiRoute, RouteMethod};
+use model::api_routes::RouteMethod;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use crate::api::Api;
@@ -12,8 +12,8 @@ type Shape = fn(&mut SchemaGenerator) -> Schema;
 
 /// One method on one path.
 pub(super) struct Operation {
-    pub(super) route: &'static ApiRoute,
-    pub(super) handler: MethodRouter<Api>,
+    /// Mounts the handler for its route's method.
+    pub(super) mount: Box<dyn FnOnce(RouteMethod) -> MethodRouter<Api>>,
     /// `None` keeps it out of the OpenAPI document.
     pub(super) summary: Option<&'static str>,
     pub(super) query: Vec<Parameter>,
@@ -32,39 +32,22 @@ pub(super) enum ResponseBody {
     Stream(&'static [&'static str]),
 }
 
-pub(super) fn serve<T: 'static>(
-    route: &'static ApiRoute,
-    handler: impl Handler<T, Api>,
-    summary: &'static str,
-) -> Operation {
-    Operation { summary: Some(summary), ..undocumented(route, handler) }
+pub(super) fn serve<T: 'static>(handler: impl Handler<T, Api>, summary: &'static str) -> Operation {
+    Operation { summary: Some(summary), ..undocumented(handler) }
 }
 
-pub(super) fn undocumented<T: 'static>(
-    route: &'static ApiRoute,
-    handler: impl Handler<T, Api>,
-) -> Operation {
-    let handler = match route.method {
+pub(super) fn undocumented<T: 'static>(handler: impl Handler<T, Api>) -> Operation {
+    let mount = Box::new(move |method| match method {
         RouteMethod::Get => routing::get(handler),
         RouteMethod::Post => routing::post(handler),
         RouteMethod::Delete => routing::delete(handler),
         RouteMethod::Any => routing::any(handler),
-    };
+    });
     let (query, response) = (Vec::new(), ResponseBody::Nothing);
-    Operation { route, handler, summary: None, query, request: None, status: 200, response }
+    Operation { mount, summary: None, query, request: None, status: 200, response }
 }
 
 impl Operation {
-    /// The method as OpenAPI spells it.
-    pub(super) fn method(&self) -> &'static str {
-        match self.route.method {
-            RouteMethod::Get => "get",
-            RouteMethod::Post => "post",
-            RouteMethod::Delete => "delete",
-            RouteMethod::Any => "any",
-        }
-    }
-
     pub(super) fn query(self, parameters: &[Parameter]) -> Operation {
         Operation { query: parameters.to_vec(), ..self }
     }
@@ -82,11 +65,13 @@ impl Operation {
         Operation { response: ResponseBody::Json(SchemaGenerator::subschema_for::<T>), ..self }
     }
 
+    pub(super) fn creates<T: JsonSchema>(self) -> Operation {
+        self.status(201).returns::<T>()
+    }
+
     pub(super) fn lines<T: JsonSchema>(self, media_type: &'static str) -> Operation {
-        Operation {
-            response: ResponseBody::Lines(media_type, SchemaGenerator::subschema_for::<T>),
-            ..self
-        }
+        let response = ResponseBody::Lines(media_type, SchemaGenerator::subschema_for::<T>);
+        Operation { response, ..self }
     }
 
     pub(super) fn streams(self, media_types: &'static [&'static str]) -> Operation {

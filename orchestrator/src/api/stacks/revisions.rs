@@ -1,35 +1,30 @@
 //! Lists, shows and redeploys the revisions of a stack.
 
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
+use axum::extract::Path;
+use axum::http::HeaderMap;
 use model::access::AccessRole;
 use model::api::{Moment, StackRevisionBody};
+use orchestrator_core::State;
 use orchestrator_core::admission::stack;
 use orchestrator_core::admission::stack::revisions::{
     history_of, last_served, revision_of, summaries,
 };
-use orchestrator_core::state;
 
 use super::run;
-use crate::api::Api;
-use crate::api::caller;
-use crate::api::error::{ApiError, json};
 use crate::api::request::{Params, logins};
+use crate::api::response::{ApiResult, ok};
 use crate::api::write::context;
+use crate::api::{Api, caller};
 
-pub(in crate::api) async fn history(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-) -> Result<Response, ApiError> {
+pub(in crate::api) async fn history(api: Api, Path(name): Path<String>) -> ApiResult {
     let state = api.read().await?;
-    Ok(json(StatusCode::OK, &summaries(&state, history_of(&state, &name)?, context().now)))
+    ok(&summaries(&state, history_of(&state, &name)?, context().now))
 }
 
 pub(in crate::api) async fn revision(
-    State(api): State<Api>,
+    api: Api,
     Path((name, number)): Path<(String, String)>,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     let found = revision_of(history_of(&state, &name)?, &number)?;
     let mut request = found.request.clone();
@@ -44,32 +39,25 @@ pub(in crate::api) async fn revision(
         rollback_to: found.rollback_to,
         request,
     };
-    Ok(json(StatusCode::OK, &body))
+    ok(&body)
 }
 
-pub(in crate::api) async fn diff(
-    State(api): State<Api>,
-    Path(name): Path<String>,
-    params: Params,
-) -> Result<Response, ApiError> {
+pub(in crate::api) async fn diff(api: Api, Path(name): Path<String>, params: Params) -> ApiResult {
     let state = api.read().await?;
     let history = history_of(&state, &name)?;
     let (from, to) =
         (revision_of(history, params.text("from"))?, revision_of(history, params.text("to"))?);
-    Ok(json(
-        StatusCode::OK,
-        &orchestrator_core::diagnosis::diff::objects(&from.request, &to.request),
-    ))
+    ok(&orchestrator_core::diagnosis::diff::objects(&from.request, &to.request))
 }
 
 /// `to=` selects the revision; the default is the last that served. Services not in that revision
 /// are removed.
 pub(in crate::api) async fn rollback(
-    State(api): State<Api>,
+    api: Api,
     Path(name): Path<String>,
     params: Params,
     headers: HeaderMap,
-) -> Result<Response, ApiError> {
+) -> ApiResult {
     let state = api.read().await?;
     let history = history_of(&state, &name)?;
     let target = match params.text("to") {
@@ -78,7 +66,7 @@ pub(in crate::api) async fn rollback(
     };
     caller::current().authorizer(&state).deploy(&name, &target.request)?;
     let accepts_loss = params.flag("acceptDataLoss");
-    let plan = |state: &state::State| {
+    let plan = |state: &State| {
         stack::roll_back(state, &name, target, logins(&headers), accepts_loss, context())
     };
     run(&api, &name, params.flag("dryRun"), plan).await

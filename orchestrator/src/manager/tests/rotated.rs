@@ -44,14 +44,13 @@ async fn write(managers: &[&Running], command: &Command) {
 
 /// Acts as a manager's agent does when it learns of a new CA.
 async fn renew(managers: &[&Running], host: &Running) -> NodeTrust {
-    let paths = paths(host.folder.path());
     let (key, csr_pem) = new_request().expect("a key");
     let certificate: Certificate =
         ask(&host.pool(), &host.target(), "/renew", &RenewRequest { csr_pem })
             .await
             .expect("renewed");
     let identity = Identity::new(&certificate.cert_pem, &key, &certificate.ca_pem).expect("whole");
-    identity.store(&paths).expect("stored");
+    identity.store(host.folder.path()).expect("stored");
     describe(managers, host.log.node(), &identity.trust).await;
     identity.trust.clone()
 }
