@@ -151,7 +151,9 @@ async fn within(limit: Millis, what: &str, work: impl Future<Output = Result<()>
 impl Context {
     async fn run(self, job: VolumeJob) -> Result<OperationOutcome> {
         match job {
-            VolumeJob::Install { volumes } => return staging::install(&self, &volumes).await,
+            VolumeJob::Install { volumes, absent } => {
+                return staging::install(&self, &volumes, &absent).await;
+            }
             VolumeJob::Snapshot { series, content } => {
                 return backup::snapshot(&self, &series, content).await;
             }

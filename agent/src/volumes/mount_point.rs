@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 use agent_core::generations::{FoundCopy, Stamp};
 use model::object::generation::Generation;
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+use walkdir::WalkDir;
 
-use super::error::{Result, blocking};
+use super::error::{Result, blocking, permanent};
 use super::staging::{Staging, check_space, flush, has_content};
 use super::{rsync, survey};
 use crate::generations;
@@ -21,9 +22,21 @@ const KEPT: &str = "kept";
 /// A bind mount may have its parent's device, and a Btrfs subvolume has its own without any mount.
 pub(super) fn is_mount_point(path: &Path, staging: &Staging) -> bool {
     let device = |it: &Path| it.metadata().ok().map(|it| it.dev());
-    statx(CWD, path, AtFlags::empty(), StatxFlags::empty()).is_ok_and(|it| {
-        it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)
-            || device(path) != device(&staging.0)
+    is_mount_root(path) || device(path).is_some_and(|it| Some(it) != device(&staging.0))
+}
+
+fn is_mount_root(path: &Path) -> bool {
+    statx(CWD, path, AtFlags::empty(), StatxFlags::empty())
+        .is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+/// Overwriting would also empty whatever is mounted below, which others may use.
+pub(super) async fn check_single_disk(path: &Path) -> Result<()> {
+    let mut entries = WalkDir::new(path).min_depth(1).into_iter().flatten();
+    let find = move || Ok(entries.find(|it| !it.path_is_symlink() && is_mount_root(it.path())));
+    blocking(find).await?.map_or(Ok(()), |it| {
+        let (inner, outer) = (it.path().display(), path.display());
+        Err(permanent(format!("{inner} is mounted inside of {outer}; unmount it first")))
     })
 }
 

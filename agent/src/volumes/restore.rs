@@ -16,25 +16,14 @@ use super::engine::Engine;
 use super::error::{Result, blocking, permanent};
 use super::program::{Priority, Running};
 use super::restic::Restic;
-use super::staging::{Staging, check_space, flush, has_content, remove_tree};
+use super::staging::{Staging, check_absent, check_space, flush, has_content, remove_tree};
 use super::{Context, commands, images, relay};
 
 /// The API's limit for a backup.
 const MAX_FILE: u64 = 64 << 20;
 
-async fn check_absent(context: &Context, job: &FetchJob) -> Result<()> {
-    for name in &job.absent {
-        if context.engine.locate(name).await?.map_or(Ok(false), |it| has_content(&it.path))? {
-            return Err(permanent(format!(
-                "{name} has content here that the managers do not know of yet; try again in a minute"
-            )));
-        }
-    }
-    Ok(())
-}
-
 pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
-    check_absent(context, job).await?;
+    check_absent(context, &job.absent).await?;
     let restic = context.restic(&job.access)?;
     let snapshot = whole_snapshots(&restic).await?.into_iter().find(|it| it.id == job.snapshot);
     let snapshot =
@@ -98,7 +87,7 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
         staging.mark_ready(&Labels::new()).await?;
     }
     // Someone may have put the data back during the download.
-    check_absent(context, job).await
+    check_absent(context, &job.absent).await
 }
 
 /// Neither a tag nor a link must lead out of what was restored.

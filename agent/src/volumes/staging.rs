@@ -89,6 +89,17 @@ pub(super) fn has_content(path: &Path) -> io::Result<bool> {
     Ok(has_entries(path)? && crate::inventory::has_content(path)?)
 }
 
+pub(super) async fn check_absent(context: &Context, names: &[VolumeName]) -> Result<()> {
+    for name in names {
+        if context.engine.locate(name).await?.map_or(Ok(false), |it| has_content(&it.path))? {
+            return Err(permanent(format!(
+                "{name} has content here that the managers do not know of yet; try again in a minute"
+            )));
+        }
+    }
+    Ok(())
+}
+
 fn has_entries(path: &Path) -> io::Result<bool> {
     match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -124,7 +135,11 @@ pub(super) fn check_space(path: &Path, bytes: u64, files: u64) -> Result<()> {
 }
 
 /// An error is permanent only as long as no volume has been touched.
-pub(super) async fn install(context: &Context, volumes: &[VolumeName]) -> Result<OperationOutcome> {
+pub(super) async fn install(
+    context: &Context,
+    volumes: &[VolumeName],
+    absent: &[VolumeName],
+) -> Result<OperationOutcome> {
     let retried = |error: super::error::VolumeError| transient(error.0.message);
     let mut all = Vec::new();
     for (index, name) in volumes.iter().enumerate() {
@@ -142,10 +157,11 @@ pub(super) async fn install(context: &Context, volumes: &[VolumeName]) -> Result
             if let Some(old) = context.engine.locate(name).await?.filter(|_| !has_begun)
                 && is_mount_point(&old.path, staging)
             {
+                mount_point::check_single_disk(&old.path).await?;
                 mount_point::check_room(&old.path, staging).await?;
             }
         }
-        Ok(())
+        check_absent(context, if has_begun { &[] } else { absent }).await
     };
     check.await.map_err(|error| if has_begun { retried(error) } else { error })?;
     let mut outcome = OperationOutcome::default();

@@ -1,7 +1,7 @@
 //! Long work that the leader drives: moves, backups and restores of volumes from feature level 3 on,
 //! the other kinds from level 4 on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -131,6 +131,9 @@ pub struct RecoverySpec {
     pub creates_objects: bool,
     /// Whether jobs without a schedule are restored, which runs them again.
     pub runs_jobs: bool,
+    /// Saved volumes whose names the cluster had used before, so that no service waits for them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub names_in_use: BTreeSet<VolumeName>,
 }
 
 /// In their order. Each kind of operation has some of them.
@@ -362,6 +365,12 @@ impl OperationSpec {
         if let OperationKind::Drain { nodes } = &self.kind { nodes } else { &[] }
     }
 
+    /// The node whose copies are the valid ones until it has ended.
+    #[must_use]
+    pub fn origin(&self) -> NodeId {
+        self.source.unwrap_or(self.node)
+    }
+
     /// The node, and the source if there is one.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
         self.source.into_iter().chain([self.node])
@@ -369,6 +378,12 @@ impl OperationSpec {
 }
 
 impl Operation {
+    /// Whether it is a restore that no user has chosen, and that therefore replaces no data.
+    #[must_use]
+    pub fn is_recovery_restore(&self) -> bool {
+        self.parent.is_some() && matches!(self.spec.kind, OperationKind::Restore { .. })
+    }
+
     /// Whether no task may use its volumes now.
     #[must_use]
     pub fn holds_volumes(&self) -> bool {

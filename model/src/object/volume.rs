@@ -106,6 +106,12 @@ impl Volume {
         self.content == VolumeContent::Data && self.lacks.is_none() && !self.forgotten
     }
 
+    /// Whether its node has marked it as an old copy.
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        self.generation.as_ref().is_some_and(|it| it.is_retired)
+    }
+
     /// The newest generation that is known to have been there.
     #[must_use]
     pub fn expected(&self) -> Option<&Generation> {

@@ -78,6 +78,9 @@ pub enum VolumeJob {
     /// Replaces each volume by what is staged for it.
     Install {
         volumes: Vec<VolumeName>,
+        /// Content in one of these fails the job.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        absent: Vec<VolumeName>,
     },
     /// Fails unless the repository can be opened and is not locked.
     Probe {

@@ -1,6 +1,7 @@
 //! Answers the queries of operations by calls to nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -29,12 +30,20 @@ const JOB_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE: usize = 96 << 20;
 
 const KEYS: jobs::Keys = jobs::Keys {
-    node_password: sealed::derived_password,
+    node_password,
     seal: |state, password| {
         let plain = serde_json::to_vec(&backup::take(state)).map_err(JobError::permanent)?;
         Ok(BASE64.encode(&sealed::seal(&plain, password).map_err(JobError::permanent)?))
     },
 };
+
+/// Deriving it is slow on purpose, and each step of a backup needs it, so the last one is kept.
+fn node_password(password: &str) -> String {
+    static LAST: Mutex<Option<(String, String)>> = Mutex::new(None);
+    let mut last = LAST.lock().expect("no holder panics");
+    last.take_if(|(of, _)| of != password);
+    last.get_or_insert_with(|| (password.to_owned(), sealed::derived_password(password))).1.clone()
+}
 
 /// Runs a function of the core for a request: answers its queries until it has a result.
 pub(crate) async fn resolve<T>(

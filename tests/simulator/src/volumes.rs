@@ -70,6 +70,9 @@ impl SimCluster {
         operation: &Operation,
         query: &Query,
     ) -> Result<Answer, JobError> {
+        if let (Query::LaggingNodes(revision), Some(leader)) = (query, &self.managers.leader) {
+            return Ok(Answer::Nodes(leader.lagging_nodes(state, *revision)));
+        }
         if !matches!(query, Query::PollJob { .. } | Query::StartJob { .. }) {
             return Ok(Answer::Done);
         }
@@ -125,7 +128,7 @@ impl SimCluster {
                 self.data.stamps.insert(token.clone(), self.data.stamps[&job.snapshot].clone());
                 self.data.staged.insert(token, self.data.snapshots[&job.snapshot].clone());
             }
-            VolumeJob::Install { volumes } => {
+            VolumeJob::Install { volumes, .. } => {
                 let mut staged = self.data.staged[&token].clone();
                 staged.retain(|name, _| volumes.iter().any(|it| it.0 == *name));
                 if matches!(operation.spec.kind, OperationKind::Restore { .. }) {

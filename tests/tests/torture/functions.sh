@@ -79,6 +79,7 @@ target_of() { # service: where its container has that
   swarmctl service inspect --format json "$1" | grep -oP '"Target": ?"\K/(data|var/lib|etc/redis)[^"]*' | head -1
 }
 
+is_restoring() { swarmctl volume operations --format json | jq -e 'any(.Phase | IN("restoring", "done", "failed"))'; }
 has_begun() { swarmctl volume operations --format json | jq -e "any(.ID == $1 and .Phase != \"queued\")"; }
 
 # These ask the engines, so that the cluster's own account is not the evidence.

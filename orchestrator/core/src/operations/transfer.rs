@@ -11,11 +11,11 @@ use super::{Facts, Pending, Step};
 use crate::State;
 use crate::command::StepResult;
 use crate::english::duration;
-use crate::volumes::backups;
 use crate::volumes::operations::blockers::{
     absent_node, queued_behind, repository_user, tasks_at_risk,
 };
 use crate::volumes::operations::{is_interruptible, obstacles};
+use crate::volumes::{backups, recovery};
 
 /// How often a move may stop its services.
 const MAX_ATTEMPTS: u32 = 3;
@@ -42,6 +42,9 @@ pub(crate) fn step(
             Some(node) if node.status.takes_orders() => facts.job(state, operation),
             Some(_) => Err(Pending::Wait(None)),
         };
+    }
+    if operation.is_recovery_restore() && !operation.is_replacing() {
+        recovery::check_still_lost(state, spec).map_err(JobError::permanent)?;
     }
     if queued_behind(state, operation, now).is_some() {
         return Err(Pending::Wait(None));

@@ -34,6 +34,16 @@ const SCAN_TIMEOUT: Millis = Millis::from_secs(60);
 /// Restores that are begun before one has ended.
 const MAX_CHILDREN: usize = 8;
 
+/// What a recovery reads from.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    spec: &'a RecoverySpec,
+    backup: &'a Backup,
+    /// The manager that opens repositories.
+    reader: NodeId,
+    facts: &'a Facts,
+}
+
 /// The cluster's snapshot that a request means. A recovery that is repeated goes on with the lost
 /// cluster, although this one may have made newer snapshots since.
 ///
@@ -83,12 +93,15 @@ pub fn plan(
         snapshot: Some(snapshot.clone()),
         ..OperationPlan::default()
     };
+    let names = backup.volumes.iter().map(|it| &it.name);
     let spec = RecoverySpec {
         access: request.access.clone(),
         snapshot: snapshot.id.clone(),
         creates_objects: !has_services(state, backup),
         runs_jobs: request.jobs,
+        names_in_use: names.filter(|it| recovery::is_in_use(state, it)).cloned().collect(),
     };
+    let source = Source { spec: &spec, backup, reader: manager, facts };
     if let Some((running, own)) = active(state) {
         if own.snapshot == spec.snapshot {
             return Ok((running.spec.clone(), plan));
@@ -96,12 +109,12 @@ pub fn plan(
     } else {
         let mut batches = Vec::new();
         if spec.creates_objects {
-            let prepared = prepared(backup, &spec, manager, facts)?;
+            let prepared = prepared(source)?;
             let objects = restore(state, &prepared, RestoreMode::Refuse, jobs(&spec), context);
             let RestorePlan { changes, warnings, batches: admitted, .. } = match objects {
                 Ok(objects) => objects,
                 Err(refusal) => {
-                    let problems = survey(state, backup, None, manager, facts)?.problems;
+                    let problems = survey(state, source, None)?.problems;
                     let lines = [vec![refusal.to_string()], problems].concat();
                     return Err(JobError::permanent(lines.join("\n")).into());
                 }
@@ -109,7 +122,7 @@ pub fn plan(
             plan.objects = Some(RestoreReply { dry_run: request.dry_run, changes, warnings });
             batches.extend(admitted.into_iter().map(Admitted::into_batch));
         }
-        plan = preview::complete(plan, state, batches, backup, manager, facts, context.now)?;
+        plan = preview::complete(plan, state, batches, source, context.now)?;
     }
     Ok((schedule::on_manager(OperationKind::Recovery(Box::new(spec)), manager), plan))
 }
@@ -142,11 +155,15 @@ pub(super) fn step(
     context: Context,
 ) -> Step<()> {
     let phase = operation.step.phase;
+    let mut started = Ok(());
     if phase == OperationPhase::Starting {
         let services = Vec::from_iter(
             state.services().filter(|it| it.removed.is_none() && it.one_off.is_none()),
         );
-        return converged(state, &services, operation.since, context.now);
+        started = converged(state, &services, operation.since, context.now);
+        if matches!(started, Err(Pending::Wait(_))) {
+            return started;
+        }
     }
     // The first choice is known to reach the repository, which may be a directory.
     let mut managers = operation.spec.nodes().chain(state.managers().map(|it| it.id));
@@ -154,6 +171,7 @@ pub(super) fn step(
     let reader = reader.ok_or_else(|| JobError::transient("no manager's agent is ready"))?;
     let (backup, images) =
         facts.backup(reader, &spec.access, &spec.snapshot, phase == OperationPhase::Loading)?;
+    let source = Source { spec, backup, reader, facts };
     match phase {
         OperationPhase::Loading => {
             // Nodes fetch built images by themselves.
@@ -167,18 +185,19 @@ pub(super) fn step(
             Ok(())
         }
         OperationPhase::Creating => {
-            let backup = prepared(backup, spec, reader, facts)?;
+            let backup = prepared(source)?;
             let objects = restore(state, &backup, RestoreMode::Resume, jobs(spec), context)?;
             let batches = objects.batches.into_iter().map(Admitted::into_batch);
             let done = record(operation, StepResult::Done(Default::default()));
             Err(Pending::Propose(batches.chain([done]).collect()))
         }
-        _ => restore_data(state, operation, backup, reader, facts, context),
+        // Also at the end, because a host may have brought data along while the services started.
+        _ => restore_data(state, operation, source, context).and(started),
     }
 }
 
 /// The backup as it is restored.
-fn prepared(backup: &Backup, spec: &RecoverySpec, reader: NodeId, facts: &Facts) -> Step<Backup> {
+fn prepared(Source { spec, backup, reader, facts }: Source<'_>) -> Step<Backup> {
     let listed = facts.snapshots(reader, &spec.access)??;
     let name = &restores::choose_snapshot(listed, CLUSTER_SUBJECT, &spec.snapshot, "")?.repository;
     let mut backup = backup.clone();
@@ -194,22 +213,22 @@ fn prepared(backup: &Backup, spec: &RecoverySpec, reader: NodeId, facts: &Facts)
 fn snapshots_of<'a>(
     state: &State,
     target: &BackupTarget<'_>,
-    reader: NodeId,
-    facts: &'a Facts,
+    source: Source<'a>,
 ) -> Step<Result<&'a [BackupSnapshot], JobError>> {
     let name = &target.policy.repository;
     match state.repository(name) {
-        Some(it) => facts.snapshots(reader, &it.spec.access),
+        Some(it) => source.facts.snapshots(source.reader, &it.spec.access),
         None => Ok(Err(JobError::permanent(format!("there is no repository {name}")))),
     }
 }
 
 /// Chooses the next copy that stands in for lost data.
-fn next_heir(state: &State, backup: &Backup, reader: NodeId, facts: &Facts) -> Step<Option<Batch>> {
+fn next_heir(state: &State, source: Source<'_>) -> Step<Option<Batch>> {
+    let backup = source.backup;
     for lost in heirs::lost_copies(state) {
         let mut snapshot = None;
         if let Some(target) = backups::target_of(state, lost) {
-            let Ok(all) = snapshots_of(state, &target, reader, facts)? else { continue };
+            let Ok(all) = snapshots_of(state, &target, source)? else { continue };
             snapshot = restores::last_snapshot(all, &target.replica, &backup.cluster_id);
         }
         if let Some(copy) = heirs::heir(state, backup, lost, snapshot) {
@@ -223,9 +242,7 @@ fn next_heir(state: &State, backup: &Backup, reader: NodeId, facts: &Facts) -> S
 fn restore_data(
     state: &State,
     operation: &Operation,
-    backup: &Backup,
-    reader: NodeId,
-    facts: &Facts,
+    source: Source<'_>,
     context: Context,
 ) -> Step<()> {
     let asked_at = state.volume_scan().at.max(operation.since);
@@ -233,10 +250,10 @@ fn restore_data(
     if is_early && context.now.since(asked_at) < SCAN_TIMEOUT {
         return Err(Pending::Wait(None));
     }
-    if let Some(choice) = next_heir(state, backup, reader, facts)? {
+    if let Some(choice) = next_heir(state, source)? {
         return Err(Pending::Propose(vec![choice]));
     }
-    let found = survey(state, backup, Some(operation.number), reader, facts)?;
+    let found = survey(state, source, Some(operation.number))?;
     // One at a time, so that each finds a node with the others in mind.
     match found.restores.into_iter().next() {
         Some(next) if found.under_way < MAX_CHILDREN => Err(begin_child(operation, next)),
@@ -266,18 +283,13 @@ struct Survey {
     is_transient: bool,
 }
 
-fn survey(
-    state: &State,
-    backup: &Backup,
-    parent: Option<u64>,
-    reader: NodeId,
-    facts: &Facts,
-) -> Step<Survey> {
+fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey> {
+    let backup = source.backup;
     let mut found = Survey { is_transient: recovery::awaits_host(state), ..Survey::default() };
     for target in backups::all_targets(state) {
-        let (replica, listed) = (&target.replica, snapshots_of(state, &target, reader, facts)?);
+        let (replica, listed) = (&target.replica, snapshots_of(state, &target, source)?);
         let children = parent.into_iter().flat_map(|it| state.child_operations(it));
-        let earlier = Vec::from_iter(children.filter(|it| restores(&it.spec, replica)));
+        let mut earlier = Vec::from_iter(children.filter(|it| restores(&it.spec, replica)));
         let plan = listed.map_err(|error| {
             found.is_transient |= error.is_transient;
             format!("{replica}: {}", error.message)
@@ -286,6 +298,7 @@ fn survey(
             Ok(DataPlan::Nothing) => {}
             Ok(DataPlan::Follow(_)) => found.under_way += 1,
             Ok(DataPlan::Restore(spec)) => {
+                earlier.retain(|it| it.spec.origin() == spec.origin());
                 let admitted = requests::check(state, &VolumeChange::Begin(spec.clone()));
                 let admitted = admitted.map_err(|it| format!("{replica}: {it}"));
                 match check_attempts(state, &earlier).and(admitted) {
@@ -297,6 +310,10 @@ fn survey(
         }
     }
     found.problems.extend(recovery::uncovered(state, backup));
+    if parent.is_some() || has_services(state, backup) {
+        let listed = source.facts.snapshots(source.reader, &source.spec.access)??;
+        found.problems.extend(recovery::added_later(state, backup, listed));
+    }
     for Volume { name, hostname, .. } in recovery::preempted(state, backup) {
         if found.problems.iter().all(|it| !it.contains(&name.0)) {
             found.problems.push(format!(

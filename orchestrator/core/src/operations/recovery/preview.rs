@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use model::api::{Backup, Moment, OperationPlan, RecoveredData};
+use model::api::{Moment, OperationPlan, RecoveredData};
 use model::object::{OperationKind, OperationSpec, Revision, Volume};
 use model::wire::agent_call::InspectedCopies;
 use model::wire::inventory::Inventory;
 use model::{NodeId, Timestamp};
 
-use super::{next_heir, snapshots_of, survey};
-use crate::operations::{Facts, Step};
+use super::{Source, next_heir, snapshots_of, survey};
+use crate::operations::Step;
 use crate::volumes::operations::describe;
 use crate::volumes::{backups, generations, recovery};
 use crate::{Batch, State};
@@ -19,26 +19,25 @@ pub(super) fn complete(
     mut plan: OperationPlan,
     state: &State,
     objects: Vec<Batch>,
-    backup: &Backup,
-    reader: NodeId,
-    facts: &Facts,
+    source: Source<'_>,
     now: Timestamp,
 ) -> Step<OperationPlan> {
-    let all = backup.volumes.iter().chain(state.volumes().map(AsRef::as_ref));
+    let all = source.backup.volumes.iter().chain(state.volumes().map(AsRef::as_ref));
     let used = all.filter(|it| !it.claims.is_empty());
-    let found = facts.copies(used.map(|it| it.name.clone()).collect())?;
+    let found = source.facts.copies(used.map(|it| it.name.clone()).collect())?;
     let mut trial = Trial { state: state.clone(), found, now: now.max(state.clock()) };
     objects.into_iter().for_each(|it| trial.apply(it));
     trial.answer_scans();
     for _ in 0..trial.state.volumes().count() {
-        let Some(choice) = next_heir(&trial.state, backup, reader, facts)? else { break };
+        let Some(choice) = next_heir(&trial.state, source)? else { break };
         trial.apply(choice);
         trial.answer_scans();
     }
     let state = &trial.state;
-    let needs = survey(state, backup, None, reader, facts)?;
+    let needs = survey(state, source, None)?;
     let under_way = state.active_operations().map(|it| &it.spec);
     let restores = Vec::from_iter(needs.restores.iter().chain(under_way));
+    let preempted = recovery::preempted(state, source.backup);
     for copy in state.volumes().filter(|it| it.holds_data()) {
         let Some(writer) = copy.writers().find(|it| state.service_named(&it.service).is_some())
         else {
@@ -49,11 +48,14 @@ pub(super) fn complete(
         let mut data = RecoveredData { volume, replica, ..RecoveredData::default() };
         if let Some(id) = restores.iter().find_map(|it| snapshot_for(it, copy)) {
             if let Some(target) = backups::target_of(state, copy) {
-                let all = snapshots_of(state, &target, reader, facts)?.unwrap_or_default();
+                let all = snapshots_of(state, &target, source)?.unwrap_or_default();
                 data.time = all.iter().find(|it| it.id == id).map(|it| it.time);
             }
             id.clone_into(&mut data.snapshot);
-        } else if !recovery::is_lost(state, copy) && generations::doubt(state, copy).is_none() {
+        } else if !recovery::is_lost(state, copy)
+            && generations::doubt(state, copy).is_none()
+            && preempted.iter().all(|it| it.name != copy.name)
+        {
             data.node.clone_from(&copy.hostname);
             let usage = found.get(&copy.node).and_then(|it| it.get(&copy.name)?.usage);
             data.time = usage.and_then(|it| it.last_write).map(Moment);
@@ -80,8 +82,7 @@ pub(super) fn complete(
 /// The snapshot with which the operation replaces the copy.
 fn snapshot_for<'a>(spec: &'a OperationSpec, copy: &Volume) -> Option<&'a str> {
     let OperationKind::Restore { snapshot, rehearsal: None, .. } = &spec.kind else { return None };
-    (spec.source.unwrap_or(spec.node) == copy.node && spec.volumes.contains(&copy.name))
-        .then_some(snapshot)
+    (spec.origin() == copy.node && spec.volumes.contains(&copy.name)).then_some(snapshot)
 }
 
 struct Trial<'a> {

@@ -1,13 +1,19 @@
 //! Whole recoveries onto hosts that an earlier recovery has used, and what their plans predict.
 
+use std::collections::BTreeMap;
+
 use model::api::{Backup, BackupSnapshot, Moment, OperationPlan, RecoveryRequest};
+use model::object::Operation;
+use model::object::OperationPhase::{Copying, Done, Installing, Queued, Starting, Stopping};
 use model::object::VolumeContent::Data;
 use model::object::generation::Generation;
 use model::wire::agent_call::{DiskUsage, InspectedCopy};
+use model::wire::volumes::JobStatus;
 use model::{ClusterId, Id, Timestamp};
 
 use super::generations::{Held, begun, database, list, moved, name, retired};
-use super::recovery::{new_cluster, snapshot};
+use super::inventory::volume;
+use super::recovery::{deploy, new_cluster, snapshot};
 use crate::admission::Context;
 use crate::backup;
 use crate::command::VolumeChange;
@@ -78,6 +84,7 @@ impl Disaster<'_> {
                 };
                 Answer::Copies(["m1", "w1", "w2"].map(on).into())
             }
+            Query::PollJob { .. } => Answer::Job(JobStatus::Done(Default::default())),
             other => panic!("{other:?}"),
         }
     }
@@ -100,36 +107,109 @@ impl Disaster<'_> {
         }
     }
 
-    /// The host on which `db` runs in the end, which the plan must have named; or else the error.
-    fn recover(mut self) -> Result<String, String> {
-        let (plan, mut runner) = (self.plan(), Runner::default());
-        for _ in 0..100 {
+    /// Returns the first operation that is as wanted.
+    fn run_until(&mut self, is_wanted: impl Fn(&Operation) -> bool) -> Operation {
+        let mut runners = BTreeMap::<u64, Runner>::new();
+        for _ in 0..200 {
             let (state, context) = (self.world.state.clone(), Context::simulated(self.world.now));
-            let operation = state.operation(1).expect("begun");
-            if operation.step.phase.is_final() {
-                let host = self.world.running("db").replace("1 running ", "");
-                assert_eq!(
-                    (&plan.data[0].node, plan.problems.is_empty()),
-                    (&host, operation.error.is_none()),
-                    "{plan:?} {operation:?}"
-                );
-                assert_eq!(plan.data[0].time, (!host.is_empty()).then_some(Moment(LAST_WRITE)));
-                return operation.error.clone().map_or(Ok(host), Err);
+            if let Some(found) = state.operations().find(|it| is_wanted(it)) {
+                return Operation::clone(found);
             }
+            // A child goes before its parent, which waits for it.
+            let operation = state.operations().filter(|it| !it.is_cleaned_up).last().expect("open");
+            let runner = runners.entry(operation.number).or_default();
+            let mut answer = Answer::Done;
             match runner.poll(&state, operation, context) {
-                Effect::Ask(query) => runner.resume(Ok(self.answer(&query))),
-                Effect::Propose(batches) => {
-                    batches.into_iter().for_each(|it| drop(self.world.entry(it)));
-                    runner.resume(Ok(Answer::Done));
-                }
-                Effect::Watch(_) | Effect::Pause(_) => {
-                    list(&mut self.world, self.copies);
-                    runner.resume(Ok(Answer::Done));
-                }
+                Effect::Ask(query) => answer = self.answer(&query),
+                Effect::Propose(all) => all.into_iter().for_each(|it| drop(self.world.entry(it))),
+                Effect::Watch(_) | Effect::Pause(_) => list(&mut self.world, self.copies),
             }
+            runner.resume(Ok(answer));
         }
-        panic!("stuck: {:?}", self.world.state.operation(1));
+        panic!("stuck: {:?}", Vec::from_iter(self.world.state.operations()));
     }
+
+    /// The host on which `db` runs in the end, and the recovery's error.
+    fn finish(&mut self) -> (String, Option<String>) {
+        let end = self.run_until(|it| it.parent.is_none() && it.step.phase.is_final());
+        (self.world.running("db").replace("1 running ", ""), end.error)
+    }
+
+    /// That host, which the plan must have named; or else the error.
+    fn recover(mut self) -> Result<String, String> {
+        let (plan, (host, error)) = (self.plan(), self.finish());
+        assert_eq!(
+            (&plan.data[0].node, plan.problems.is_empty()),
+            (&host, error.is_none()),
+            "{plan:?} {error:?}"
+        );
+        assert_eq!(plan.data[0].time, (!host.is_empty()).then_some(Moment(LAST_WRITE)));
+        error.map_or(Ok(host), Err)
+    }
+}
+
+#[test]
+fn data_that_turns_up_during_the_download_is_used() {
+    for phase in [Queued, Copying, Stopping] {
+        for copies in [[("w1", Some(first(8)))], [("w2", Some(moved(first(8))))]] {
+            let mut disaster = Disaster::of(&[]);
+            disaster.plan();
+            disaster.run_until(|it| it.is_recovery_restore() && it.step.phase == phase);
+            disaster.copies = &copies;
+            list(&mut disaster.world, &copies);
+            assert_eq!(disaster.finish(), (copies[0].0.to_owned(), None), "{phase:?}");
+            assert!(disaster.world.state.operations().all(|it| !it.may_have_installed));
+        }
+    }
+}
+
+#[test]
+fn data_that_turns_up_after_the_download_is_named_and_kept() {
+    let newer = Generation { is_copied: true, ..moved(first(8)) };
+    let copies = [("w1", Some(restored(first(5)))), ("w2", Some(newer))];
+    for phase in [Installing, Done, Starting] {
+        let mut disaster = Disaster::of(&[]);
+        disaster.plan();
+        disaster.run_until(|it| it.step.phase == Installing);
+        disaster.copies = &copies[..1];
+        disaster.run_until(|it| it.step.phase == phase);
+        disaster.copies = &copies;
+        list(&mut disaster.world, &copies);
+        let (_, error) = disaster.finish();
+        assert!(
+            error.as_ref().is_some_and(|it| it.contains("different copies")),
+            "{phase:?}: {error:?}"
+        );
+        assert!(disaster.world.state.volumes().all(|it| !it.superseded), "{phase:?}");
+    }
+}
+
+#[test]
+fn volume_that_a_removed_deploy_has_left_does_not_pass_for_the_lost_one() {
+    let mut disaster = Disaster::of(&[]);
+    disaster.saved.services[0].spec.labels.clear();
+    deploy(&mut disaster.world, &[volume(false)], &[]);
+    let running = disaster.world.running("db");
+    let host = ["m1", "w1", "w2"].into_iter().find(|it| running.ends_with(it)).expect("a host");
+    let copies = [(host, Some(begun(2, 1)))];
+    disaster.copies = &copies;
+    disaster.world.remove("db");
+    list(&mut disaster.world, &copies);
+    assert_eq!(disaster.plan().data[0].node, "");
+    assert!(disaster.finish().1.is_some_and(|it| it.contains("is not back")));
+}
+
+#[test]
+fn snapshot_of_a_service_that_the_backup_lacks_is_named() {
+    let disaster = Disaster::of(&[]);
+    let named = |time| {
+        let all = [BackupSnapshot { subject: "wiki.1".into(), time: Moment(time), ..snapshot() }];
+        crate::volumes::recovery::added_later(&disaster.world.state, &disaster.saved, &all).len()
+    };
+    assert_eq!(
+        (named(Timestamp(0)), named(disaster.saved.created_at.0 + model::Millis(1))),
+        (0, 1)
+    );
 }
 
 #[test]

@@ -74,8 +74,9 @@ impl State {
         self.repositories.get(name)
     }
 
-    /// Makes the copies on the operation's node the valid ones.
-    pub(crate) fn relocate(&mut self, spec: &OperationSpec) {
+    /// Makes the copies on the operation's node the valid ones. A snapshot prevails over what other
+    /// nodes have only if it `is_chosen` by a user.
+    pub(crate) fn relocate(&mut self, spec: &OperationSpec, is_chosen: bool) {
         let Some(node) = self.node(spec.node).cloned() else { return };
         for name in &spec.volumes {
             let mut new = Volume {
@@ -92,10 +93,11 @@ impl State {
             if let Some(old) = spec.source.and_then(|source| self.volume(name, source)).cloned() {
                 self.hand_over(&old, &mut new);
             }
-            // Whoever restores a snapshot has chosen it.
             if matches!(spec.kind, OperationKind::Restore { .. }) {
                 for rival in Vec::from_iter(rivals(self, &new).into_iter().cloned()) {
-                    self.mark_superseded(&rival);
+                    if is_chosen || self.node(rival.node).is_none() {
+                        self.mark_superseded(&rival);
+                    }
                 }
             }
             self.put_volume(new);
@@ -296,7 +298,7 @@ impl Transaction<'_> {
     fn end_operation(&mut self, operation: &Operation) {
         let spec = &operation.spec;
         if operation.step.phase == OperationPhase::Done && spec.kind.relocates() {
-            self.state.relocate(spec);
+            self.state.relocate(spec, !operation.is_recovery_restore());
             spec.source.into_iter().for_each(|node| self.replan_node(node));
         }
         for name in &spec.volumes {

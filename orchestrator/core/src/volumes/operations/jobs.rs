@@ -106,7 +106,14 @@ pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJ
         ) => {
             return Err(JobError::permanent("it has no job"));
         }
-        (_, Installing) => VolumeJob::Install { volumes },
+        (_, Installing) => {
+            let absent = if operation.is_recovery_restore() {
+                absent(state, operation, &volumes)
+            } else {
+                Vec::new()
+            };
+            VolumeJob::Install { volumes, absent }
+        }
         (OperationKind::Move { rate }, _) => VolumeJob::Pull(PullJob {
             operation: number,
             superseded: volumes
@@ -197,14 +204,21 @@ pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJ
                 loader: loader(state, replica, spec.node),
                 accepts_dump_file: rehearsal.is_some(),
                 database_directories: database_directories(state, &spec.kind, replica),
-                absent: Vec::from_iter(volumes.into_iter().filter(|name| {
-                    state
-                        .volume(name, spec.node)
-                        .is_none_or(|it| it.content == VolumeContent::Missing)
-                })),
+                absent: absent(state, operation, &volumes),
             })
         }
     })
+}
+
+/// The names under which a restore must find no content. A recovery replaces only old copies.
+fn absent(state: &State, operation: &Operation, names: &[VolumeName]) -> Vec<VolumeName> {
+    let is_absent = |name: &&VolumeName| {
+        state.volume(name, operation.spec.node).is_none_or(|it| {
+            it.content == VolumeContent::Missing
+                || operation.is_recovery_restore() && !it.is_retired()
+        })
+    };
+    names.iter().filter(is_absent).cloned().collect()
 }
 
 fn policy<'a>(

@@ -24,7 +24,7 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
     found.extend(
         old.map(|it| format!("the agent on {} is too old; upgrade it", it.description.hostname)),
     );
-    let from = spec.source.unwrap_or(spec.node);
+    let from = spec.origin();
     let reads = matches!(spec.kind, OperationKind::Move { .. } | OperationKind::Backup { .. });
     for name in &spec.volumes {
         let (valid, own) = (state.volume(name, from), state.volume(name, spec.node));
@@ -83,7 +83,7 @@ pub(super) fn slots<'a>(
 /// Tries the tasks of all those slots on the node, together.
 fn unplaceable(state: &State, spec: &OperationSpec, node: &Node) -> Vec<String> {
     let mut after = state.clone();
-    after.relocate(spec);
+    after.relocate(spec, true);
     let (mut used, mut added) =
         ((*state.node_use(node.id)).clone(), BTreeMap::<ServiceId, u32>::new());
     let (host, has_source) =

@@ -7,6 +7,7 @@
 
 pub(crate) mod heirs;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::NodeId;
@@ -22,7 +23,8 @@ use model::storage::VolumeName;
 
 use crate::State;
 use crate::refusal::Refusal;
-use crate::volumes::backups::{BackupTarget, targets};
+use crate::volumes::backups::{BackupTarget, all_targets, targets};
+use crate::volumes::operations::jobs::destinations;
 use crate::volumes::restores::{last_snapshot, newest_snapshot, to_restore_among};
 use crate::volumes::{catalog, generations, mounts};
 
@@ -119,6 +121,29 @@ pub fn plan(
             let command = restore_command(target, snapshot);
             format!("{replica} was not restored: {why}. To restore it yourself: {command}")
         })
+}
+
+/// Fails if the data that a restore was planned for, or its host, has turned up since.
+pub(crate) fn check_still_lost(state: &State, spec: &OperationSpec) -> Result<(), String> {
+    let OperationKind::Restore { replica, .. } = &spec.kind else { return Ok(()) };
+    let is_installing = |copy: &Volume| {
+        let mut all = state.active_operations().filter(|it| it.may_have_installed);
+        all.any(|it| it.spec.node == copy.node && it.spec.volumes.contains(&copy.name))
+    };
+    let has_returned = |it: &Volume| {
+        let has_content = it.content == VolumeContent::Data && state.node(it.node).is_some();
+        has_content && !it.is_retired() && (it.is_owned_by(replica) || it.is_spare() && is_free(it))
+    };
+    let mut copies =
+        destinations(spec).into_iter().flat_map(|(_, name)| state.volumes_named(&name));
+    if let Some(it) = copies.find(|it| has_returned(it) && !is_installing(it)) {
+        return Err(format!("{} has turned up on {}, and is kept", it.name, it.hostname));
+    }
+    let mut lost = spec.volumes.iter().filter_map(|name| state.volume(name, spec.origin()));
+    if !lost.any(|it| it.claim(&replica.service, replica.slot).is_some()) {
+        return Err(format!("the data of {replica} has another place now"));
+    }
+    Ok(())
 }
 
 /// Where another restore puts other data of the copies' writers.
@@ -246,7 +271,7 @@ pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume
     let is_settled_by = |operation: &Operation, name: &VolumeName| match &operation.spec.kind {
         OperationKind::Recovery(it) => {
             let has_services = state.services().any(|it| it.meta.created_at <= operation.since);
-            it.creates_objects && has_services
+            it.creates_objects && has_services && !it.names_in_use.contains(name)
         }
         OperationKind::Restore { rehearsal: None, saved_as, .. } => {
             operation.step.phase == OperationPhase::Done
@@ -264,6 +289,30 @@ pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume
             && !state.operations().any(|it| is_settled_by(it, &saved.name))
     });
     all.collect()
+}
+
+/// Whether a service of this cluster has written to a volume of this name.
+pub(crate) fn is_in_use(state: &State, name: &VolumeName) -> bool {
+    state.volumes_named(name).any(|it| it.last_written.is_some())
+}
+
+/// The problems of replicas that the lost cluster has added and saved after its own backup.
+pub(crate) fn added_later(state: &State, backup: &Backup, all: &[BackupSnapshot]) -> Vec<String> {
+    let later = all.iter().filter(|it| {
+        it.cluster_id == backup.cluster_id
+            && it.time.0 > backup.created_at.0
+            && !it.volumes.is_empty()
+    });
+    let mut subjects = BTreeSet::from_iter(later.map(|it| &it.subject));
+    for target in all_targets(state) {
+        subjects.remove(&target.replica.to_string());
+    }
+    let problem = |it| {
+        format!(
+            "{it} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
+        )
+    };
+    subjects.into_iter().map(problem).collect()
 }
 
 /// Whether the volume stands for a directory that the backup lists. Any engine can create it again.
@@ -414,7 +463,13 @@ fn is_same_data(backup: &Backup, copy: &Volume) -> Option<bool> {
 /// Names a copy that has survived beside one that has started afresh or was restored.
 fn passed_over(state: &State, used: &Volume) -> Option<String> {
     let mut others = state.volumes_named(&used.name).filter(|it| it.node != used.node);
-    let kept = others.find(|it| has_survived(state, it) && is_free(it))?;
+    let is_older = |it: &Volume| {
+        used.generation
+            .as_ref()
+            .zip(it.generation.as_ref())
+            .is_some_and(|(a, b)| a.has_writes_of(b))
+    };
+    let kept = others.find(|it| has_survived(state, it) && is_free(it) && !is_older(it))?;
     Some(format!(
         "{} on {} is in use, but {} has a copy that may have newer data. To use that copy, scale its services to 0, run `{}`, and scale them up again. To give it up: {}",
         used.name,
