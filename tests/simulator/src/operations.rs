@@ -154,12 +154,12 @@ impl SimCluster {
         }
     }
 
-    fn run_operations(&mut self, span: Millis) -> Result<(), Broken> {
+    pub(super) fn run_operations(&mut self, span: Millis) -> Result<(), Broken> {
         for _ in 0..span.0 / ROUND.0 {
             self.until(self.now + ROUND)?;
             self.run_jobs()?;
             invariant::write_data(self)?;
-            let open = self.managers.newest().operations().filter(|it| !it.is_cleaned_up);
+            let open = self.managers.newest().all_operations().filter(|it| !it.is_cleaned_up);
             for number in Vec::from_iter(open.map(|it| it.number)) {
                 let Some(leader) = &mut self.managers.leader else { break };
                 let mut own = leader.runners.remove(&number).unwrap_or_default();

@@ -1,10 +1,12 @@
 //! A phase in which a stack is deployed and rolled back: under faults, then without.
 
 use model::Millis;
-use model::api::StackRequest;
+use model::api::{StackRequest, Verdict};
+use model::object::{DeployOutcome, OperationKind, OperationPhase};
 use orchestrator_core::State;
 use orchestrator_core::admission::Logins;
 use orchestrator_core::admission::stack::{self, DeployOptions, Prune, revisions};
+use orchestrator_core::progress::judge;
 use serde_json::json;
 
 use super::automation::FIRST_FAULT;
@@ -16,14 +18,14 @@ const STACK: &str = "shop";
 
 impl SimCluster {
     pub(super) fn stacks_phase(&mut self) -> Result<(), Broken> {
-        self.breaking = true;
+        (self.breaking, self.client.keeps_answers) = (true, true);
         self.later(1, SimEvent::Fault(FIRST_FAULT));
         for _ in 0..12 {
             let migration = ["job:0", "job:0", "job:slow", "job:bad"][self.random.index(4)];
             let (request, rolls_back) = (self.stack_file(migration), self.random.once_in(4));
             self.deploy(&request, rolls_back)?;
             let pause = self.random.range(1, 3_000);
-            self.until(self.now + Millis(pause))?;
+            self.run_operations(Millis(pause))?;
         }
         self.make_peace();
         self.settle(invariant::settled)?;
@@ -31,11 +33,29 @@ impl SimCluster {
         // Ports are released, the stack is written, unused versions go; then nothing may be left.
         for _ in 0..6 {
             if self.deploy(&request, false)? {
-                return matches(self.managers.newest(), &request).map_err(broken);
+                matches(self.managers.newest(), &request).map_err(broken)?;
+                return self.await_verdicts();
             }
             self.settle(invariant::settled)?;
         }
         Err(broken("deploying the same stack again keeps changing it".to_owned()))
+    }
+
+    /// Once the stack has converged, every deploy gets a verdict, and the last one has served.
+    fn await_verdicts(&mut self) -> Result<(), Broken> {
+        for _ in 0..60 {
+            let state = self.managers.newest();
+            let mut services = stack::services_of(state, STACK).into_iter();
+            let has_converged =
+                services.all(|it| judge(state, it, self.now).verdict == Verdict::Converged);
+            if !has_converged || deploys(state).all(|(phase, _)| phase.is_final()) {
+                self.client.keeps_answers = false;
+                return check_served(state).map_err(|why| ("verdict-correct".to_owned(), why));
+            }
+            self.run_operations(Millis::from_secs(1))?;
+        }
+        let open = self.managers.newest().all_operations().rfind(|it| !it.is_cleaned_up);
+        Err(("liveness".to_owned(), format!("a deploy gets no verdict: {open:?}")))
     }
 
     /// Two or three services that swap their ports, with a config whose content changes. A migration
@@ -96,6 +116,25 @@ impl SimCluster {
         let Some(batch) = plan.batch else { return Ok(true) };
         self.submit(batch);
         Ok(false)
+    }
+}
+
+/// The phase and the revision of each.
+fn deploys(state: &State) -> impl Iterator<Item = (OperationPhase, u64)> {
+    state.all_operations().filter_map(|it| match &it.spec.kind {
+        OperationKind::Deploy(deploy) => Some((it.step.phase, deploy.revision)),
+        _ => None,
+    })
+}
+
+/// A deploy that has succeeded is a target for a rollback.
+fn check_served(state: &State) -> Result<(), String> {
+    let Some((OperationPhase::Done, number)) = deploys(state).last() else { return Ok(()) };
+    match state.stack(STACK).and_then(|it| it.revision(number)?.outcome) {
+        Some(DeployOutcome::Served) => Ok(()),
+        other => {
+            Err(format!("the deploy of revision {number} has succeeded, and that is {other:?}"))
+        }
     }
 }
 

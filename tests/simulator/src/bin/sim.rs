@@ -12,6 +12,10 @@ use anyhow::Context as _;
 use clap::Parser;
 use simulator::{Coverage, INVARIANTS, Run, SimSettings, run, shrink};
 
+/// Checks build and drop many small objects, at which glibc's allocator is slow.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs the orchestrator in simulation, one run for each seed.
 #[derive(Parser, Clone)]
 struct Arguments {
