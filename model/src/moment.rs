@@ -127,7 +127,8 @@ fn parse(text: &str) -> Option<u64> {
         _ => {
             let (sign, zone) = zone.split_at(1);
             let (hours, minutes) = zone.split_once(':')?;
-            let minutes = number(hours)? * 60 + number(minutes)?;
+            let minutes = number(hours).filter(|it| *it < 100)? * 60
+                + number(minutes).filter(|it| *it < 100)?;
             if sign == "-" { -minutes } else { minutes }
         }
     };

@@ -77,7 +77,7 @@ impl FirewallWatch {
         while self.due.is_none() {
             let polling = self.looked + POLL_INTERVAL;
             tokio::select! {
-                change = self.changes.recv() => match change {
+                change = self.changes.recv(), if !(self.polling && self.changes.is_closed()) => match change {
                     Some(()) => self.due = Some((Instant::now() + DEBOUNCE).max(self.looked + MIN_CHECK_INTERVAL)),
                     None => self.polling = true,
                 },

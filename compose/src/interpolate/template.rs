@@ -74,8 +74,16 @@ impl TemplateError {
 /// # Errors
 /// Everything that is wrong with it, in the order of the text.
 pub fn substitute(template: &str, lookup: Lookup<'_>) -> Result<Substituted, Vec<Located>> {
+    substitute_at(template, lookup, 0)
+}
+
+fn substitute_at(
+    template: &str,
+    lookup: Lookup<'_>,
+    depth: usize,
+) -> Result<Substituted, Vec<Located>> {
     let mut expansion = Expansion { lookup, out: Substituted::default(), errors: Vec::new() };
-    if let Err(error) = expansion.expand(template, 0, 0) {
+    if let Err(error) = expansion.expand(template, 0, depth) {
         expansion.errors.push(error);
     }
     if expansion.errors.is_empty() { Ok(expansion.out) } else { Err(expansion.errors) }
@@ -145,8 +153,8 @@ impl Expansion<'_> {
             (":+" | "+", None) => {}
             (":?" | "?", None) => {
                 // A message that is not a template itself is shown verbatim.
-                let filled = (depth < MAX_DEPTH).then(|| substitute(argument, self.lookup).ok());
-                let message = filled.flatten().map_or_else(|| argument.to_owned(), |it| it.text);
+                let filled = substitute_at(argument, self.lookup, depth + 1);
+                let message = filled.map_or_else(|_| argument.to_owned(), |it| it.text);
                 let message = if message.is_empty() { "it is not set".to_owned() } else { message };
                 self.errors.push((at, TemplateError::Required { name: name.to_owned(), message }));
             }
@@ -256,5 +264,17 @@ mod tests {
         assert_eq!(at, 1);
         assert_eq!(fill("${V?e}", Some("")).as_deref(), Ok(""));
         assert!(fill("${V:?e}", Some("")).is_err());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn nested_messages_do_not_overflow_the_stack() {
+        let template = "${A:?".repeat(20_000) + &"}".repeat(20_000);
+        assert_eq!(
+            super::substitute(&template, &|_| None).map(drop).map_err(|it| it.len()),
+            Err(1)
+        );
     }
 }

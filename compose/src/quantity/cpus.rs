@@ -46,7 +46,7 @@ pub enum CpuError {
 fn decimal(text: &str) -> Result<(i128, i32), CpuError> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let exponent: i32 = exponent.parse().map_err(|_| CpuError::NotANumber)?;
-    if exponent.abs() > 30 {
+    if exponent.unsigned_abs() > 30 {
         return Err(CpuError::TooMany);
     }
     let sign = if mantissa.starts_with('-') { -1 } else { 1 };
