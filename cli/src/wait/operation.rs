@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
@@ -30,7 +29,6 @@ async fn poll<T>(
     timeout: Option<Duration>,
     mut judge: impl AsyncFnMut(&mut Waiter, OperationStatus) -> anyhow::Result<Option<T>>,
 ) -> anyhow::Result<T> {
-    exit_on_interrupt(id);
     let path = format!("{PATH}/{id}");
     match until(timeout, async |waiter| judge(waiter, client.get(&path).await?).await).await {
         Err(error) if is_transient(&error) => {
@@ -43,16 +41,12 @@ async fn poll<T>(
 
 /// Ctrl-C ends the process, so that no caller takes it for a failure and undoes the change.
 fn exit_on_interrupt(id: u64) {
-    // A signal's handler stays for the life of the process, so one serves all its operations.
-    static LATEST: AtomicU64 = AtomicU64::new(0);
-    if LATEST.swap(id, Ordering::Relaxed) == 0 {
-        tokio::spawn(async {
-            if tokio::signal::ctrl_c().await.is_ok() {
-                eprintln!("swarmctl: {}", interrupted(Some(LATEST.load(Ordering::Relaxed))));
-                std::process::exit(130);
-            }
-        });
-    }
+    tokio::spawn(async move {
+        if tokio::signal::ctrl_c().await.is_ok() {
+            eprintln!("swarmctl: {}", interrupted(Some(id)));
+            std::process::exit(130);
+        }
+    });
 }
 
 /// Waits for a change of the cluster's settings. `observe` shows what the nodes lack, and returns
@@ -66,6 +60,7 @@ pub(crate) async fn settled(
     let Some(id) = operation else {
         return until(timeout, async |waiter| Ok(observe(waiter).await?.then_some(()))).await;
     };
+    exit_on_interrupt(id);
     poll(client, id, timeout, async |waiter, now| {
         if now.phase.is_final() {
             return check(&now).map(Some);

@@ -265,10 +265,7 @@ mod tests {
         assert_eq!(fill("${V?e}", Some("")).as_deref(), Ok(""));
         assert!(fill("${V:?e}", Some("")).is_err());
     }
-}
 
-#[cfg(test)]
-mod tests {
     #[test]
     fn nested_messages_do_not_overflow_the_stack() {
         let template = "${A:?".repeat(20_000) + &"}".repeat(20_000);

@@ -86,6 +86,8 @@ impl LeaderLoop {
         self.events.clear();
         self.clock.catch_up(start.state.clock());
         let mut leader = LeaderSessions::new(term, start.state.clone(), self.clock.now());
+        // A term may last for months.
+        drop(start);
         if let Some((node, silence)) = self.log.take_predecessor() {
             leader.core.live.succeeds(node, silence.into());
         }

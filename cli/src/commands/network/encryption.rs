@@ -16,7 +16,7 @@ use crate::commands::node::Info;
 use crate::output::{Format, print};
 use crate::screen::printable;
 use crate::wait::operation::settled;
-use crate::wait::{Waiter, retry};
+use crate::wait::{Waiter, until};
 
 /// How long nodes must report a problem before it counts. A port that was opened just before the
 /// command shows at WireGuard's next handshake.
@@ -184,7 +184,7 @@ async fn follow(client: &Client, operation: Option<u64>, wait: &WaitArgs) -> any
         Ok(false)
     };
     settled(client, operation, Some(wait.timeout), observe).await?;
-    let (cluster, nodes) = retry(both).await?;
+    let (cluster, nodes) = until(Some(wait.timeout), async |_| Ok(Some(both().await?))).await?;
     let away = names(&nodes, |node| node.status.state != "ready");
     if !away.is_empty() {
         eprintln!("warning: nodes that are down follow when they are back, unchecked: {away}");

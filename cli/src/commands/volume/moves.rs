@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use model::api::{MoveRequest, OperationStatus};
+use model::object::Goal;
 
 use super::copies;
-use crate::client::Client;
+use crate::client::{Client, encoded};
 use crate::commands::common::needs_newer_managers;
 use crate::commands::operations::{DetachArgs, follow};
 use crate::names::{self, NameKind};
 use crate::wait::operation::with_pauses;
+use crate::wait::{WaitArgs, converged};
 
 /// `swarmctl volume move`
 #[derive(Debug, clap::Args)]
@@ -58,11 +60,24 @@ pub(super) async fn run(client: &Client, args: &MoveArgs) -> anyhow::Result<()> 
     };
     let begun = begin(client, &request).await?;
     match begun.first() {
-        None => eprintln!("{} is on {} already", request.name, request.to),
+        None => {
+            eprintln!("{} is on {} already", request.name, request.to);
+            if !args.plan && !args.detach.detach {
+                await_users(client, &request).await?;
+            }
+        }
         Some(it) if args.plan => println!("planned: {}", with_pauses(it)),
         Some(_) => follow(client, begun, &args.detach).await?,
     }
     Ok(())
+}
+
+/// After a move that was interrupted at its end, its services may still be starting.
+async fn await_users(client: &Client, request: &MoveRequest) -> anyhow::Result<()> {
+    let query = format!("name={}&node={}", encoded(&request.name), encoded(&request.to));
+    let users = copies::fetch(client, &query).await?.into_iter().flat_map(|it| it.services);
+    let services = Vec::from_iter(users.map(|it| (it.id, Goal::Rest)));
+    converged(client, &services, &WaitArgs::default()).await
 }
 
 /// Moves all data that services are tied to off these nodes. Moves nothing if any move is refused.
