@@ -131,9 +131,9 @@ pub struct RecoverySpec {
     pub creates_objects: bool,
     /// Whether jobs without a schedule are restored, which runs them again.
     pub runs_jobs: bool,
-    /// Saved volumes whose names the cluster had used before, so that no service waits for them.
+    /// The volumes whose records it has restored. Services wait for those until a user gives them up.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub names_in_use: BTreeSet<VolumeName>,
+    pub awaited: BTreeSet<VolumeName>,
 }
 
 /// In their order. Each kind of operation has some of them.

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use model::api::Backup;
+use model::object::Volume;
 
 use super::dry_run::DryRun;
 use crate::command::Command;
 use crate::english::few;
 use crate::volumes::has_records;
-use crate::volumes::recovery::{is_alias, is_in_use};
+use crate::volumes::recovery::is_alias;
 
 /// Records in one command.
 const CHUNK_SIZE: usize = 100;
@@ -16,8 +17,10 @@ const CHUNK_SIZE: usize = 100;
 /// The commands that restore the places. Names that this cluster has used keep theirs, which are newer.
 pub(super) fn commands(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
     let state = run.state.clone();
+    let is_known =
+        |saved: &Volume| state.volumes_named(&saved.name).any(|it| it.last_written.is_some());
     let mut volumes = backup.volumes.clone();
-    volumes.retain(|it| !is_in_use(&state, &it.name) && !is_alias(backup, &it.name));
+    volumes.retain(|it| !is_known(it) && !is_alias(backup, &it.name));
     if !volumes.is_empty() && !has_records(&state) {
         let steps = crate::upgrade::remaining_steps(&state);
         run.warnings.push(format!(

@@ -6,6 +6,7 @@
 mod preview;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
@@ -93,13 +94,12 @@ pub fn plan(
         snapshot: Some(snapshot.clone()),
         ..OperationPlan::default()
     };
-    let names = backup.volumes.iter().map(|it| &it.name);
     let spec = RecoverySpec {
         access: request.access.clone(),
         snapshot: snapshot.id.clone(),
         creates_objects: !has_services(state, backup),
         runs_jobs: request.jobs,
-        names_in_use: names.filter(|it| recovery::is_in_use(state, it)).cloned().collect(),
+        awaited: BTreeSet::new(),
     };
     let source = Source { spec: &spec, backup, reader: manager, facts };
     if let Some((running, own)) = active(state) {
@@ -311,8 +311,7 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
     }
     found.problems.extend(recovery::uncovered(state, backup));
     if parent.is_some() || has_services(state, backup) {
-        let listed = source.facts.snapshots(source.reader, &source.spec.access)??;
-        found.problems.extend(recovery::added_later(state, backup, listed));
+        found.problems.extend(added_later(state, source)?);
     }
     for Volume { name, hostname, .. } in recovery::preempted(state, backup) {
         if found.problems.iter().all(|it| !it.contains(&name.0)) {
@@ -323,6 +322,24 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
         }
     }
     Ok(found)
+}
+
+/// What any repository has of replicas that the backup lacks, unless a user has chosen to go back
+/// to the time before them.
+fn added_later(state: &State, source: Source<'_>) -> Step<Vec<String>> {
+    let Source { spec, backup, reader, facts } = source;
+    let mut all = facts.snapshots(reader, &spec.access)??.to_vec();
+    let newest = restores::choose_snapshot(&all, CLUSTER_SUBJECT, "latest", &backup.cluster_id)?;
+    if newest.id != spec.snapshot {
+        return Ok(Vec::new());
+    }
+    for repository in state.repositories() {
+        // One that was lost with the hosts has nothing to bring back.
+        all.extend_from_slice(
+            facts.snapshots(reader, &repository.spec.access)?.unwrap_or_default(),
+        );
+    }
+    Ok(recovery::added_later(state, backup, &all))
 }
 
 fn restores(spec: &OperationSpec, of: &Replica) -> bool {

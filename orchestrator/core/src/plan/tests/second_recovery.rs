@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use model::api::{Backup, BackupSnapshot, Moment, OperationPlan, RecoveryRequest};
-use model::object::Operation;
 use model::object::OperationPhase::{Copying, Done, Installing, Queued, Starting, Stopping};
 use model::object::VolumeContent::Data;
 use model::object::generation::Generation;
+use model::object::{Operation, Volume};
 use model::wire::agent_call::{DiskUsage, InspectedCopy};
 use model::wire::volumes::JobStatus;
 use model::{ClusterId, Id, Timestamp};
@@ -19,6 +19,7 @@ use crate::backup;
 use crate::command::VolumeChange;
 use crate::operations::{Answer, Effect, Facts, Pending, Query, Runner, recovery};
 use crate::test_kit::TestCluster;
+use crate::volumes::recovery::{added_later, preempted};
 
 const LAST_WRITE: Timestamp = Timestamp(5);
 
@@ -204,7 +205,7 @@ fn snapshot_of_a_service_that_the_backup_lacks_is_named() {
     let disaster = Disaster::of(&[]);
     let named = |time| {
         let all = [BackupSnapshot { subject: "wiki.1".into(), time: Moment(time), ..snapshot() }];
-        crate::volumes::recovery::added_later(&disaster.world.state, &disaster.saved, &all).len()
+        added_later(&disaster.world.state, &disaster.saved, &all).len()
     };
     assert_eq!(
         (named(Timestamp(0)), named(disaster.saved.created_at.0 + model::Millis(1))),
@@ -286,4 +287,41 @@ fn plan_on_blank_hosts_names_the_snapshot_or_what_stays_lost() {
     let plan = disaster.plan();
     assert_eq!((&*plan.data[0].snapshot, &*plan.data[0].node), ("", ""));
     assert!(plan.problems[0].contains("data has no backup"), "{plan:?}");
+}
+
+#[test]
+fn recovery_that_a_deploy_has_overtaken_settles_nothing() {
+    let mut disaster = Disaster::of(&[]);
+    disaster.plan();
+    deploy(&mut disaster.world, &[volume(false)], &[]);
+    assert!(disaster.finish().1.is_some());
+    assert_eq!(preempted(&disaster.world.state, &disaster.saved).len(), 1);
+}
+
+#[test]
+fn surviving_replica_does_not_vouch_for_another() {
+    let copies = [("w1", Some(first(8)))];
+    let Disaster { mut world, mut saved, .. } = Disaster::of(&copies);
+    let mut second = Volume { generation: Some(begun(2, 1)), ..saved.volumes[0].clone() };
+    second.claims[0].slot = 2;
+    saved.volumes.push(second.clone());
+    deploy(&mut world, &[volume(false)], &[("w1", "data", Data)]);
+    list(&mut world, &copies);
+    assert_eq!(preempted(&world.state, &saved), [&second]);
+}
+
+#[test]
+fn snapshot_that_is_newer_than_the_recovered_one_is_named() {
+    let copies = [("w1", Some(restored(first(5))))];
+    let mut disaster = Disaster::of(&[]);
+    disaster.plan();
+    disaster.run_until(|it| it.step.phase == Installing);
+    disaster.copies = &copies;
+    assert_eq!(disaster.finish(), ("w1".to_owned(), None));
+    let (state, time) = (&disaster.world.state, Moment(disaster.saved.created_at.0));
+    let generations = [(name().0, first(9).of_snapshot())].into();
+    let all = [snapshot(), BackupSnapshot { id: "later".into(), generations, time, ..snapshot() }];
+    let targets = crate::volumes::requests::targets(state, "db").expect("a target");
+    let plan = crate::volumes::recovery::plan(state, &disaster.saved, &targets[0], &all);
+    assert!(plan.as_ref().is_err_and(|it| it.contains("lacks writes")), "{plan:?}");
 }

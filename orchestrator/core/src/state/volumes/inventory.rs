@@ -389,6 +389,7 @@ impl Transaction<'_> {
     }
 
     pub(in crate::state) fn restore_volumes(&mut self, volumes: &[Volume]) -> CommandResult {
+        self.state.note_awaited(volumes);
         for saved in volumes {
             let mut volume = Volume { was_stopped: false, ..saved.clone() };
             if !self.state.has(Feature::Generations) {

@@ -105,6 +105,16 @@ impl State {
         self.request_scan();
     }
 
+    /// Notes in the recovery that is creating objects, if there is one, that these records are back.
+    pub(super) fn note_awaited(&mut self, volumes: &[Volume]) {
+        let creating = self.operations().find(|it| it.step.phase == OperationPhase::Creating);
+        let Some(mut operation) = creating.cloned() else { return };
+        if let OperationKind::Recovery(it) = &mut Arc::make_mut(&mut operation).spec.kind {
+            it.awaited.extend(volumes.iter().map(|it| it.name.clone()));
+        }
+        self.operations.insert(operation.number, operation);
+    }
+
     /// Gives the claims on `old` to `new`, which the caller stores.
     pub(super) fn hand_over(&mut self, old: &Volume, new: &mut Volume) {
         new.claims.retain(|it| old.claim(&it.service, it.slot).is_none());
@@ -213,7 +223,12 @@ impl Transaction<'_> {
                 && it.spec.kind.concerns_data() == concerns_data
                 && parent.is_none_or(|it| it.is_cleaned_up)
         });
-        for old in Vec::from_iter(ended.skip(HISTORY).map(|it| it.number)) {
+        let mut ended = Vec::from_iter(ended.map(|it| (it.since, it.number)));
+        // One that has taken long must not go right after its end.
+        if self.has(Feature::Operations) {
+            ended.sort_unstable_by(|a, b| b.cmp(a));
+        }
+        for (_, old) in ended.into_iter().skip(HISTORY) {
             self.state.operations.remove(&old);
         }
         self.state.operations.insert(number, Arc::new(operation));

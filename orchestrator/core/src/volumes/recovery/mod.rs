@@ -249,6 +249,7 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         }));
     }
     problems.extend(backup.volumes.iter().filter_map(|it| left_behind(state, backup, it)));
+    problems.extend(state.volumes().filter_map(|it| left_out(state, backup, it)));
     let label = BACKUP.label("repository");
     for saved in backup.services.iter().filter(|it| it.spec.labels.contains_key(&label)) {
         let name = &saved.spec.name;
@@ -267,15 +268,13 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
 
 /// The saved data that services go without because they were deployed, and not recovered.
 pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume> {
-    // Services that a recovery creates wait for their data, until a user gives it up.
-    let is_settled_by = |operation: &Operation, name: &VolumeName| match &operation.spec.kind {
-        OperationKind::Recovery(it) => {
-            let has_services = state.services().any(|it| it.meta.created_at <= operation.since);
-            it.creates_objects && has_services && !it.names_in_use.contains(name)
-        }
-        OperationKind::Restore { rehearsal: None, saved_as, .. } => {
+    let is_settled_by = |operation: &Operation, saved: &Volume| match &operation.spec.kind {
+        OperationKind::Recovery(it) => it.awaited.contains(&saved.name),
+        OperationKind::Restore { replica, rehearsal: None, saved_as, .. } => {
+            let mut names = operation.spec.volumes.iter().chain(saved_as.values());
             operation.step.phase == OperationPhase::Done
-                && operation.spec.volumes.iter().chain(saved_as.values()).any(|it| it == name)
+                && saved.writers().any(|it| it.slot == replica.slot)
+                && names.any(|it| *it == saved.name)
         }
         _ => false,
     };
@@ -285,15 +284,10 @@ pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume
             .any(|it| (it.in_use || it.resumes) && state.service_named(&it.service).is_some())
             && !generations::leaves_data(state, saved)
             && !is_alias(backup, &saved.name)
-            && !state.volumes_named(&saved.name).any(|it| is_from(backup, it))
-            && !state.operations().any(|it| is_settled_by(it, &saved.name))
+            && !state.volumes_named(&saved.name).any(|it| continues(saved, it))
+            && !state.operations().any(|it| is_settled_by(it, saved))
     });
     all.collect()
-}
-
-/// Whether a service of this cluster has written to a volume of this name.
-pub(crate) fn is_in_use(state: &State, name: &VolumeName) -> bool {
-    state.volumes_named(name).any(|it| it.last_written.is_some())
 }
 
 /// The problems of replicas that the lost cluster has added and saved after its own backup.
@@ -321,6 +315,20 @@ pub(crate) fn is_alias(backup: &Backup, name: &VolumeName) -> bool {
     let own = all.filter(|it| it.is_local_volume() && it.source == name.0);
     own.filter_map(|it| mounts::directory(mounts::host_path(it)?))
         .any(|device| backup.volumes.iter().any(|it| it.name == device))
+}
+
+/// Lost data that only jobs write to, which the recovery has not created.
+fn left_out(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
+    let is_unused = copy.writers().all(|it| state.service_named(&it.service).is_none());
+    let job = copy
+        .writers()
+        .find(|claim| backup.services.iter().any(|it| it.spec.name == claim.service))?;
+    (is_unused && is_lost(state, copy)).then(|| {
+        format!(
+            "{} is not back, because {} was left out. Deploy that, and recover again. To give the data up: {}",
+            copy.name, job.service, forget_command(copy)
+        )
+    })
 }
 
 /// A directory on a surviving host, whose service was since deployed from another checkout.
@@ -373,7 +381,10 @@ fn check_restored(
         ));
     }
     let was_restored = restores(state, replica).any(|(operation, id)| {
-        operation.step.phase == OperationPhase::Done && former.iter().any(|it| it.id == id)
+        let was_preferred = !operation.is_recovery_restore()
+            && operation.created_at > snapshot.time.0
+            && former.iter().any(|it| it.id == id);
+        operation.step.phase == OperationPhase::Done && (id == snapshot.id || was_preferred)
     });
     let doubt = |name: &VolumeName| {
         let mut copies = state.volumes_named(name);
@@ -502,22 +513,25 @@ fn was_put_back(state: &State, backup: &Backup, copy: &Volume) -> bool {
         && saved.all(|it| !it.engine_id.is_empty() && it.engine_id != copy.engine_id)
 }
 
-/// Whether the copy goes on from the data that the backup lists. A claim keeps its time through
-/// restores and moves; a deploy onto a surviving engine finds the content there.
+/// Whether the copy goes on from any data that the backup lists.
 fn is_from(backup: &Backup, copy: &Volume) -> bool {
-    let mut saved = backup.volumes.iter().filter(|it| it.name == copy.name);
     copy.content == VolumeContent::Shared
-        || saved.any(|saved| {
-            let is_on_same_engine =
-                !saved.engine_id.is_empty() && saved.engine_id == copy.engine_id;
-            let has_survived = is_same_data(backup, copy).unwrap_or(is_on_same_engine)
-                && copy.content == VolumeContent::Data
-                && copy.claims.iter().all(|it| !it.began_empty);
-            saved.writers().any(|old| {
-                has_survived
-                    || copy.claim(&old.service, old.slot).is_some_and(|it| it.since == old.since)
-            })
-        })
+        || backup.volumes.iter().any(|it| it.name == copy.name && continues(it, copy))
+}
+
+/// A claim keeps its time through restores and moves; a deploy onto a surviving engine finds the
+/// content there.
+fn continues(saved: &Volume, copy: &Volume) -> bool {
+    let is_on_same_engine = !saved.engine_id.is_empty() && saved.engine_id == copy.engine_id;
+    let generations = saved.expected().zip(copy.generation.as_ref());
+    let has_survived = generations.map_or(is_on_same_engine, |(old, new)| old.data == new.data)
+        && copy.content == VolumeContent::Data
+        && copy.claims.iter().all(|it| !it.began_empty);
+    let has_claim = |old: &VolumeClaim| {
+        copy.claim(&old.service, old.slot).is_some_and(|it| it.since == old.since)
+    };
+    copy.content == VolumeContent::Shared
+        || saved.writers().any(|old| has_survived || has_claim(old))
 }
 
 /// Those that replace the replica's data, each with its snapshot.
