@@ -1,5 +1,8 @@
 //! Lists, follows and cancels operations.
 
+use std::time::Duration;
+
+use anyhow::anyhow;
 use model::api::OperationStatus;
 
 use crate::ago::ago;
@@ -7,7 +10,7 @@ use crate::client::{Client, DockerError};
 use crate::commands::common::needs_newer_managers;
 use crate::output::{Format, Table, print};
 use crate::screen::printable;
-use crate::wait::operation::{DATA_KINDS, PATH, exact_phase, finished, phase_text};
+use crate::wait::operation::{DATA_KINDS, PATH, ended, exact_phase, finished, phase_text};
 
 /// `swarmctl operation`
 #[derive(Debug, clap::Subcommand)]
@@ -20,6 +23,9 @@ pub enum OperationCommand {
     Wait {
         /// The operation's number
         id: u64,
+        /// Maximum time to wait, such as 90s or 5m; the operation goes on [default: no limit]
+        #[arg(long, value_name = "SPAN", value_parser = crate::wait::span)]
+        timeout: Option<Duration>,
     },
 }
 
@@ -30,7 +36,10 @@ pub enum OperationCommand {
 pub async fn run(client: &Client, command: &OperationCommand) -> anyhow::Result<()> {
     match command {
         OperationCommand::Ls(args) => list_kinds(client, args, |_| true).await,
-        OperationCommand::Wait { id } => finished(client, *id).await,
+        OperationCommand::Wait { id, timeout } => {
+            let end = tokio::time::timeout(timeout.unwrap_or(Duration::MAX), ended(client, *id));
+            end.await.map_err(|_| anyhow!("operation {id} has not ended in time, and goes on"))?
+        }
     }
 }
 

@@ -70,6 +70,11 @@ pub(crate) async fn settled(
     .await
 }
 
+/// Waits for the operation's own verdict, whatever has become of its services since.
+pub(crate) async fn ended(client: &Client, id: u64) -> anyhow::Result<()> {
+    Follower::new(client, id).until(OperationPhase::Done).await.map(|end| print_kept(&end))
+}
+
 /// Waits for the operation, and for the services that it has stopped.
 pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<()> {
     let end = Follower::new(client, id).until(OperationPhase::Done).await?;

@@ -48,10 +48,13 @@ pub(super) async fn with_data(
             let mut follower = Follower::new(client, operation.id);
             follower.until(OperationPhase::Draining).await?;
             nodes.iter().for_each(|(name, _)| println!("{name}: draining"));
-            for (name, id) in nodes {
-                wait(client, name, id, timeout).await?;
-            }
-            follower.until(OperationPhase::Done).await?;
+            let emptied = async {
+                for (name, id) in nodes {
+                    wait(client, name, id, timeout).await?;
+                }
+                anyhow::Ok(())
+            };
+            tokio::try_join!(emptied, follower.until(OperationPhase::Done))?;
         }
     }
     Ok(true)

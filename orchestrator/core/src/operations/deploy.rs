@@ -1,6 +1,8 @@
 //! The verdict on a deploy, by the rule in [`model::wait`]. The planner does the work.
 
-use model::object::{DeploySpec, Goal, Revision, StackRevision};
+use model::object::{
+    DeployOutcome, DeploySpec, Goal, OperationKind, OperationPhase, Revision, StackRevision,
+};
 use model::reason::Reason;
 use model::wait::{OVERTAKEN, Tracker, WaitState, headline};
 use model::wire::volumes::JobError;
@@ -19,13 +21,17 @@ pub(super) fn interval(state: &State, deploy: &DeploySpec, age: Millis) -> Milli
     Millis((age.0 / 200).clamp(200, 5_000) + tasks / 10)
 }
 
-/// Whether the deploy has changed nothing, and has nothing to wait for.
+/// Whether the deploy has changed nothing, has nothing to wait for, and no failure to clear.
 #[must_use]
 pub fn is_settled(state: &State, deploy: &DeploySpec, now: Timestamp) -> bool {
-    deploy.services.iter().all(|(name, (goal, _))| {
-        *goal == Goal::Rest
-            && state.service_named(name).is_some_and(|it| outcomes::is_stable(state, it, now))
-    })
+    let is_of_stack =
+        |kind: &_| matches!(kind, OperationKind::Deploy(it) if it.stack == deploy.stack);
+    let last = state.all_operations().rfind(|it| is_of_stack(&it.spec.kind));
+    last.is_none_or(|it| it.step.phase != OperationPhase::Failed)
+        && deploy.services.iter().all(|(name, (goal, _))| {
+            *goal == Goal::Rest
+                && state.service_named(name).is_some_and(|it| outcomes::is_stable(state, it, now))
+        })
 }
 
 pub(super) fn step(
@@ -35,17 +41,22 @@ pub(super) fn step(
     trackers: &mut Vec<Tracker>,
     now: Timestamp,
 ) -> Step<()> {
-    let began = standing(state, deploy).map_err(JobError::permanent)?.at;
+    let own = standing(state, deploy).map_err(JobError::permanent)?;
     trackers.resize_with(deploy.services.len(), Tracker::default);
     let (mut failures, mut waiting) = (Vec::new(), None);
     for ((name, &(goal, template)), tracker) in deploy.services.iter().zip(&mut *trackers) {
         let service = state.service_named(name).filter(|it| it.removed.is_none());
         let service = service.ok_or_else(|| JobError::permanent(format!("{name} was removed")))?;
-        if deploy.spares_one_shots && service.meta.created_at < began && is_one_shot(state, service)
+        if deploy.spares_one_shots
+            && service.meta.created_at < own.at
+            && is_one_shot(state, service)
         {
             continue;
         }
-        tracker.template = Some(template);
+        // A restart of a service that it has left alone replaces nothing of it.
+        let is_untouched = goal == Goal::Rest
+            && matches!(own.outcome, Some(DeployOutcome::Pending | DeployOutcome::Served));
+        tracker.template = (!is_untouched).then_some(template);
         let status = tracker.see(goal, report(state, service, Vec::new(), now), None, now);
         let progress = &status.progress;
         if tracker.is_overtaken {
@@ -66,6 +77,10 @@ pub(super) fn step(
     }
     if waiting.is_some() {
         return Err(Pending::Wait(waiting));
+    }
+    // A change that keeps the task template is undone without an update.
+    if own.outcome == Some(DeployOutcome::RolledBack) {
+        return Err(JobError::permanent("one of its services was rolled back").into());
     }
     if let Some(revision) = trackers.iter().filter_map(|it| it.revision).max() {
         let lagging = facts.lagging_nodes(Revision(revision))?;

@@ -121,6 +121,25 @@ fn deploy_fails_when_it_is_overtaken_before_a_leader_has_seen_it() {
 }
 
 #[test]
+fn deploy_that_keeps_the_template_fails_when_it_is_rolled_back() {
+    let mut scaled = app("one");
+    scaled["Labels"] = json!({"size": "large"});
+    scaled["Mode"] = json!({"Replicated": {"Replicas": 3}});
+    let mut rig = with_database().deploy(&[app("one")]).done().deploy(&[scaled]);
+    rig.world.change("app", crate::command::ServiceChange::Rollback).expect("accepted");
+    rig.assert_fails(2, "rolled back");
+}
+
+#[test]
+fn deploy_outlasts_the_restart_of_a_service_that_it_has_left_alone() {
+    let worker = json!({"Name": "worker", "TaskTemplate": {"ContainerSpec": {"Image": "one"}}});
+    let rig = with_database().deploy(&[app("one"), worker.clone()]).done();
+    let mut rig = rig.deploy(&[app("two"), worker]);
+    rig.world.update("worker", |spec| spec.task_template.force_update += 1);
+    rig.done();
+}
+
+#[test]
 fn deploy_waits_for_a_lagging_node_and_is_no_work_on_data() {
     let mut rig = with_database().deploy(&[app("one")]);
     rig.hosts.lagging.push(rig.world.node("w2"));
