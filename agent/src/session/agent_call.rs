@@ -84,8 +84,14 @@ pub(super) async fn serve(host: &HostServices, path: &str, body: &[u8]) -> io::R
         }
         COMPARE_PATHS => to_vec(&super::compare_paths::compare_all(from_slice(body)?).await?),
         LOGS => to_vec(&logs.search(from_slice(body)?).await?),
-        TRAFFIC_HISTORY => to_vec(&usage.lock().traffic.steps(&from_slice(body)?)),
-        USAGE_HISTORY => to_vec(&usage.lock().history(&from_slice(body)?)),
+        TRAFFIC_HISTORY => {
+            let steps = usage.lock().traffic.steps(&from_slice(body)?);
+            to_vec(&steps)
+        }
+        USAGE_HISTORY => {
+            let points = usage.lock().history(&from_slice(body)?);
+            to_vec(&points)
+        }
         _ => to_vec(&usage.lock().current()),
     };
     Ok(json?)

@@ -51,6 +51,7 @@ impl Outbox {
 
     /// Sends a frame. An agent that has let [`MAX_QUEUED_FRAMES`] of them pile up loses its
     /// session, and begins a new one when it recovers.
+    /// Full orders replace the pending ones, and a delta is merged into them.
     pub fn send(&self, frame: FromManager) {
         self.update(|queue| match frame {
             FromManager::Orders { .. } => queue.orders = Some(frame),

@@ -117,7 +117,51 @@ impl Transaction<'_> {
             Command::StepRollout { service, .. } | Command::RollBack { service, .. } => {
                 (Some(*service), None)
             }
-            _ => return Ok(()),
+            Command::Orphan { .. }
+            | Command::NodeStatus { .. }
+            | Command::Bootstrap(_)
+            | Command::RaiseLevel { .. }
+            | Command::JoinNode(_)
+            | Command::FinishRotation { .. }
+            | Command::BeginHistory { .. }
+            | Command::ManagerTrust { .. }
+            | Command::DescribeNode { .. }
+            | Command::CreateService { .. }
+            | Command::UpdateService { .. }
+            | Command::StepService(_)
+            | Command::RecordRuns { .. }
+            | Command::Acme(_)
+            | Command::Notifications(_)
+            | Command::Volumes(_)
+            | Command::RemoveService { .. }
+            | Command::Access(_)
+            | Command::Audit(_)
+            | Command::OneOff(_)
+            | Command::CreateNetwork { .. }
+            | Command::RemoveNetwork { .. }
+            | Command::CreateSecret { .. }
+            | Command::UpdateSecret { .. }
+            | Command::RemoveSecret { .. }
+            | Command::CreateConfig { .. }
+            | Command::UpdateConfig { .. }
+            | Command::RemoveConfig { .. }
+            | Command::UpdateNode { .. }
+            | Command::RemoveNode { .. }
+            | Command::UpdateCluster { .. }
+            | Command::MoveTasks { .. }
+            | Command::ReleaseLease { .. }
+            | Command::RecordStack { .. }
+            | Command::RecordStackData { .. }
+            | Command::RecordServed { .. }
+            | Command::RecordOutcome { .. }
+            | Command::ForgetStack { .. }
+            | Command::ForgetVolume { .. }
+            | Command::UseVolume { .. }
+            | Command::RestoreVolumes { .. }
+            | Command::ReportVolumes { .. }
+            | Command::ReserveAddress { .. }
+            | Command::ReportAttachments { .. }
+            | Command::Report { .. } => (None, None),
         };
         let service = service.and_then(|id| self.state.service(id)).map(|s| s.meta.version);
         let node = node.and_then(|id| self.state.node(id)).map(|n| n.meta.version);
