@@ -125,7 +125,9 @@ fn state(
     }
 }
 
-fn went_back(progress: &Progress) -> bool {
+/// Whether the last change is being undone, or has been.
+#[must_use]
+pub fn went_back(progress: &Progress) -> bool {
     progress.update.as_ref().is_some_and(|update| update.state.starts_with("rollback"))
         || progress.canary.as_ref().is_some_and(|canary| canary.state == CanaryState::Aborted)
 }

@@ -157,7 +157,7 @@ pub(super) async fn copy(
         _ if exit.errors.contains("@ERROR") => Err(permanent(summary(&exit.errors))),
         None | Some(5 | 10 | 12 | 20 | 30) => Err(transient(format!(
             "the copy from the source was interrupted ({:.200})",
-            exit.errors.lines().next().unwrap_or("rsync was killed")
+            exit.errors.trim().lines().next().unwrap_or("rsync was killed")
         ))),
         Some(_) => Err(permanent(summary(&exit.errors))),
     }

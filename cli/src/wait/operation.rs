@@ -75,6 +75,12 @@ pub(crate) async fn ended(client: &Client, id: u64) -> anyhow::Result<()> {
     Follower::new(client, id).until(OperationPhase::Done).await.map(|end| print_kept(&end))
 }
 
+/// The same without any output.
+pub(crate) async fn verdict(client: &Client, id: u64) -> anyhow::Result<()> {
+    poll(client, id, None, async |_, now| check(&now).map(|()| now.phase.is_final().then_some(())))
+        .await
+}
+
 /// Waits for the operation, and for the services that it has stopped.
 pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<()> {
     let end = Follower::new(client, id).until(OperationPhase::Done).await?;

@@ -24,3 +24,26 @@ pub(crate) fn config_ids(task: &TaskSpec) -> impl Iterator<Item = ConfigId> {
 pub(crate) fn creates_source(mount: &Mount) -> bool {
     mount.bind_options.as_ref().is_some_and(|options| options.create_mountpoint)
 }
+
+/// With the defaults of unset values in the sections present, as clients read and write it back.
+/// From level 4 on, what an entry does depends on this.
+pub(crate) fn with_defaults(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone();
+    let default_to = |word: &mut String, default: &str| {
+        if word.is_empty() {
+            default.clone_into(word);
+        }
+    };
+    spec.rollback_config = spec.rollback_config.is_some().then(|| spec.effective_rollback());
+    for config in [&mut spec.update_config, &mut spec.rollback_config].into_iter().flatten() {
+        default_to(&mut config.failure_action, "pause");
+        default_to(&mut config.order, "stop-first");
+    }
+    if let Some(policy) = &mut spec.task_template.restart_policy {
+        default_to(&mut policy.condition, "any");
+    }
+    if let Some(endpoint) = &mut spec.endpoint_spec {
+        default_to(&mut endpoint.mode, "vip");
+    }
+    spec
+}

@@ -11,7 +11,7 @@ use model::object::OperationPhase;
 use crate::client::{Client, DockerError};
 use crate::commands::volume::moves::evacuate;
 use crate::tasks::is_over;
-use crate::wait::operation::{Follower, with_pauses};
+use crate::wait::operation::{Follower, verdict, with_pauses};
 use crate::wait::{retry, until};
 use crate::warnings;
 
@@ -54,7 +54,8 @@ pub(super) async fn with_data(
                 }
                 anyhow::Ok(())
             };
-            tokio::try_join!(emptied, follower.until(OperationPhase::Done))?;
+            tokio::try_join!(emptied, verdict(client, operation.id))?;
+            follower.until(OperationPhase::Done).await?;
         }
     }
     Ok(true)

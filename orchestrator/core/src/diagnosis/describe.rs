@@ -135,24 +135,8 @@ pub fn unmet_constraints(state: &State, task: &object::Task) -> Option<String> {
 /// Fills in the fields that clients require and Docker's engine always shows: the mode's counts,
 /// and the defaults of unset values in the sections present.
 pub fn complete(spec: &ServiceSpec) -> Arc<ServiceSpec> {
-    let mut spec = ServiceSpec::clone(spec);
+    let mut spec = crate::specs::with_defaults(spec);
     crate::check::fill_in_mode(&mut spec.mode);
-    let default_to = |word: &mut String, default: &str| {
-        if word.is_empty() {
-            default.clone_into(word);
-        }
-    };
-    spec.rollback_config = spec.rollback_config.is_some().then(|| spec.effective_rollback());
-    for config in [&mut spec.update_config, &mut spec.rollback_config].into_iter().flatten() {
-        default_to(&mut config.failure_action, "pause");
-        default_to(&mut config.order, "stop-first");
-    }
-    if let Some(policy) = &mut spec.task_template.restart_policy {
-        default_to(&mut policy.condition, "any");
-    }
-    if let Some(endpoint) = &mut spec.endpoint_spec {
-        default_to(&mut endpoint.mode, "vip");
-    }
     Arc::new(spec)
 }
 

@@ -1,10 +1,8 @@
 //! The verdict on a deploy, by the rule in [`model::wait`]. The planner does the work.
 
-use model::object::{
-    DeployOutcome, DeploySpec, Goal, OperationKind, OperationPhase, Revision, StackRevision,
-};
+use model::object::{DeploySpec, Goal, OperationKind, OperationPhase, Revision, StackRevision};
 use model::reason::Reason;
-use model::wait::{OVERTAKEN, Tracker, WaitState, headline};
+use model::wait::{OVERTAKEN, Tracker, WaitState, headline, went_back};
 use model::wire::volumes::JobError;
 use model::{Millis, Timestamp};
 
@@ -53,10 +51,9 @@ pub(super) fn step(
         {
             continue;
         }
-        // A restart of a service that it has left alone replaces nothing of it.
-        let is_untouched = goal == Goal::Rest
-            && matches!(own.outcome, Some(DeployOutcome::Pending | DeployOutcome::Served));
-        tracker.template = (!is_untouched).then_some(template);
+        // A restart brings a new template too.
+        let is_replaced = deploy.replaced.contains(name);
+        tracker.template = is_replaced.then_some(template);
         let status = tracker.see(goal, report(state, service, Vec::new(), now), None, now);
         let progress = &status.progress;
         if tracker.is_overtaken {
@@ -64,6 +61,8 @@ pub(super) fn step(
         } else if status.state == WaitState::Failed {
             let cause = progress.failures.first().map(|it| format!("; {}", it.text));
             failures.push(headline(progress, "") + &cause.unwrap_or_default());
+        } else if is_replaced && (status.is_done(true) || !went_back(progress)) {
+            failures.push(format!("{name}: {OVERTAKEN}"));
         } else if !status.is_done(true) && waiting.is_none() {
             // Each new reason is an entry of the log, so it has no counts or times.
             let mut reasons = progress.waiting.iter().filter_map(|it| it.reason.as_ref());
@@ -77,10 +76,6 @@ pub(super) fn step(
     }
     if waiting.is_some() {
         return Err(Pending::Wait(waiting));
-    }
-    // A change that keeps the task template is undone without an update.
-    if own.outcome == Some(DeployOutcome::RolledBack) {
-        return Err(JobError::permanent("one of its services was rolled back").into());
     }
     if let Some(revision) = trackers.iter().filter_map(|it| it.revision).max() {
         let lagging = facts.lagging_nodes(Revision(revision))?;

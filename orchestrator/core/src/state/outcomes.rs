@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use model::ServiceId;
-use model::object::{DeployOutcome, Service, Version};
+use model::object::{DeployOutcome, OperationKind, Service, Version};
 use model::spec::ServiceSpec;
 
 use super::transaction::Transaction;
+use crate::specs::{replicas, with_defaults};
+use crate::upgrade::Feature;
 
 impl Transaction<'_> {
     /// Notes no change: it concerns no task, node or watcher, and makes no update stale.
@@ -28,21 +30,39 @@ impl Transaction<'_> {
         }
     }
 
-    /// Ends the pending revision that asked for `old`: what converges from now on is something else.
-    /// Scaling and restarting leave it pending.
-    pub(super) fn end_revision(
-        &mut self,
-        old: &ServiceSpec,
-        new: &ServiceSpec,
-        how: DeployOutcome,
-    ) {
+    /// Whether what converges from now on is something else than was deployed. It is not after a
+    /// restart or scaling, unless that stops a spec which has yet to serve.
+    pub(super) fn replaces(&self, old: &Service, new: &ServiceSpec, is_undone: bool) -> bool {
+        let mut unscaled = ServiceSpec { mode: old.spec.mode.clone(), ..new.clone() };
+        unscaled.task_template.force_update = old.spec.task_template.force_update;
+        if !self.has(Feature::Operations) {
+            return unscaled != *old.spec;
+        }
+        let stops = replicas(new) == Some(0) && replicas(&old.spec) > Some(0);
+        with_defaults(if is_undone { new } else { &unscaled }) != with_defaults(&old.spec)
+            || (stops && !old.outcomes.has_served && old.settings.autoscale.is_none())
+    }
+
+    /// Ends the pending revision that asked for `old`.
+    pub(super) fn end_revision(&mut self, old: &ServiceSpec, how: DeployOutcome) {
         let Some(stack) = old.stack() else { return };
         let Some(revision) = self.state.stack(stack).and_then(|it| it.pending()) else { return };
-        let mut unscaled = ServiceSpec { mode: old.mode.clone(), ..new.clone() };
-        unscaled.task_template.force_update = old.task_template.force_update;
-        if unscaled != *old && revision.request.services.iter().any(|it| it.name == old.name) {
+        if revision.request.services.iter().any(|it| it.name == old.name) {
             let number = revision.number;
             self.set_outcome(stack, number, how);
+        }
+    }
+
+    /// Lets the deploys that wait for the service fail.
+    pub(super) fn end_deploys(&mut self, service: &str) {
+        let open = self.state.all_operations().filter(|it| !it.step.phase.is_final());
+        for mut operation in Vec::from_iter(open.cloned()) {
+            if let OperationKind::Deploy(it) = &mut Arc::make_mut(&mut operation).spec.kind
+                && it.services.contains_key(service)
+                && it.replaced.insert(service.to_owned())
+            {
+                self.state.operations.insert(operation.number, operation);
+            }
         }
     }
 

@@ -201,8 +201,11 @@ impl Transaction<'_> {
             service.outcomes.is_undone =
                 is_undone && !matches!(rollback, Some((RollbackCause::Stack, _)));
         }
-        self.end_revision(&service.spec, &spec, unfinished);
         service.outcomes.has_served |= outcome == DeployOutcome::Served;
+        if service.spec.stack().is_some() && self.replaces(&service, &spec, is_undone) {
+            self.end_revision(&service.spec, unfinished);
+            self.end_deploys(&spec.name);
+        }
         if rollback.is_none() && is_automatic(&service, &spec, status.as_ref()) {
             // A rollback undoes the last change of a user, not a run or a step of the autoscaler.
             if service.previous_spec.is_none()

@@ -60,6 +60,7 @@ impl State {
             revision: newest.number,
             services: services.collect(),
             spares_one_shots: newest.rollback_to.is_some(),
+            replaced: Default::default(),
         })
     }
 

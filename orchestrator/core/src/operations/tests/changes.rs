@@ -1,7 +1,7 @@
 //! Deploys, rotations, encryption and copies of images.
 
 use model::object::{DeployOutcome, NodeTrust, RootRotation};
-use model::spec::{EncryptionScope, NetworkEncryption};
+use model::spec::{EncryptionScope, NetworkEncryption, ServiceMode};
 use model::wire::mesh::MeshReport;
 use serde_json::Value;
 
@@ -113,7 +113,10 @@ fn deploy_fails_when_it_is_overtaken_before_a_leader_has_seen_it() {
     let begun = || with_database().deploy(&[app("one")]);
     begun().deploy(&[app("two")]).done().assert_fails(1, "replaced by revision 2");
     let mut rig = begun();
-    rig.world.update("app", |spec| spec.task_template.force_update += 1);
+    rig.world.update("app", |spec| spec.endpoint_spec = None);
+    rig.assert_fails(1, "another update");
+    let mut rig = begun();
+    rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(0));
     rig.assert_fails(1, "another update");
     let mut rig = begun();
     rig.world.remove("app");
@@ -127,16 +130,37 @@ fn deploy_that_keeps_the_template_fails_when_it_is_rolled_back() {
     scaled["Mode"] = json!({"Replicated": {"Replicas": 3}});
     let mut rig = with_database().deploy(&[app("one")]).done().deploy(&[scaled]);
     rig.world.change("app", crate::command::ServiceChange::Rollback).expect("accepted");
-    rig.assert_fails(2, "rolled back");
+    rig.assert_fails(2, "a rollback");
 }
 
 #[test]
-fn deploy_outlasts_the_restart_of_a_service_that_it_has_left_alone() {
-    let worker = json!({"Name": "worker", "TaskTemplate": {"ContainerSpec": {"Image": "one"}}});
-    let rig = with_database().deploy(&[app("one"), worker.clone()]).done();
-    let mut rig = rig.deploy(&[app("two"), worker]);
-    rig.world.update("worker", |spec| spec.task_template.force_update += 1);
-    rig.done();
+fn deploy_outlasts_a_restart_and_scaling_by_a_client_that_writes_defaults_back() {
+    let mut app = app("one");
+    app["UpdateConfig"] = json!({"Parallelism": 2});
+    let mut rig = with_database().deploy(&[app]);
+    rig.world.update("app", |spec| {
+        *spec = (*crate::diagnosis::describe::complete(spec)).clone();
+        spec.task_template.force_update += 1;
+        spec.mode = ServiceMode::replicated(2);
+    });
+    let outcome = rig.done().world.state.stack("shop").and_then(|it| it.newest()?.outcome);
+    assert_eq!(outcome, Some(DeployOutcome::Served));
+}
+
+#[test]
+fn repeated_deploy_of_a_served_revision_fails_when_it_is_rolled_back() {
+    let mut app = app("one");
+    app["UpdateConfig"] = json!({"FailureAction": "rollback"});
+    let mut rig = with_database().deploy(&[app.clone()]).done();
+    rig.world.update("app", |spec| {
+        spec.task_template.container_spec.as_mut().expect("a container").image = "fix".into();
+    });
+    (0..80).for_each(|_| rig.tick());
+    rig.world.break_image("one", 1);
+    let mut rig = rig.deploy(&[app]);
+    let retry = OperationKind::Deploy(rig.world.state.deploy_of("shop", None).expect("deployed"));
+    rig.world.propose(VolumeChange::Begin(retry.into()).into()).expect("begun");
+    rig.assert_fails(2, "was rolled back");
 }
 
 #[test]

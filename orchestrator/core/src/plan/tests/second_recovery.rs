@@ -166,7 +166,7 @@ fn data_that_turns_up_during_the_download_is_used() {
 
 #[test]
 fn data_that_turns_up_after_the_download_is_named_and_kept() {
-    let newer = Generation { is_copied: true, ..moved(first(8)) };
+    let newer = Generation { is_copied: true, ..first(8).branched(Id(10)) };
     let copies = [("w1", Some(restored(first(5)))), ("w2", Some(newer))];
     for phase in [Installing, Done, Starting] {
         let mut disaster = Disaster::of(&[]);
