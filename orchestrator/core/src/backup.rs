@@ -7,17 +7,20 @@
 //! operations page.) API tokens are absent too, because a restore would bring revoked ones back.
 
 use model::api::{BACKUP_FORMAT, Backup, BackupNode, BackupService, Moment};
-use model::object::Service;
+use model::object::{Service, Volume};
 use model::spec::ServiceSpec;
 
 use crate::State;
+use crate::upgrade::Feature;
 
 /// Everything that clients have written.
 #[must_use]
 pub fn take(state: &State) -> Backup {
     let networks = state.live_networks().filter(|n| !n.spec.ingress);
     let services = state.live_services().filter(|s| s.one_off.is_none());
-    let written = state.volumes().filter(|it| it.holds_data() && it.last_written.is_some());
+    let used = state
+        .volumes()
+        .filter(|it| it.holds_data() && (it.last_written.is_some() || is_only_read(state, it)));
     Backup {
         format: BACKUP_FORMAT,
         cluster_id: state.cluster().map(|c| c.id.to_string()).unwrap_or_default(),
@@ -56,8 +59,16 @@ pub fn take(state: &State) -> Backup {
         restored: crate::volumes::backups::all_targets(state)
             .filter_map(|it| Some((it.replica.to_string(), it.record(state)?.restored.clone()?)))
             .collect(),
-        volumes: written.map(|it| crate::volumes::slots::noted(state, it, |_| true)).collect(),
+        volumes: used.map(|it| crate::volumes::slots::noted(state, it, |_| true)).collect(),
     }
+}
+
+/// Such a volume is listed only so that a recovery can tell that it had content.
+fn is_only_read(state: &State, copy: &Volume) -> bool {
+    state.has(Feature::Operations)
+        && !copy.name.is_directory()
+        && !copy.claims.is_empty()
+        && state.volumes_named(&copy.name).all(|it| it.last_written.is_none())
 }
 
 /// The spec with ids replaced by names.

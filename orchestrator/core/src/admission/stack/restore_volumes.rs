@@ -20,7 +20,7 @@ pub(super) fn commands(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
     let is_known =
         |saved: &Volume| state.volumes_named(&saved.name).any(|it| it.last_written.is_some());
     let mut volumes = backup.volumes.clone();
-    volumes.retain(|it| !is_known(it) && !is_alias(backup, &it.name));
+    volumes.retain(|it| it.last_written.is_some() && !is_known(it) && !is_alias(backup, &it.name));
     if !volumes.is_empty() && !has_records(&state) {
         let steps = crate::upgrade::remaining_steps(&state);
         run.warnings.push(format!(

@@ -253,7 +253,10 @@ fn restore_data(
     if let Some(choice) = next_heir(state, source)? {
         return Err(Pending::Propose(vec![choice]));
     }
-    let found = survey(state, source, Some(operation.number))?;
+    let mut found = survey(state, source, Some(operation.number))?;
+    if operation.step.phase == OperationPhase::Starting {
+        found.problems.extend(recovery::unfilled(state, source.backup));
+    }
     // One at a time, so that each finds a node with the others in mind.
     match found.restores.into_iter().next() {
         Some(next) if found.under_way < MAX_CHILDREN => Err(begin_child(operation, next)),
@@ -314,7 +317,7 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
         found.problems.extend(added_later(state, source)?);
     }
     for Volume { name, hostname, .. } in recovery::preempted(state, backup) {
-        if found.problems.iter().all(|it| !it.contains(&name.0)) {
+        if found.problems.iter().all(|it| !it.contains(&format!("{name} "))) {
             found.problems.push(format!(
                 "{name} of {hostname} is not back, because its service was deployed before this recovery. If that host still exists, let it join. `swarmctl volume snapshots {}` lists any backups",
                 name.0

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use model::api::{Backup, BackupSnapshot, Moment, OperationPlan, RecoveryRequest};
-use model::object::OperationPhase::{Copying, Done, Installing, Queued, Starting, Stopping};
+use model::object::OperationPhase::{
+    Copying, Done, Installing, Queued, Restoring, Starting, Stopping,
+};
 use model::object::VolumeContent::Data;
 use model::object::generation::Generation;
 use model::object::{Operation, Volume};
@@ -12,14 +14,14 @@ use model::wire::volumes::JobStatus;
 use model::{ClusterId, Id, Timestamp};
 
 use super::generations::{Held, begun, database, list, moved, name, retired};
-use super::inventory::volume;
+use super::inventory::{scan, volume};
 use super::recovery::{deploy, new_cluster, snapshot};
 use crate::admission::Context;
 use crate::backup;
 use crate::command::VolumeChange;
 use crate::operations::{Answer, Effect, Facts, Pending, Query, Runner, recovery};
 use crate::test_kit::TestCluster;
-use crate::volumes::recovery::{added_later, preempted};
+use crate::volumes::recovery::{DataPlan, added_later, preempted, unfilled};
 
 const LAST_WRITE: Timestamp = Timestamp(5);
 
@@ -59,6 +61,21 @@ impl Disaster<'_> {
         let mut world = new_cluster(&[]);
         list(&mut world, copies);
         Disaster { world, saved, newest: first(5), copies }
+    }
+
+    /// After a recovery on blank hosts, which has left these copies.
+    fn recovered(copies: &[Held]) -> Disaster<'_> {
+        let mut disaster = Disaster::of(&[]);
+        disaster.plan();
+        disaster.run_until(|it| it.step.phase == Installing);
+        disaster.copies = copies;
+        assert_eq!(disaster.finish(), ("w1".to_owned(), None));
+        disaster
+    }
+
+    fn data_plan(&self, all: &[BackupSnapshot]) -> Result<DataPlan, String> {
+        let targets = crate::volumes::requests::targets(&self.world.state, "db").expect("a target");
+        crate::volumes::recovery::plan(&self.world.state, &self.saved, &targets[0], all)
     }
 
     fn answer(&self, query: &Query) -> Answer {
@@ -313,15 +330,53 @@ fn surviving_replica_does_not_vouch_for_another() {
 #[test]
 fn snapshot_that_is_newer_than_the_recovered_one_is_named() {
     let copies = [("w1", Some(restored(first(5))))];
-    let mut disaster = Disaster::of(&[]);
-    disaster.plan();
-    disaster.run_until(|it| it.step.phase == Installing);
-    disaster.copies = &copies;
-    assert_eq!(disaster.finish(), ("w1".to_owned(), None));
-    let (state, time) = (&disaster.world.state, Moment(disaster.saved.created_at.0));
+    let disaster = Disaster::recovered(&copies);
+    let time = disaster.saved.created_at;
     let generations = [(name().0, first(9).of_snapshot())].into();
     let all = [snapshot(), BackupSnapshot { id: "later".into(), generations, time, ..snapshot() }];
-    let targets = crate::volumes::requests::targets(state, "db").expect("a target");
-    let plan = crate::volumes::recovery::plan(state, &disaster.saved, &targets[0], &all);
+    let plan = disaster.data_plan(&all);
     assert!(plan.as_ref().is_err_and(|it| it.contains("lacks writes")), "{plan:?}");
+}
+
+#[test]
+fn snapshot_of_this_cluster_is_not_passed_over_for_that_of_the_lost_one() {
+    let mut disaster = Disaster::of(&[]);
+    disaster.plan();
+    disaster.run_until(|it| it.step.phase == Restoring);
+    list(&mut disaster.world, &[]);
+    let state = &disaster.world.state;
+    let plan = |generation: Generation| {
+        let cluster_id = state.cluster().expect("a cluster").id.to_string();
+        let generations = [(name().0, generation)].into();
+        let own = BackupSnapshot { id: "own".into(), cluster_id, generations, ..snapshot() };
+        disaster.data_plan(&[snapshot(), own])
+    };
+    assert!(plan(restored(first(5))).is_err_and(|it| it.contains("--snapshot own")));
+    assert!(matches!(plan(begun(2, 1)), Ok(DataPlan::Restore(_))), "that of a false start is");
+}
+
+#[test]
+fn restore_does_not_vouch_for_data_that_was_begun_afterwards() {
+    let copies = [("w1", Some(restored(first(5))))];
+    let mut disaster = Disaster::recovered(&copies);
+    disaster.world.remove("db");
+    list(&mut disaster.world, &copies);
+    list(&mut disaster.world, &[]);
+    deploy(&mut disaster.world, &[volume(false)], &[]);
+    let plan = disaster.data_plan(&[snapshot()]);
+    assert!(plan.as_ref().is_err_and(|it| it.contains("started afresh")), "{plan:?}");
+}
+
+#[test]
+fn volume_that_is_only_read_is_named_if_it_is_empty() {
+    let task = serde_json::json!({"ContainerSpec": {"Image": "app:1", "Mounts": [volume(true)]}});
+    let reading = |found: &[_]| {
+        let mut world = new_cluster(found);
+        world.create(&serde_json::json!({"Name": "site", "TaskTemplate": task}).to_string());
+        scan(&mut world, found);
+        world.state
+    };
+    let filled = reading(&[("w1", "data", Data)]);
+    let saved = backup::take(&filled);
+    assert_eq!((unfilled(&filled, &saved).len(), unfilled(&reading(&[]), &saved).len()), (0, 1));
 }

@@ -6,27 +6,28 @@
 //! Deliberately absent: replacing content. That takes a `volume restore`.
 
 pub(crate) mod heirs;
+mod missing;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::NodeId;
-use model::api::{Backup, BackupSnapshot, VolumeNodeState, VolumeRestoreRequest};
-use model::automation::BACKUP;
+use model::api::{Backup, BackupSnapshot, VolumeRestoreRequest};
 use model::object::generation::Generation;
 use model::object::{
-    Node, Operation, OperationKind, OperationPhase, OperationSpec, Replica, Volume, VolumeClaim,
-    VolumeContent,
+    Node, NodeState, Operation, OperationKind, OperationPhase, OperationSpec, Replica, Volume,
+    VolumeClaim, VolumeContent,
 };
-use model::spec::ServiceSpec;
 use model::storage::VolumeName;
+
+pub use missing::uncovered;
+pub(crate) use missing::{added_later, preempted, unfilled};
 
 use crate::State;
 use crate::refusal::Refusal;
-use crate::volumes::backups::{BackupTarget, all_targets, targets};
+use crate::volumes::backups::{BackupTarget, targets};
 use crate::volumes::operations::jobs::destinations;
 use crate::volumes::restores::{last_snapshot, newest_snapshot, to_restore_among};
-use crate::volumes::{catalog, generations, mounts};
+use crate::volumes::{generations, mounts};
 
 /// What a replica needs.
 #[derive(Debug, PartialEq)]
@@ -70,6 +71,17 @@ pub fn plan(
     let snapshot = restored_snapshot(backup, snapshots, replica)
         .unwrap_or_else(|| newest_snapshot(snapshots, replica, &backup.cluster_id))
         .map_err(|it| format!("{replica}: {it}. To start empty: {}", forget_command(lost)))?;
+    if let Some(own) =
+        own_snapshot(state, lost, snapshots, replica).filter(|it| it.id != snapshot.id)
+    {
+        return Err(format!(
+            "{replica} has been backed up by this cluster since, so choose. For that of {}: {}. For the lost cluster's, of {}: {}",
+            own.time.for_people(),
+            restore_command(target, own),
+            snapshot.time.for_people(),
+            restore_command(target, snapshot)
+        ));
+    }
     // Only an old copy from before the snapshot is known to have nothing that the snapshot lacks.
     let is_outdated = |copy: &Volume| {
         let found = copy.generation.as_ref().filter(|it| it.is_retired);
@@ -121,6 +133,24 @@ pub fn plan(
             let command = restore_command(target, snapshot);
             format!("{replica} was not restored: {why}. To restore it yourself: {command}")
         })
+}
+
+/// This cluster's newest good snapshot of data that it has lost itself, after an earlier recovery.
+fn own_snapshot<'a>(
+    state: &State,
+    lost: &Volume,
+    all: &'a [BackupSnapshot],
+    replica: &Replica,
+) -> Option<&'a BackupSnapshot> {
+    let (cluster, subject) = (state.cluster()?.id.to_string(), replica.to_string());
+    let is_of_data = |it: &BackupSnapshot| {
+        let generations = lost.expected().zip(it.generations.get(&lost.name.0));
+        generations.map_or(it.subject == subject, |(a, b)| {
+            a.data == b.data && lost.is_owned_by(&b.writer.owner)
+        })
+    };
+    let own = all.iter().filter(|it| it.cluster_id == cluster && it.state.is_good());
+    own.filter(|it| is_of_data(it)).max_by_key(|it| it.time.0)
 }
 
 /// Fails if the data that a restore was planned for, or its host, has turned up since.
@@ -199,155 +229,12 @@ fn restored_snapshot<'a>(
     })
 }
 
-/// The problems of data that no `x-backup` of this cluster covers.
-#[must_use]
-pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
-    let mut problems = Vec::new();
-    for (node, it) in catalog::list(state, "", "").unwrap_or_default() {
-        let is_needed = it.claimed && !it.services.is_empty() && it.backed_up_by.is_empty();
-        let copy = state.volume(&VolumeName(it.name), node);
-        let Some(copy) = copy.filter(|it| is_needed && !is_alias(backup, &it.name)) else {
-            continue;
-        };
-        if let Some((text, remedy)) = generations::doubt(state, copy).filter(|_| !it.vanished) {
-            problems.push(format!("{text}. {remedy}"));
-            continue;
-        }
-        if !is_lost(state, copy) {
-            if is_from(backup, copy) && was_put_back(state, backup, copy) {
-                problems.push(format!("{}, and it has no backup", describe_put_back(copy)));
-            } else if !is_from(backup, copy) && backup.volumes.iter().any(|it| it.name == copy.name)
-            {
-                problems.extend(passed_over(state, copy));
-            }
-            continue;
-        }
-        let is_scaled_away = |claim: &&VolumeClaim| {
-            let targets = state.service_named(&claim.service).map(|it| targets(state, it));
-            targets.is_some_and(|all| {
-                !all.is_empty() && all.iter().all(|it| it.replica.slot < claim.slot)
-            })
-        };
-        if let Some(VolumeClaim { service, slot, .. }) = copy.writers().find(is_scaled_away) {
-            problems.push(format!(
-                "{} belongs to {service}.{slot}, which is scaled away. To restore it, scale {service} to {slot} and recover again. To give it up: {}",
-                copy.name,
-                forget_command(copy)
-            ));
-            continue;
-        }
-        let other =
-            state.volumes_named(&copy.name).find(|it| has_survived(state, it) && is_free(it));
-        let start =
-            other.map_or("an empty one".to_owned(), |it| format!("that on {}", it.hostname));
-        let join = (it.node_state == VolumeNodeState::Removed)
-            .then(|| format!(" If {} still exists, let it join.", copy.hostname));
-        problems.push(check_gone(state, copy).err().unwrap_or_else(|| {
-            let (name, join, command) =
-                (&copy.name.0, join.unwrap_or_default(), forget_command(copy));
-            format!("{name} has no backup.{join} To start with {start}: {command}")
-        }));
-    }
-    problems.extend(backup.volumes.iter().filter_map(|it| left_behind(state, backup, it)));
-    problems.extend(state.volumes().filter_map(|it| left_out(state, backup, it)));
-    let label = BACKUP.label("repository");
-    for saved in backup.services.iter().filter(|it| it.spec.labels.contains_key(&label)) {
-        let name = &saved.spec.name;
-        let written = backup.volumes.iter().filter(|it| it.writers().any(|it| it.service == *name));
-        let mut copies = written.flat_map(|it| state.volumes_named(&it.name));
-        if state.service_named(name).is_some_and(|it| it.settings.backup.is_none())
-            && !copies.any(|it| is_from(backup, it))
-        {
-            problems.push(format!(
-                "{name} was not restored, because it has no x-backup in this cluster. Deploy it with its x-backup, and recover again"
-            ));
-        }
-    }
-    problems
-}
-
-/// The saved data that services go without because they were deployed, and not recovered.
-pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume> {
-    let is_settled_by = |operation: &Operation, saved: &Volume| match &operation.spec.kind {
-        OperationKind::Recovery(it) => it.awaited.contains(&saved.name),
-        OperationKind::Restore { replica, rehearsal: None, saved_as, .. } => {
-            let mut names = operation.spec.volumes.iter().chain(saved_as.values());
-            operation.step.phase == OperationPhase::Done
-                && saved.writers().any(|it| it.slot == replica.slot)
-                && names.any(|it| *it == saved.name)
-        }
-        _ => false,
-    };
-    let all = backup.volumes.iter().filter(|saved| {
-        saved
-            .writers()
-            .any(|it| (it.in_use || it.resumes) && state.service_named(&it.service).is_some())
-            && !generations::leaves_data(state, saved)
-            && !is_alias(backup, &saved.name)
-            && !state.volumes_named(&saved.name).any(|it| continues(saved, it))
-            && !state.operations().any(|it| is_settled_by(it, saved))
-    });
-    all.collect()
-}
-
-/// The problems of replicas that the lost cluster has added and saved after its own backup.
-pub(crate) fn added_later(state: &State, backup: &Backup, all: &[BackupSnapshot]) -> Vec<String> {
-    let later = all.iter().filter(|it| {
-        it.cluster_id == backup.cluster_id
-            && it.time.0 > backup.created_at.0
-            && !it.volumes.is_empty()
-    });
-    let mut subjects = BTreeSet::from_iter(later.map(|it| &it.subject));
-    for target in all_targets(state) {
-        subjects.remove(&target.replica.to_string());
-    }
-    let problem = |it| {
-        format!(
-            "{it} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
-        )
-    };
-    subjects.into_iter().map(problem).collect()
-}
-
 /// Whether the volume stands for a directory that the backup lists. Any engine can create it again.
 pub(crate) fn is_alias(backup: &Backup, name: &VolumeName) -> bool {
     let all = backup.services.iter().flat_map(|it| it.spec.task_template.mounts());
     let own = all.filter(|it| it.is_local_volume() && it.source == name.0);
     own.filter_map(|it| mounts::directory(mounts::host_path(it)?))
         .any(|device| backup.volumes.iter().any(|it| it.name == device))
-}
-
-/// Lost data that only jobs write to, which the recovery has not created.
-fn left_out(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
-    let is_unused = copy.writers().all(|it| state.service_named(&it.service).is_none());
-    let job = copy
-        .writers()
-        .find(|claim| backup.services.iter().any(|it| it.spec.name == claim.service))?;
-    (is_unused && is_lost(state, copy)).then(|| {
-        format!(
-            "{} is not back, because {} was left out. Deploy that, and recover again. To give the data up: {}",
-            copy.name, job.service, forget_command(copy)
-        )
-    })
-}
-
-/// A directory on a surviving host, whose service was since deployed from another checkout.
-fn left_behind(state: &State, backup: &Backup, saved: &Volume) -> Option<String> {
-    let has_engine = |node: &&Arc<Node>| {
-        !saved.engine_id.is_empty()
-            && node.inventory.as_ref().is_some_and(|it| it.engine_id == saved.engine_id)
-    };
-    let mounts =
-        |spec: &ServiceSpec| spec.task_template.mounts().any(|it| it.source == saved.name.0);
-    let host = &state.nodes().find(has_engine)?.description.hostname;
-    let service = saved.writers().map(|it| &it.service).find(|name| {
-        backup.services.iter().any(|it| it.spec.name == **name && mounts(&it.spec))
-            && state.service_named(name).is_some_and(|it| !mounts(&it.spec))
-    })?;
-    Some(format!(
-        "{service} no longer mounts {0}, which may still have its data on {host}. To use that, write {0} as the mount's source, and deploy",
-        saved.name.0
-    ))
 }
 
 /// A replica that was deployed before the recovery has data of its own, and not that of the backup.
@@ -381,10 +268,11 @@ fn check_restored(
         ));
     }
     let was_restored = restores(state, replica).any(|(operation, id)| {
-        let was_preferred = !operation.is_recovery_restore()
-            && operation.created_at > snapshot.time.0
-            && former.iter().any(|it| it.id == id);
-        operation.step.phase == OperationPhase::Done && (id == snapshot.id || was_preferred)
+        let was_preferred =
+            !operation.is_recovery_restore() && operation.created_at > snapshot.time.0;
+        operation.step.phase == OperationPhase::Done
+            && (id == snapshot.id || was_preferred)
+            && former.iter().any(|it| it.id == id && is_still_there(state, target, operation, it))
     });
     let doubt = |name: &VolumeName| {
         let mut copies = state.volumes_named(name);
@@ -427,6 +315,28 @@ fn check_restored(
         "{replica} was not restored: {}. If it has the data that you want, leave it. {way_back}",
         doubts.join("; ")
     ))
+}
+
+/// Whether the replica still has what a restore has given it.
+fn is_still_there(
+    state: &State,
+    target: &BackupTarget<'_>,
+    restore: &Operation,
+    snapshot: &BackupSnapshot,
+) -> bool {
+    destinations(&restore.spec).iter().all(|(saved, name)| {
+        state.volume(name, target.node.unwrap_or(restore.spec.node)).is_some_and(|copy| match copy
+            .generation
+            .as_ref()
+            .zip(snapshot.generations.get(&saved.0))
+        {
+            Some((found, saved)) => found.data == saved.data,
+            None => copy
+                .claims
+                .iter()
+                .all(|it| !it.began_empty || it.since.is_some_and(|at| at <= restore.since)),
+        })
+    })
 }
 
 /// Whether the snapshot has writes that the copy lacks. One from before the cluster's backup may
@@ -570,7 +480,10 @@ pub(crate) fn awaits_host(state: &State) -> bool {
 
 /// Data that a host has not been asked for is not gone.
 fn check_gone(state: &State, copy: &Volume) -> Result<(), String> {
-    let former = state.nodes().filter(|it| it.description.hostname == copy.hostname);
+    let named = || state.nodes().filter(|it| it.description.hostname == copy.hostname);
+    // A node that has left answers nothing, but its host may have joined again.
+    let former =
+        named().filter(|it| it.status.state != NodeState::Disconnected || named().count() == 1);
     match state.unlisted_nodes().chain(former).find(|it| state.owes_scan(it)) {
         Some(node) => Err(format!(
             "{} has not listed its volumes yet, and may have {}. Make that node ready",
