@@ -31,8 +31,14 @@ impl Transaction<'_> {
     }
 
     /// Whether what converges from now on is something else than was deployed. It is not after a
-    /// restart or scaling, unless that stops a spec which has yet to serve.
-    pub(super) fn replaces(&self, old: &Service, new: &ServiceSpec, is_undone: bool) -> bool {
+    /// restart or scaling, unless a user, and not a controller's step, stops a spec that has yet to serve.
+    pub(super) fn replaces(
+        &self,
+        old: &Service,
+        new: &ServiceSpec,
+        is_undone: bool,
+        is_step: bool,
+    ) -> bool {
         let mut unscaled = ServiceSpec { mode: old.spec.mode.clone(), ..new.clone() };
         unscaled.task_template.force_update = old.spec.task_template.force_update;
         if !self.has(Feature::Operations) {
@@ -40,7 +46,7 @@ impl Transaction<'_> {
         }
         let stops = replicas(new) == Some(0) && replicas(&old.spec) > Some(0);
         with_defaults(if is_undone { new } else { &unscaled }) != with_defaults(&old.spec)
-            || (stops && !old.outcomes.has_served && old.settings.autoscale.is_none())
+            || (stops && !old.outcomes.has_served && !is_step)
     }
 
     /// Ends the pending revision that asked for `old`.

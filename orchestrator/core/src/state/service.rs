@@ -185,6 +185,7 @@ impl Transaction<'_> {
                 service.outcomes.is_repeated = self.has(Feature::Outcomes) && *service.spec == spec;
             }
         }
+        let is_step = matches!(change, SpecChange::Step(_));
         let (status, rollback) = match change {
             SpecChange::Update(status) => (status, None),
             SpecChange::Step(status) => (Some(status), None),
@@ -202,7 +203,7 @@ impl Transaction<'_> {
                 is_undone && !matches!(rollback, Some((RollbackCause::Stack, _)));
         }
         service.outcomes.has_served |= outcome == DeployOutcome::Served;
-        if service.spec.stack().is_some() && self.replaces(&service, &spec, is_undone) {
+        if service.spec.stack().is_some() && self.replaces(&service, &spec, is_undone, is_step) {
             self.end_revision(&service.spec, unfinished);
             self.end_deploys(&spec.name);
         }
@@ -335,6 +336,7 @@ impl Transaction<'_> {
     pub(super) fn remove_service(&mut self, id: ServiceId) -> CommandResult {
         let mut service = Service::clone(self.state.existing_service(id)?);
         self.remember_all_volumes(&service);
+        self.end_deploys(&service.spec.name);
         service.removed = Some(self.now);
         self.written(&mut service.meta);
         self.put_service(service);

@@ -133,8 +133,11 @@ pub(crate) fn added_later(state: &State, backup: &Backup, all: &[BackupSnapshot]
 /// started, because the engine fills some from their image.
 pub(crate) fn unfilled(state: &State, backup: &Backup) -> Vec<String> {
     let is_filled = |name: &VolumeName| {
-        let mut used = state.volumes_named(name).filter(|it| it.claims.iter().any(|it| it.in_use));
-        used.all(|it| matches!(it.content, VolumeContent::Data | VolumeContent::Shared))
+        let used = state.volumes_named(name).filter(|it| it.claims.iter().any(|it| it.in_use));
+        let (filled, empty): (Vec<_>, Vec<_>) =
+            used.partition(|it| matches!(it.content, VolumeContent::Data | VolumeContent::Shared));
+        empty.is_empty()
+            || filled.len() >= backup.volumes.iter().filter(|it| it.name == *name).count()
     };
     let read = backup.volumes.iter().filter(|it| it.last_written.is_none());
     let problem = |Volume { name, hostname, .. }: &Volume| {

@@ -135,7 +135,7 @@ pub fn plan(
         })
 }
 
-/// This cluster's newest good snapshot of data that it has lost itself, after an earlier recovery.
+/// This cluster's newest snapshot of data that it has lost itself, after an earlier recovery.
 fn own_snapshot<'a>(
     state: &State,
     lost: &Volume,
@@ -149,8 +149,8 @@ fn own_snapshot<'a>(
             a.data == b.data && lost.is_owned_by(&b.writer.owner)
         })
     };
-    let own = all.iter().filter(|it| it.cluster_id == cluster && it.state.is_good());
-    own.filter(|it| is_of_data(it)).max_by_key(|it| it.time.0)
+    let own = all.iter().filter(|it| it.cluster_id == cluster);
+    own.filter(|it| is_of_data(it)).max_by_key(|it| (it.state.is_good(), it.time.0))
 }
 
 /// Fails if the data that a restore was planned for, or its host, has turned up since.
@@ -331,10 +331,11 @@ fn is_still_there(
             .zip(snapshot.generations.get(&saved.0))
         {
             Some((found, saved)) => found.data == saved.data,
-            None => copy
-                .claims
-                .iter()
-                .all(|it| !it.began_empty || it.since.is_some_and(|at| at <= restore.since)),
+            None => copy.claims.iter().all(|it| {
+                (!it.began_empty && copy.node == restore.spec.node)
+                    || !it.writes
+                    || it.since.is_some_and(|at| at <= restore.since)
+            }),
         })
     })
 }
