@@ -120,9 +120,8 @@ pub(crate) async fn deployed(
     if args.detach || services.is_empty() {
         return Ok(());
     }
-    let deciding = operation.filter(|_| args.awaits_record());
     tokio::select! {
-        outcome = watch(client, services, deciding, args) => outcome,
+        outcome = watch(client, services, operation, args) => outcome,
         _ = tokio::signal::ctrl_c() => anyhow::bail!(interrupted(operation)),
     }
 }
@@ -151,6 +150,12 @@ async fn watch(
             Some(id) => client.find(&format!("/operations/{id}")).await?,
             None => None,
         };
+        // Until it is done, only the operation can tell a restart from another update.
+        if verdict.as_ref().is_some_and(|it| it.phase != OperationPhase::Done) {
+            trackers.iter_mut().for_each(|it| it.template = None);
+        }
+        // `--verify` sets another time for success.
+        let verdict = verdict.filter(|it| args.awaits_record() || it.phase > OperationPhase::Done);
         let mut seen = Vec::with_capacity(services.len());
         for ((id, goal), tracker) in services.iter().zip(&mut trackers) {
             let query = tracker.revision.map(|it| format!("?revision={it}")).unwrap_or_default();

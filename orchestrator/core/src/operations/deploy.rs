@@ -1,6 +1,8 @@
 //! The verdict on a deploy, by the rule in [`model::wait`]. The planner does the work.
 
-use model::object::{DeploySpec, Goal, OperationKind, OperationPhase, Revision, StackRevision};
+use model::object::{
+    DeployOutcome, DeploySpec, Goal, OperationKind, OperationPhase, Revision, StackRevision,
+};
 use model::reason::Reason;
 use model::wait::{OVERTAKEN, Tracker, WaitState, headline, went_back};
 use model::wire::volumes::JobError;
@@ -82,7 +84,9 @@ pub(super) fn step(
         // An agent that was stopped on purpose may stay away for long.
         await_nodes(state, |it| lagging.contains(&it.id) && it.status.absence.is_none())?;
     }
-    match outcomes::due_record(state, &deploy.stack, now) {
+    // A later revision that only adds services has left this one's alone.
+    let is_open = matches!(own.outcome, Some(DeployOutcome::Pending | DeployOutcome::Superseded));
+    match outcomes::success_record(state, &deploy.stack, own, now).filter(|_| is_open) {
         Some(it) => Err(Pending::Propose(vec![Batch { commands: vec![it], base: None }])),
         None => Ok(()),
     }

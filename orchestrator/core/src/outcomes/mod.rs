@@ -96,9 +96,13 @@ pub(crate) fn is_unrecorded(state: &State, service: &Service, now: Timestamp) ->
     state.has(Feature::Outcomes) && !service.outcomes.has_served && is_stable(state, service, now)
 }
 
-/// The command that records the success of the stack's pending revision, once that is due.
-pub(crate) fn due_record(state: &State, stack: &str, now: Timestamp) -> Option<Command> {
-    let revision = pending(state, stack)?;
+/// The command that records the success of a revision that its services still follow, once that is due.
+pub(crate) fn success_record(
+    state: &State,
+    stack: &str,
+    revision: &StackRevision,
+    now: Timestamp,
+) -> Option<Command> {
     let (stack, number, outcome) = (stack.to_owned(), revision.number, DeployOutcome::Served);
     let is_stable = Health::of_revision(state, revision, now) == Health::Stable;
     is_stable.then_some(Command::RecordOutcome { stack, number, outcome })

@@ -49,9 +49,10 @@ impl Transaction<'_> {
             || (stops && !old.outcomes.has_served && !is_step)
     }
 
-    /// Ends the pending revision that asked for `old`.
+    /// Ends the pending revision that asked for `old`, and its deploys.
     pub(super) fn end_revision(&mut self, old: &ServiceSpec, how: DeployOutcome) {
         let Some(stack) = old.stack() else { return };
+        self.end_deploys(&old.name);
         let Some(revision) = self.state.stack(stack).and_then(|it| it.pending()) else { return };
         if revision.request.services.iter().any(|it| it.name == old.name) {
             let number = revision.number;
@@ -60,7 +61,7 @@ impl Transaction<'_> {
     }
 
     /// Lets the deploys that wait for the service fail.
-    pub(super) fn end_deploys(&mut self, service: &str) {
+    fn end_deploys(&mut self, service: &str) {
         let open = self.state.all_operations().filter(|it| !it.step.phase.is_final());
         for mut operation in Vec::from_iter(open.cloned()) {
             if let OperationKind::Deploy(it) = &mut Arc::make_mut(&mut operation).spec.kind

@@ -202,11 +202,10 @@ impl Transaction<'_> {
             service.outcomes.is_undone =
                 is_undone && !matches!(rollback, Some((RollbackCause::Stack, _)));
         }
-        service.outcomes.has_served |= outcome == DeployOutcome::Served;
         if service.spec.stack().is_some() && self.replaces(&service, &spec, is_undone, is_step) {
             self.end_revision(&service.spec, unfinished);
-            self.end_deploys(&spec.name);
         }
+        service.outcomes.has_served |= outcome == DeployOutcome::Served;
         if rollback.is_none() && is_automatic(&service, &spec, status.as_ref()) {
             // A rollback undoes the last change of a user, not a run or a step of the autoscaler.
             if service.previous_spec.is_none()
@@ -234,7 +233,12 @@ impl Transaction<'_> {
         }
         let outdated = service.templates.len() > 1
             && self.state.wanted_tasks(service.id).any(|task| task.template != service.template);
-        service.rollout = (outdated && service.job.is_none()).then(|| Rollout {
+        // The last batch is watched to the end of its monitor time, also after scaling.
+        let goes_on = keeps_template && rollback.is_none() && self.has(Feature::Operations);
+        let watched = service.rollout.clone().filter(|it| {
+            goes_on && it.kind == RolloutKind::Update && it.state == RolloutState::Running
+        });
+        let begun = (outdated && service.job.is_none()).then(|| Rollout {
             kind: if rollback.is_some() { RolloutKind::Rollback } else { RolloutKind::Update },
             state: RolloutState::Running,
             started_at: self.now,
@@ -246,6 +250,7 @@ impl Transaction<'_> {
             open_ports: self.open_ports(&service),
             cause: rollback.map(|(cause, _)| cause),
         });
+        service.rollout = begun.or(watched);
         self.written(&mut service.meta);
         self.put_with_spec(service);
         for network in old_endpoint.vips.keys() {
@@ -336,7 +341,9 @@ impl Transaction<'_> {
     pub(super) fn remove_service(&mut self, id: ServiceId) -> CommandResult {
         let mut service = Service::clone(self.state.existing_service(id)?);
         self.remember_all_volumes(&service);
-        self.end_deploys(&service.spec.name);
+        if self.has(Feature::Operations) {
+            self.end_revision(&service.spec, DeployOutcome::Superseded);
+        }
         service.removed = Some(self.now);
         self.written(&mut service.meta);
         self.put_service(service);

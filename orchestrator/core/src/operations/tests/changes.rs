@@ -148,6 +148,37 @@ fn deploy_outlasts_a_restart_and_scaling_by_a_client_that_writes_defaults_back()
 }
 
 #[test]
+fn deploy_that_is_scaled_in_its_monitor_time_is_still_rolled_back() {
+    let mut late = app("two");
+    late["UpdateConfig"] = json!({"FailureAction": "rollback", "Monitor": 60_000_000_000_u64});
+    let mut rig = with_database().deploy(&[app("one")]).done().deploy(&[late]);
+    (0..40).for_each(|_| rig.tick());
+    rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(2));
+    (0..20).for_each(|_| rig.tick());
+    rig.world.kill("app", 1, 1);
+    rig.assert_fails(2, "was rolled back");
+    let task = rig.world.state.service_named("app").expect("deployed").task();
+    assert_eq!(task.container_spec.as_ref().expect("a container").image, "one");
+}
+
+#[test]
+fn deploy_fails_if_its_service_is_stopped_in_its_monitor_time() {
+    let mut rig = with_database().deploy(&[app("one")]);
+    rig.run_until(|it| !it.world.running("app").is_empty());
+    (0..4).for_each(|_| rig.tick());
+    rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(0));
+    rig.assert_fails(1, "another update");
+}
+
+#[test]
+fn deploy_has_served_although_a_later_one_has_added_a_service() {
+    let worker = json!({"Name": "worker", "TaskTemplate": {"ContainerSpec": {"Image": "one"}}});
+    let rig = with_database().deploy(&[app("one")]).deploy(&[app("one"), worker]).done();
+    let outcome = rig.world.state.stack("shop").and_then(|it| it.revision(1)?.outcome);
+    assert_eq!(outcome, Some(DeployOutcome::Served));
+}
+
+#[test]
 fn repeated_deploy_of_a_served_revision_fails_when_it_is_rolled_back() {
     let mut app = app("one");
     app["UpdateConfig"] = json!({"FailureAction": "rollback"});
