@@ -349,7 +349,8 @@ fn snapshot_of_this_cluster_is_not_passed_over_for_that_of_the_lost_one() {
         let cluster_id = state.cluster().expect("a cluster").id.to_string();
         let generations = [(name().0, generation)].into();
         let own = BackupSnapshot { id: "own".into(), cluster_id, generations, ..snapshot() };
-        disaster.data_plan(&[snapshot(), own])
+        let generations = [(name().0, first(5))].into();
+        disaster.data_plan(&[BackupSnapshot { generations, ..snapshot() }, own])
     };
     assert!(plan(restored(first(5))).is_err_and(|it| it.contains("--snapshot own")));
     assert!(matches!(plan(begun(2, 1)), Ok(DataPlan::Restore(_))), "that of a false start is");
@@ -365,6 +366,9 @@ fn restore_does_not_vouch_for_data_that_was_begun_afterwards() {
     deploy(&mut disaster.world, &[volume(false)], &[]);
     let plan = disaster.data_plan(&[snapshot()]);
     assert!(plan.as_ref().is_err_and(|it| it.contains("started afresh")), "{plan:?}");
+    let cluster_id = disaster.world.state.cluster().expect("a cluster").id.to_string();
+    let own = BackupSnapshot { id: "own".into(), cluster_id, ..snapshot() };
+    assert!(disaster.data_plan(&[snapshot(), own]).is_err_and(|it| it.contains("--snapshot own")));
 }
 
 #[test]

@@ -139,7 +139,10 @@ pub(crate) fn unfilled(state: &State, backup: &Backup) -> Vec<String> {
         empty.is_empty()
             || filled.len() >= backup.volumes.iter().filter(|it| it.name == *name).count()
     };
-    let read = backup.volumes.iter().filter(|it| it.last_written.is_none());
+    let read = backup.volumes.iter().filter(|it| {
+        it.content == VolumeContent::Data
+            && state.services_mounting(&it.name).iter().all(|(_, writes)| !writes)
+    });
     let problem = |Volume { name, hostname, .. }: &Volume| {
         format!(
             "{name} had content on {hostname}, and is empty now. Services only read it, so fill it again"

@@ -71,16 +71,8 @@ pub fn plan(
     let snapshot = restored_snapshot(backup, snapshots, replica)
         .unwrap_or_else(|| newest_snapshot(snapshots, replica, &backup.cluster_id))
         .map_err(|it| format!("{replica}: {it}. To start empty: {}", forget_command(lost)))?;
-    if let Some(own) =
-        own_snapshot(state, lost, snapshots, replica).filter(|it| it.id != snapshot.id)
-    {
-        return Err(format!(
-            "{replica} has been backed up by this cluster since, so choose. For that of {}: {}. For the lost cluster's, of {}: {}",
-            own.time.for_people(),
-            restore_command(target, own),
-            snapshot.time.for_people(),
-            restore_command(target, snapshot)
-        ));
+    if let Some(own) = own_snapshots(state, snapshots, snapshot, replica, lost.expected()).pop() {
+        return Err(format!("{replica} was not restored. {}", offer_both(target, own, snapshot)));
     }
     // Only an old copy from before the snapshot is known to have nothing that the snapshot lacks.
     let is_outdated = |copy: &Volume| {
@@ -135,22 +127,38 @@ pub fn plan(
         })
 }
 
-/// This cluster's newest snapshot of data that it has lost itself, after an earlier recovery.
-fn own_snapshot<'a>(
+/// This cluster's snapshots that go on from the data of a former one's, or of a `lost` copy, as
+/// after an earlier recovery. The best is last.
+fn own_snapshots<'a>(
     state: &State,
-    lost: &Volume,
     all: &'a [BackupSnapshot],
+    former: &BackupSnapshot,
     replica: &Replica,
-) -> Option<&'a BackupSnapshot> {
-    let (cluster, subject) = (state.cluster()?.id.to_string(), replica.to_string());
-    let is_of_data = |it: &BackupSnapshot| {
-        let generations = lost.expected().zip(it.generations.get(&lost.name.0));
-        generations.map_or(it.subject == subject, |(a, b)| {
-            a.data == b.data && lost.is_owned_by(&b.writer.owner)
-        })
+    lost: Option<&Generation>,
+) -> Vec<&'a BackupSnapshot> {
+    let (cluster, subject) = (state.cluster().map(|it| it.id.to_string()), replica.to_string());
+    let is_same_data = |it: &BackupSnapshot| {
+        let mut own = it.generations.values();
+        former.generations.is_empty()
+            || own
+                .any(|new| former.generations.values().chain(lost).any(|old| old.data == new.data))
     };
-    let own = all.iter().filter(|it| it.cluster_id == cluster);
-    own.filter(|it| is_of_data(it)).max_by_key(|it| (it.state.is_good(), it.time.0))
+    let own = all.iter().filter(|it| {
+        Some(&it.cluster_id) == cluster.as_ref() && it.cluster_id != former.cluster_id
+    });
+    let mut found = Vec::from_iter(own.filter(|it| it.subject == subject && is_same_data(it)));
+    found.sort_by_key(|it| (it.state.is_good(), it.time.0));
+    found
+}
+
+fn offer_both(target: &BackupTarget<'_>, own: &BackupSnapshot, former: &BackupSnapshot) -> String {
+    format!(
+        "For this cluster's snapshot of {}: {}. For the lost cluster's, of {}: {}",
+        own.time.for_people(),
+        restore_command(target, own),
+        former.time.for_people(),
+        restore_command(target, former)
+    )
 }
 
 /// Fails if the data that a restore was planned for, or its host, has turned up since.
@@ -267,12 +275,16 @@ fn check_restored(
             snapshot.time.for_people()
         ));
     }
+    let later = own_snapshots(state, snapshots, snapshot, replica, None);
     let was_restored = restores(state, replica).any(|(operation, id)| {
         let was_preferred =
             !operation.is_recovery_restore() && operation.created_at > snapshot.time.0;
         operation.step.phase == OperationPhase::Done
             && (id == snapshot.id || was_preferred)
-            && former.iter().any(|it| it.id == id && is_still_there(state, target, operation, it))
+            && former
+                .iter()
+                .chain(later.iter().copied())
+                .any(|it| it.id == id && is_still_there(state, target, operation, it))
     });
     let doubt = |name: &VolumeName| {
         let mut copies = state.volumes_named(name);
@@ -305,6 +317,7 @@ fn check_restored(
     }
     let way_back =
         match restored.map_or_else(|| newest_snapshot(&former, replica, &backup.cluster_id), Ok) {
+            Ok(it) if let Some(own) = later.last() => offer_both(target, own, it),
             Ok(it) => {
                 let (time, command) = (it.time.for_people(), restore_command(target, it));
                 format!("To go back to its snapshot of {time}: {command}")
