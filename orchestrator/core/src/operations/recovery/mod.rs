@@ -55,7 +55,10 @@ pub fn choose_snapshot<'a>(
     all: &'a [BackupSnapshot],
     id: &str,
 ) -> Result<&'a BackupSnapshot, Refusal> {
-    let own = state.cluster().map(|it| it.id.to_string()).filter(|_| id.is_empty());
+    let has_others =
+        |own: &String| all.iter().any(|it| it.subject == CLUSTER_SUBJECT && it.cluster_id != *own);
+    let own = state.cluster().map(|it| it.id.to_string());
+    let own = own.filter(|it| id.is_empty() || id == "latest" && has_others(it));
     let candidates = all.iter().filter(|it| Some(&it.cluster_id) != own.as_ref());
     let mut newest = Vec::from_iter(candidates.clone().filter(|it| it.subject == CLUSTER_SUBJECT));
     newest.sort_by_key(|it| (&it.cluster_id, Reverse(it.time.0)));

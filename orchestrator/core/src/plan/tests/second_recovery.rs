@@ -384,3 +384,24 @@ fn volume_that_is_only_read_is_named_if_it_is_empty() {
     let saved = backup::take(&filled);
     assert_eq!((unfilled(&filled, &saved).len(), unfilled(&reading(&[]), &saved).len()), (0, 1));
 }
+
+#[test]
+fn copy_that_lacks_writes_of_this_clusters_snapshot_is_named() {
+    let copies = [("w1", Some(restored(first(5))))];
+    let disaster = Disaster::recovered(&copies);
+    let cluster_id = disaster.world.state.cluster().expect("a cluster").id.to_string();
+    for (marks, is_current) in [(0, true), (7, false)] {
+        let mut saved = restored(first(5));
+        saved.timeline.marks = marks;
+        let (generations, time) = ([(name().0, saved)].into(), Moment(disaster.world.now));
+        let own = BackupSnapshot {
+            id: "own".into(),
+            cluster_id: cluster_id.clone(),
+            generations,
+            time,
+            ..snapshot()
+        };
+        let all = [own, snapshot()];
+        assert_eq!([&all[..1], &all].map(|it| disaster.data_plan(it).is_ok()), [is_current; 2]);
+    }
+}

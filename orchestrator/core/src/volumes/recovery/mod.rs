@@ -262,7 +262,9 @@ fn check_restored(
     let restored = restored_snapshot(backup, &former, replica).and_then(Result::ok);
     let Some(snapshot) = restored.or_else(|| last_snapshot(&former, replica, &backup.cluster_id))
     else {
-        return Ok(());
+        let all =
+            snapshots.iter().filter(|it| it.subject == replica.to_string() && it.state.is_good());
+        return check_current(state, target, snapshots, all.max_by_key(|it| it.time.0));
     };
     let is_mounted = |saved: &&String| target.volumes.iter().any(|it| it.0 == **saved);
     if restored.is_none()
@@ -313,7 +315,7 @@ fn check_restored(
         return Err(format!("{replica}: {problem}"));
     }
     if was_restored || doubts.is_empty() {
-        return Ok(());
+        return check_current(state, target, snapshots, later.last().copied());
     }
     let way_back =
         match restored.map_or_else(|| newest_snapshot(&former, replica, &backup.cluster_id), Ok) {
@@ -328,6 +330,35 @@ fn check_restored(
         "{replica} was not restored: {}. If it has the data that you want, leave it. {way_back}",
         doubts.join("; ")
     ))
+}
+
+/// Fails if the replica lacks writes of this cluster's `newest` snapshot, unless it has gone back
+/// to another since.
+fn check_current(
+    state: &State,
+    target: &BackupTarget<'_>,
+    all: &[BackupSnapshot],
+    newest: Option<&BackupSnapshot>,
+) -> Result<(), String> {
+    let Some(newest) = newest else { return Ok(()) };
+    let went_back = restores(state, &target.replica).any(|(operation, id)| {
+        operation.step.phase == OperationPhase::Done
+            && operation.since > newest.time.0
+            && all.iter().any(|it| it.id == id && is_still_there(state, target, operation, it))
+    });
+    let is_older = |name: &&VolumeName| {
+        let found = target.node.and_then(|it| state.volume(name, it)?.generation.as_ref());
+        let saved =
+            newest.generations.get(&name.0).filter(|_| newest.sizes.get(&name.0) != Some(&0));
+        saved.is_some_and(|saved| found.is_none_or(|it| !it.includes(saved)))
+    };
+    target.volumes.iter().find(is_older).filter(|_| !went_back).map_or(Ok(()), |name| {
+        let (replica, time) = (&target.replica, newest.time.for_people());
+        Err(format!(
+            "{replica}: {name} lacks writes that its snapshot of {time} has. If it has the data that you want, back it up. To go back to that snapshot: {}",
+            restore_command(target, newest)
+        ))
+    })
 }
 
 /// Whether the replica still has what a restore has given it.
@@ -359,6 +390,7 @@ fn is_behind(backup: &Backup, copy: &Volume, snapshot: &BackupSnapshot) -> bool 
     let known = copy.generation.as_ref().zip(snapshot.generations.get(&copy.name.0));
     known.is_some_and(|(found, newest)| {
         let is_as_saved = snapshot.time.0 < backup.created_at.0
+            && (snapshot.cluster_id == backup.cluster_id || found.data == newest.data)
             && saved_generations(backup, copy).any(|it| found.includes(it));
         !found.includes(newest) && !is_as_saved && snapshot.sizes.get(&copy.name.0) != Some(&0)
     })
