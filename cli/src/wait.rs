@@ -15,6 +15,7 @@ mod waiter;
 
 use std::time::Duration;
 
+use anyhow::Context as _;
 use model::api::{OperationStatus, Progress, StackAction, StackChange};
 use model::object::{Goal, OperationPhase};
 use model::wait::{OVERTAKEN, ServiceStatus, Tracker, WaitState};
@@ -159,8 +160,13 @@ async fn watch(
         let mut seen = Vec::with_capacity(services.len());
         for ((id, goal), tracker) in services.iter().zip(&mut trackers) {
             let query = tracker.revision.map(|it| format!("?revision={it}")).unwrap_or_default();
-            let progress =
-                client.get(&format!("/services/{}/progress{query}", encoded(id))).await?;
+            let path = format!("/services/{}/progress{query}", encoded(id));
+            let progress = match statuses.get(seen.len()).map(|it| &it.progress.name) {
+                Some(name) => {
+                    client.find(&path).await?.with_context(|| format!("{name} was removed"))?
+                }
+                None => client.get(&path).await?,
+            };
             let now = Timestamp(Millis::from(waiter.elapsed()).0);
             seen.push(tracker.see(*goal, progress, args.verify, now));
         }

@@ -10,7 +10,6 @@ use model::{Millis, Timestamp};
 
 use super::{Facts, Pending, Step, await_nodes};
 use crate::diagnosis::progress::report;
-use crate::one_shot::is_one_shot;
 use crate::{Batch, State, outcomes};
 
 /// The time between two looks, each of which visits all tasks of the stack. It grows with the
@@ -47,16 +46,14 @@ pub(super) fn step(
     for ((name, &(goal, template)), tracker) in deploy.services.iter().zip(&mut *trackers) {
         let service = state.service_named(name).filter(|it| it.removed.is_none());
         let service = service.ok_or_else(|| JobError::permanent(format!("{name} was removed")))?;
-        if deploy.spares_one_shots
-            && service.meta.created_at < own.at
-            && is_one_shot(state, service)
-        {
+        if deploy.spares_one_shots && outcomes::is_spared(state, own, service) {
             continue;
         }
         // A restart brings a new template too.
         let is_replaced = deploy.replaced.contains(name);
         tracker.template = is_replaced.then_some(template);
-        let status = tracker.see(goal, report(state, service, Vec::new(), now), None, now);
+        let monitor = own.rollback_to.map(|_| outcomes::rollback_monitor(service).into());
+        let status = tracker.see(goal, report(state, service, Vec::new(), now), monitor, now);
         let progress = &status.progress;
         if tracker.is_overtaken {
             failures.push(format!("{name}: {OVERTAKEN}"));

@@ -233,7 +233,7 @@ impl Transaction<'_> {
         }
         let outdated = service.templates.len() > 1
             && self.state.wanted_tasks(service.id).any(|task| task.template != service.template);
-        // The last batch is watched to the end of its monitor time, also after scaling.
+        // New tasks are watched to the end of their monitor time, also after scaling.
         let goes_on = keeps_template && rollback.is_none() && self.has(Feature::Operations);
         let watched = service.rollout.clone().filter(|it| {
             goes_on && it.kind == RolloutKind::Update && it.state == RolloutState::Running
@@ -250,7 +250,12 @@ impl Transaction<'_> {
             open_ports: self.open_ports(&service),
             cause: rollback.map(|(cause, _)| cause),
         });
-        service.rollout = begun.or(watched);
+        service.rollout = match (begun, watched) {
+            (Some(new), Some(old)) if !was_on_trial => {
+                Some(Rollout { open_ports: new.open_ports, ..old })
+            }
+            (begun, watched) => begun.or(watched),
+        };
         self.written(&mut service.meta);
         self.put_with_spec(service);
         for network in old_endpoint.vips.keys() {

@@ -162,6 +162,23 @@ fn deploy_that_is_scaled_in_its_monitor_time_is_still_rolled_back() {
 }
 
 #[test]
+fn deploy_that_is_scaled_between_two_batches_still_watches_the_first() {
+    let slow = |image| {
+        let (mut app, half_minute) = (app(image), 30_000_000_000_u64);
+        app["Mode"] = json!({"Replicated": {"Replicas": 2}});
+        app["UpdateConfig"] =
+            json!({"Parallelism": 1, "Monitor": half_minute, "Delay": half_minute});
+        [app]
+    };
+    let mut rig = with_database().deploy(&slow("one")).done().deploy(&slow("two"));
+    (0..40).for_each(|_| rig.tick());
+    let updated = (1..=2).max_by_key(|it| rig.world.newest("app", *it).template).expect("a slot");
+    rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(3));
+    rig.world.kill("app", updated, 1);
+    rig.assert_fails(2, "paused");
+}
+
+#[test]
 fn deploy_fails_if_its_service_is_stopped_in_its_monitor_time() {
     let mut rig = with_database().deploy(&[app("one")]);
     rig.run_until(|it| !it.world.running("app").is_empty());
