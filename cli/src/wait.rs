@@ -184,11 +184,10 @@ async fn watch(
             (waiter.timeout, most_done) = (Some(waiter.elapsed() + args.timeout.span), done);
         }
         let is_late = waiter.is_late();
-        // When the time is up, only the managers' record may be missing.
-        let awaits_record = args.awaits_record() && !is_late;
-        let is_done = match phase.filter(|_| awaits_record) {
+        let is_done = match phase {
             Some(phase) => phase == OperationPhase::Done,
-            None => statuses.iter().all(|it| it.is_done(awaits_record)),
+            // When the time is up, only the managers' record may be missing.
+            None => statuses.iter().all(|it| it.is_done(args.awaits_record() && !is_late)),
         };
         Ok((is_done || is_late).then_some(is_done))
     });
@@ -198,6 +197,9 @@ async fn watch(
                 warnings.iter().for_each(|warning| eprintln!("warning: {name}: {warning}"));
             }
             return Ok(());
+        }
+        Ok(false) if statuses.iter().all(|it| it.state == WaitState::Converged) => {
+            anyhow::bail!("the managers have no verdict yet; {}", interrupted(operation))
         }
         Ok(false) => String::new(),
         Err(error) if is_transient(&error) => format!("the cluster does not answer now: {error}"),

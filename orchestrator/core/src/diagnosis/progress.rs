@@ -2,7 +2,7 @@
 //! [`crate::progress`], rendered here.
 
 use model::api::{CanaryProgress, CanaryState, FailedTask, Progress, Verdict, WaitingTask};
-use model::object::{AutomationStatus, Service, Task, Trial};
+use model::object::{AutomationStatus, RollbackCause, Rollout, RolloutState, Service, Task, Trial};
 use model::{NodeId, Timestamp};
 
 use super::explain::{host, waiting, words_of};
@@ -57,7 +57,7 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         monitor_ms: service.spec.effective_update().effective_monitor().0,
         is_unrecorded: judged.verdict == Verdict::Converged
             && crate::outcomes::is_unrecorded(state, service, now),
-        update: service.rollout.as_ref().map(describe::update_status),
+        update: own_rollout(service).map(describe::update_status),
         canary: canary(service, notes),
         blocked: blocked.map(|blocked| blocked.to_string()),
         waiting: judged.waiting.iter().copied().map(with_port).collect(),
@@ -72,6 +72,15 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         ]
         .concat(),
     }
+}
+
+/// A stack's rollback goes on through later scaling, whose client must not take it for its own.
+fn own_rollout(service: &Service) -> Option<&Rollout> {
+    service.rollout.as_ref().filter(|it| {
+        it.cause != Some(RollbackCause::Stack)
+            || it.state == RolloutState::Paused
+            || it.started_at >= service.meta.updated_at
+    })
 }
 
 /// Adds the nodes that have not applied a converged service. An agent that was stopped on purpose may

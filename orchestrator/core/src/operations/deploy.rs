@@ -52,8 +52,7 @@ pub(super) fn step(
         // A restart brings a new template too.
         let is_replaced = deploy.replaced.contains(name);
         tracker.template = is_replaced.then_some(template);
-        let monitor = own.rollback_to.map(|_| outcomes::rollback_monitor(service).into());
-        let status = tracker.see(goal, report(state, service, Vec::new(), now), monitor, now);
+        let status = tracker.see(goal, report(state, service, Vec::new(), now), None, now);
         let progress = &status.progress;
         if tracker.is_overtaken {
             failures.push(format!("{name}: {OVERTAKEN}"));

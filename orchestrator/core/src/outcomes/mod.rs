@@ -10,7 +10,7 @@ mod tests;
 use model::api::Verdict;
 use model::object::{DeployOutcome, RollbackCause, Service, StackRevision};
 use model::spec::ServiceSpec;
-use model::{Millis, TaskState, Timestamp};
+use model::{TaskState, Timestamp};
 
 pub use recorder::Recorder;
 
@@ -34,16 +34,13 @@ enum Health {
 
 impl Health {
     fn of_service(state: &State, service: &Service, now: Timestamp) -> Health {
-        Health::after(state, service, service.spec.effective_update().effective_monitor(), now)
-    }
-
-    fn after(state: &State, service: &Service, monitor: Millis, now: Timestamp) -> Health {
         // A deploy neither waits for a scheduled run nor fails with it.
         if service.settings.is_scheduled {
             return Health::Stable;
         }
         let judged = judge(state, service, now);
         let has_ended = service.job.is_some() || judged.completed >= judged.wanted;
+        let monitor = service.spec.effective_update().effective_monitor();
         let has_failures = || {
             state.tasks_of(service.id).any(|task| {
                 matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
@@ -64,9 +61,10 @@ impl Health {
     fn of_revision(state: &State, revision: &StackRevision, now: Timestamp) -> Health {
         let of = |spec: &ServiceSpec| match state.service_named(&spec.name) {
             None => Health::Failing,
-            Some(it) if revision.rollback_to.is_none() => Health::of_service(state, it, now),
-            Some(it) if is_spared(state, revision, it) => Health::Stable,
-            Some(it) => Health::after(state, it, rollback_monitor(it), now),
+            Some(it) if revision.rollback_to.is_some() && is_spared(state, revision, it) => {
+                Health::Stable
+            }
+            Some(it) => Health::of_service(state, it, now),
         };
         revision.request.services.iter().map(of).min().unwrap_or(Health::Stable)
     }
@@ -83,12 +81,6 @@ impl Health {
 /// A stack's rollback waits for no migration that it has found, even one that has failed.
 pub(crate) fn is_spared(state: &State, rollback: &StackRevision, service: &Service) -> bool {
     service.meta.created_at < rollback.at && is_one_shot(state, service)
-}
-
-/// How long a stack's rollback watches the service. Scaling ends the service's own watch.
-pub(crate) fn rollback_monitor(service: &Service) -> Millis {
-    let own = service.spec.rollback_config.as_ref().map(|it| Millis::from_nanos(it.monitor));
-    service.spec.effective_update().effective_monitor().max(own.unwrap_or_default())
 }
 
 /// The outcome of the service's current spec so far.
@@ -173,12 +165,16 @@ pub(crate) fn judged(
 /// Adds the outcome of the stack's pending revision to the commands that may replace it.
 pub(crate) fn add_verdict(state: &State, stack: &str, commands: &mut Vec<Command>, now: Timestamp) {
     let Some(revision) = pending(state, stack).filter(|_| !commands.is_empty()) else { return };
-    let outcome = Health::of_revision(state, revision, now).outcome();
-    if outcome == DeployOutcome::Pending {
+    let health = Health::of_revision(state, revision, now);
+    let outcome = health.outcome();
+    let next = commands.iter().position(|it| matches!(it, Command::RecordStack { .. }));
+    // Only the next revision cuts the monitor time short.
+    let is_watched =
+        health == Health::Converged && next.is_none() && state.has(Feature::Operations);
+    if outcome == DeployOutcome::Pending || is_watched {
         return;
     }
     // Success must be known when the history is trimmed; a failure counts only once it is replaced.
-    let next = commands.iter().position(|it| matches!(it, Command::RecordStack { .. }));
     let at = next.filter(|_| outcome == DeployOutcome::Served).unwrap_or(commands.len());
     let (stack, number) = (stack.to_owned(), revision.number);
     commands.insert(at, Command::RecordOutcome { stack, number, outcome });

@@ -236,7 +236,9 @@ impl Transaction<'_> {
         // New tasks are watched to the end of their monitor time, also after scaling.
         let goes_on = keeps_template && rollback.is_none() && self.has(Feature::Operations);
         let watched = service.rollout.clone().filter(|it| {
-            goes_on && it.kind == RolloutKind::Update && it.state == RolloutState::Running
+            goes_on
+                && (it.kind == RolloutKind::Update || it.cause == Some(RollbackCause::Stack))
+                && it.state == RolloutState::Running
         });
         let begun = (outdated && service.job.is_none()).then(|| Rollout {
             kind: if rollback.is_some() { RolloutKind::Rollback } else { RolloutKind::Update },

@@ -23,8 +23,14 @@ pub(super) fn spared(
     target: &StackRequest,
     now: Timestamp,
 ) -> BTreeSet<String> {
+    // A rollback that is repeated still waits for what it has created.
+    let newest = state.stack(stack).and_then(|it| it.newest());
+    let begun = newest.filter(|it| {
+        it.rollback_to.is_some() && !it.may_have_served() && it.request.has_same_specs(target)
+    });
     let services = services_of(state, stack).into_iter();
     services
+        .filter(|it| begun.is_none_or(|rollback| outcomes::is_spared(state, rollback, it)))
         .filter(|it| is_one_shot(state, it) && !it.settings.is_scheduled)
         .filter(|it| runs(state, it, now) || target.services.iter().any(|s| s.name == it.spec.name))
         .map(|it| it.spec.name.clone())

@@ -179,6 +179,31 @@ fn deploy_that_is_scaled_between_two_batches_still_watches_the_first() {
 }
 
 #[test]
+fn rollback_that_is_scaled_still_watches_its_tasks() {
+    let mut old = app("one");
+    old["RollbackConfig"] = json!({"Monitor": 60_000_000_000_u64});
+    let mut rig = with_database().deploy(&[old]).done().deploy(&[app("two")]).done();
+    let (state, context) = (&rig.world.state, Context::simulated(rig.world.now));
+    let target = state.stack("shop").and_then(|it| it.revision(1)).expect("kept");
+    let plan = stack::roll_back(state, "shop", target, Logins::default(), false, context);
+    let _ = rig.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+    (0..20).for_each(|_| rig.tick());
+    rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(2));
+    (0..60).for_each(|_| rig.tick());
+    rig.world.kill("app", 1, 1);
+    rig.assert_fails(3, "paused");
+}
+
+#[test]
+fn deploy_has_not_served_just_because_it_is_scaled() {
+    let mut rig = with_database().deploy(&[app("one")]);
+    rig.run_until(|it| !it.world.running("app").is_empty());
+    (0..4).for_each(|_| rig.tick());
+    rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(2));
+    assert!(rig.world.state.stack("shop").is_some_and(|it| it.pending().is_some()));
+}
+
+#[test]
 fn deploy_fails_if_its_service_is_stopped_in_its_monitor_time() {
     let mut rig = with_database().deploy(&[app("one")]);
     rig.run_until(|it| !it.world.running("app").is_empty());
