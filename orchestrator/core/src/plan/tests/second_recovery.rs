@@ -405,3 +405,18 @@ fn copy_that_lacks_writes_of_this_clusters_snapshot_is_named() {
         assert_eq!([&all[..1], &all].map(|it| disaster.data_plan(it).is_ok()), [is_current; 2]);
     }
 }
+
+#[test]
+fn neither_a_suspect_snapshot_nor_a_later_cluster_backup_gives_a_good_snapshot_up() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    disaster.plan();
+    assert_eq!(disaster.finish().1, None);
+    let of = |it| BackupSnapshot { generations: [(name().0, it)].into(), ..snapshot() };
+    let state = model::object::SnapshotState::Suspect;
+    let suspect = BackupSnapshot { state, time: Moment(LAST_WRITE), ..of(first(5)) };
+    let foreign = BackupSnapshot { cluster_id: "other".into(), ..of(restored(first(5))) };
+    for all in [vec![of(begun(2, 1)), suspect], vec![foreign]] {
+        assert!(disaster.data_plan(&all).is_err_and(|it| it.contains("lacks writes")), "{all:?}");
+    }
+}

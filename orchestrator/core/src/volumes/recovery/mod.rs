@@ -288,6 +288,9 @@ fn check_restored(
                 .chain(later.iter().copied())
                 .any(|it| it.id == id && is_still_there(state, target, operation, it))
     });
+    // A suspect snapshot may be of the very data that has started afresh.
+    let good = Vec::from_iter(former.iter().filter(|it| it.state.is_good()).cloned());
+    let good = restored.or_else(|| last_snapshot(&good, replica, &backup.cluster_id));
     let doubt = |name: &VolumeName| {
         let mut copies = state.volumes_named(name);
         let copy =
@@ -297,7 +300,9 @@ fn check_restored(
                 "no node of this cluster has {name}; if its host still exists, let that join"
             )),
             None => Some(format!("{name} has started afresh in this cluster")),
-            Some(copy) if is_behind(backup, copy, snapshot) => {
+            Some(copy)
+                if good.into_iter().chain([snapshot]).any(|it| is_behind(backup, copy, it)) =>
+            {
                 Some(format!("{name} on {} lacks writes that its snapshot has", copy.hostname))
             }
             Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
@@ -351,11 +356,12 @@ fn check_current(
         let saved =
             newest.generations.get(&name.0).filter(|_| newest.sizes.get(&name.0) != Some(&0));
         saved.is_some_and(|saved| found.is_none_or(|it| !it.includes(saved)))
+            || !target.volumes.iter().any(|it| includes(newest, it))
     };
     target.volumes.iter().find(is_older).filter(|_| !went_back).map_or(Ok(()), |name| {
         let (replica, time) = (&target.replica, newest.time.for_people());
         Err(format!(
-            "{replica}: {name} lacks writes that its snapshot of {time} has. If it has the data that you want, back it up. To go back to that snapshot: {}",
+            "{replica}: {name} lacks writes that its snapshot of {time} has. If it has the data that you want, back it up with --accept-data-loss. To go back to that snapshot: {}",
             restore_command(target, newest)
         ))
     })
@@ -384,13 +390,14 @@ fn is_still_there(
     })
 }
 
-/// Whether the snapshot has writes that the copy lacks. One from before the cluster's backup may
-/// have been given up by a restore.
+/// Whether the snapshot has writes that the copy lacks. The lost cluster may have given up one of
+/// its own before its backup, by going back to an older state of the same data.
 fn is_behind(backup: &Backup, copy: &Volume, snapshot: &BackupSnapshot) -> bool {
     let known = copy.generation.as_ref().zip(snapshot.generations.get(&copy.name.0));
     known.is_some_and(|(found, newest)| {
         let is_as_saved = snapshot.time.0 < backup.created_at.0
-            && (snapshot.cluster_id == backup.cluster_id || found.data == newest.data)
+            && snapshot.cluster_id == backup.cluster_id
+            && found.data == newest.data
             && saved_generations(backup, copy).any(|it| found.includes(it));
         !found.includes(newest) && !is_as_saved && snapshot.sizes.get(&copy.name.0) != Some(&0)
     })
