@@ -47,3 +47,15 @@ pub(crate) fn with_defaults(spec: &ServiceSpec) -> ServiceSpec {
     }
     spec
 }
+
+/// `new` without what scaling and restarts have changed since `old`.
+pub(crate) fn unscaled(old: &ServiceSpec, new: &ServiceSpec) -> ServiceSpec {
+    let mut spec = ServiceSpec { mode: old.mode.clone(), ..new.clone() };
+    spec.task_template.force_update = old.task_template.force_update;
+    spec
+}
+
+/// Whether `new` at most scales or restarts `old`.
+pub(crate) fn is_same_version(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    with_defaults(&unscaled(old, new)) == with_defaults(old)
+}

@@ -168,9 +168,16 @@ pub(crate) fn add_verdict(state: &State, stack: &str, commands: &mut Vec<Command
     let health = Health::of_revision(state, revision, now);
     let outcome = health.outcome();
     let next = commands.iter().position(|it| matches!(it, Command::RecordStack { .. }));
-    // Only the next revision cuts the monitor time short.
-    let is_watched =
-        health == Health::Converged && next.is_none() && state.has(Feature::Operations);
+    let only_scales = |command: &Command| match command {
+        Command::UpdateService { id, change: ServiceChange::Judged { spec, .. }, .. } => {
+            state.service(*id).is_some_and(|old| crate::specs::is_same_version(&old.spec, spec))
+        }
+        _ => false,
+    };
+    // Only a change that replaces the revision cuts its monitor time short.
+    let is_watched = health == Health::Converged
+        && state.has(Feature::Operations)
+        && commands.iter().all(only_scales);
     if outcome == DeployOutcome::Pending || is_watched {
         return;
     }

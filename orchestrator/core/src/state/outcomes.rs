@@ -7,7 +7,7 @@ use model::object::{DeployOutcome, OperationKind, Service, Version};
 use model::spec::ServiceSpec;
 
 use super::transaction::Transaction;
-use crate::specs::{replicas, with_defaults};
+use crate::specs::{replicas, unscaled, with_defaults};
 use crate::upgrade::Feature;
 
 impl Transaction<'_> {
@@ -39,8 +39,7 @@ impl Transaction<'_> {
         is_undone: bool,
         is_step: bool,
     ) -> bool {
-        let mut unscaled = ServiceSpec { mode: old.spec.mode.clone(), ..new.clone() };
-        unscaled.task_template.force_update = old.spec.task_template.force_update;
+        let unscaled = unscaled(&old.spec, new);
         if !self.has(Feature::Operations) {
             return unscaled != *old.spec;
         }

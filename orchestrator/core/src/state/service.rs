@@ -226,6 +226,7 @@ impl Transaction<'_> {
         let keeps_run = self.has(Feature::RunRecords)
             && has_same_tasks
             && status.as_ref().is_some_and(|status| status.run == Some(service.iteration()));
+        let old_spec = service.spec.clone();
         (service.spec, service.automation.status) = (Arc::new(spec), status);
         if let Some(job) = service.job.as_mut().filter(|_| !keeps_run) {
             job.iteration += 1;
@@ -234,11 +235,14 @@ impl Transaction<'_> {
         let outdated = service.templates.len() > 1
             && self.state.wanted_tasks(service.id).any(|task| task.template != service.template);
         // New tasks are watched to the end of their monitor time, also after scaling.
-        let goes_on = keeps_template && rollback.is_none() && self.has(Feature::Operations);
+        let is_same = || crate::specs::is_same_version(&old_spec, &service.spec);
         let watched = service.rollout.clone().filter(|it| {
-            goes_on
-                && (it.kind == RolloutKind::Update || it.cause == Some(RollbackCause::Stack))
-                && it.state == RolloutState::Running
+            let goes_on = match (it.cause, rollback) {
+                (None, None) => keeps_template && it.kind == RolloutKind::Update,
+                (Some(RollbackCause::Stack), None | Some((RollbackCause::Stack, _))) => is_same(),
+                _ => false,
+            };
+            goes_on && it.state == RolloutState::Running && self.has(Feature::Operations)
         });
         let begun = (outdated && service.job.is_none()).then(|| Rollout {
             kind: if rollback.is_some() { RolloutKind::Rollback } else { RolloutKind::Update },
@@ -253,7 +257,7 @@ impl Transaction<'_> {
             cause: rollback.map(|(cause, _)| cause),
         });
         service.rollout = match (begun, watched) {
-            (Some(new), Some(old)) if !was_on_trial => {
+            (Some(new), Some(old)) if !was_on_trial && is_same() => {
                 Some(Rollout { open_ports: new.open_ports, ..old })
             }
             (begun, watched) => begun.or(watched),

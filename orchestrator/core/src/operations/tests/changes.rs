@@ -179,7 +179,7 @@ fn deploy_that_is_scaled_between_two_batches_still_watches_the_first() {
 }
 
 #[test]
-fn rollback_that_is_scaled_still_watches_its_tasks() {
+fn rollback_that_is_scaled_and_restarted_still_watches_its_tasks() {
     let mut old = app("one");
     old["RollbackConfig"] = json!({"Monitor": 60_000_000_000_u64});
     let mut rig = with_database().deploy(&[old]).done().deploy(&[app("two")]).done();
@@ -189,6 +189,7 @@ fn rollback_that_is_scaled_still_watches_its_tasks() {
     let _ = rig.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
     (0..20).for_each(|_| rig.tick());
     rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(2));
+    rig.world.update("app", |spec| spec.task_template.force_update += 1);
     (0..60).for_each(|_| rig.tick());
     rig.world.kill("app", 1, 1);
     rig.assert_fails(3, "paused");
