@@ -420,3 +420,17 @@ fn neither_a_suspect_snapshot_nor_a_later_cluster_backup_gives_a_good_snapshot_u
         assert!(disaster.data_plan(&all).is_err_and(|it| it.contains("lacks writes")), "{all:?}");
     }
 }
+
+#[test]
+fn snapshot_of_other_data_is_named_under_another_name_and_without_a_policy() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    disaster.plan();
+    assert_eq!(disaster.finish().1, None);
+    let (volumes, generations) =
+        ([("old".into(), String::new())].into(), [("old".into(), begun(2, 1))].into());
+    let all = [BackupSnapshot { cluster_id: "earlier".into(), volumes, generations, ..snapshot() }];
+    assert!(disaster.data_plan(&all).is_err_and(|it| it.contains("has other data")));
+    disaster.world.update("db", |spec| spec.labels.clear());
+    assert_eq!(added_later(&disaster.world.state, &disaster.saved, &all).len(), 1);
+}

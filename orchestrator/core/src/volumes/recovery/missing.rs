@@ -17,6 +17,7 @@ use super::{
 };
 use crate::State;
 use crate::volumes::backups::{all_targets, targets};
+use crate::volumes::restores::is_named;
 use crate::volumes::{catalog, generations};
 
 /// The problems of data that no `x-backup` of this cluster covers.
@@ -126,7 +127,26 @@ pub(crate) fn added_later(state: &State, backup: &Backup, all: &[BackupSnapshot]
             "{it} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
         )
     };
-    subjects.into_iter().map(problem).collect()
+    subjects.into_iter().map(problem).chain(without_policy(state, backup, all)).collect()
+}
+
+/// The problems of services that were begun anew without `x-backup`, and whose data an earlier
+/// cluster has saved.
+fn without_policy(state: &State, backup: &Backup, all: &[BackupSnapshot]) -> BTreeSet<String> {
+    let present = BTreeSet::from_iter(state.volumes().filter_map(|it| Some(it.expected()?.data)));
+    let earlier = all.iter().filter(|it| it.cluster_id != backup.cluster_id && it.state.is_good());
+    let gone =
+        earlier.flat_map(|it| it.generations.values()).filter(|it| !present.contains(&it.data));
+    let services = gone.filter_map(|it| state.service_named(&it.writer.owner.service));
+    let unsaved = services.filter(|it| {
+        it.settings.backup.is_none() && all.iter().any(|saved| is_named(saved, &it.spec.name))
+    });
+    let problem = |name| {
+        format!(
+            "{name} has snapshots of data that it lacks, and no x-backup. Deploy it with its x-backup, and recover again"
+        )
+    };
+    unsaved.map(|it| problem(&it.spec.name)).collect()
 }
 
 /// The problems of volumes that services only read, and that had content. Ask once those have

@@ -300,6 +300,9 @@ fn check_restored(
                 "no node of this cluster has {name}; if its host still exists, let that join"
             )),
             None => Some(format!("{name} has started afresh in this cluster")),
+            Some(copy) if restored.is_none() && good.is_some_and(|it| is_other_data(copy, it)) => {
+                Some(format!("{name} on {} has other data than its snapshot", copy.hostname))
+            }
             Some(copy)
                 if good.into_iter().chain([snapshot]).any(|it| is_behind(backup, copy, it)) =>
             {
@@ -388,6 +391,18 @@ fn is_still_there(
             }),
         })
     })
+}
+
+/// Whether the copy descends from nothing in the snapshot, under whatever name.
+fn is_other_data(copy: &Volume, snapshot: &BackupSnapshot) -> bool {
+    let is_comparable = snapshot.generations.len() >= snapshot.volumes.len()
+        && snapshot.sizes.get(&copy.name.0) != Some(&0)
+        && snapshot
+            .volumes
+            .keys()
+            .all(|it| *it == copy.name.0 || !VolumeName(it.clone()).contains(&copy.name));
+    let found = copy.generation.as_ref().filter(|_| is_comparable);
+    found.is_some_and(|found| snapshot.generations.values().all(|it| it.data != found.data))
 }
 
 /// Whether the snapshot has writes that the copy lacks. The lost cluster may have given up one of
