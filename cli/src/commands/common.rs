@@ -8,6 +8,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::Serialize;
 
 use super::watch::WatchArgs;
+use crate::UsageError;
 use crate::client::{CallError, Client, DockerError, encoded, filters};
 use crate::output::{Format, Table, printed};
 use crate::service_name;
@@ -205,4 +206,12 @@ pub(super) fn read_limited(name: &str, limit: u64) -> io::Result<Vec<u8>> {
         _ => std::fs::File::open(name)?.take(limit).read_to_end(&mut bytes)?,
     };
     Ok(bytes)
+}
+
+/// The same, where a file that cannot be read is a mistake of usage.
+pub(super) fn read_argument(name: &str, limit: u64, hint: &str) -> anyhow::Result<Vec<u8>> {
+    read_limited(name, limit).map_err(|error| match name {
+        "-" => error.into(),
+        _ => UsageError(format!("{name}: {error} ({hint})")).into(),
+    })
 }

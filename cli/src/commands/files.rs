@@ -8,7 +8,7 @@ use compose::{
     Colour, FileReader, Input, InputFile, Loaded, Normalised, Problems, ReadError, Severity,
 };
 
-use super::common::read_limited;
+use super::common::read_argument;
 use crate::UsageError;
 use crate::output::counted;
 
@@ -68,8 +68,11 @@ impl ComposeFiles {
         let mut files = Vec::new();
         for name in &named {
             // One byte past the limit, so that the parser reports it.
-            let bytes = read_limited(name, compose::yaml::encoding::MAX_FILE_SIZE as u64 + 1)
-                .map_err(|e| UsageError(format!("{name}: {e} (another file: -c FILE)")))?;
+            let bytes = read_argument(
+                name,
+                compose::yaml::encoding::MAX_FILE_SIZE as u64 + 1,
+                "another file: -c FILE",
+            )?;
             // Names are shown as typed if they also resolve from the project directory.
             let path = cwd.join(name);
             let name = match path.strip_prefix(&project_dir) {

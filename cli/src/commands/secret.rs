@@ -6,8 +6,7 @@ use data_encoding::{BASE64, BASE64_NOPAD};
 use model::api::{Created, Secret};
 use model::spec::{Driver, SecretSpec};
 
-use super::common::{InspectArgs, ListOptions, find_all, label, read_limited, remove};
-use crate::UsageError;
+use super::common::{InspectArgs, ListOptions, find_all, label, read_argument, remove};
 use crate::ago::ago;
 use crate::client::{CallError, Client, encoded};
 use crate::names;
@@ -126,8 +125,7 @@ pub async fn config(client: &Client, command: &ConfigCommand) -> anyhow::Result<
 }
 
 async fn create(client: &Client, kind: &str, args: &CreateArgs) -> anyhow::Result<()> {
-    let content = read_limited(&args.file, MAX_FILE_SIZE)
-        .map_err(|e| UsageError(format!("{}: {e} (- reads standard input)", args.file)))?;
+    let content = read_argument(&args.file, MAX_FILE_SIZE, "- reads standard input")?;
     let spec = SecretSpec {
         name: args.name.clone(),
         labels: args.label.iter().cloned().collect(),
