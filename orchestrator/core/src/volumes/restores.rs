@@ -23,7 +23,7 @@ pub fn is_named(snapshot: &BackupSnapshot, name: &str) -> bool {
     })
 }
 
-fn replica_of(snapshot: &BackupSnapshot) -> Option<Replica> {
+pub(crate) fn replica_of(snapshot: &BackupSnapshot) -> Option<Replica> {
     let (service, slot) = snapshot.subject.rsplit_once('.')?;
     Some(Replica { service: service.to_owned(), slot: slot.parse().ok()? })
 }

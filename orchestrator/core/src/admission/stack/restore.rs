@@ -274,7 +274,7 @@ fn hosts(run: &mut DryRun, backup: &Backup) {
             continue;
         };
         let mut spec = node.spec.clone();
-        spec.labels.clone_from(&wanted.labels);
+        spec.labels.extend(wanted.labels.clone());
         spec.availability = wanted.availability;
         if spec != node.spec {
             let (id, version) = (node.id, node.meta.version);

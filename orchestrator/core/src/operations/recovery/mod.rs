@@ -6,7 +6,7 @@
 mod preview;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
@@ -316,8 +316,9 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
         }
     }
     found.problems.extend(recovery::uncovered(state, backup));
+    // Also the refusal of a cluster with other services asks, and that has none of the backup's.
     if parent.is_some() || has_services(state, backup) {
-        found.problems.extend(added_later(state, source)?);
+        found.problems.extend(strays(state, source)?);
     }
     for Volume { name, hostname, .. } in recovery::preempted(state, backup) {
         if found.problems.iter().all(|it| !it.contains(&format!("{name} "))) {
@@ -330,22 +331,28 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
     Ok(found)
 }
 
-/// What any repository has of replicas that the backup lacks, unless a user has chosen to go back
-/// to the time before them.
-fn added_later(state: &State, source: Source<'_>) -> Step<Vec<String>> {
+/// The problems of snapshots in any repository that no replica's `x-backup` leads to.
+fn strays(state: &State, source: Source<'_>) -> Step<Vec<String>> {
     let Source { spec, backup, reader, facts } = source;
-    let mut all = facts.snapshots(reader, &spec.access)??.to_vec();
-    let newest = restores::choose_snapshot(&all, CLUSTER_SUBJECT, "latest", &backup.cluster_id)?;
-    if newest.id != spec.snapshot {
-        return Ok(Vec::new());
-    }
+    let mut all = Vec::from_iter(facts.snapshots(reader, &spec.access)??);
+    let newest =
+        restores::choose_snapshot(all.clone(), CLUSTER_SUBJECT, "latest", &backup.cluster_id)?;
     for repository in state.repositories() {
         // One that was lost with the hosts has nothing to bring back.
-        all.extend_from_slice(
-            facts.snapshots(reader, &repository.spec.access)?.unwrap_or_default(),
-        );
+        all.extend(facts.snapshots(reader, &repository.spec.access)?.unwrap_or_default());
     }
-    Ok(recovery::added_later(state, backup, &all))
+    let own = state.cluster().map(|it| it.id.to_string());
+    all.retain(|it| it.state.is_good() && Some(&it.cluster_id) != own.as_ref());
+    all.sort_by_key(|it| (it.cluster_id == backup.cluster_id, it.time.0));
+    let mut last = BTreeMap::from_iter(all.into_iter().map(|it| (&it.subject, it)));
+    for target in backups::all_targets(state) {
+        let (subject, listed) = (target.replica.to_string(), snapshots_of(state, &target, source)?);
+        if last.get(&subject).is_some_and(|it| listed.unwrap_or_default().contains(it)) {
+            last.remove(&subject);
+        }
+    }
+    let goes_back = newest.id != spec.snapshot;
+    Ok(last.values().filter_map(|it| recovery::stray(state, backup, it, goes_back)).collect())
 }
 
 fn restores(spec: &OperationSpec, of: &Replica) -> bool {

@@ -21,7 +21,7 @@ use crate::backup;
 use crate::command::VolumeChange;
 use crate::operations::{Answer, Effect, Facts, Pending, Query, Runner, recovery};
 use crate::test_kit::TestCluster;
-use crate::volumes::recovery::{DataPlan, added_later, preempted, unfilled};
+use crate::volumes::recovery::{DataPlan, preempted, stray, unfilled};
 
 const LAST_WRITE: Timestamp = Timestamp(5);
 
@@ -222,7 +222,7 @@ fn snapshot_of_a_service_that_the_backup_lacks_is_named() {
     let disaster = Disaster::of(&[]);
     let named = |time| {
         let all = [BackupSnapshot { subject: "wiki.1".into(), time: Moment(time), ..snapshot() }];
-        added_later(&disaster.world.state, &disaster.saved, &all).len()
+        stray(&disaster.world.state, &disaster.saved, &all[0], false).iter().len()
     };
     assert_eq!(
         (named(Timestamp(0)), named(disaster.saved.created_at.0 + model::Millis(1))),
@@ -432,5 +432,10 @@ fn snapshot_of_other_data_is_named_under_another_name_and_without_a_policy() {
     let all = [BackupSnapshot { cluster_id: "earlier".into(), volumes, generations, ..snapshot() }];
     assert!(disaster.data_plan(&all).is_err_and(|it| it.contains("has other data")));
     disaster.world.update("db", |spec| spec.labels.clear());
-    assert_eq!(added_later(&disaster.world.state, &disaster.saved, &all).len(), 1);
+    for (saved, is_named) in [(begun(2, 1), true), (first(9), true), (first(5), false)] {
+        let generations = [("old".into(), saved)].into();
+        let snapshot = BackupSnapshot { generations, ..all[0].clone() };
+        let problem = stray(&disaster.world.state, &disaster.saved, &snapshot, true);
+        assert_eq!(problem.is_some(), is_named, "{snapshot:?}");
+    }
 }

@@ -1,12 +1,11 @@
 //! Names the data that a recovery does not bring back, and that no replica's backup accounts for.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot, VolumeNodeState};
 use model::automation::BACKUP;
 use model::object::{
-    Node, Operation, OperationKind, OperationPhase, Volume, VolumeClaim, VolumeContent,
+    Node, Operation, OperationKind, OperationPhase, Slot, Volume, VolumeClaim, VolumeContent,
 };
 use model::spec::ServiceSpec;
 use model::storage::VolumeName;
@@ -16,9 +15,9 @@ use super::{
     is_from, is_lost, passed_over, was_put_back,
 };
 use crate::State;
-use crate::volumes::backups::{all_targets, targets};
-use crate::volumes::restores::is_named;
-use crate::volumes::{catalog, generations};
+use crate::volumes::backups::targets;
+use crate::volumes::restores::replica_of;
+use crate::volumes::{catalog, generations, slots};
 
 /// The problems of data that no `x-backup` of this cluster covers.
 #[must_use]
@@ -111,42 +110,41 @@ pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume
     all.collect()
 }
 
-/// The problems of replicas that the lost cluster has added and saved after its own backup.
-pub(crate) fn added_later(state: &State, backup: &Backup, all: &[BackupSnapshot]) -> Vec<String> {
-    let later = all.iter().filter(|it| {
-        it.cluster_id == backup.cluster_id
-            && it.time.0 > backup.created_at.0
-            && !it.volumes.is_empty()
-    });
-    let mut subjects = BTreeSet::from_iter(later.map(|it| &it.subject));
-    for target in all_targets(state) {
-        subjects.remove(&target.replica.to_string());
+/// The problem of a replica's newest good snapshot, which is not in the repository of its `x-backup`.
+/// `goes_back` says that a user has chosen an older backup of the cluster.
+pub(crate) fn stray(
+    state: &State,
+    backup: &Backup,
+    snapshot: &BackupSnapshot,
+    goes_back: bool,
+) -> Option<String> {
+    let replica = replica_of(snapshot)?;
+    let is_foreign = snapshot.cluster_id != backup.cluster_id;
+    let is_later = !is_foreign && snapshot.time.0 > backup.created_at.0;
+    let service = state.service_named(&replica.service);
+    if service.is_none_or(|it| !slots::current(state, it).contains(&Slot::Replica(replica.slot))) {
+        return (is_later && !goes_back).then(|| format!(
+            "{replica} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
+        ));
     }
-    let problem = |it| {
-        format!(
-            "{it} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
-        )
+    let used = state.claims_of(&replica.service, replica.slot);
+    let has = |name: &String| {
+        let mut copies = used
+            .iter()
+            .filter_map(|(it, _)| it.generation.as_ref().filter(|_| !is_lost(state, it)));
+        snapshot.sizes.get(name) == Some(&0)
+            || snapshot
+                .generations
+                .get(name)
+                .is_some_and(|saved| copies.any(|it| it.includes(saved)))
     };
-    subjects.into_iter().map(problem).chain(without_policy(state, backup, all)).collect()
-}
-
-/// The problems of services that were begun anew without `x-backup`, and whose data an earlier
-/// cluster has saved.
-fn without_policy(state: &State, backup: &Backup, all: &[BackupSnapshot]) -> BTreeSet<String> {
-    let present = BTreeSet::from_iter(state.volumes().filter_map(|it| Some(it.expected()?.data)));
-    let earlier = all.iter().filter(|it| it.cluster_id != backup.cluster_id && it.state.is_good());
-    let gone =
-        earlier.flat_map(|it| it.generations.values()).filter(|it| !present.contains(&it.data));
-    let services = gone.filter_map(|it| state.service_named(&it.writer.owner.service));
-    let unsaved = services.filter(|it| {
-        it.settings.backup.is_none() && all.iter().any(|saved| is_named(saved, &it.spec.name))
-    });
-    let problem = |name| {
-        format!(
-            "{name} has snapshots of data that it lacks, and no x-backup. Deploy it with its x-backup, and recover again"
-        )
-    };
-    unsaved.map(|it| problem(&it.spec.name)).collect()
+    // The cluster's backup knows better than its earlier snapshots what a surviving copy should be.
+    let matters = is_foreign || is_later || used.iter().any(|(it, _)| is_lost(state, it));
+    (matters && !snapshot.volumes.keys().all(has)).then(|| format!(
+        "{replica} may lack writes of its snapshot of {}, which is in repository {}. If it has the data that you want, leave it. Otherwise deploy it with an x-backup to that repository, and recover again",
+        snapshot.time.for_people(),
+        snapshot.repository
+    ))
 }
 
 /// The problems of volumes that services only read, and that had content. Ask once those have

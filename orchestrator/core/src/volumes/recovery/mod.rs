@@ -20,7 +20,7 @@ use model::object::{
 use model::storage::VolumeName;
 
 pub use missing::uncovered;
-pub(crate) use missing::{added_later, preempted, unfilled};
+pub(crate) use missing::{preempted, stray, unfilled};
 
 use crate::State;
 use crate::refusal::Refusal;
@@ -568,12 +568,14 @@ fn includes(snapshot: &BackupSnapshot, name: &VolumeName) -> bool {
 fn restore_command(target: &BackupTarget<'_>, snapshot: &BackupSnapshot) -> String {
     let command =
         format!("swarmctl volume restore {} --snapshot {:.8}", target.replica, snapshot.id);
-    if snapshot.subject != target.replica.to_string() {
-        format!("{command} --from {}", snapshot.subject)
-    } else if target.volumes.iter().any(|it| includes(snapshot, it)) {
+    let is_own = snapshot.subject == target.replica.to_string()
+        && target.volumes.iter().all(|it| includes(snapshot, it));
+    let has_counterpart =
+        |point: &String| target.policy.mounts.iter().any(|it| it.target == *point);
+    if is_own || !snapshot.mount_points.values().all(has_counterpart) {
         command
     } else {
-        format!("{command} --into {}_restored", target.replica.service)
+        format!("{command} --from {}", snapshot.subject)
     }
 }
 
