@@ -240,6 +240,7 @@ impl LeaderState {
         self.inventories.remove(node);
         self.reporting.remove(&node);
         self.report_seqs.remove(&node);
+        self.live.catches_up(node, now);
         self.live.began(node, now);
         self.work_queue.note_host(node);
         self.descriptions.insert(node, description);
@@ -269,6 +270,9 @@ impl LeaderState {
     ) -> Option<OutgoingFrame> {
         if self.sessions.get(&node) != Some(&session) {
             return None;
+        }
+        if state.node(node).is_some_and(|it| it.description.conditions.engine_down) {
+            self.live.catches_up(node, now);
         }
         self.live.heard(node, now);
         match frame {
@@ -485,7 +489,7 @@ impl LeaderState {
         // What has converged depends on which nodes are up.
         let mut planned = batches.iter().flat_map(|batch| &batch.commands);
         if !planned.any(|command| matches!(command, Command::NodeStatus { .. })) {
-            commands.extend(self.outcomes.plan(state, now));
+            commands.extend(self.outcomes.plan(state, &self.live, now));
         }
         if !commands.is_empty() {
             batches.push(Batch { commands, base: None });

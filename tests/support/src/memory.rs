@@ -250,7 +250,8 @@ impl Memory {
         }
         // A recorder's first round comes a moment after its start.
         let state = self.state();
-        let outcomes = Recorder::new(&state, Timestamp(0)).plan(&state, self.now());
+        let live = self.planner.lock().expect("no panic").0.clone();
+        let outcomes = Recorder::new(&state, Timestamp(0)).plan(&state, &live, self.now());
         for command in outcomes.into_iter().chain(self.followers()) {
             busy = true;
             self.take(Batch { commands: vec![command], base: None });

@@ -29,7 +29,9 @@ pub fn is_settled(state: &State, deploy: &DeploySpec, now: Timestamp) -> bool {
     last.is_none_or(|it| it.step.phase != OperationPhase::Failed)
         && deploy.services.iter().all(|(name, (goal, _))| {
             *goal == Goal::Rest
-                && state.service_named(name).is_some_and(|it| outcomes::is_stable(state, it, now))
+                && state
+                    .service_named(name)
+                    .is_some_and(|it| it.outcomes.has_served && outcomes::is_stable(state, it, now))
         })
 }
 
@@ -80,11 +82,14 @@ pub(super) fn step(
         // An agent that was stopped on purpose may stay away for long.
         await_nodes(state, |it| lagging.contains(&it.id) && it.status.absence.is_none())?;
     }
-    // A later revision that only adds services has left this one's alone.
-    let is_open = matches!(own.outcome, Some(DeployOutcome::Pending | DeployOutcome::Superseded));
-    match outcomes::success_record(state, &deploy.stack, own, now).filter(|_| is_open) {
-        Some(it) => Err(Pending::Propose(vec![Batch { commands: vec![it], base: None }])),
-        None => Ok(()),
+    match own.outcome.zip(outcomes::success_record(state, &deploy.stack, own, now)) {
+        // The recorder still waits for a node's word.
+        Some((DeployOutcome::Pending, _)) => Err(Pending::Wait(None)),
+        // A later revision that only adds services has left this one's alone.
+        Some((DeployOutcome::Superseded, it)) => {
+            Err(Pending::Propose(vec![Batch { commands: vec![it], base: None }]))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -7,7 +7,7 @@ mod recorder;
 #[cfg(test)]
 mod tests;
 
-use model::api::Verdict;
+use model::api::{StackRequest, Verdict};
 use model::object::{DeployOutcome, RollbackCause, Service, StackRevision};
 use model::spec::ServiceSpec;
 use model::{TaskState, Timestamp};
@@ -78,9 +78,22 @@ impl Health {
     }
 }
 
-/// A stack's rollback waits for no migration that it has found, even one that has failed.
+/// A stack's rollback waits for no migration that it has found, even one that has failed. It does
+/// for those that it has created, also in an earlier attempt.
 pub(crate) fn is_spared(state: &State, rollback: &StackRevision, service: &Service) -> bool {
-    service.meta.created_at < rollback.at && is_one_shot(state, service)
+    let history = service.spec.stack().and_then(|it| state.stack(it));
+    let earlier = history.iter().flat_map(|it| it.revisions.iter().rev());
+    let attempts = earlier
+        .filter(|it| it.number < rollback.number)
+        .take_while(|it| is_unfinished_rollback(it, &rollback.request));
+    is_one_shot(state, service)
+        && service.meta.created_at < attempts.last().map_or(rollback.at, |it| it.at)
+}
+
+pub(crate) fn is_unfinished_rollback(revision: &StackRevision, to: &StackRequest) -> bool {
+    revision.rollback_to.is_some()
+        && !revision.may_have_served()
+        && revision.request.has_same_specs(to)
 }
 
 /// The outcome of the service's current spec so far.

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use model::object::{DeployOutcome, Service};
 use model::{Millis, ServiceId, Timestamp};
 
-use super::{Health, pending};
+use super::{Health, is_one_shot, pending};
 use crate::State;
 use crate::command::{AppliedEntry, Command, ObjectKey, ObjectRef};
+use crate::plan::Liveness;
 use crate::upgrade::Feature;
 
 /// The shortest time between two rounds.
@@ -76,7 +77,7 @@ impl Recorder {
     /// The commands that record success. What has converged is watched until its record is in the
     /// state, the rest again after its next change.
     #[must_use]
-    pub fn plan(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
+    pub fn plan(&mut self, state: &State, live: &Liveness, now: Timestamp) -> Vec<Command> {
         let mut commands = Vec::new();
         if self.wake_at().is_none_or(|at| at > now) {
             return commands;
@@ -91,7 +92,7 @@ impl Recorder {
             }
             visited += size(service);
             let health = Health::of_service(state, service, now);
-            if health == Health::Stable {
+            if health == Health::Stable && is_observed(state, live, service) {
                 commands
                     .push(Command::RecordServed { service: *id, version: service.meta.version });
             }
@@ -99,11 +100,15 @@ impl Recorder {
         });
         self.stacks.retain(|stack| {
             let Some(revision) = pending(state, stack) else { return false };
-            let services = revision.request.services.iter();
-            visited +=
-                services.filter_map(|it| Some(size(state.service_named(&it.name)?))).sum::<u64>();
+            let mut services =
+                revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
+            visited += services.clone().map(|it| size(it)).sum::<u64>();
             let health = Health::of_revision(state, revision, now);
-            if health == Health::Stable {
+            let is_known = |it: &Service| {
+                (it.outcomes.has_served && it.meta.updated_at < revision.at)
+                    || is_observed(state, live, it)
+            };
+            if health == Health::Stable && services.all(|it| is_known(it)) {
                 let (number, outcome) = (revision.number, DeployOutcome::Served);
                 commands.push(Command::RecordOutcome { stack: stack.clone(), number, outcome });
             }
@@ -112,4 +117,16 @@ impl Recorder {
         self.next_round = now + INTERVAL + Millis(visited / TASKS_PER_MILLI);
         commands
     }
+}
+
+/// Whether the nodes have seen the tasks of the service's last change outlast their monitor time.
+fn is_observed(state: &State, live: &Liveness, service: &Service) -> bool {
+    let monitor = service.spec.effective_update().effective_monitor();
+    let mut running = state.wanted_tasks(service.id).filter(|it| state.serves(it));
+    is_one_shot(state, service)
+        || service.settings.is_scheduled
+        || running.all(|task| {
+            let safe_at = task.status.running_since.map(|it| it + monitor);
+            safe_at.is_none_or(|it| it < service.meta.updated_at || live.has_observed(task, it))
+        })
 }

@@ -119,7 +119,7 @@ fn success_recorded_by_a_new_leader_outlasts_a_failure() {
     let mut recorder = Recorder::new(&world.state, world.now);
     for _ in 0..2 {
         world.advance(SECOND);
-        for command in recorder.plan(&world.state, world.now) {
+        for command in recorder.plan(&world.state, &world.live, world.now) {
             world.propose(command).expect("accepted");
         }
     }
@@ -141,7 +141,7 @@ fn progress_is_unrecorded_until_the_revision_is_a_rollback_target() {
             .is_unrecorded
     };
     assert!(is_unrecorded(&world));
-    for command in recorder.plan(&world.state, world.now) {
+    for command in recorder.plan(&world.state, &world.live, world.now) {
         world.propose(command).expect("accepted");
     }
     assert!(!is_unrecorded(&world));
@@ -246,7 +246,9 @@ fn revision_is_shown_as_served_only_once_that_is_recorded() {
     };
     assert_eq!(shown(&world), Some(DeployOutcome::Pending), "its task may still crash");
     wait(&mut world);
-    for command in Recorder::new(&world.state, Timestamp(0)).plan(&world.state, world.now) {
+    for command in
+        Recorder::new(&world.state, Timestamp(0)).plan(&world.state, &world.live, world.now)
+    {
         world.propose(command).expect("recorded");
     }
     world.break_image("one", 1);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{Node, Revision};
+use model::object::{Node, Revision, Task};
 use model::wire::session::TIMEOUT_FACTOR;
 use model::{Millis, NodeId, Timestamp};
 
@@ -15,6 +15,9 @@ const SLOW_NODE_WINDOW: Millis = Millis::from_secs(600);
 /// The longest time that a healthy node needs to find a new leader after losing the old one: the
 /// managers it dials may be dead, paused or leaderless, and a deposed leader may not know it yet.
 const LEADER_SEARCH_TIME: Millis = Millis::from_secs(8);
+
+/// How long an agent may take to report what has happened while it, or its engine, was away.
+const CATCH_UP_TIME: Millis = Millis::from_secs(5);
 
 /// In-memory liveness of all nodes, reset for each term.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +39,9 @@ pub struct Liveness {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct NodeLiveness {
     pub(super) heard_at: Timestamp,
+    /// Up to here, it would have reported the end of a task.
+    observed_at: Timestamp,
+    caught_up_at: Timestamp,
     /// The longest silence that ended within a session, and when: the host was there, only slow.
     slowest: Millis,
     slowest_at: Timestamp,
@@ -49,6 +55,15 @@ pub(super) struct NodeLiveness {
     has_left: bool,
     /// Its agent has stopped gracefully, and will be back within this time.
     back_within: Option<Millis>,
+}
+
+impl NodeLiveness {
+    fn hear(&mut self, now: Timestamp) {
+        self.heard_at = self.heard_at.max(now);
+        if now >= self.caught_up_at {
+            self.observed_at = self.observed_at.max(now);
+        }
+    }
 }
 
 impl Liveness {
@@ -88,10 +103,20 @@ impl Liveness {
     pub fn began(&mut self, node: NodeId, now: Timestamp) {
         self.isolation.heard(node, now);
         let known = self.nodes.entry(node).or_default();
-        known.heard_at = known.heard_at.max(now);
+        known.hear(now);
         (known.is_deaf, known.has_left, known.back_within) = (false, false, None);
         // A restarted agent has the routes on its disk, which may be older.
         known.applied = Revision(0);
+    }
+
+    /// The node's reports may be behind its containers, so its next heartbeats vouch for none.
+    pub fn catches_up(&mut self, node: NodeId, now: Timestamp) {
+        self.nodes.entry(node).or_default().caught_up_at = now + CATCH_UP_TIME;
+    }
+
+    /// Whether the task's status is known to hold up to that time. A host without power reports no crash.
+    pub(crate) fn has_observed(&self, task: &Task, until: Timestamp) -> bool {
+        task.node.and_then(|it| self.nodes.get(&it)).is_some_and(|it| it.observed_at >= until)
     }
 
     /// The agent's session has ended: the node keeps its routes until it has another.
@@ -115,7 +140,7 @@ impl Liveness {
                 (known.slowest, known.slowest_at) = (silent, now);
             }
         }
-        known.heard_at = known.heard_at.max(now);
+        known.hear(now);
     }
 
     /// This manager was stalled for this long, until now. The agents' frames are still unread, so

@@ -22,7 +22,7 @@ pub(super) fn plan<'a>(
 ) -> Option<Timestamp> {
     let mut views = views_to_visit(plan_builder.state, service, cache);
     plan_builder.visited_slots += views.len();
-    let mut work = ServicePlan::new(plan_builder, service, cache);
+    let mut work = ServicePlan::new(plan_builder, live, service, cache);
     if failover::plan(&mut work, live, &mut views) {
         return None;
     }

@@ -25,9 +25,7 @@ pub(super) fn spared(
 ) -> BTreeSet<String> {
     // A rollback that is repeated still waits for what it has created.
     let newest = state.stack(stack).and_then(|it| it.newest());
-    let begun = newest.filter(|it| {
-        it.rollback_to.is_some() && !it.may_have_served() && it.request.has_same_specs(target)
-    });
+    let begun = newest.filter(|it| outcomes::is_unfinished_rollback(it, target));
     let services = services_of(state, stack).into_iter();
     services
         .filter(|it| begun.is_none_or(|rollback| outcomes::is_spared(state, rollback, it)))

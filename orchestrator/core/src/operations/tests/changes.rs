@@ -355,3 +355,51 @@ fn image_copy_that_has_failed_is_tried_again_later() {
     };
     assert!(!is_due(20) && is_due(300));
 }
+
+#[test]
+fn time_without_power_is_no_monitor_time() {
+    let mut late = app("two");
+    late["UpdateConfig"] = json!({"FailureAction": "rollback"});
+    for is_update in [false, true] {
+        let rig = with_database();
+        let rig = if is_update { rig.deploy(&[app("one")]).done() } else { rig };
+        let mut rig = rig.deploy(&[late.clone()]);
+        let template = rig.world.state.service_named("app").expect("deployed").template;
+        rig.run_until(|it| {
+            it.world.state.tasks().any(|it| it.template == template && it.status.serves())
+        });
+        rig.world.now = rig.world.now + Millis::from_secs(60);
+        rig.world.change_leader();
+        let node = rig.world.newest("app", 1).node.expect("placed");
+        rig.world.live.catches_up(node, rig.world.now);
+        (0..4).for_each(|_| rig.tick());
+        assert!(!rig.root().step.phase.is_final());
+        assert!(rig.world.state.stack("shop").is_some_and(|it| it.pending().is_some()));
+        if is_update {
+            rig.world.kill("app", 1, 1);
+            rig.assert_fails(2, "was rolled back");
+        } else {
+            rig.done();
+        }
+    }
+}
+
+#[test]
+fn rollback_that_is_repeated_after_scaling_still_fails_with_its_job() {
+    let task = json!({"ContainerSpec": {"Image": "job"}, "RestartPolicy": {"Condition": "none"}});
+    let job = json!({"Name": "job", "Mode": {"ReplicatedJob": {}}, "TaskTemplate": task});
+    let mut rig = with_database();
+    rig.world.break_image("job", 0);
+    let mut rig = rig.deploy(&[app("one"), job]).done();
+    rig.world.remove("job");
+    let mut rig = rig.deploy(&[app("two")]).done();
+    rig.world.break_image("job", 1);
+    for number in [3, 4] {
+        let (state, context) = (&rig.world.state, Context::simulated(rig.world.now));
+        let target = state.stack("shop").and_then(|it| it.revision(1)).expect("kept");
+        let plan = stack::roll_back(state, "shop", target, Logins::default(), false, context);
+        let _ = rig.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+        rig.assert_fails(number, "job: given up");
+        rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(2));
+    }
+}

@@ -93,7 +93,9 @@ impl Rig {
         self.world.now = self.world.now + TICK;
         self.world.round();
         let (state, now) = (&self.world.state, self.world.now);
-        for command in crate::outcomes::Recorder::new(state, Timestamp(0)).plan(state, now) {
+        for command in
+            crate::outcomes::Recorder::new(state, Timestamp(0)).plan(state, &self.world.live, now)
+        {
             self.world.propose(command).expect("recorded");
         }
         changes::follow_orders(&mut self.world);

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion};
 use model::reason::Reason;
-use model::spec::{Availability, UpdateConfig};
+use model::spec::{Availability, DEFAULT_HEARTBEAT, UpdateConfig};
 use model::{Millis, TaskId, TaskState};
 
 use super::restart::was_interrupted;
@@ -406,14 +406,22 @@ impl RolloutEngine {
                     self.in_flight += 1;
                     work.wake_at(free_at);
                 }
-                let safe_at = since + self.config.effective_monitor();
                 let began = work.service.rollout.as_ref().map(|r| r.started_at);
-                if safe_at > now && began.is_some_and(|began| newest.meta.created_at >= began) {
+                if self.is_watched(work, newest)
+                    && began.is_some_and(|it| newest.meta.created_at >= it)
+                {
                     self.watched += 1;
-                    work.wake_at(safe_at);
+                    let safe_at = since + self.config.effective_monitor();
+                    work.wake_at(if safe_at > now { safe_at } else { now + DEFAULT_HEARTBEAT });
                 }
             }
         }
+    }
+
+    /// Whether the task's node has yet to see it outlast its monitor time.
+    fn is_watched(&self, work: &ServicePlan<'_, '_>, task: &Task) -> bool {
+        let safe_at = task.status.running_since.map(|it| it + self.config.effective_monitor());
+        safe_at.is_none_or(|it| it > work.now || !work.live.has_observed(task, it))
     }
 
     /// The template for a slot that is replaced outside the rollout: the slot's own while the

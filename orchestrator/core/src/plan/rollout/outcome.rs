@@ -23,12 +23,10 @@ impl RolloutEngine {
     /// Counts a new task that failed within its monitor time.
     pub(super) fn note_failure(&mut self, work: &ServicePlan<'_, '_>, task: &Task) {
         let Some(rollout) = &work.service.rollout else { return };
-        let monitor = self.config.effective_monitor();
-        let young = task.status.running_since.is_none_or(|since| work.now.since(since) <= monitor);
         // A migration that rolled back would complete as its old version. Its restarts decide.
         let counted = self.runs
             && !work.is_migration
-            && young
+            && self.is_watched(work, task)
             && task.template == self.current
             && task.meta.created_at >= rollout.started_at
             && task.status.state != TaskState::Orphaned

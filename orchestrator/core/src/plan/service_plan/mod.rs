@@ -84,6 +84,7 @@ struct UnplacedTask<'a> {
 pub(super) struct ServicePlan<'d, 'a> {
     pub(super) plan_builder: &'d mut PlanBuilder<'a>,
     pub(super) state: &'a State,
+    pub(super) live: &'d super::Liveness,
     pub(super) now: Timestamp,
     pub(super) service: &'a Service,
     /// The settled slots, which this plan skips.
@@ -117,6 +118,7 @@ pub(super) struct ServicePlan<'d, 'a> {
 impl<'d, 'a> ServicePlan<'d, 'a> {
     pub(super) fn new(
         plan_builder: &'d mut PlanBuilder<'a>,
+        live: &'d super::Liveness,
         service: &'a Service,
         cache: &'d SlotCache,
     ) -> Self {
@@ -131,6 +133,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             state: plan_builder.state,
             now: plan_builder.now,
             plan_builder,
+            live,
             service,
             cache,
             settled: Vec::new(),
