@@ -12,7 +12,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use http::Method;
 use jiff::Timestamp;
 use model::Desired;
 use model::anonymous::{AnonymousVolume, of_container, with_volume};
@@ -53,8 +52,7 @@ impl<'a> SlotVolumes<'a> {
             return Ok(order);
         };
         let path = format!("/images/{}/json", container.image);
-        let image =
-            self.engine.find(Method::GET, &path).await.map_err(|it| it.0)?.unwrap_or_default();
+        let image = self.engine.get(&path).await.map_err(|it| it.0)?;
         let of_image = image["Config"]["Volumes"].as_object().into_iter().flat_map(|it| it.keys());
         for path in of_image.chain(container.mounts.iter().map(|it| &it.target)) {
             let path = path.trim_end_matches('/');
@@ -87,13 +85,8 @@ impl<'a> SlotVolumes<'a> {
 
     /// Whether removing the container without [`SlotVolumes::keep`] would delete a database.
     pub(crate) async fn has_unnamed_database(&self, container: &str) -> bool {
-        let all = of_container(&self.inspect(container).await.unwrap_or_default());
+        let all = of_container(&self.engine.inspect(container).await.unwrap_or_default());
         all.iter().any(|it| !it.is_named() && self.order.database_volume(&it.path).is_some())
-    }
-
-    async fn inspect(&self, container: &str) -> Result<Value> {
-        let path = format!("/containers/{}/json", encoded(container));
-        Ok(self.engine.find(Method::GET, &path).await?.unwrap_or_default())
     }
 
     /// The slot's other containers, newest first. Those of an earlier service of its name count.
@@ -101,7 +94,7 @@ impl<'a> SlotVolumes<'a> {
         let service = format!("com.docker.swarm.service.name={}", self.order.service_name);
         let filters = json!({"label": [labels::TASK, service]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
-        let listed = self.engine.find(Method::GET, &path).await?.unwrap_or_default();
+        let listed = self.engine.get(&path).await?;
         let slot = self.order.name.rsplit_once('.').map(|it| it.0);
         let mut found = Vec::new();
         for container in listed.as_array().into_iter().flatten() {
@@ -110,14 +103,15 @@ impl<'a> SlotVolumes<'a> {
                 && name.rsplit_once('.').map(|it| it.0) == slot
                 && container["Names"][0] == format!("/{name}")
             {
-                found.push(self.inspect(container["Id"].as_str().unwrap_or_default()).await?);
+                let id = container["Id"].as_str().unwrap_or_default();
+                found.push(self.engine.inspect(id).await?);
             }
         }
         Ok(found)
     }
 
     async fn inherit_all(&self, orders: &Orders, container: &str) -> Result<bool> {
-        let own = self.inspect(container).await?;
+        let own = self.engine.inspect(container).await?;
         let volumes = of_container(&own);
         if volumes.is_empty() || own["State"]["Status"] != "created" {
             return Ok(true);
@@ -162,7 +156,7 @@ impl<'a> SlotVolumes<'a> {
     }
 
     async fn keep_all(&self, container: &str) -> Result<()> {
-        let own = self.inspect(container).await?;
+        let own = self.engine.inspect(container).await?;
         for volume in of_container(&own) {
             let Some(name) =
                 self.order.database_volume(&volume.path).filter(|_| !volume.is_named())

@@ -182,11 +182,8 @@ pub(super) async fn snapshot(
         }
         SnapshotContent::Cluster { operation, sealed, images } => {
             directory = scratch(context, "files").await?;
-            tokio::fs::write(
-                directory.join(SEALED),
-                BASE64.decode(sealed.as_bytes()).map_err(permanent)?,
-            )
-            .await?;
+            let sealed = BASE64.decode(sealed.as_bytes()).map_err(permanent)?;
+            tokio::fs::write(directory.join(SEALED), sealed).await?;
             paths = save_images(context, operation, images, &directory).await?;
             paths.push(SEALED.to_owned());
         }
@@ -201,14 +198,9 @@ pub(super) async fn snapshot(
     // A service that is stopped waits for it.
     let priority =
         if file_pass == Some(FilePass::Stopped) { Priority::Normal } else { Priority::Low };
-    let mut program = restic.program(&[
-        "backup",
-        "--json",
-        "--host",
-        &series.cluster,
-        "--tag",
-        &tags.join(","),
-    ])?;
+    let tags = tags.join(",");
+    let mut program =
+        restic.program(&["backup", "--json", "--host", &series.cluster, "--tag", &tags])?;
     if file_pass == Some(FilePass::Stopped) {
         // What was read while the services ran must not pass as unchanged.
         let whole = whole_snapshots(&restic).await?;

@@ -93,19 +93,14 @@ pub(super) async fn dump(
 ) -> Result<()> {
     let exec =
         json!({"Cmd": ["sh", "-c", STRICT, command], "AttachStdout": true, "AttachStderr": true});
-    let created = context
-        .engine
-        .post(&format!("/containers/{container}/exec"), exec)
-        .await
-        .map_err(|it| transient(it.0.message))?;
+    let engine = &context.engine;
+    let created = engine.post(&format!("/containers/{container}/exec"), exec).await;
+    let created = created.map_err(|it| transient(it.0.message))?;
     let exec = format!("/exec/{}", created["Id"].as_str().unwrap_or_default());
-    let _guard = ExecGuard {
-        engine: context.engine.clone(),
-        exec: exec.clone(),
-        container: container.to_owned(),
-    };
+    let _guard =
+        ExecGuard { engine: engine.clone(), exec: exec.clone(), container: container.to_owned() };
     let mut output = reader_of(
-        context.engine.open(Method::POST, &format!("{exec}/start"), full("{}")).await?.into_body(),
+        engine.open(Method::POST, &format!("{exec}/start"), full("{}")).await?.into_body(),
     );
     let mut file = BufWriter::with_capacity(1 << 20, tokio::fs::File::create(to).await?);
     let (mut length, mut errors) = (0, Vec::new());
@@ -123,8 +118,7 @@ pub(super) async fn dump(
     file.flush().await?;
     let (mut backoff, mut exit_code) = (EXIT_BACKOFF, Value::Null);
     for _ in 0..EXIT_POLLS {
-        let found =
-            context.engine.find(Method::GET, &format!("{exec}/json")).await?.unwrap_or_default();
+        let found = engine.get(&format!("{exec}/json")).await?;
         if found["Running"] != true {
             exit_code = found["ExitCode"].clone();
             break;
@@ -222,9 +216,6 @@ pub(super) async fn load(
 }
 
 pub(super) async fn remove_container(context: &Context) -> Result<()> {
-    context
-        .engine
-        .find(Method::DELETE, &format!("/containers/{}?force=1&v=1", container_name(context)))
-        .await
-        .map(drop)
+    let path = format!("/containers/{}?force=1&v=1", container_name(context));
+    context.engine.find(Method::DELETE, &path).await.map(drop)
 }

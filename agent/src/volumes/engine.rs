@@ -59,6 +59,15 @@ impl Engine {
         }
     }
 
+    /// Null if there is no such object.
+    pub(super) async fn get(&self, path: &str) -> Result<Value> {
+        Ok(self.find(Method::GET, path).await?.unwrap_or_default())
+    }
+
+    pub(super) async fn inspect(&self, container: &str) -> Result<Value> {
+        self.get(&format!("/containers/{}/json", encoded(container))).await
+    }
+
     pub(super) async fn post(&self, path: &str, body: Value) -> Result<Value> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         json_of(self.open(Method::POST, path, full(body)).await?).await
@@ -118,7 +127,7 @@ impl Engine {
 
     async fn user(&self, name: &VolumeName, counts: fn(&Value) -> bool) -> Result<Option<String>> {
         let Some(volume) = self.locate(name).await? else { return Ok(None) };
-        let running = self.find(Method::GET, "/containers/json").await?.unwrap_or_default();
+        let running = self.get("/containers/json").await?;
         let running =
             running.as_array().ok_or_else(|| transient("the engine lists no containers"))?;
         let is_ours = |mount: &Value| {

@@ -4,11 +4,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use http::Method;
 use jiff::Timestamp;
 use model::anonymous::of_container;
 use serde_json::{Value, json};
-use transport::client::encoded;
 use walkdir::WalkDir;
 
 use super::engine::Engine;
@@ -16,8 +14,7 @@ use super::error::{Result, blocking};
 
 /// Their paths in the container.
 pub(super) async fn written(engine: &Engine, container: &str) -> Result<Vec<String>> {
-    let path = format!("/containers/{}/json", encoded(container));
-    let inspected = engine.find(Method::GET, &path).await?.unwrap_or_default();
+    let inspected = engine.inspect(container).await?;
     blocking(move || written_by(&inspected)).await
 }
 

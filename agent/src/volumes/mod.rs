@@ -95,12 +95,8 @@ impl VolumeService {
             VolumeCall::Job { token, step, job } => {
                 if let Some(job) = job {
                     let context = self.context(token.clone());
-                    self.jobs.start(
-                        &token,
-                        step,
-                        context.progress.subscribe(),
-                        Box::pin(context.run(*job)),
-                    );
+                    let progress = context.progress.subscribe();
+                    self.jobs.start(&token, step, progress, Box::pin(context.run(*job)));
                 }
                 json!(self.jobs.poll(&token, step).await)
             }
@@ -125,15 +121,10 @@ impl VolumeService {
             VolumeCall::Snapshots { access } => {
                 json!(backup::whole_snapshots(&Restic::new(&access, &self.cache)?).await?)
             }
-            VolumeCall::Recover { access, snapshot, loads_images } => json!(
-                restore::cluster(
-                    &self.engine,
-                    &Restic::new(&access, &self.cache)?,
-                    &snapshot,
-                    loads_images
-                )
-                .await?
-            ),
+            VolumeCall::Recover { access, snapshot, loads_images } => {
+                let restic = Restic::new(&access, &self.cache)?;
+                json!(restore::cluster(&self.engine, &restic, &snapshot, loads_images).await?)
+            }
         }))
     }
 

@@ -95,16 +95,10 @@ impl Pass {
         let since: Option<i64> =
             std::fs::read_to_string(staging.0.join(SYNCED)).ok().and_then(|it| it.parse().ok());
         let source = async {
-            let response = relay::open(
-                context,
-                job.operation,
-                &format!("survey/{index}"),
-                full(serde_json::to_vec(&since)?),
-            )
-            .await?;
-            let bytes = read(response.ok_or_else(|| transient("no source"))?, MAX_SURVEY)
-                .await
-                .map_err(transient)?;
+            let (what, body) = (format!("survey/{index}"), full(serde_json::to_vec(&since)?));
+            let response = relay::open(context, job.operation, &what, body).await?;
+            let response = response.ok_or_else(|| transient("no source"))?;
+            let bytes = read(response, MAX_SURVEY).await.map_err(transient)?;
             let found: std::result::Result<Survey, JobError> =
                 serde_json::from_slice(&bytes).map_err(transient)?;
             found.map_err(|it| {
@@ -135,15 +129,9 @@ async fn copy(context: &Context, job: &PullJob, pass: &Pass, all: &[Pass]) -> Re
         }
         // Writing in place would also change a name that is no longer linked at the source.
         options.extend((!pass.copy.has_hard_links).then(|| "--inplace".to_owned()));
-        rsync::copy(
-            context,
-            (job.operation, pass.index),
-            &data,
-            &options,
-            only.as_deref(),
-            |done| context.report((before + done).min(total), total),
-        )
-        .await
+        let report = |done: u64| context.report((before + done).min(total), total);
+        rsync::copy(context, (job.operation, pass.index), &data, &options, only.as_deref(), report)
+            .await
     };
     context.report(before.min(total), total);
     pass.staging.write(SYNCED, Vec::new()).await?;

@@ -84,10 +84,8 @@ impl Restic {
 
     /// restic before 0.17 has one exit code for all of these.
     pub(super) fn judge(&self, exit: &Exit) -> Result<()> {
-        let (url, errors) = (
-            &self.access.url,
-            exit.errors.split("Is there a repository").next().unwrap_or_default(),
-        );
+        let url = &self.access.url;
+        let errors = exit.errors.split("Is there a repository").next().unwrap_or_default();
         Err(permanent(match exit.code {
             Some(0) => return Ok(()),
             _ if errors.contains("wrong password") => format!("wrong password for {url}"),

@@ -48,20 +48,10 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
         let pattern = String::from_iter(
             path.chars().flat_map(|c| "\\*?[]".contains(c).then_some('\\').into_iter().chain([c])),
         );
-        restic
-            .run(
-                &[
-                    "restore",
-                    "--no-lock",
-                    &snapshot.id,
-                    "--include",
-                    &format!("/{pattern}"),
-                    "--target",
-                    &tree.to_string_lossy(),
-                ],
-                Priority::Normal,
-            )
-            .await?;
+        let (include, target) = (format!("/{pattern}"), tree.to_string_lossy());
+        let arguments =
+            ["restore", "--no-lock", &snapshot.id, "--include", &include, "--target", &target];
+        restic.run(&arguments, Priority::Normal).await?;
         let (restored, data) = (path_within(&tree, path)?, staging.data());
         let mut generation = snapshot.generations.get(&saved.0).cloned();
         if path != DUMP || snapshot.dump_owner.is_none() {

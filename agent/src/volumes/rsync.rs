@@ -136,11 +136,9 @@ pub(super) async fn copy(
             .stdin(File::open(list.path())?);
     }
     let finished = client.spawn()?.finish(|line| {
-        line.split_whitespace()
-            .next()
-            .and_then(|it| it.parse().ok())
-            .into_iter()
-            .for_each(&on_progress)
+        if let Some(done) = line.split_whitespace().next().and_then(|it| it.parse().ok()) {
+            on_progress(done);
+        }
     });
     let feed = async move {
         // A broken stream shows in the exit code.

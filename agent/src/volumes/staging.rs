@@ -178,10 +178,8 @@ async fn replace(
     staging: &Staging,
 ) -> Result<Option<String>> {
     staging.write(INSTALLING, Vec::new()).await?;
-    let path = context
-        .engine
-        .ensure(name, &serde_json::from_slice(&fs::read(staging.0.join(READY))?)?)
-        .await?;
+    let labels: Labels = serde_json::from_slice(&fs::read(staging.0.join(READY))?)?;
+    let path = context.engine.ensure(name, &labels).await?;
     let base =
         if name.is_directory() { path.to_string_lossy().into_owned() } else { name.0.clone() };
     let aside = VolumeName(format!("{base}-replaced-{}", context.token));
@@ -223,11 +221,8 @@ pub(super) async fn remove(context: &Context, volumes: &[VolumeName]) -> Result<
         let staged = beside(context, &context.engine.ensure(name, &Labels::new()).await?, index);
         blocking(move || remove_tree(&staged)).await?;
     }
-    context
-        .engine
-        .find(Method::DELETE, &format!("/volumes/{}", staging_volume(context).0))
-        .await
-        .map(drop)
+    let path = format!("/volumes/{}", staging_volume(context).0);
+    context.engine.find(Method::DELETE, &path).await.map(drop)
 }
 
 pub(super) fn remove_tree(path: &Path) -> io::Result<()> {
