@@ -41,12 +41,8 @@ pub fn targets<'a>(state: &State, service: &'a Service) -> Vec<BackupTarget<'a>>
         let mut claims = location::own_claims(state, service, &saved, slot);
         claims.retain(|(_, claim)| claim.since.is_some());
         let node = claims.first().map(|(copy, _)| copy.node);
-        let mut all = mounts::of(
-            service,
-            &saved,
-            slot,
-            node.and_then(|it| state.node(it)).map(AsRef::as_ref),
-        );
+        let host = node.and_then(|it| state.node(it)).map(AsRef::as_ref);
+        let mut all = mounts::of(service, &saved, slot, host);
         // The data of a bind-device volume is its directory. What has no claim is a file, or shared.
         all.retain(|it| {
             it.device.is_none()

@@ -1,11 +1,10 @@
 //! Says which data a task waits for or has left behind, and how to go on.
 
-use model::NodeId;
-use model::Timestamp;
 use model::object::{OperationKind, OperationSpec, Service, Slot, Task, Volume, VolumeContent};
 use model::reason::{Objection, Reason};
 use model::spec::LOCAL_VOLUMES_LABEL;
 use model::storage::VolumeName;
+use model::{NodeId, Timestamp};
 
 use super::backups::restore_advice;
 use super::{generations, has_records, has_vanished, location, mounts};
@@ -39,11 +38,8 @@ pub fn waits_for(state: &State, task: &Task, node: NodeId) -> Option<String> {
 pub fn waiting_text(state: &State, task: &Task, reason: &Reason) -> Option<String> {
     if let Reason::VolumeOperation { number } = reason {
         let spec = &state.operation(*number)?.spec;
-        return Some(format!(
-            "waiting for the {} of {} (operation {number})",
-            spec.kind.name(),
-            list(&spec.volumes)
-        ));
+        let (kind, volumes) = (spec.kind.name(), list(&spec.volumes));
+        return Some(format!("waiting for the {kind} of {volumes} (operation {number})"));
     }
     if reason.awaits_inventory() {
         return Some(format!("waiting for the list of volumes on {}", unlisted_hosts(state)?));
@@ -224,20 +220,14 @@ fn forget_command(volume: &Volume) -> String {
 /// A summary and a remedy for each copy of the service's data that has vanished, or been replaced.
 #[must_use]
 pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
-    let describe = |it: &Volume| {
-        (
-            format!("{}: {} has vanished from {}.", service.spec.name, it.name, it.hostname),
-            format!(
-                "Put the data back.{} To give it up: {}.{}",
-                restore_advice(state, it).map(|it| format!(" {it}")).unwrap_or_default(),
-                forget_command(it),
-                old_copy_advice(state, it)
-            ),
-        )
-    };
     let problem = |it: &Volume| {
         if has_vanished(state, it) {
-            return Some(describe(it));
+            let restore = restore_advice(state, it).map(|it| format!(" {it}")).unwrap_or_default();
+            let (forget, old_copy) = (forget_command(it), old_copy_advice(state, it));
+            return Some((
+                format!("{}: {} has vanished from {}.", service.spec.name, it.name, it.hostname),
+                format!("Put the data back.{restore} To give it up: {forget}.{old_copy}"),
+            ));
         }
         let (text, remedy) = generations::mismatch(state, it)?;
         Some((format!("{}: {text}.", service.spec.name), remedy))

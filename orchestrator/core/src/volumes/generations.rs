@@ -109,6 +109,7 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
     let lacks = copy.lacks.as_ref()?;
     let restore = restore_advice(state, copy).map(|it| format!(" {it}")).unwrap_or_default();
     let go_on = format!("To go on with what is there now: {}.", use_command(copy));
+    let summary = |what: &str| format!("{} on {} {what}", copy.name, copy.hostname);
     let (what, first) = match &copy.generation {
         Some(found) if found.is_retired => {
             let what = "is an old copy: its data was moved or restored to another host";
@@ -117,12 +118,9 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
                 it.is_spare() && it.claims.is_empty() && it.generation.as_ref().is_some_and(is_same)
             });
             if let Some(other) = others.find(|it| state.node(it.node).is_some()) {
-                let summary = format!("{} on {} {what}", copy.name, copy.hostname);
                 let (host, command) = (&other.hostname, use_command(other));
-                return Some((
-                    summary,
-                    format!("To use the copy on {host}: {command}.{restore} {go_on}"),
-                ));
+                let remedy = format!("To use the copy on {host}: {command}.{restore} {go_on}");
+                return Some((summary(what), remedy));
             }
             (what, "Let that host join")
         }
@@ -130,8 +128,7 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
         Some(found) if found.data == lacks.data && !lacks.has_writes_of(found) => {
             let what = "has writes that the managers do not know of, and may lack others";
             if found.passes_through(lacks.timeline.id) {
-                let summary = format!("{} on {} {what}", copy.name, copy.hostname);
-                return Some((summary, format!("{go_on}{restore}")));
+                return Some((summary(what), format!("{go_on}{restore}")));
             }
             (what, "Let the host with the other copy join")
         }
@@ -140,10 +137,7 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
         }
         _ => ("has other files than the data that was there", "Put the data back"),
     };
-    Some((
-        format!("{} on {} {what}", copy.name, copy.hostname),
-        format!("{first}.{restore} {go_on}"),
-    ))
+    Some((summary(what), format!("{first}.{restore} {go_on}")))
 }
 
 fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
@@ -155,33 +149,20 @@ fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
     let describe = |copy: &&Volume| match copy.generation.as_ref().map(|it| &it.writer) {
         _ if !is_there(state, copy) => format!("{} (not found now)", copy.hostname),
         Some(it) => {
-            format!(
-                "{} ({} started there {})",
-                copy.hostname,
-                it.owner,
-                Moment(it.since).for_people()
-            )
+            let since = Moment(it.since).for_people();
+            format!("{} ({} started there {since})", copy.hostname, it.owner)
         }
         None => copy.hostname.clone(),
     };
     let choice =
         |copy: &&Volume| format!(" To use that on {}: {}.", copy.hostname, use_command(copy));
-    Some((
-        format!(
-            "{} has different copies on {}",
-            own.name,
-            Vec::from_iter(all.iter().map(describe)).join(" and ")
-        ),
-        format!(
-            "Compare them.{} No file is deleted.{}",
-            String::from_iter(all.iter().filter(|it| is_there(state, it)).map(choice)),
-            if users(state, own).is_empty() {
-                ""
-            } else {
-                " To change the copy, first scale its services to 0."
-            }
-        ),
-    ))
+    let places = Vec::from_iter(all.iter().map(describe)).join(" and ");
+    let choices = String::from_iter(all.iter().filter(|it| is_there(state, it)).map(choice));
+    let mut remedy = format!("Compare them.{choices} No file is deleted.");
+    if !users(state, own).is_empty() {
+        remedy.push_str(" To change the copy, first scale its services to 0.");
+    }
+    Some((format!("{} has different copies on {places}", own.name), remedy))
 }
 
 /// Whether a node of the cluster has it, so that it can be chosen.
@@ -286,14 +267,9 @@ pub(crate) fn check_choice(state: &State, name: &VolumeName, node: NodeId) -> Re
             ));
         }
     }
-    problems.extend(state.active_operations().filter(|it| it.spec.volumes.contains(name)).map(
-        |it| {
-            format!(
-                "wait for the {} of {name}: `swarmctl volume wait {}`",
-                it.spec.kind.name(),
-                it.number
-            )
-        },
-    ));
+    for it in state.active_operations().filter(|it| it.spec.volumes.contains(name)) {
+        let (kind, number) = (it.spec.kind.name(), it.number);
+        problems.push(format!("wait for the {kind} of {name}: `swarmctl volume wait {number}`"));
+    }
     if problems.is_empty() { Ok(()) } else { Err(Refusal::Conflict(problems.join("\n"))) }
 }

@@ -63,10 +63,7 @@ pub enum Coverage {
 /// Judges a volume of the task's container. `task_name` is for the refusal.
 #[must_use]
 pub fn coverage(state: &State, task: &Task, task_name: &str, volume: &AnonymousVolume) -> Coverage {
-    let service = state.service(task.service);
-    let Some((service, template)) =
-        service.and_then(|it| Some((it, it.templates.get(&task.template)?)))
-    else {
+    let Some((service, template)) = state.service(task.service).zip(state.template_of(task)) else {
         return Coverage::IfUnwritten;
     };
     let path = &volume.path;

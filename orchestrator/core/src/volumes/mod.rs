@@ -81,9 +81,7 @@ pub(crate) fn keeps_anonymous_volumes(service: &Service) -> bool {
 
 /// The named volumes of the template whose data is on the node's own disks.
 pub fn local_volumes(template: &Template) -> impl Iterator<Item = &str> {
-    let container = template.task.container_spec.as_ref();
-    let mounts = container.into_iter().flat_map(|c| &c.mounts);
-    mounts.filter(|mount| mount.is_local_volume()).map(|mount| mount.source.as_str())
+    template.task.mounts().filter(|it| it.is_local_volume()).map(|it| it.source.as_str())
 }
 
 /// The directories that were created for the task's container.

@@ -72,14 +72,9 @@ pub(crate) fn of(
         let writes = !mount.read_only;
         let device = path.and_then(expanded).and_then(|path| directory(&path));
         if mount.is_local_volume()
-            && let Some(name) = expanded(&mount.source)
+            && let Some(name) = expanded(&mount.source).map(VolumeName)
         {
-            add(DataMount {
-                name: VolumeName(name),
-                writes,
-                creates: true,
-                device: device.clone(),
-            });
+            add(DataMount { name, writes, creates: true, device: device.clone() });
         }
         if let Some(name) = device {
             let creates = mount.bind_options.as_ref().is_some_and(|bind| bind.create_mountpoint);
@@ -106,7 +101,7 @@ pub(crate) fn is_exclusive(state: &State, volume: &Volume) -> bool {
 pub(crate) fn of_task(state: &State, task: &Task) -> Vec<DataMount> {
     let Some(service) = state.service(task.service) else { return Vec::new() };
     let Some(template) = service.templates.get(&task.template) else { return Vec::new() };
-    of(service, template, task.slot, task.node.and_then(|id| state.node(id)).map(AsRef::as_ref))
+    of(service, template, task.slot, state.node_of(task).map(AsRef::as_ref))
 }
 
 /// Those of all slots of a service whose tasks have a choice of nodes.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::NodeId;
 use model::api::MoveRequest;
 use model::object::{
-    Node, OperationKind, OperationSpec, RepositorySpec, Volume, VolumeClaim, VolumeContent,
+    Node, OperationKind, OperationSpec, RepositorySpec, Slot, Volume, VolumeClaim, VolumeContent,
 };
 use model::spec::Availability;
 use model::storage::VolumeName;
@@ -41,7 +41,7 @@ pub fn check(state: &State, change: &VolumeChange) -> Result<(), Refusal> {
     match change {
         VolumeChange::SetRepository(spec) => return check_repository(state, spec),
         VolumeChange::RemoveRepository(name) => {
-            let services = state.services().filter(|it| it.removed.is_none());
+            let services = state.live_services();
             let users = services
                 .filter(|it| it.settings.backup.as_ref().is_some_and(|it| it.repository == *name));
             problems.extend(users.map(|it| {
@@ -250,12 +250,9 @@ fn companions(state: &State, copy: &Volume, target: NodeId) -> Vec<VolumeName> {
         for claim in &volume.claims {
             let service = state.service_named(&claim.service);
             let claims = match service.and_then(|it| Some((it, it.templates.get(&it.template)?))) {
-                Some((service, template)) => location::own_claims(
-                    state,
-                    service,
-                    template,
-                    model::object::Slot::Replica(claim.slot),
-                ),
+                Some((service, template)) => {
+                    location::own_claims(state, service, template, Slot::Replica(claim.slot))
+                }
                 None => state.claims_of(&claim.service, claim.slot),
             };
             if claims.iter().all(|(it, _)| it.name != volume.name) {

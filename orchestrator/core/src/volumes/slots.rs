@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::object::{Service, Slot, Volume};
-use model::{Desired, Millis, ServiceId, Timestamp};
+use model::{Millis, ServiceId, Timestamp};
 
 use super::{data_since, mounts};
 use crate::State;
@@ -66,7 +66,7 @@ pub(crate) fn current(state: &State, service: &Service) -> BTreeSet<Slot> {
 }
 
 fn held(state: &State, service: ServiceId) -> impl Iterator<Item = Slot> {
-    state.tasks_of(service).filter(|it| it.desired <= Desired::Running).map(|it| it.slot)
+    state.wanted_tasks(service).map(|it| it.slot)
 }
 
 fn with_data(state: &State, service: &Service) -> Vec<Slot> {

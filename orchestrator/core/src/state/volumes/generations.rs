@@ -143,11 +143,9 @@ impl State {
 
     /// No task waits any longer for the data that has replaced the unclaimed retired copies.
     pub(super) fn shelve_retired(&mut self, name: &VolumeName) {
-        let retired = self.volumes_named(name).filter(|it| {
-            it.lacks.is_some()
-                && it.claims.is_empty()
-                && it.generation.as_ref().is_some_and(|it| it.is_retired)
-        });
+        let retired = self
+            .volumes_named(name)
+            .filter(|it| it.lacks.is_some() && it.claims.is_empty() && it.is_retired());
         for copy in Vec::from_iter(retired.cloned()) {
             self.mark_superseded(&copy);
         }

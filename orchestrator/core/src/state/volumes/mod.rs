@@ -196,7 +196,7 @@ impl State {
     /// Stores a record, or drops it if it says nothing any more.
     pub(super) fn put_volume(&mut self, mut volume: Volume) {
         self.drop_volume(&volume.name, volume.node);
-        let exists = |id| self.service(id).is_some_and(|service| service.removed.is_none());
+        let exists = |id| self.live_service(id).is_some();
         // Deleting the data of a removed service is the usual way to start afresh.
         let is_needed = volume.writers().filter_map(|claim| claim.owner).any(exists);
         if volume.content == VolumeContent::Missing && !is_needed {
@@ -205,7 +205,7 @@ impl State {
             (volume.content, volume.last_written) = (VolumeContent::Unknown, None);
             (volume.copied_at, volume.forgotten) = (None, false);
         }
-        let is_retired = volume.generation.as_ref().is_some_and(|it| it.is_retired);
+        let is_retired = volume.is_retired();
         if volume.forgotten || !(is_needed || is_retired || volume.content == VolumeContent::Data) {
             volume.lacks = None;
         }

@@ -23,7 +23,7 @@ pub(super) struct Demand<'a> {
 impl<'a> Demand<'a> {
     pub(super) fn of(state: &'a State) -> Demand<'a> {
         let mut demand = Demand { state, replicated: BTreeMap::new(), per_node: Vec::new() };
-        for service in state.services().filter(|service| service.removed.is_none()) {
+        for service in state.live_services() {
             let Some(template) = service.templates.get(&service.template) else { continue };
             if template.task.mounts().next().is_none() {
                 continue;
@@ -55,10 +55,8 @@ impl<'a> Demand<'a> {
             let mut unbound = volumes::names(service, template, slot, None);
             for copy in required.into_iter().flat_map(|requirement| requirement.copies) {
                 unbound.retain(|name| *name != copy.name);
-                self.replicated
-                    .entry((copy.name.clone(), Some(copy.node)))
-                    .or_default()
-                    .insert(service.id);
+                let key = (copy.name.clone(), Some(copy.node));
+                self.replicated.entry(key).or_default().insert(service.id);
             }
             for name in unbound {
                 self.replicated.entry((name, None)).or_default().insert(service.id);

@@ -100,14 +100,10 @@ pub fn check_holders(
     if others.is_empty() {
         return Ok(());
     }
-    Err(in_use(
-        name,
-        &format!(
-            "container {} mounts it; see `docker ps -a -f volume={}` on its host",
-            few(&others),
-            name.0
-        ),
-    ))
+    let (ids, volume) = (few(&others), &name.0);
+    let how =
+        format!("container {ids} mounts it; see `docker ps -a -f volume={volume}` on its host");
+    Err(in_use(name, &how))
 }
 
 fn check_removal(state: &State, name: &VolumeName, node: NodeId) -> Result<(), Refusal> {
@@ -152,16 +148,9 @@ fn check_removal(state: &State, name: &VolumeName, node: NodeId) -> Result<(), R
 
 fn check_idle(state: &State, name: &VolumeName, node: NodeId) -> Result<(), Refusal> {
     let mut all = state.active_operations().filter(|it| it.spec.nodes().any(|it| it == node));
-    all.find(|it| it.spec.volumes.contains(name)).map_or(Ok(()), |it| {
-        Err(in_use(
-            name,
-            &format!(
-                "wait for its {}, or run `swarmctl volume cancel {}`",
-                it.spec.kind.name(),
-                it.number
-            ),
-        ))
-    })
+    let Some(operation) = all.find(|it| it.spec.volumes.contains(name)) else { return Ok(()) };
+    let (kind, number) = (operation.spec.kind.name(), operation.number);
+    Err(in_use(name, &format!("wait for its {kind}, or run `swarmctl volume cancel {number}`")))
 }
 
 fn check_unused(name: &VolumeName, copy: &VolumeCopy) -> Result<(), Refusal> {

@@ -38,10 +38,8 @@ pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
         }
         OperationKind::Check { repository } => format!("check of repository {repository}"),
         OperationKind::Drain { nodes } => {
-            format!(
-                "drain of {}",
-                few(&Vec::from_iter(nodes.iter().map(|it| hostname(state, *it))))
-            )
+            let hosts = Vec::from_iter(nodes.iter().map(|it| hostname(state, *it)));
+            format!("drain of {}", few(&hosts))
         }
         OperationKind::Recovery(it) => format!("recovery from snapshot {:.8}", it.snapshot),
         OperationKind::ImageCopy { image, .. } => format!("second copy of image {image}"),
@@ -132,27 +130,25 @@ pub fn operation(state: &State, operation: &Operation) -> OperationStatus {
         },
         step: operation.step.phase,
         created_at: Moment(operation.created_at),
-        error: operation
-            .error
-            .clone()
-            .map(|error| match &operation.spec.kind {
-                OperationKind::Backup { replica, .. }
-                    if operation.step.phase == OperationPhase::Failed
-                        && let Some(remedy) =
-                            rejection_remedy(replica, operation.outcome.state) =>
-                {
-                    format!("{error}. {remedy}")
-                }
-                _ => error,
-            })
-            .or_else(|| {
-                super::blockers::queued_behind(state, operation, state.clock())
-                    .map(|it| format!("operation {it} goes first (swarmctl volume operations)"))
-            })
-            .unwrap_or_default(),
+        error: error_text(state, operation).unwrap_or_default(),
         outcome: operation.outcome.clone(),
         ..planned(state, &operation.spec)
     }
+}
+
+/// Why it has failed, or waits.
+fn error_text(state: &State, operation: &Operation) -> Option<String> {
+    let Some(error) = &operation.error else {
+        let first = super::blockers::queued_behind(state, operation, state.clock())?;
+        return Some(format!("operation {first} goes first (swarmctl volume operations)"));
+    };
+    if let OperationKind::Backup { replica, .. } = &operation.spec.kind
+        && operation.step.phase == OperationPhase::Failed
+        && let Some(remedy) = rejection_remedy(replica, operation.outcome.state)
+    {
+        return Some(format!("{error}. {remedy}"));
+    }
+    Some(error.clone())
 }
 
 /// Without its credentials.
@@ -246,13 +242,9 @@ pub(crate) fn service_problems(
                 format!("Add it: `swarmctl repository add {repository} URL`."),
             ));
         }
-        let summary = trouble(
-            &format!("backup of {replica}"),
-            target.record(state),
-            target.due_at(state),
-            now,
-        )?;
-        let remedy = target.record(state).and_then(|it| rejection_remedy(replica, it.state));
+        let record = target.record(state);
+        let summary = trouble(&format!("backup of {replica}"), record, target.due_at(state), now)?;
+        let remedy = record.and_then(|it| rejection_remedy(replica, it.state));
         Some((summary, remedy.unwrap_or_else(|| try_again(&format!("volume backup {replica}")))))
     };
     backups::targets(state, service).into_iter().filter_map(describe).collect()
@@ -263,39 +255,24 @@ pub(crate) fn cluster_problems(state: &State, now: Timestamp) -> Vec<(String, St
     let mut found = Vec::new();
     for it in state.repositories() {
         let name = &it.spec.name;
-        let own = trouble(
-            &format!("backup of the cluster to {name}"),
-            it.record(&BackupSubject::Cluster),
-            schedule::cluster_due_at(state, it),
-            now,
-        );
+        let (record, due) =
+            (it.record(&BackupSubject::Cluster), schedule::cluster_due_at(state, it));
+        let own = trouble(&format!("backup of the cluster to {name}"), record, due, now);
         found.extend(own.map(|summary| (summary, try_again(&format!("repository backup {name}")))));
-        let check = trouble(
-            &format!("check of repository {name}"),
-            it.record(&BackupSubject::Check),
-            schedule::check_due_at(it),
-            now,
-        );
+        let (record, due) = (it.record(&BackupSubject::Check), schedule::check_due_at(it));
+        let check = trouble(&format!("check of repository {name}"), record, due, now);
         found
             .extend(check.map(|summary| (summary, format!("`restic check` has the details and says how to repair it. Then: `swarmctl repository check {name}`."))));
     }
-    for it in state
-        .active_operations()
-        .filter(|it| it.spec.kind.relocates() || it.spec.kind.is_composite())
-    {
-        found.extend(it.error.as_ref().map(|why| {
-            (
-                format!(
-                    "The {} is waiting: {}.",
-                    planned(state, &it.spec).description,
-                    why.trim_end_matches('.').replace('\n', "; ")
-                ),
-                format!(
-                    "It goes on by itself. To give it up: `swarmctl volume cancel {}`.",
-                    it.parent.unwrap_or(it.number)
-                ),
-            )
-        }));
+    let active = state.active_operations();
+    for it in active.filter(|it| it.spec.kind.relocates() || it.spec.kind.is_composite()) {
+        let Some(why) = &it.error else { continue };
+        let why = why.trim_end_matches('.').replace('\n', "; ");
+        let number = it.parent.unwrap_or(it.number);
+        found.push((
+            format!("The {} is waiting: {why}.", planned(state, &it.spec).description),
+            format!("It goes on by itself. To give it up: `swarmctl volume cancel {number}`."),
+        ));
     }
     found
 }

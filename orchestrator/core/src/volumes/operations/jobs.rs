@@ -318,23 +318,16 @@ pub fn images(state: &State, spec: &OperationSpec) -> Vec<NeededImage> {
             services.extend(state.service_named(&replica.service).map(AsRef::as_ref))
         }
         OperationKind::ClusterBackup { .. } => {
-            services.extend(state.services().map(AsRef::as_ref).filter(|it| {
-                it.removed.is_none() && image_of(it).is_some_and(|it| !it.contains('@'))
-            }))
+            let live = state.live_services().map(AsRef::as_ref);
+            services.extend(live.filter(|it| image_of(it).is_some_and(|it| !it.contains('@'))))
         }
         _ => {}
     }
     let needed = services.into_iter().filter_map(|service| {
         let container = service.spec.task_template.container_spec.as_ref()?;
         let platform = container.engine.as_ref().map(|it| it.platform.clone()).unwrap_or_default();
-        Some((
-            &container.image,
-            NeededImage {
-                reference: container.image.clone(),
-                platform,
-                auth: service.registry_auth.clone(),
-            },
-        ))
+        let (reference, auth) = (container.image.clone(), service.registry_auth.clone());
+        Some((&container.image, NeededImage { reference, platform, auth }))
     });
     BTreeMap::from_iter(needed).into_values().collect()
 }

@@ -59,10 +59,8 @@ pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<T
 
 pub(super) fn check_due_at(repository: &Repository) -> Option<Timestamp> {
     let record = repository.record(&BackupSubject::Check);
-    or_retry(
-        Some(record.map_or(repository.created_at, |it| it.last_attempt) + CHECK_INTERVAL),
-        record,
-    )
+    let last = record.map_or(repository.created_at, |it| it.last_attempt);
+    or_retry(Some(last + CHECK_INTERVAL), record)
 }
 
 /// An operation on a repository as a whole, which a manager's agent carries out.
