@@ -6,13 +6,14 @@
 mod preview;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
 use model::built_image::is_built;
 use model::object::{
-    Operation, OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica, Volume,
+    Operation, OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica, RepositorySpec,
+    Volume,
 };
 use model::reason::Objection;
 use model::spec::ServiceSpec;
@@ -26,6 +27,7 @@ use crate::command::{Command, StepResult, VolumeChange};
 use crate::upgrade::Feature;
 use crate::volumes::backups::{self, BackupTarget};
 use crate::volumes::operations::{is_ready, schedule};
+use crate::volumes::recovery::strays::Snapshots;
 use crate::volumes::recovery::{self, DataPlan, heirs};
 use crate::volumes::{location, requests, restores, unlisted_hosts};
 use crate::{Batch, State};
@@ -318,7 +320,7 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
     found.problems.extend(recovery::uncovered(state, backup));
     // Also the refusal of a cluster with other services asks, and that has none of the backup's.
     if parent.is_some() || has_services(state, backup) {
-        found.problems.extend(strays(state, source)?);
+        add_strays(&mut found, state, source)?;
     }
     for Volume { name, hostname, .. } in recovery::preempted(state, backup) {
         if found.problems.iter().all(|it| !it.contains(&format!("{name} "))) {
@@ -331,28 +333,34 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
     Ok(found)
 }
 
-/// The problems of snapshots in any repository that no replica's `x-backup` leads to.
-fn strays(state: &State, source: Source<'_>) -> Step<Vec<String>> {
+/// Adds the snapshots in any repository whose writes do not come back.
+fn add_strays(found: &mut Survey, state: &State, source: Source<'_>) -> Step<()> {
     let Source { spec, backup, reader, facts } = source;
-    let mut all = Vec::from_iter(facts.snapshots(reader, &spec.access)??);
-    let newest =
-        restores::choose_snapshot(all.clone(), CLUSTER_SUBJECT, "latest", &backup.cluster_id)?;
-    for repository in state.repositories() {
-        // One that was lost with the hosts has nothing to bring back.
-        all.extend(facts.snapshots(reader, &repository.spec.access)?.unwrap_or_default());
-    }
-    let own = state.cluster().map(|it| it.id.to_string());
-    all.retain(|it| it.state.is_good() && Some(&it.cluster_id) != own.as_ref());
-    all.sort_by_key(|it| (it.cluster_id == backup.cluster_id, it.time.0));
-    let mut last = BTreeMap::from_iter(all.into_iter().map(|it| (&it.subject, it)));
-    for target in backups::all_targets(state) {
-        let (subject, listed) = (target.replica.to_string(), snapshots_of(state, &target, source)?);
-        if last.get(&subject).is_some_and(|it| listed.unwrap_or_default().contains(it)) {
-            last.remove(&subject);
+    let listed = facts.snapshots(reader, &spec.access)??;
+    let chosen = restores::choose_snapshot(listed, CLUSTER_SUBJECT, &spec.snapshot, "")?;
+    let others = listed.iter().filter(|it| {
+        it.subject == CLUSTER_SUBJECT
+            && (it.cluster_id != chosen.cluster_id || it.time.0 > chosen.time.0)
+    });
+    let declined = others.map(|it| &*it.cluster_id).collect();
+    let mut snapshots = Snapshots { all: listed.iter().collect(), planned: Vec::new(), declined };
+    for RepositorySpec { name, access, .. } in state.repositories().map(|it| &it.spec) {
+        match facts.snapshots(reader, access)? {
+            Ok(all) => snapshots.all.extend(all),
+            Err(JobError { message, is_transient }) => {
+                found.is_transient |= is_transient;
+                found.problems.push(format!(
+                    "repository {name} may have newer data: {message}. If it is gone for good: swarmctl repository rm {name}"
+                ));
+            }
         }
     }
-    let goes_back = newest.id != spec.snapshot;
-    Ok(last.values().filter_map(|it| recovery::stray(state, backup, it, goes_back)).collect())
+    for target in backups::all_targets(state) {
+        let all = snapshots_of(state, &target, source)?.unwrap_or_default();
+        snapshots.planned.extend(restores::last_snapshot(all, &target.replica, &backup.cluster_id));
+    }
+    found.problems.extend(snapshots.problems(state, backup));
+    Ok(())
 }
 
 fn restores(spec: &OperationSpec, of: &Replica) -> bool {

@@ -21,7 +21,8 @@ use crate::backup;
 use crate::command::VolumeChange;
 use crate::operations::{Answer, Effect, Facts, Pending, Query, Runner, recovery};
 use crate::test_kit::TestCluster;
-use crate::volumes::recovery::{DataPlan, preempted, stray, unfilled};
+use crate::volumes::recovery::strays::Snapshots;
+use crate::volumes::recovery::{DataPlan, preempted, unfilled};
 
 const LAST_WRITE: Timestamp = Timestamp(5);
 
@@ -76,6 +77,10 @@ impl Disaster<'_> {
     fn data_plan(&self, all: &[BackupSnapshot]) -> Result<DataPlan, String> {
         let targets = crate::volumes::requests::targets(&self.world.state, "db").expect("a target");
         crate::volumes::recovery::plan(&self.world.state, &self.saved, &targets[0], all)
+    }
+
+    fn strays(&self, snapshots: Snapshots<'_>) -> usize {
+        snapshots.problems(&self.world.state, &self.saved).len()
     }
 
     fn answer(&self, query: &Query) -> Answer {
@@ -222,7 +227,7 @@ fn snapshot_of_a_service_that_the_backup_lacks_is_named() {
     let disaster = Disaster::of(&[]);
     let named = |time| {
         let all = [BackupSnapshot { subject: "wiki.1".into(), time: Moment(time), ..snapshot() }];
-        stray(&disaster.world.state, &disaster.saved, &all[0], false).iter().len()
+        disaster.strays(Snapshots { all: vec![&all[0]], ..Snapshots::default() })
     };
     assert_eq!(
         (named(Timestamp(0)), named(disaster.saved.created_at.0 + model::Millis(1))),
@@ -435,7 +440,38 @@ fn snapshot_of_other_data_is_named_under_another_name_and_without_a_policy() {
     for (saved, is_named) in [(begun(2, 1), true), (first(9), true), (first(5), false)] {
         let generations = [("old".into(), saved)].into();
         let snapshot = BackupSnapshot { generations, ..all[0].clone() };
-        let problem = stray(&disaster.world.state, &disaster.saved, &snapshot, true);
-        assert_eq!(problem.is_some(), is_named, "{snapshot:?}");
+        let named = disaster.strays(Snapshots { all: vec![&snapshot], ..Snapshots::default() });
+        assert_eq!(named == 1, is_named, "{snapshot:?}");
+    }
+}
+
+#[test]
+fn snapshot_of_another_cluster_is_named_unless_it_is_back_or_was_declined() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    disaster.plan();
+    assert_eq!(disaster.finish().1, None);
+    let (earlier, later) = (Timestamp(0), disaster.saved.created_at.0 + model::Millis(1));
+    for (subject, generation, time, is_declined, named) in [
+        ("db.1", first(5), earlier, false, 0),
+        ("db.1", first(9), earlier, true, 1),
+        ("db.1", begun(2, 1), earlier, true, 1),
+        ("renamed.1", begun(2, 1), earlier, true, 1),
+        ("db.1", restored(first(5)), earlier, true, 0),
+        ("db.1", restored(first(5)), later, true, 0),
+        ("db.1", restored(first(5)), later, false, 1),
+    ] {
+        let own = snapshot();
+        let other = BackupSnapshot {
+            cluster_id: "other".into(),
+            subject: subject.into(),
+            time: Moment(time),
+            volumes: [(name().0, String::new())].into(),
+            generations: [(name().0, generation)].into(),
+            ..snapshot()
+        };
+        let declined = is_declined.then_some("other").into_iter().collect();
+        let all = Snapshots { all: vec![&own, &other], planned: vec![&own], declined };
+        assert_eq!(disaster.strays(all), named, "{other:?} {is_declined}");
     }
 }

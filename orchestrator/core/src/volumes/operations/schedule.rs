@@ -39,13 +39,15 @@ pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<T
     state.services().next()?;
     let record = repository.record(&BackupSubject::Cluster);
     let last = record.map_or(repository.created_at, |it| it.last_attempt);
-    let news = repository.records.iter().filter_map(|it| {
+    // A recovery may begin with any repository, and has to find the others.
+    let records = || state.repositories().flat_map(|it| &it.records);
+    let news = records().filter_map(|it| {
         let BackupSubject::Replica(of) = &it.subject else { return None };
         let changed = state.service_named(&of.service)?.meta.updated_at.max(it.first_success?);
         it.last_success.filter(|at| last < changed && changed <= *at)
     });
     // A recovery would else go back to the snapshot or the volume that a user has given up.
-    let switches = repository.records.iter().filter_map(|it| {
+    let switches = records().filter_map(|it| {
         let (BackupSubject::Replica(of), Some(saved)) = (&it.subject, it.last_success) else {
             return None;
         };

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use model::api::{Backup, BackupSnapshot, VolumeNodeState};
+use model::api::{Backup, VolumeNodeState};
 use model::automation::BACKUP;
 use model::object::{
-    Node, Operation, OperationKind, OperationPhase, Slot, Volume, VolumeClaim, VolumeContent,
+    Node, Operation, OperationKind, OperationPhase, Volume, VolumeClaim, VolumeContent,
 };
 use model::spec::ServiceSpec;
 use model::storage::VolumeName;
@@ -16,8 +16,7 @@ use super::{
 };
 use crate::State;
 use crate::volumes::backups::targets;
-use crate::volumes::restores::replica_of;
-use crate::volumes::{catalog, generations, slots};
+use crate::volumes::{catalog, generations};
 
 /// The problems of data that no `x-backup` of this cluster covers.
 #[must_use]
@@ -108,43 +107,6 @@ pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume
             && !state.operations().any(|it| is_settled_by(it, saved))
     });
     all.collect()
-}
-
-/// The problem of a replica's newest good snapshot, which is not in the repository of its `x-backup`.
-/// `goes_back` says that a user has chosen an older backup of the cluster.
-pub(crate) fn stray(
-    state: &State,
-    backup: &Backup,
-    snapshot: &BackupSnapshot,
-    goes_back: bool,
-) -> Option<String> {
-    let replica = replica_of(snapshot)?;
-    let is_foreign = snapshot.cluster_id != backup.cluster_id;
-    let is_later = !is_foreign && snapshot.time.0 > backup.created_at.0;
-    let service = state.service_named(&replica.service);
-    if service.is_none_or(|it| !slots::current(state, it).contains(&Slot::Replica(replica.slot))) {
-        return (is_later && !goes_back).then(|| format!(
-            "{replica} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
-        ));
-    }
-    let used = state.claims_of(&replica.service, replica.slot);
-    let has = |name: &String| {
-        let mut copies = used
-            .iter()
-            .filter_map(|(it, _)| it.generation.as_ref().filter(|_| !is_lost(state, it)));
-        snapshot.sizes.get(name) == Some(&0)
-            || snapshot
-                .generations
-                .get(name)
-                .is_some_and(|saved| copies.any(|it| it.includes(saved)))
-    };
-    // The cluster's backup knows better than its earlier snapshots what a surviving copy should be.
-    let matters = is_foreign || is_later || used.iter().any(|(it, _)| is_lost(state, it));
-    (matters && !snapshot.volumes.keys().all(has)).then(|| format!(
-        "{replica} may lack writes of its snapshot of {}, which is in repository {}. If it has the data that you want, leave it. Otherwise deploy it with an x-backup to that repository, and recover again",
-        snapshot.time.for_people(),
-        snapshot.repository
-    ))
 }
 
 /// The problems of volumes that services only read, and that had content. Ask once those have

@@ -7,6 +7,7 @@
 
 pub(crate) mod heirs;
 mod missing;
+pub(crate) mod strays;
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use model::object::{
 use model::storage::VolumeName;
 
 pub use missing::uncovered;
-pub(crate) use missing::{preempted, stray, unfilled};
+pub(crate) use missing::{preempted, unfilled};
 
 use crate::State;
 use crate::refusal::Refusal;
@@ -117,7 +118,10 @@ pub fn plan(
         beside.is_none_or(|it| it == node.id)
             && copies().all(|it| it.node != node.id || it.content != VolumeContent::Data)
     };
-    let from = Some(snapshot.subject.clone()).filter(|it| *it != replica.to_string());
+    let is_repeated =
+        backup.restored.get(&replica.to_string()).is_some_and(|it| it.id == snapshot.id);
+    let is_renamed = is_repeated && !target.volumes.iter().any(|it| includes(snapshot, it));
+    let from = Some(snapshot.subject.clone()).filter(|it| *it != replica.to_string() || is_renamed);
     let request = VolumeRestoreRequest { from: from.unwrap_or_default(), ..Default::default() };
     to_restore_among(state, target, &target.policy.repository, snapshot, &request, is_blank)
         .map(DataPlan::Restore)

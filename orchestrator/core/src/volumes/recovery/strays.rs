@@ -1,0 +1,97 @@
+//! The last check of a recovery: the newest good snapshot that any cluster has made of any replica,
+//! in any repository, is either in the data that comes back, or is named.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::api::{Backup, BackupSnapshot};
+use model::object::generation::Generation;
+use model::object::{OperationPhase, Replica, Slot};
+use model::storage::VolumeName;
+
+use super::{is_lost, restores};
+use crate::State;
+use crate::volumes::restores::replica_of;
+use crate::volumes::slots;
+
+/// What the repositories have, and what the user has chosen among that.
+#[derive(Default)]
+pub(crate) struct Snapshots<'a> {
+    pub(crate) all: Vec<&'a BackupSnapshot>,
+    /// Those that [`super::plan`] has restored, or has compared a replica with.
+    pub(crate) planned: Vec<&'a BackupSnapshot>,
+    /// The clusters with a backup that the user has passed over. Of the chosen cluster, only a newer
+    /// one counts.
+    pub(crate) declined: BTreeSet<&'a str>,
+}
+
+impl Snapshots<'_> {
+    pub(crate) fn problems(mut self, state: &State, backup: &Backup) -> Vec<String> {
+        let own = state.cluster().map(|it| it.id.to_string());
+        self.all.retain(|it| it.state.is_good() && Some(&it.cluster_id) != own.as_ref());
+        self.all.sort_by_key(|it| it.time.0);
+        let newest =
+            BTreeMap::from_iter(self.all.iter().map(|it| ((&it.subject, &it.cluster_id), it)));
+        newest.values().filter_map(|it| self.problem(state, backup, it)).collect()
+    }
+
+    fn problem(&self, state: &State, backup: &Backup, snapshot: &BackupSnapshot) -> Option<String> {
+        let saved = replica_of(snapshot)?;
+        let is_foreign = snapshot.cluster_id != backup.cluster_id;
+        let is_later = snapshot.time.0 > backup.created_at.0;
+        let is_declined = self.declined.contains(&*snapshot.cluster_id);
+        let Some(replica) = successor(state, &saved, snapshot) else {
+            return (is_later && !is_declined).then(|| format!(
+                "{saved} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
+            ));
+        };
+        let planned = self.planned.iter().find(|it| it.subject == replica.to_string());
+        let is_covered = planned.is_some_and(|it| {
+            it.time.0 >= snapshot.time.0
+                && (it.cluster_id == snapshot.cluster_id || snapshot.generations.is_empty())
+        });
+        let has_chosen = restores(state, &replica).any(|(it, _)| {
+            it.step.phase == OperationPhase::Done
+                && !it.is_recovery_restore()
+                && it.created_at > snapshot.time.0
+        });
+        let copies = state.claims_of(&replica.service, replica.slot).into_iter().map(|it| it.0);
+        let (lost, there): (Vec<_>, Vec<_>) = copies.partition(|it| is_lost(state, it));
+        // The cluster's backup knows better than its earlier snapshots what a surviving copy should be.
+        let is_settled =
+            if is_foreign { is_later && is_declined } else { !is_later && lost.is_empty() };
+        let coming =
+            planned.iter().filter(|_| !lost.is_empty()).flat_map(|it| it.generations.values());
+        let present =
+            Vec::from_iter(there.iter().filter_map(|it| it.generation.as_ref()).chain(coming));
+        let has = |saved: &Generation| {
+            // A drill has branched off from the same data.
+            let is_sibling =
+                |it: &Generation| it.data == saved.data && !it.passes_through(saved.timeline.id);
+            present
+                .iter()
+                .any(|it| it.includes(saved) || (is_foreign && is_declined && is_sibling(it)))
+        };
+        let is_back = snapshot.volumes.keys().all(|name| {
+            snapshot.sizes.get(name) == Some(&0) || snapshot.generations.get(name).is_some_and(has)
+        });
+        (!is_covered && !has_chosen && !is_settled && !is_back).then(|| {
+            let BackupSnapshot { id, cluster_id, repository, time, .. } = snapshot;
+            format!(
+                "{replica} may lack writes of snapshot {id:.8}, which cluster {cluster_id:.8} made of {saved} at {}. If it has the data that you want, leave it. Otherwise give it an x-backup to repository {repository}, and restore that snapshot with `--from {saved}`",
+                time.for_people()
+            )
+        })
+    }
+}
+
+/// The saved replica, or after a renaming the one in its slot that writes to its volumes.
+fn successor(state: &State, saved: &Replica, snapshot: &BackupSnapshot) -> Option<Replica> {
+    let names = Vec::from_iter(snapshot.volumes.keys().cloned().map(VolumeName));
+    let writers = names.iter().flat_map(|it| state.volumes_named(it)).flat_map(|it| it.writers());
+    let service =
+        std::iter::once(&saved.service).chain(writers.map(|it| &it.service)).find(|name| {
+            let service = state.service_named(name);
+            service.is_some_and(|it| slots::current(state, it).contains(&Slot::Replica(saved.slot)))
+        })?;
+    Some(Replica { service: service.clone(), slot: saved.slot })
+}
