@@ -186,8 +186,13 @@ async fn watch(
         let is_late = waiter.is_late();
         let is_done = match phase {
             Some(phase) => phase == OperationPhase::Done,
-            // When the time is up, only the managers' record may be missing.
-            None => statuses.iter().all(|it| it.is_done(args.awaits_record() && !is_late)),
+            // Only the record shows that the nodes were watching, and it comes after the monitor time.
+            None => statuses.iter().all(|it| {
+                it.is_done(
+                    args.verify
+                        .is_none_or(|span| span.as_millis() >= it.progress.monitor_ms.into()),
+                )
+            }),
         };
         Ok((is_done || is_late).then_some(is_done))
     });

@@ -1,7 +1,7 @@
 """A web app that stores numbers in SQLite, its worker, and a site without data.
 
 POST /N queues a number, which the worker moves to another table. GET /rows lists both tables, and
-GET / gives the version. BEHAVIOUR makes a bad release: `errors`, `hang` or `crash`.
+GET / gives the version. BEHAVIOUR makes a bad release: `errors`, `hang`, `crash` or `late-crash`.
 """
 
 import os
@@ -49,6 +49,8 @@ class Handler(BaseHTTPRequestHandler):
 
 if BEHAVIOUR == "crash":
     sys.exit("this release cannot start")
+if BEHAVIOUR == "late-crash":
+    threading.Timer(2, os._exit, [1]).start()
 while ROLE == "worker":
     with db:
         db.execute("INSERT INTO done SELECT id FROM queue")

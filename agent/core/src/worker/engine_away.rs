@@ -61,6 +61,12 @@ impl Worker {
 }
 
 impl TaskProgress {
+    /// When the kernel saw the process end. A busy engine says so only seconds later.
+    pub(super) fn exited_at(&self) -> Option<Timestamp> {
+        let container = self.kept.container.as_ref().filter(|_| !self.kept.state.is_terminal())?;
+        self.away.exit.filter(|(pid, _)| [*pid, 0].contains(&container.pid)).map(|(_, at)| at)
+    }
+
     /// Returns when to look again. `is_stranded`: the engine is away, and all containers were known.
     pub(super) fn without_engine(
         &mut self,
@@ -68,9 +74,8 @@ impl TaskProgress {
         now: Timestamp,
     ) -> Option<Timestamp> {
         let is_explained = matches!(&self.observed, Observed::Present(it) if matches!(it.phase, ContainerPhase::Ended(_)));
-        let container = self.kept.container.as_ref().filter(|_| !self.kept.state.is_terminal());
-        let pid = container.map(|it| it.pid);
-        let exit = self.away.exit.filter(|(ended, _)| Some(*ended) == pid).map(|(_, at)| at);
+        let exit =
+            self.exited_at().filter(|_| self.kept.container.as_ref().is_some_and(|it| it.pid > 0));
         let is_reported = exit.is_some_and(|at| at + NOTICE <= now);
         self.dirty |=
             std::mem::replace(&mut self.away.is_exit_reported, is_reported) != is_reported;

@@ -124,7 +124,7 @@ impl TaskProgress {
     pub(super) fn end(&mut self, state: TaskState, message: &str, error: &str, now: Timestamp) {
         if rises(self.kept.state, state) {
             error.clone_into(&mut self.kept.error);
-            self.reach(state, message, now);
+            self.reach(state, message, self.exited_at().unwrap_or(now));
         }
     }
 

@@ -403,3 +403,17 @@ fn rollback_that_is_repeated_after_scaling_still_fails_with_its_job() {
         rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(2));
     }
 }
+
+#[test]
+fn crash_in_the_monitor_time_counts_although_the_engine_reports_it_later() {
+    let mut late = app("two");
+    late["UpdateConfig"] = json!({"FailureAction": "rollback"});
+    let mut rig = with_database().deploy(&[app("one")]).done().deploy(&[late]);
+    let template = rig.world.state.service_named("app").expect("deployed").template;
+    rig.run_until(|it| {
+        it.world.state.tasks().any(|it| it.template == template && it.status.serves())
+    });
+    rig.world.kill("app", 1, 1);
+    rig.world.now = rig.world.now + Millis::from_secs(7);
+    rig.assert_fails(2, "was rolled back");
+}

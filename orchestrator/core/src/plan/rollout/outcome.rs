@@ -1,8 +1,8 @@
 //! Counts the failures of a rollout, and decides whether it completes, pauses or rolls back.
 
-use model::TaskState;
 use model::object::{AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Task};
 use model::reason::Reason;
+use model::{Millis, TaskState};
 
 use super::RolloutEngine;
 use crate::check;
@@ -11,6 +11,9 @@ use crate::plan::failover;
 use crate::plan::restart::{RestartDecision, was_interrupted};
 use crate::plan::service_plan::ServicePlan;
 use crate::upgrade::Feature;
+
+/// Up to here a node is believed that a task ended earlier. Beyond it, its clock is more likely wrong.
+const MAX_REPORT_DELAY: Millis = Millis::from_secs(30);
 
 /// The rollout's progress.
 pub(super) enum RolloutDecision {
@@ -23,10 +26,13 @@ impl RolloutEngine {
     /// Counts a new task that failed within its monitor time.
     pub(super) fn note_failure(&mut self, work: &ServicePlan<'_, '_>, task: &Task) {
         let Some(rollout) = &work.service.rollout else { return };
+        let safe_at = task.status.running_since.map(|it| it + self.config.effective_monitor());
+        let has_ended_early =
+            safe_at.is_some_and(|it| task.status.since <= it && work.now <= it + MAX_REPORT_DELAY);
         // A migration that rolled back would complete as its old version. Its restarts decide.
         let counted = self.runs
             && !work.is_migration
-            && self.is_watched(work, task)
+            && (self.is_watched(work, task) || has_ended_early)
             && task.template == self.current
             && task.meta.created_at >= rollout.started_at
             && task.status.state != TaskState::Orphaned
