@@ -27,7 +27,7 @@ use crate::command::{Command, StepResult, VolumeChange};
 use crate::upgrade::Feature;
 use crate::volumes::backups::{self, BackupTarget};
 use crate::volumes::operations::{is_ready, schedule};
-use crate::volumes::recovery::strays::Snapshots;
+use crate::volumes::recovery::strays::{Snapshots, Stray};
 use crate::volumes::recovery::{self, DataPlan, heirs};
 use crate::volumes::{location, requests, restores, unlisted_hosts};
 use crate::{Batch, State};
@@ -359,7 +359,10 @@ fn add_strays(found: &mut Survey, state: &State, source: Source<'_>) -> Step<()>
         let all = snapshots_of(state, &target, source)?.unwrap_or_default();
         snapshots.planned.extend(restores::last_snapshot(all, &target.replica, &backup.cluster_id));
     }
-    found.problems.extend(snapshots.problems(state, backup));
+    for Stray { problem, holds } in snapshots.problems(state, backup) {
+        found.restores.retain(|spec| holds.as_ref().is_none_or(|it| !restores(spec, it)));
+        found.problems.insert(0, problem);
+    }
     Ok(())
 }
 

@@ -52,6 +52,7 @@ struct Disaster<'a> {
     world: TestCluster,
     saved: Backup,
     newest: Generation,
+    foreign: Option<BackupSnapshot>,
     copies: &'a [Held],
 }
 
@@ -61,7 +62,7 @@ impl Disaster<'_> {
             Backup { cluster_id: "lost".into(), ..backup::take(&database(|_| first(8)).state) };
         let mut world = new_cluster(&[]);
         list(&mut world, copies);
-        Disaster { world, saved, newest: first(5), copies }
+        Disaster { world, saved, newest: first(5), foreign: None, copies }
     }
 
     /// After a recovery on blank hosts, which has left these copies.
@@ -89,7 +90,8 @@ impl Disaster<'_> {
                 let generations = [(name().0, self.newest.clone().of_snapshot())].into();
                 let cluster =
                     BackupSnapshot { id: "c".into(), subject: "cluster".into(), ..snapshot() };
-                Answer::Snapshots(vec![cluster, BackupSnapshot { generations, ..snapshot() }])
+                let own = [cluster, BackupSnapshot { generations, ..snapshot() }];
+                Answer::Snapshots(own.into_iter().chain(self.foreign.clone()).collect())
             }
             Query::Backup { .. } => {
                 Answer::Backup { backup: Box::new(self.saved.clone()), images: Vec::new() }
@@ -474,4 +476,17 @@ fn snapshot_of_another_cluster_is_named_unless_it_is_back_or_was_declined() {
         let all = Snapshots { all: vec![&own, &other], planned: vec![&own], declined };
         assert_eq!(disaster.strays(all), named, "{other:?} {is_declined}");
     }
+}
+
+#[test]
+fn older_snapshot_is_not_restored_while_a_later_cluster_has_a_newer_one() {
+    let mut disaster = Disaster::of(&[]);
+    disaster.foreign = Some(BackupSnapshot {
+        id: "newer".into(),
+        cluster_id: "other".into(),
+        time: Moment(disaster.saved.created_at.0 + model::Millis(1)),
+        generations: [(name().0, restored(first(5)))].into(),
+        ..snapshot()
+    });
+    assert!(disaster.recover().is_err_and(|it| it.contains("--snapshot newer")));
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, BackupSnapshot};
 use model::object::generation::Generation;
-use model::object::{OperationPhase, Replica, Slot};
+use model::object::{OperationKind, OperationPhase, Replica, Slot};
 use model::storage::VolumeName;
 
 use super::{is_lost, restores};
@@ -24,8 +24,15 @@ pub(crate) struct Snapshots<'a> {
     pub(crate) declined: BTreeSet<&'a str>,
 }
 
+/// A snapshot whose writes do not come back.
+pub(crate) struct Stray {
+    pub(crate) problem: String,
+    /// The replica that would be restored from an older one. It waits for a choice instead.
+    pub(crate) holds: Option<Replica>,
+}
+
 impl Snapshots<'_> {
-    pub(crate) fn problems(mut self, state: &State, backup: &Backup) -> Vec<String> {
+    pub(crate) fn problems(mut self, state: &State, backup: &Backup) -> Vec<Stray> {
         let own = state.cluster().map(|it| it.id.to_string());
         self.all.retain(|it| it.state.is_good() && Some(&it.cluster_id) != own.as_ref());
         self.all.sort_by_key(|it| it.time.0);
@@ -34,25 +41,31 @@ impl Snapshots<'_> {
         newest.values().filter_map(|it| self.problem(state, backup, it)).collect()
     }
 
-    fn problem(&self, state: &State, backup: &Backup, snapshot: &BackupSnapshot) -> Option<String> {
+    fn problem(&self, state: &State, backup: &Backup, snapshot: &BackupSnapshot) -> Option<Stray> {
         let saved = replica_of(snapshot)?;
         let is_foreign = snapshot.cluster_id != backup.cluster_id;
         let is_later = snapshot.time.0 > backup.created_at.0;
         let is_declined = self.declined.contains(&*snapshot.cluster_id);
         let Some(replica) = successor(state, &saved, snapshot) else {
-            return (is_later && !is_declined).then(|| format!(
+            let problem = format!(
                 "{saved} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
-            ));
+            );
+            return (is_later && !is_declined).then_some(Stray { problem, holds: None });
         };
         let planned = self.planned.iter().find(|it| it.subject == replica.to_string());
         let is_covered = planned.is_some_and(|it| {
             it.time.0 >= snapshot.time.0
                 && (it.cluster_id == snapshot.cluster_id || snapshot.generations.is_empty())
         });
+        // Only a restore after a recovery has named the snapshot is a choice against it.
+        let named = state.operations().find(|it| {
+            matches!(it.spec.kind, OperationKind::Recovery(_))
+                && it.error.as_ref().is_some_and(|it| it.contains(&format!("{:.8}", snapshot.id)))
+        });
         let has_chosen = restores(state, &replica).any(|(it, _)| {
             it.step.phase == OperationPhase::Done
                 && !it.is_recovery_restore()
-                && it.created_at > snapshot.time.0
+                && named.is_some_and(|by| by.number < it.number)
         });
         let copies = state.claims_of(&replica.service, replica.slot).into_iter().map(|it| it.0);
         let (lost, there): (Vec<_>, Vec<_>) = copies.partition(|it| is_lost(state, it));
@@ -74,13 +87,21 @@ impl Snapshots<'_> {
         let is_back = snapshot.volumes.keys().all(|name| {
             snapshot.sizes.get(name) == Some(&0) || snapshot.generations.get(name).is_some_and(has)
         });
-        (!is_covered && !has_chosen && !is_settled && !is_back).then(|| {
-            let BackupSnapshot { id, cluster_id, repository, time, .. } = snapshot;
-            format!(
-                "{replica} may lack writes of snapshot {id:.8}, which cluster {cluster_id:.8} made of {saved} at {}. If it has the data that you want, leave it. Otherwise give it an x-backup to repository {repository}, and restore that snapshot with `--from {saved}`",
-                time.for_people()
-            )
-        })
+        if is_covered || has_chosen || is_settled || is_back {
+            return None;
+        }
+        let BackupSnapshot { id, cluster_id, repository, time, .. } = snapshot;
+        let older = planned.filter(|it| !lost.is_empty() && it.time.0 < time.0);
+        let (when, restore) =
+            (time.for_people(), format!("swarmctl volume restore {replica} --snapshot"));
+        let otherwise = older
+            .map_or("If it has the data that you want, leave it".to_owned(), |it| {
+                format!("For the older one of {}: {restore} {:.8}", it.time.for_people(), it.id)
+            });
+        let problem = format!(
+            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot, with an x-backup to {repository}: {restore} {id:.8} --from {saved}. {otherwise}"
+        );
+        Some(Stray { problem, holds: older.and(Some(replica)) })
     }
 }
 
