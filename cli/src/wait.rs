@@ -66,6 +66,11 @@ impl WaitArgs {
         self.detach
     }
 
+    /// To append to the query of a deploy, so that the managers accept what `--verify` accepts.
+    pub(crate) fn query(&self) -> String {
+        self.verify.map(|it| format!("&verify={}", Millis::from(it).0)).unwrap_or_default()
+    }
+
     /// Whether success waits for the managers' record, which `--verify` replaces.
     pub(crate) fn awaits_record(&self) -> bool {
         self.verify.is_none()

@@ -155,7 +155,7 @@ pub fn headline(progress: &Progress, after: &str) -> String {
         }
         Verdict::Paused => format!("{name}: the update is paused, {count}: {update_message}"),
         Verdict::GaveUp => format!("{name}: given up, {count}"),
-        Verdict::Converged if update_message.is_empty() && progress.canary.is_none() => {
+        Verdict::Converged if !went_back(progress) => {
             format!("{name}: {count}, but not for long{after}")
         }
         Verdict::Converged if progress.canary.is_some() => {
@@ -199,6 +199,15 @@ mod tests {
         assert_eq!(state(Goal::Spec, &job, None, None), WaitState::Converged);
         let ended = Progress { done: 1, completed: 1, wanted: 1, ..done };
         assert_eq!(state(Goal::Spec, &ended, None, None), WaitState::Converged);
+    }
+
+    #[test]
+    fn only_a_rollback_is_called_one() {
+        for (state, is_back) in [("completed", false), ("rollback_completed", true)] {
+            let mut progress = progress(Verdict::Converged, state);
+            progress.update.as_mut().expect("an update").message = state.to_owned();
+            assert_eq!(headline(&progress, "").contains("was rolled back"), is_back);
+        }
     }
 
     #[test]

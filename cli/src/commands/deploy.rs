@@ -129,7 +129,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         let code = if changes && args.detailed_exitcode { EXIT_CHANGES } else { 0 };
         return Ok(ExitCode::from(code));
     }
-    let path = format!("/stacks/{}?{}", encoded(&args.stack), args.query());
+    let path = format!("/stacks/{}?{}{}", encoded(&args.stack), args.query(), args.wait.query());
     super::old_leader::check(client, &request.services, None).await?;
     let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
     if args.prune == Some(Prune::Services) {

@@ -163,7 +163,9 @@ pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<()
         Some(to) => Ok(to),
         None => last_served(client, &args.stack).await,
     };
-    let query = to.map(|to| format!("&to={to}")).unwrap_or_default() + args.data_loss.query();
+    let query = to.map(|to| format!("&to={to}")).unwrap_or_default()
+        + args.data_loss.query()
+        + &args.wait.query();
     let path = |query: &str| {
         format!("/stacks/{}/rollback{}", encoded(&args.stack), query.replacen('&', "?", 1))
     };

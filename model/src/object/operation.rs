@@ -90,6 +90,9 @@ pub struct DeploySpec {
     pub services: BTreeMap<String, (Goal, u64)>,
     /// A rollback waits for no migration that it finds, even one that has failed.
     pub spares_one_shots: bool,
+    /// The revision had served before, so its outcome says nothing about this deploy.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub is_repeated: bool,
     /// The services to which a later change has given another spec.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub replaced: BTreeSet<String>,

@@ -12,7 +12,7 @@ use serde_with::apply;
 
 use super::DeployOutcome;
 use crate::spec::StackRequest;
-use crate::time::Timestamp;
+use crate::time::{Millis, Timestamp};
 
 /// The revisions of one stack, oldest first; never empty. Numbers rise by one, except after an
 /// old revision that is kept because it was the last to serve.
@@ -39,6 +39,17 @@ pub struct StackRevision {
     pub request: StackRequest,
     /// Bytes of the request as JSON.
     pub size: u64,
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub terms: DeployTerms,
+}
+
+/// What a revision is judged by, as it was known at its deploy. From level 4 on.
+#[apply(_ => #[serde(skip_serializing_if = "crate::spec::is_zero")])]
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeployTerms {
+    /// If it is replaced in its monitor time, it has served if its tasks have run for this long.
+    pub verify: Option<Millis>,
 }
 
 impl StackRevision {

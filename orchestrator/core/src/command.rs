@@ -24,8 +24,9 @@ use model::api::StackRequest;
 use model::level::supported;
 use model::lifecycle::Desired;
 use model::object::{
-    AutomationStatus, DeployOutcome, NodeDescription, NodeState, NodeTrust, Restarts, Revision,
-    RollbackCause, Rollout, Service, Slot, StackData, Task, TemplateVersion, Version, Volume,
+    AutomationStatus, DeployOutcome, DeployTerms, NodeDescription, NodeState, NodeTrust, Restarts,
+    Revision, RollbackCause, Rollout, Service, Slot, StackData, Task, TemplateVersion, Version,
+    Volume,
 };
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
@@ -212,6 +213,8 @@ pub enum Command {
         outcome: Option<DeployOutcome>,
         /// Values of secrets are dropped if there are any.
         request: Box<StackRequest>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        terms: Option<Box<DeployTerms>>,
     },
     /// Replaces the record of a stack's data.
     RecordStackData {

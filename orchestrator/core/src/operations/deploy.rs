@@ -42,7 +42,16 @@ pub(super) fn step(
     trackers: &mut Vec<Tracker>,
     now: Timestamp,
 ) -> Step<()> {
-    let own = standing(state, deploy).map_err(JobError::permanent)?;
+    let own = standing(state, deploy);
+    let outcome = state.stack(&deploy.stack).and_then(|it| it.revision(deploy.revision)?.outcome);
+    // It had served when it was replaced, perhaps by the record in that very write.
+    if (own.is_err() || !deploy.replaced.is_empty())
+        && outcome == Some(DeployOutcome::Served)
+        && !deploy.is_repeated
+    {
+        return Ok(());
+    }
+    let own = own.map_err(JobError::permanent)?;
     trackers.resize_with(deploy.services.len(), Tracker::default);
     let (mut failures, mut waiting) = (Vec::new(), None);
     for ((name, &(goal, template)), tracker) in deploy.services.iter().zip(&mut *trackers) {

@@ -8,7 +8,7 @@ mod recorder;
 mod tests;
 
 use model::api::{StackRequest, Verdict};
-use model::object::{DeployOutcome, RollbackCause, Service, StackRevision};
+use model::object::{DeployOutcome, RollbackCause, RolloutState, Service, StackRevision};
 use model::spec::ServiceSpec;
 use model::{TaskState, Timestamp};
 
@@ -191,13 +191,32 @@ pub(crate) fn add_verdict(state: &State, stack: &str, commands: &mut Vec<Command
     let is_watched = health == Health::Converged
         && state.has(Feature::Operations)
         && commands.iter().all(only_scales);
-    if outcome == DeployOutcome::Pending || is_watched {
+    let mut services =
+        revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
+    let is_early = outcome == DeployOutcome::Served
+        && state.has(Feature::Verdicts)
+        && !services.all(|it| is_proven(state, revision, it, now));
+    if outcome == DeployOutcome::Pending || is_watched || is_early {
         return;
     }
     // Success must be known when the history is trimmed; a failure counts only once it is replaced.
     let at = next.filter(|_| outcome == DeployOutcome::Served).unwrap_or(commands.len());
     let (stack, number) = (stack.to_owned(), revision.number);
     commands.insert(at, Command::RecordOutcome { stack, number, outcome });
+}
+
+/// Whether the state alone shows that a converged service was watched for as long as its deploy asked.
+fn is_proven(state: &State, revision: &StackRevision, service: &Service, now: Timestamp) -> bool {
+    if service.outcomes.has_served || service.settings.is_scheduled || is_one_shot(state, service) {
+        return true;
+    }
+    let judged = judge(state, service, now);
+    // A rollout completes only once the nodes have confirmed its tasks.
+    let is_rolled_out =
+        service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Completed);
+    let monitor = is_rolled_out.then(|| service.spec.effective_update().effective_monitor());
+    judged.completed >= judged.wanted
+        || revision.terms.verify.or(monitor).is_some_and(|span| judged.stable_for >= span)
 }
 
 fn pending<'a>(state: &'a State, stack: &str) -> Option<&'a StackRevision> {

@@ -35,6 +35,11 @@ fn plan(world: &TestCluster, services: &[Value]) -> Admitted {
 }
 
 fn submit(world: &mut TestCluster, services: &[Value]) {
+    for command in
+        Recorder::new(&world.state, Timestamp(0)).plan(&world.state, &world.live, world.now)
+    {
+        world.propose(command).expect("recorded");
+    }
     let batch = plan(world, services);
     commit(world, batch);
 }

@@ -246,10 +246,20 @@ impl Transaction<'_> {
             Command::UpdateConfig { id, version, spec } => self.update_config(*id, *version, spec),
             Command::RemoveConfig { id } => self.remove_config(*id),
             Command::MoveTasks { tasks } => self.move_tasks(tasks),
-            Command::RecordStack { name, number, at, rollback_to, author, outcome, request } => {
+            Command::RecordStack {
+                name,
+                number,
+                at,
+                rollback_to,
+                author,
+                outcome,
+                request,
+                terms,
+            } => {
                 let restored =
                     at.map(|at| Origin { at, author: author.clone(), outcome: *outcome });
-                self.record_stack(name, *number, (restored, *rollback_to), request)
+                let terms = terms.as_deref().cloned().unwrap_or_default();
+                self.record_stack(name, *number, (restored, *rollback_to), request, terms)
             }
             Command::RecordServed { service, version } => {
                 self.record_served(*service, *version);

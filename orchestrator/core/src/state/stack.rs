@@ -10,7 +10,7 @@ use std::sync::Arc;
 use model::Timestamp;
 use model::api::StackRequest;
 use model::object::{
-    DeployOutcome, DeploySpec, Goal, OperationKind, Revision, StackData, StackHistory,
+    DeployOutcome, DeploySpec, DeployTerms, Goal, OperationKind, Revision, StackData, StackHistory,
     StackRevision,
 };
 
@@ -60,6 +60,7 @@ impl State {
             revision: newest.number,
             services: services.collect(),
             spares_one_shots: newest.rollback_to.is_some(),
+            is_repeated: newest.may_have_served(),
             replaced: Default::default(),
         })
     }
@@ -82,6 +83,7 @@ impl Transaction<'_> {
         number: u64,
         (restored, rollback_to): (Option<Origin>, Option<u64>),
         request: &StackRequest,
+        terms: DeployTerms,
     ) -> CommandResult {
         let first = self.state.stack(name).is_none();
         let (next, has_outcomes) =
@@ -121,6 +123,7 @@ impl Transaction<'_> {
             rollback_to,
             request,
             size,
+            terms,
         }));
         let surplus = revisions.len().saturating_sub(kept(&revisions));
         let served = served.filter(|index| *index < surplus).map(|index| revisions[index].clone());
@@ -208,6 +211,7 @@ mod tests {
             rollback_to: None,
             author: None,
             outcome: None,
+            terms: None,
             request: Box::new(request),
         };
         let revision = Revision(state.revision().0 + 1);

@@ -72,6 +72,7 @@ features! {
     KeptData(V4, "the refusal of updates that leave data behind");
     Operations(V4, "drains and recoveries as operations");
     StackData(V4, "the record of a stack's directories and volumes", Command::RecordStackData { .. });
+    Verdicts(V4, "judging a deploy by what it has changed, and by its answers");
     VerifiedBackups(V4, "verified backups, and restores under another name");
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::Path;
 use axum::http::HeaderMap;
+use model::Millis;
 use model::api::{StackReply, StackRequest, StackSummary};
 use model::object::OperationKind;
 use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
@@ -88,7 +89,7 @@ pub(super) async fn deploy(
         caller::current().authorizer(state).deploy(&name, &request)?;
         stack::deploy(state, &name, &request, &options, context())
     };
-    run(&api, &name, params.flag("dryRun"), plan).await
+    run(&api, &name, &params, plan).await
 }
 
 /// Asks the nodes what a deploy from another checkout would leave behind.
@@ -118,7 +119,7 @@ pub(super) async fn remove(api: Api, Path(name): Path<String>, params: Params) -
     if plan(&state)?.batch.is_none() {
         return Err(no_such_stack(&name).into());
     }
-    run(&api, &name, params.flag("dryRun"), plan).await
+    run(&api, &name, &params, plan).await
 }
 
 /// Makes the plan and, unless it is a dry run, proposes it. Retries if the state has changed
@@ -126,14 +127,16 @@ pub(super) async fn remove(api: Api, Path(name): Path<String>, params: Params) -
 async fn run(
     api: &Api,
     name: &str,
-    dry_run: bool,
+    params: &Params,
     plan: impl Fn(&State) -> Result<StackPlan, Refusal>,
 ) -> ApiResult {
+    let dry_run = params.flag("dryRun");
+    let verify = params.parsed("verify", "milliseconds", |it| it.parse().ok().map(Millis))?;
     let mut refused = None;
     for _ in 0..MAX_ATTEMPTS {
         let state = api.read().await?;
         let StackPlan { changes, warnings, kept_paths, followed, revision, batch, is_final, after } =
-            plan(&state)?;
+            plan(&state)?.verified_after(verify);
         let mut reply = StackReply {
             name: name.to_owned(),
             dry_run,

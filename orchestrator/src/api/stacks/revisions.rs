@@ -69,5 +69,5 @@ pub(in crate::api) async fn rollback(
     let plan = |state: &State| {
         stack::roll_back(state, &name, target, logins(&headers), accepts_loss, context())
     };
-    run(&api, &name, params.flag("dryRun"), plan).await
+    run(&api, &name, &params, plan).await
 }

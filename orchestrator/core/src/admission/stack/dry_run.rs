@@ -126,6 +126,7 @@ impl DryRun {
             rollback_to,
             author: None,
             outcome: None,
+            terms: None,
             request: Box::new(request),
         };
         if amended.is_some() {

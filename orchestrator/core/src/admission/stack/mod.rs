@@ -26,6 +26,7 @@ mod versions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::Millis;
 use model::api::{StackAction, StackChange, StackRequest};
 use model::object::{Service, StackRevision};
 use model::spec::{Labels, Project, STACK_LABEL};
@@ -38,7 +39,7 @@ pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
 pub use versions::ChangedFiles;
 
 use super::{Admitted, Context, Logins, Refusal, Source, label_routes};
-use crate::command::{Batch, CommandResult, Response};
+use crate::command::{Batch, Command, CommandResult, Response};
 use crate::refusal::refuse_any;
 use crate::upgrade::Feature;
 use crate::{State, outcomes, stack_data};
@@ -81,6 +82,21 @@ pub struct StackPlan {
     pub is_final: bool,
     /// The state once all changes are written.
     pub after: State,
+}
+
+impl StackPlan {
+    /// Stores with the new revision for how long its client watches the tasks.
+    #[must_use]
+    pub fn verified_after(mut self, span: Option<Millis>) -> StackPlan {
+        for command in self.batch.iter_mut().flat_map(|it| &mut it.0.commands) {
+            if let Command::RecordStack { terms, .. } = command
+                && self.after.has(Feature::Verdicts)
+            {
+                terms.get_or_insert_default().verify = span;
+            }
+        }
+        self
+    }
 }
 
 /// Plans a deploy.

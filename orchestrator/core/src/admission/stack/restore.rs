@@ -335,6 +335,7 @@ fn histories(run: &mut DryRun, backup: &Backup, mode: RestoreMode) {
             .revisions
             .chunk_by(|a, b| has_outcomes || a.number.checked_add(1) == Some(b.number));
         for revision in unbroken.next_back().unwrap_or_default() {
+            let terms = run.state.has(Feature::Verdicts).then(|| Box::new(revision.terms.clone()));
             run.commands.push(Command::RecordStack {
                 name: stack.name.clone(),
                 number: revision.number,
@@ -342,6 +343,7 @@ fn histories(run: &mut DryRun, backup: &Backup, mode: RestoreMode) {
                 rollback_to: revision.rollback_to,
                 author: revision.author.clone().filter(|_| has_outcomes),
                 outcome: revision.outcome.filter(|_| has_outcomes),
+                terms,
                 request: Box::new(StackRequest {
                     source: revision.request.source.clone().filter(|_| has_outcomes),
                     ..revision.request.clone()

@@ -160,6 +160,7 @@ fn first_deploy_that_keeps_failing_is_announced_once() {
     let request = serde_json::from_value(json!({"Services": [web]})).expect("a request");
     let (name, outcome) = ("s".to_owned(), Some(model::object::DeployOutcome::Pending));
     let record = Command::RecordStack {
+        terms: None,
         name,
         number: 1,
         at: None,

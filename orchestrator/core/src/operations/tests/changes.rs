@@ -37,12 +37,21 @@ fn app(image: &str) -> Value {
 }
 
 impl Rig {
-    fn deploy(mut self, services: &[Value]) -> Rig {
+    fn deploy(self, services: &[Value]) -> Rig {
+        self.deploy_verified(services, None)
+    }
+
+    fn outcome(&self, revision: u64) -> Option<DeployOutcome> {
+        self.world.state.stack("shop")?.revision(revision)?.outcome
+    }
+
+    fn deploy_verified(mut self, services: &[Value], verify: Option<Millis>) -> Rig {
         self.world.break_image("bad", 1);
         let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
         let (options, context) = (DeployOptions::default(), Context::simulated(self.world.now));
         let plan = stack::deploy(&self.world.state, "shop", &request, &options, context);
-        let _ = self.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+        let plan = plan.expect("valid").verified_after(verify);
+        let _ = self.world.entry(plan.batch.expect("a change").into_batch());
         self
     }
 
@@ -121,6 +130,22 @@ fn deploy_fails_when_it_is_overtaken_before_a_leader_has_seen_it() {
     let mut rig = begun();
     rig.world.remove("app");
     rig.assert_fails(1, "app was removed");
+}
+
+#[test]
+fn deploy_that_is_replaced_in_its_monitor_time_has_one_verdict() {
+    for (verify, phase, outcome) in [
+        (None, Failed, DeployOutcome::Superseded),
+        (Some(Millis(4_000)), Failed, DeployOutcome::Superseded),
+        (Some(Millis(1_000)), Done, DeployOutcome::Served),
+    ] {
+        let mut rig = with_database().deploy_verified(&[app("one")], verify);
+        rig.run_until(|it| it.world.running("app").contains("running"));
+        (0..8).for_each(|_| rig.tick());
+        let rig = rig.deploy(&[app("two")]).done();
+        let first = rig.world.state.operation(1).expect("kept");
+        assert_eq!((first.step.phase, rig.outcome(1)), (phase, Some(outcome)));
+    }
 }
 
 #[test]
