@@ -113,7 +113,7 @@ pub async fn converged(
     services: &[WaitTarget],
     args: &WaitArgs,
 ) -> anyhow::Result<()> {
-    deployed(client, services, None, args).await
+    follow(client, services, Tracker::default(), None, args).await
 }
 
 /// The same for the services of a deploy, which may have an operation.
@@ -123,11 +123,21 @@ pub(crate) async fn deployed(
     operation: Option<u64>,
     args: &WaitArgs,
 ) -> anyhow::Result<()> {
+    follow(client, services, Tracker::of_deploy(), operation, args).await
+}
+
+async fn follow(
+    client: &Client,
+    services: &[WaitTarget],
+    tracker: Tracker,
+    operation: Option<u64>,
+    args: &WaitArgs,
+) -> anyhow::Result<()> {
     if args.detach || services.is_empty() {
         return Ok(());
     }
     tokio::select! {
-        outcome = watch(client, services, operation, args) => outcome,
+        outcome = watch(client, services, tracker, operation, args) => outcome,
         _ = tokio::signal::ctrl_c() => anyhow::bail!(interrupted(operation)),
     }
 }
@@ -144,11 +154,12 @@ fn interrupted(operation: Option<u64>) -> String {
 async fn watch(
     client: &Client,
     services: &[WaitTarget],
+    tracker: Tracker,
     operation: Option<u64>,
     args: &WaitArgs,
 ) -> anyhow::Result<()> {
     let mut display = ProgressDisplay::new(args.quiet);
-    let mut trackers = vec![Tracker::default(); services.len()];
+    let mut trackers = vec![tracker; services.len()];
     let (mut statuses, mut most_done) = (Vec::<ServiceStatus>::new(), 0);
     let in_time = until(Some(args.timeout.span), async |waiter| {
         // First, so that the services show what has led to it. Only so many are kept after their end.
@@ -203,8 +214,12 @@ async fn watch(
     });
     let trouble = match in_time.await {
         Ok(true) => {
-            for Progress { name, warnings, .. } in statuses.iter().map(|it| &it.progress) {
+            for (status, (_, goal)) in statuses.iter().zip(services) {
+                let Progress { name, warnings, answers, .. } = &status.progress;
                 warnings.iter().for_each(|warning| eprintln!("warning: {name}: {warning}"));
+                if let (Some(answers), Goal::Spec) = (answers, goal) {
+                    eprintln!("note: {name}: {answers}");
+                }
             }
             return Ok(());
         }

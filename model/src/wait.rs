@@ -43,6 +43,7 @@ pub const OVERTAKEN: &str = "another update or a rollback has replaced this chan
 pub struct Tracker {
     /// The template that is waited for; by default that of the first poll.
     pub template: Option<u64>,
+    is_deploy: bool,
     routed_ports: Option<Vec<u16>>,
     good_since: Option<Timestamp>,
     /// A task ran before it listened, so its age overstates how long it has served.
@@ -54,6 +55,12 @@ pub struct Tracker {
 }
 
 impl Tracker {
+    /// For a service of a stack's deploy, which answers only for what it has changed.
+    #[must_use]
+    pub fn of_deploy() -> Tracker {
+        Tracker { is_deploy: true, ..Tracker::default() }
+    }
+
     /// Judges the next poll. `verify` replaces the service's monitor time.
     pub fn see(
         &mut self,
@@ -83,8 +90,14 @@ impl Tracker {
         // A rollback is followed to its end, and reported with the failure that caused it.
         let goal = if self.is_overtaken || is_update { Goal::Spec } else { goal };
         self.is_overtaken &= !went_back(&progress);
+        progress.is_excused &= self.is_deploy && !(goal == Goal::Spec && went_back(&progress));
         let state = match state(goal, &progress, verify, good_for) {
             _ if self.is_overtaken => WaitState::Failed,
+            _ if progress.is_excused => {
+                let count = format!("{} of {} tasks run", progress.done, progress.wanted);
+                progress.warnings.push(format!("degraded, but not by this deploy: {count}"));
+                WaitState::Converged
+            }
             WaitState::Converged if !progress.lagging_nodes.is_empty() => {
                 let hosts = progress.lagging_nodes.join(", ");
                 progress.warnings.push(format!("the change has not reached {hosts}"));
@@ -161,7 +174,10 @@ pub fn headline(progress: &Progress, after: &str) -> String {
         Verdict::Converged if progress.canary.is_some() => {
             format!("{name}: was rolled back, {count}")
         }
-        Verdict::Converged => format!("{name}: was rolled back, {count}: {update_message}"),
+        Verdict::Converged => {
+            let why = progress.answers.as_deref().unwrap_or(update_message);
+            format!("{name}: was rolled back, {count}: {why}")
+        }
         Verdict::Waiting => format!("{name}: not converged{after}, {count}"),
     }
 }

@@ -159,6 +159,7 @@ fn phase(status: &ServiceStatus) -> &'static str {
     match status.state {
         WaitState::Converged if status.progress.is_scheduled => "scheduled",
         WaitState::Converged if has_completed(&status.progress) => "completed",
+        WaitState::Converged if status.progress.is_excused => "degraded",
         WaitState::Converged => "converged",
         WaitState::Verifying => "running, watched for a moment",
         WaitState::Failed => "failed",

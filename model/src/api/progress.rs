@@ -49,6 +49,10 @@ pub struct Progress {
     pub monitor_ms: u64,
     /// It has been stable for that long, but is not yet recorded as a target for rollbacks.
     pub is_unrecorded: bool,
+    /// It is degraded, but not by the last deploy of its stack, which does not wait for it.
+    pub is_excused: bool,
+    /// How the new tasks of the last update have answered HTTP requests, unless all was well.
+    pub answers: Option<String>,
     pub update: Option<UpdateStatus>,
     /// Present while a new version is on trial, and after its trial was aborted.
     pub canary: Option<CanaryProgress>,

@@ -1,5 +1,7 @@
 //! What became of a service's spec or a stack's revision. Stored from feature level 3 on.
 
+use std::fmt;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -50,4 +52,57 @@ pub struct SpecOutcomes {
     /// A client's last update changed nothing.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub is_repeated: bool,
+}
+
+/// How the new tasks of an update have answered requests, when that last changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answers {
+    pub verdict: AnswerVerdict,
+    pub requests: u64,
+    pub errors: u64,
+    pub old_requests: u64,
+    pub old_errors: u64,
+}
+
+/// What the answers mean for the update.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AnswerVerdict {
+    #[default]
+    Unobserved,
+    Good,
+    /// The update does not complete until more is known.
+    Doubtful,
+    /// There are many errors, but no proof that the update has brought them.
+    Poor,
+    /// The update has failed.
+    Worse,
+}
+
+impl Answers {
+    /// Whether there were several requests, and all have failed.
+    #[must_use]
+    pub fn has_only_errors(&self) -> bool {
+        self.errors >= self.requests.max(3)
+    }
+
+    /// Whether they fail the update.
+    #[must_use]
+    pub fn are_worse(&self) -> bool {
+        self.verdict == AnswerVerdict::Worse
+    }
+}
+
+impl fmt::Display for Answers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Answers { requests, errors, old_requests, old_errors, .. } = *self;
+        if requests == 0 {
+            return f.write_str("no answer of the new tasks was observed");
+        }
+        write!(f, "the new tasks failed {errors} of {requests} requests")?;
+        if old_requests > 0 {
+            write!(f, ", the old ones {old_errors} of {old_requests}")?;
+        }
+        Ok(())
+    }
 }

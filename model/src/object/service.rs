@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AutomationState, AutomationStatus, DeployOutcome, Meta, SpecOutcomes};
+use super::{Answers, AutomationState, AutomationStatus, DeployOutcome, Meta, SpecOutcomes};
 use crate::automation::AutomationSettings;
 use crate::spec::{
     BindOptions, ContainerSpec, Mount, NetworkAttachmentConfig, PortConfig, ServiceSpec, TaskSpec,
@@ -246,6 +246,9 @@ pub struct Rollout {
     /// The ports on which all tasks listened before the change. From level 3 on.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub open_ports: BTreeSet<u16>,
+    /// Those of the update, also in the rollback that they have caused. From level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answers: Option<Box<Answers>>,
 }
 
 /// Why a service rolls back.
@@ -322,6 +325,18 @@ impl Service {
                 self.rollback_spec().filter(|_| AutomationStatus::previous(self).trial.is_none())
             }
         }
+    }
+
+    /// Whether an update or a rollback is running or paused.
+    #[must_use]
+    pub fn has_open_rollout(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|it| it.state != RolloutState::Completed)
+    }
+
+    /// How the new tasks of its last update have answered, unless that was rolled back.
+    #[must_use]
+    pub fn answers(&self) -> Option<&Answers> {
+        self.rollout.as_ref().filter(|it| it.kind == RolloutKind::Update)?.answers.as_deref()
     }
 
     /// Which run of a job this is; 0 for a service that is not a job.

@@ -4,6 +4,7 @@
 //! requests, so that they can be shown, compared and deployed again. A secret's value is never in
 //! it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -50,6 +51,10 @@ pub struct StackRevision {
 pub struct DeployTerms {
     /// If it is replaced in its monitor time, it has served if its tasks have run for this long.
     pub verify: Option<Millis>,
+    /// The services that were degraded already, and that it has left unchanged.
+    pub degraded: BTreeSet<String>,
+    /// The revision before it had only crashed or answered with errors, although it is `served`.
+    pub follows_failure: bool,
 }
 
 impl StackRevision {

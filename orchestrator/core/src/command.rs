@@ -24,9 +24,9 @@ use model::api::StackRequest;
 use model::level::supported;
 use model::lifecycle::Desired;
 use model::object::{
-    AutomationStatus, DeployOutcome, DeployTerms, NodeDescription, NodeState, NodeTrust, Restarts,
-    Revision, RollbackCause, Rollout, Service, Slot, StackData, Task, TemplateVersion, Version,
-    Volume,
+    Answers, AutomationStatus, DeployOutcome, DeployTerms, NodeDescription, NodeState, NodeTrust,
+    Restarts, Revision, RollbackCause, Rollout, Service, Slot, StackData, Task, TemplateVersion,
+    Version, Volume,
 };
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
@@ -255,6 +255,12 @@ pub enum Command {
         service: ServiceId,
         version: Version,
         runs: Option<Box<model::object::RunRecord>>,
+    },
+    /// Stores how the update that began then has answered, if it is still running. From level 4 on.
+    RecordAnswers {
+        service: ServiceId,
+        started_at: Timestamp,
+        answers: Answers,
     },
     Acme(Box<AcmeChange>),
     /// From level 3 on.

@@ -208,7 +208,22 @@ fn is_current(service: &Service, task: &Task) -> bool {
     task.job_iteration == service.iteration() && service.is_current(task.template)
 }
 
-/// Whether all slots have reached the condition, by the tasks that count.
+/// Whether no change of the service is under way, all its slots have run, and enough of them serve.
+fn is_in_service(state: &State, service: &Service, replicas: u64) -> bool {
+    let slots = |counts: &dyn Fn(&Task) -> bool| {
+        let tasks =
+            state.wanted_tasks(service.id).filter(|it| is_current(service, it) && counts(it));
+        BTreeSet::from_iter(tasks.map(|it| it.slot)).len() as u64
+    };
+    // The budget of a group says nothing about one of its services.
+    let budget = state.disruption_budget(service).filter(|it| it.group.is_none());
+    let required = budget.map_or(1, |it| it.required(replicas).max(1));
+    !service.has_open_rollout()
+        && slots(&Task::has_run) >= replicas
+        && slots(&|it| state.serves(it)) >= required
+}
+
+/// Whether all slots have reached the condition, by the tasks that count, or had before some were lost.
 fn has_reached(
     state: &State,
     service: &Service,
@@ -233,6 +248,12 @@ fn has_reached(
         of_run().filter(|task| reached(task) && counts(task)).map(|task| task.slot).collect();
     let reached = slots.len() as u64;
     match service.spec.mode.kind() {
+        ModeKind::Replicated { replicas }
+            if condition != DependencyCondition::CompletedSuccessfully
+                && is_in_service(state, service, replicas) =>
+        {
+            true
+        }
         ModeKind::Replicated { replicas } => reached >= replicas,
         ModeKind::ReplicatedJob { at_once, total } => match condition {
             DependencyCondition::CompletedSuccessfully => reached >= total,

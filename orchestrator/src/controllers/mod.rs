@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use model::api::UsageRange;
 use model::object::Secret;
-use model::wire::agent_call::{TRAFFIC, USAGE};
-use model::{NodeId, Timestamp};
+use model::wire::agent_call::{TRAFFIC, TRAFFIC_HISTORY, USAGE, UsageQuery};
+use model::wire::traffic::TrafficSteps;
+use model::{NodeId, ServiceId, Timestamp};
 use orchestrator_core::automation::{Controller, ControllerKind, Controllers, Findings, Inquiry};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -94,9 +96,12 @@ impl ControllerDriver {
             let renewals = inquiry.problems.then(|| self.controllers.borrow().renewals.clone())?;
             Some(crate::api::diagnosis::assess(&*self.cluster, renewals).await.ok()?.problems)
         };
-        let (usage, traffic, orders, times, problems, deliveries) = tokio::join!(
+        let past =
+            inquiry.past_traffic.iter().map(|id| self.past_traffic(&inquiry.traffic.nodes, *id));
+        let (usage, traffic, past, orders, times, problems, deliveries) = tokio::join!(
             self.ask(&inquiry.usage, || NodeCall::post(USAGE, &())),
             self.ask(&inquiry.traffic.nodes, || NodeCall::post(TRAFFIC, &inquiry.traffic.services)),
+            join_all(past),
             acme::fulfil(&*self.cluster, &inquiry.orders),
             join_all(questions),
             assessment,
@@ -105,7 +110,26 @@ impl ControllerDriver {
         let coverage = |it: &Secret| Some((it.id, site_certificates::parse(&it.spec.data).ok()?));
         let certificates = inquiry.certificates.iter().filter_map(|it| coverage(it)).collect();
         let renewal_times = times.into_iter().flatten().collect();
-        Findings { usage, traffic, certificates, renewal_times, orders, problems, deliveries }
+        let past_traffic = past.into_iter().collect();
+        Findings {
+            usage,
+            traffic,
+            past_traffic,
+            certificates,
+            renewal_times,
+            orders,
+            problems,
+            deliveries,
+        }
+    }
+
+    async fn past_traffic(
+        &self,
+        nodes: &BTreeSet<NodeId>,
+        id: ServiceId,
+    ) -> (ServiceId, Vec<(NodeId, TrafficSteps)>) {
+        let query = UsageQuery { range: UsageRange::Hour, service: Some(id), slot: None };
+        (id, self.ask(nodes, || NodeCall::post(TRAFFIC_HISTORY, &query)).await)
     }
 
     /// Leaves out the nodes that have no figures yet.

@@ -235,6 +235,7 @@ fn admit_command(
         | Command::ReportAttachments { .. }
         | Command::StepService(_)
         | Command::RecordRuns { .. }
+        | Command::RecordAnswers { .. }
         | Command::Acme(_)
         | Command::RaiseLevel { .. }
         | Command::Bootstrap(_)

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use model::api::ClusterProblem;
 use model::object::Secret;
 use model::wire::agent_call::NodeUsage;
-use model::wire::traffic::NodeTraffic;
-use model::{Millis, NodeId, SecretId, Timestamp};
+use model::wire::traffic::{NodeTraffic, TrafficSteps};
+use model::{Millis, NodeId, SecretId, ServiceId, Timestamp};
 
 use super::acme::{CertificateOrder, Coverage, OrderOutcome, Renewals};
 use super::notifier::{Delivery, DeliveryError, Notifier};
@@ -46,6 +46,8 @@ pub struct Inquiry {
     /// The nodes to ask for their resource usage.
     pub usage: BTreeSet<NodeId>,
     pub traffic: TrafficQuery,
+    /// The services for whose last hour the same nodes are asked.
+    pub past_traffic: Vec<ServiceId>,
     /// Certificates to parse.
     pub certificates: Vec<Arc<Secret>>,
     /// Certificates for which the authority is asked when to renew them.
@@ -62,6 +64,7 @@ pub struct Inquiry {
 pub struct Findings {
     pub usage: Vec<(NodeId, NodeUsage)>,
     pub traffic: Vec<(NodeId, NodeTraffic)>,
+    pub past_traffic: BTreeMap<ServiceId, Vec<(NodeId, TrafficSteps)>>,
     pub certificates: Vec<(SecretId, Coverage)>,
     pub renewal_times: BTreeMap<SecretId, Timestamp>,
     /// One for each order, in their order.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::NodeState;
+use model::object::{NodeState, Task};
 use model::wire::traffic::{NodeTraffic, RequestStats, ServiceTraffic};
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
@@ -43,6 +43,23 @@ pub(super) struct Traffic {
     pub(super) missing: BTreeSet<NodeId>,
     /// A service is absent if no node's figures are known.
     pub(super) services: BTreeMap<ServiceId, ServiceTraffic>,
+}
+
+impl Traffic {
+    /// Without the tasks of lost nodes: their failed requests say nothing about their version.
+    pub(super) fn of_tasks<'a>(
+        &'a self,
+        state: &'a State,
+        service: ServiceId,
+    ) -> impl Iterator<Item = (&'a Task, &'a RequestStats)> {
+        let counted = self.services.get(&service).into_iter().flat_map(|it| &it.tasks);
+        counted.filter_map(move |(id, stats)| {
+            let task: &Task = state.task(*id)?;
+            let node = state.node_of(task)?;
+            (node.status.takes_orders() && !self.missing.contains(&node.id))
+                .then_some((task, stats))
+        })
+    }
 }
 
 impl Meter {

@@ -2,7 +2,9 @@
 //! [`crate::progress`], rendered here.
 
 use model::api::{CanaryProgress, CanaryState, FailedTask, Progress, Verdict, WaitingTask};
-use model::object::{AutomationStatus, RollbackCause, Rollout, RolloutState, Service, Task, Trial};
+use model::object::{
+    AnswerVerdict, AutomationStatus, RollbackCause, Rollout, RolloutState, Service, Task, Trial,
+};
 use model::{NodeId, Timestamp};
 
 use super::explain::{host, waiting, words_of};
@@ -57,6 +59,8 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         monitor_ms: service.spec.effective_update().effective_monitor().0,
         is_unrecorded: judged.verdict == Verdict::Converged
             && crate::outcomes::is_unrecorded(state, service, now),
+        is_excused: crate::outcomes::is_excused(state, service, now),
+        answers: answers(state, service),
         update: own_rollout(service).map(describe::update_status),
         canary: canary(service, notes),
         blocked: blocked.map(|blocked| blocked.to_string()),
@@ -72,6 +76,12 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         ]
         .concat(),
     }
+}
+
+fn answers(state: &State, service: &Service) -> Option<String> {
+    let stored = service.rollout.as_ref()?.answers.as_deref().copied();
+    let answers = stored.or(state.judges_answers(service).then(Default::default))?;
+    (answers.verdict != AnswerVerdict::Good).then(|| answers.to_string())
 }
 
 /// A stack's rollback goes on through later scaling, whose client must not take it for its own.

@@ -52,7 +52,7 @@ pub(super) fn step(
         return Ok(());
     }
     let own = own.map_err(JobError::permanent)?;
-    trackers.resize_with(deploy.services.len(), Tracker::default);
+    trackers.resize_with(deploy.services.len(), Tracker::of_deploy);
     let (mut failures, mut waiting) = (Vec::new(), None);
     for ((name, &(goal, template)), tracker) in deploy.services.iter().zip(&mut *trackers) {
         let service = state.service_named(name).filter(|it| it.removed.is_none());

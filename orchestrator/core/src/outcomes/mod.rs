@@ -2,8 +2,10 @@
 //!
 //! The leader's [`Recorder`] stores success, so that a later failure does not erase it. It runs a
 //! moment behind, so a write that replaces a spec or a revision carries its own verdict.
+//! `terms` says what a revision does not answer for.
 
 mod recorder;
+mod terms;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +15,7 @@ use model::spec::ServiceSpec;
 use model::{TaskState, Timestamp};
 
 pub use recorder::Recorder;
+pub(crate) use terms::{add_terms, is_excused};
 
 use crate::State;
 use crate::command::{Command, ServiceChange};
@@ -53,6 +56,9 @@ impl Health {
             Verdict::Converged if has_failures() => Health::Recovering,
             Verdict::Converged => Health::Converged,
             Verdict::GaveUp => Health::Failing,
+            Verdict::Paused if service.answers().is_some_and(|it| it.are_worse()) => {
+                Health::Failing
+            }
             Verdict::Paused | Verdict::Waiting if has_failures() => Health::Failing,
             Verdict::Paused | Verdict::Waiting => Health::Starting,
         }
@@ -64,6 +70,7 @@ impl Health {
             Some(it) if revision.rollback_to.is_some() && is_spared(state, revision, it) => {
                 Health::Stable
             }
+            Some(it) if terms::excuses(state, revision, it) => Health::Stable,
             Some(it) => Health::of_service(state, it, now),
         };
         revision.request.services.iter().map(of).min().unwrap_or(Health::Stable)

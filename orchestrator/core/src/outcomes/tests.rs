@@ -260,3 +260,19 @@ fn revision_is_shown_as_served_only_once_that_is_recorded() {
     wait(&mut world);
     assert_eq!(shown(&world), Some(Served));
 }
+
+#[test]
+fn revision_that_only_crashed_stays_served_but_is_no_target() {
+    for (good_for, target) in [(1, 1), (400, 2)] {
+        let mut world = cluster();
+        deploy(&mut world, &[web("one")]);
+        deploy(&mut world, &[web("two")]);
+        world.advance(Millis::from_secs(good_for));
+        for _ in 0..3 {
+            world.kill("web", 1, 1);
+            wait(&mut world);
+        }
+        deploy(&mut world, &[web("three")]);
+        assert_eq!((outcomes(&world)[1], roll_back(&mut world)), (Served, target));
+    }
+}

@@ -130,6 +130,7 @@ impl Transaction<'_> {
             | Command::UpdateService { .. }
             | Command::StepService(_)
             | Command::RecordRuns { .. }
+            | Command::RecordAnswers { .. }
             | Command::Acme(_)
             | Command::Notifications(_)
             | Command::Volumes(_)
@@ -260,6 +261,10 @@ impl Transaction<'_> {
                     at.map(|at| Origin { at, author: author.clone(), outcome: *outcome });
                 let terms = terms.as_deref().cloned().unwrap_or_default();
                 self.record_stack(name, *number, (restored, *rollback_to), request, terms)
+            }
+            Command::RecordAnswers { service, started_at, answers } => {
+                self.record_answers(*service, *started_at, *answers);
+                Ok(Response::Done)
             }
             Command::RecordServed { service, version } => {
                 self.record_served(*service, *version);

@@ -1,16 +1,45 @@
-//! Stores which specs and revisions have served.
+//! Stores which specs and revisions have served, and how updates have answered.
 
 use std::sync::Arc;
 
-use model::ServiceId;
-use model::object::{DeployOutcome, OperationKind, Service, Version};
+use model::object::{
+    Answers, DeployOutcome, OperationKind, RolloutKind, RolloutState, Service, Version,
+};
 use model::spec::ServiceSpec;
+use model::{ServiceId, Timestamp};
 
+use super::State;
 use super::transaction::Transaction;
 use crate::specs::{replicas, unscaled, with_defaults};
 use crate::upgrade::Feature;
 
+impl State {
+    /// Whether the service's last rollout is judged by its answers. A canary has its own trial.
+    pub(crate) fn judges_answers(&self, service: &Service) -> bool {
+        service.rollout.as_ref().is_some_and(|it| it.kind == RolloutKind::Update)
+            && service.settings.canary.is_none()
+            && self.has(Feature::Verdicts)
+            && self.is_routed(&service.spec)
+    }
+}
+
 impl Transaction<'_> {
+    pub(super) fn record_answers(
+        &mut self,
+        id: ServiceId,
+        started_at: Timestamp,
+        answers: Answers,
+    ) {
+        let Some(service) = self.state.live_service(id) else { return };
+        let mut service = Service::clone(service);
+        if let Some(rollout) = &mut service.rollout
+            && (rollout.started_at, rollout.state) == (started_at, RolloutState::Running)
+        {
+            rollout.answers = Some(Box::new(answers));
+            self.put_service(service);
+        }
+    }
+
     /// Notes no change: it concerns no task, node or watcher, and makes no update stale.
     pub(super) fn record_served(&mut self, id: ServiceId, version: Version) {
         let service = self.state.service(id).filter(|service| service.meta.version == version);

@@ -234,6 +234,8 @@ impl Transaction<'_> {
         }
         let outdated = service.templates.len() > 1
             && self.state.wanted_tasks(service.id).any(|task| task.template != service.template);
+        // Tasks that answer with errors look converged, so only the rollout knows of their failure.
+        let bad_answers = service.answers().copied().filter(|it| it.are_worse());
         // New tasks are watched to the end of their monitor time, also after scaling.
         let is_same = || crate::specs::is_same_version(&old_spec, &service.spec);
         let watched = service.rollout.clone().filter(|it| {
@@ -242,7 +244,9 @@ impl Transaction<'_> {
                 (Some(RollbackCause::Stack), None | Some((RollbackCause::Stack, _))) => is_same(),
                 _ => false,
             };
-            goes_on && it.state == RolloutState::Running && self.has(Feature::Operations)
+            let is_open = it.state == RolloutState::Running
+                || (it.state == RolloutState::Paused && keeps_template && bad_answers.is_some());
+            goes_on && is_open && self.has(Feature::Operations)
         });
         let begun = (outdated && service.job.is_none()).then(|| Rollout {
             kind: if rollback.is_some() { RolloutKind::Rollback } else { RolloutKind::Update },
@@ -255,6 +259,9 @@ impl Transaction<'_> {
             undid_itself: false,
             open_ports: self.open_ports(&service),
             cause: rollback.map(|(cause, _)| cause),
+            answers: bad_answers
+                .filter(|_| matches!(rollback, Some((RollbackCause::Failure, _))))
+                .map(Box::new),
         });
         service.rollout = match (begun, watched) {
             (Some(new), Some(old)) if !was_on_trial && is_same() => {

@@ -252,16 +252,21 @@ fn come(state: &State, service: &Service, counts: &dyn Fn(&Task) -> bool) -> Opt
         let tasks = tasks.filter(|t| t.job_iteration == iteration && come(t) && counts(t));
         tasks.map(|t| t.slot).collect::<BTreeSet<_>>().len() as u64 >= most
     };
+    // All slots have run and nothing is being changed: then those that its budget requires suffice.
+    let is_kept = |t: &Task| t.desired <= Desired::Running && is_as_wanted(service, t);
+    let runs = |t: &Task| t.status.state == TaskState::Running && !super::is_silent(state, t);
+    let budget = state.disruption_budget(service).filter(|it| it.group.is_none());
+    let serves = service.job.is_none()
+        && service.rollout.as_ref().is_none_or(|it| it.state == RolloutState::Completed)
+        && so_many(wanted, &|t| is_kept(t) && t.has_run())
+        && so_many(budget.map_or(0, |it| it.required(wanted)).max(1), &|t| is_kept(t) && runs(t));
     Some(Come {
-        started: so_many(begun, &|t| {
-            t.status.running_since.is_some()
-                || matches!(t.status.state, TaskState::Starting | TaskState::Complete)
-        }),
-        healthy: so_many(begun, &|t| {
-            t.status.state == TaskState::Running
-                && t.desired <= Desired::Running
-                && !super::is_silent(state, t)
-        }),
+        started: serves
+            || so_many(begun, &|t| {
+                t.status.running_since.is_some()
+                    || matches!(t.status.state, TaskState::Starting | TaskState::Complete)
+            }),
+        healthy: serves || so_many(begun, &|t| t.desired <= Desired::Running && runs(t)),
         completed: so_many(wanted, &|t| t.status.state == TaskState::Complete),
     })
 }

@@ -204,6 +204,12 @@ fn paused(state: &State, service: &Service, rollout: &Rollout) -> Result<(), Str
     {
         return Err("paused, and there is nothing to roll back to".to_owned());
     }
+    // Only the tasks of a bad version answer with errors.
+    if service.answers().is_some_and(|it| it.are_worse())
+        && super::is_bad(service, service.template)
+    {
+        return Ok(());
+    }
     let held = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
     let slots: std::collections::BTreeSet<_> = held.map(|t| t.slot).collect();
     let ratio = f64::from(rollout.failures) / slots.len().max(1) as f64;

@@ -5,12 +5,10 @@ use super::{Finding, Rule};
 type Cause = (&'static str, fn(&Finding) -> bool);
 
 const CAUSES: &[Cause] = &[
-    ("a deploy is not judged by the answers of its tasks", |it| {
+    ("a deploy ends before the requests to its tasks time out", |it| {
         it.rule == Rule::ExitCodes
             && it.error.to_string().ends_with("exited with 0")
-            && ["BEHAVIOUR=errors", "BEHAVIOUR=hang"]
-                .iter()
-                .any(|text| it.error.to_string().contains(text))
+            && it.error.to_string().contains("BEHAVIOUR=hang")
     }),
     ("status does not look at failed requests", |it| {
         it.rule == Rule::Status

@@ -89,10 +89,8 @@ impl StackPlan {
     #[must_use]
     pub fn verified_after(mut self, span: Option<Millis>) -> StackPlan {
         for command in self.batch.iter_mut().flat_map(|it| &mut it.0.commands) {
-            if let Command::RecordStack { terms, .. } = command
-                && self.after.has(Feature::Verdicts)
-            {
-                terms.get_or_insert_default().verify = span;
+            if let Command::RecordStack { terms: Some(terms), .. } = command {
+                terms.verify = span;
             }
         }
         self
@@ -194,6 +192,7 @@ fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> 
     refuse_any(&run.problems)?;
     let (revision, is_final) = (run.revision(name), run.first.is_empty());
     let mut commands = if is_final { run.commands } else { run.first };
+    outcomes::add_terms(state, &run.state, &mut commands, run.context.now);
     outcomes::add_verdict(state, name, &mut commands, run.context.now);
     commands.extend(run.amendment.into_iter().chain(run.data_records).filter(|_| is_final));
     // A batch with a base is atomic.

@@ -47,6 +47,7 @@ pub fn revision_of<'a>(
 }
 
 /// The default target of a rollback: the last revision that served, other than what serves now.
+/// One that only failed afterwards is passed over.
 ///
 /// # Errors
 /// When there is none.
@@ -61,7 +62,10 @@ pub fn last_served<'a>(
     if let Some(newest) = serving.filter(|it| has_unserved_update(state, it, now)) {
         return Ok(newest);
     }
-    let mut earlier = history.revisions.iter().rev().skip(1).filter(|it| it.may_have_served());
+    let has_failed =
+        |number: u64| history.revision(number + 1).is_some_and(|next| next.terms.follows_failure);
+    let earlier = history.revisions.iter().rev().skip(1);
+    let mut earlier = earlier.filter(|it| it.may_have_served() && !has_failed(it.number));
     let target = earlier
         .find(|it| serving.is_none_or(|serving| !serving.request.has_same_specs(&it.request)));
     target.ok_or_else(|| {

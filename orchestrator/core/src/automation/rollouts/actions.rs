@@ -80,7 +80,7 @@ fn ordinary(
         }
         RolloutAction::Resume if rollout.state == RolloutState::Paused => {
             let message = if is_update { "update in progress" } else { MANUAL_ROLLBACK };
-            (rollout.state, rollout.failures) = (RolloutState::Running, 0);
+            (rollout.state, rollout.failures, rollout.answers) = (RolloutState::Running, 0, None);
             message.clone_into(&mut rollout.message);
         }
         RolloutAction::Pause | RolloutAction::Resume => {}

@@ -29,7 +29,7 @@ pub(super) enum Finding {
 impl Comparison {
     /// This does not wait for `min_requests`: the ingress stops using a task that only fails.
     pub(super) fn errors(&self, settings: &Canary) -> Finding {
-        self.test(self.new.errors as f64, error_rate(&self.old) + settings.error_margin)
+        test(&self.new, self.new.errors as f64, error_rate(&self.old) + settings.error_margin)
     }
 
     pub(super) fn latency(&self, settings: &Canary) -> Finding {
@@ -40,20 +40,7 @@ impl Comparison {
         let limit = old + (old * settings.latency_margin).max(LATENCY_NOISE);
         let buckets = self.new.latency.iter();
         let slow = buckets.filter(|(bucket, _)| RequestStats::upper_bound(**bucket) > limit);
-        self.test(slow.map(|(_, count)| *count as f64).sum(), 0.05)
-    }
-
-    /// A binomial test of whether more than the `allowed` share of the new version's requests is bad.
-    fn test(&self, bad: f64, allowed: f64) -> Finding {
-        let expected = self.new.requests as f64 * allowed;
-        let deviation = (expected * (1.0 - allowed).max(0.0)).sqrt();
-        if bad <= expected {
-            Finding::Fine
-        } else if bad >= MIN_EVIDENCE && bad > expected + STANDARD_DEVIATIONS * deviation {
-            Finding::Worse
-        } else {
-            Finding::Unclear
-        }
+        test(&self.new, slow.map(|(_, count)| *count as f64).sum(), 0.05)
     }
 
     pub(super) fn show(&self) -> String {
@@ -71,4 +58,17 @@ impl Comparison {
 
 fn error_rate(stats: &RequestStats) -> f64 {
     stats.errors as f64 / stats.requests.max(1) as f64
+}
+
+/// A binomial test of whether more than the `allowed` share of the new version's requests is bad.
+pub(super) fn test(new: &RequestStats, bad: f64, allowed: f64) -> Finding {
+    let expected = new.requests as f64 * allowed;
+    let deviation = (expected * (1.0 - allowed).max(0.0)).sqrt();
+    if bad <= expected {
+        Finding::Fine
+    } else if bad >= MIN_EVIDENCE && bad > expected + STANDARD_DEVIATIONS * deviation {
+        Finding::Worse
+    } else {
+        Finding::Unclear
+    }
 }

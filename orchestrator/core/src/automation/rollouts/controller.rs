@@ -8,6 +8,7 @@ use model::{Millis, ServiceId, Timestamp};
 
 use super::actions::{abort, promote, step};
 use super::analysis::{Comparison, Finding};
+use super::answers::{Updates, updates};
 use super::{canaries, unready};
 use crate::State;
 use crate::automation::traffic::{Meter, Traffic, TrafficQuery};
@@ -20,6 +21,7 @@ use crate::port_check::{self, PortEvidence, evidence};
 #[derive(Debug, Default)]
 pub struct Trials {
     meter: Meter,
+    updates: Updates,
     windows: BTreeMap<ServiceId, Window>,
 }
 
@@ -49,12 +51,17 @@ impl Controller for Trials {
     }
 
     fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp> {
-        cases(state).next().map(|_| now)
+        (cases(state).next().is_some() || updates(state).next().is_some()).then_some(now)
     }
 
     fn inquire(&mut self, state: &State, _: Timestamp) -> Inquiry {
-        let services = cases(state).map(|case| case.service.id).collect();
-        Inquiry { traffic: TrafficQuery::new(state, services), ..Inquiry::default() }
+        let services = cases(state).map(|case| case.service.id);
+        let services = services.chain(updates(state).map(|(it, _)| it.id)).collect();
+        Inquiry {
+            traffic: TrafficQuery::new(state, services),
+            past_traffic: self.updates.unknown(state),
+            ..Inquiry::default()
+        }
     }
 
     fn decide(
@@ -66,7 +73,8 @@ impl Controller for Trials {
     ) -> Vec<Batch> {
         let traffic = self.meter.read(&inquiry.traffic, findings.traffic, now);
         let mut before = std::mem::take(&mut self.windows);
-        let mut batches = Vec::new();
+        let mut batches =
+            Vec::from_iter(self.updates.decide(state, &traffic, &findings.past_traffic, now));
         for case in cases(state) {
             let (id, step) = (case.service.id, case.step());
             let window = before.remove(&id).filter(|window| window.step == step);
@@ -134,15 +142,7 @@ impl<'a> Case<'a> {
         if window.is_complete && self.unready() == 0 {
             window.observed.0 += traffic.span.0;
         }
-        for (id, stats) in counted.iter().flat_map(|counted| &counted.tasks) {
-            let Some(task) = self.state.task(*id) else { continue };
-            // Requests fail when a node is lost, which says nothing about either version.
-            let node = self.state.node_of(task);
-            if node.is_none_or(|node| {
-                !node.status.takes_orders() || traffic.missing.contains(&node.id)
-            }) {
-                continue;
-            }
+        for (task, stats) in traffic.of_tasks(self.state, self.service.id) {
             if self.trial.baseline.contains(&task.template) {
                 window.comparison.old.add(stats, None);
             } else if self.service.is_current(task.template) {

@@ -2,10 +2,12 @@
 //!
 //! A trial begins in the same write as its update (`admission`), so the new version is never without its
 //! limit. `controller` moves it on by the verdicts of `analysis`, with the writes in `actions`.
+//! From the same figures, `answers` judges the updates that have no trial.
 
 mod actions;
 mod admission;
 mod analysis;
+mod answers;
 mod controller;
 
 pub use actions::{RolloutAction, act, rollback};

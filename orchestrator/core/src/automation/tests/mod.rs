@@ -1,6 +1,7 @@
 //! Tests of the controllers against the planner, in virtual time.
 
 mod acme;
+mod answers;
 mod autoscaler;
 mod hot_nodes;
 mod levels;

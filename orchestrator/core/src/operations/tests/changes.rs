@@ -55,6 +55,14 @@ impl Rig {
         self
     }
 
+    /// Deploys the newest revision again.
+    fn repeat(mut self) -> Rig {
+        let deploy = self.world.state.deploy_of("shop", None).expect("deployed");
+        let begin = VolumeChange::Begin(OperationKind::Deploy(deploy).into());
+        self.world.propose(begin.into()).expect("begun");
+        self
+    }
+
     fn done(mut self) -> Rig {
         let end = self.finish();
         assert_eq!((end.step.phase, end.error), (Done, None));
@@ -146,6 +154,37 @@ fn deploy_that_is_replaced_in_its_monitor_time_has_one_verdict() {
         let first = rig.world.state.operation(1).expect("kept");
         assert_eq!((first.step.phase, rig.outcome(1)), (phase, Some(outcome)));
     }
+}
+
+#[test]
+fn fix_is_deployed_and_scaled_while_a_host_of_its_database_is_dead() {
+    let stack = |image, replicas: u64| {
+        let task = json!({"ContainerSpec": {"Image": "pg"}, "Placement": {"MaxReplicas": 1}});
+        let mut app = app(image);
+        app["Mode"] = json!({"Replicated": {"Replicas": replicas}});
+        app["DependsOn"] = json!([{"Service": "pg", "Condition": "service_healthy"}]);
+        [json!({"Name": "pg", "Mode": {"Replicated": {"Replicas": 3}}, "TaskTemplate": task}), app]
+    };
+    let mut rig = Rig::of(TestCluster::with_workers(2)).deploy(&stack("one", 1)).done();
+    rig.world.silence("w2");
+    rig.world.advance(Millis::from_secs(60));
+    let rig = rig.repeat().done().deploy(&stack("two", 2)).done();
+    assert_eq!(rig.outcome(2), Some(DeployOutcome::Served));
+    let mut rig = rig.deploy(&stack("bad", 2));
+    rig.assert_fails(4, "paused");
+    rig.repeat().assert_fails(5, "paused");
+}
+
+#[test]
+fn unchanged_service_fails_a_deploy_only_if_it_was_well_before() {
+    let task = json!({"ContainerSpec": {"Image": "one"}, "RestartPolicy": {"Condition": "none"}});
+    let stack = |image| [app(image), json!({"Name": "worker", "TaskTemplate": task})];
+    let mut rig = with_database().deploy(&stack("one")).done().deploy(&stack("two"));
+    rig.world.kill("worker", 1, 1);
+    rig.assert_fails(2, "worker: given up");
+    let mut rig = rig.repeat();
+    rig.assert_fails(3, "worker: given up");
+    assert_eq!(rig.deploy(&stack("three")).done().outcome(3), Some(DeployOutcome::Served));
 }
 
 #[test]

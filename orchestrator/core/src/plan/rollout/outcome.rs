@@ -1,6 +1,8 @@
 //! Counts the failures of a rollout, and decides whether it completes, pauses or rolls back.
 
-use model::object::{AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Task};
+use model::object::{
+    AnswerVerdict, AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Task,
+};
 use model::reason::Reason;
 use model::{Millis, TaskState};
 
@@ -62,8 +64,13 @@ impl RolloutEngine {
             && work.state.has(Feature::FailedRollbacks);
         let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
         let failed = self.failed.last().filter(|_| ratio > self.config.max_failure_ratio);
-        if let Some(task) = failed.filter(|_| self.config.failure_action != "continue") {
-            let why = format!("due to failure or early termination of task {task}");
+        let answers = work.service.answers().filter(|_| work.state.judges_answers(work.service));
+        let why = failed
+            .map(|task| format!("due to failure or early termination of task {task}"))
+            .or_else(|| answers.filter(|it| it.are_worse()).map(|it| format!("because {it}")));
+        let is_in_doubt = answers.is_some_and(|it| it.verdict == AnswerVerdict::Doubtful);
+        let is_clear = self.failed.is_empty() && !is_in_doubt;
+        if let Some(why) = why.filter(|_| self.config.failure_action != "continue") {
             let back = self.config.failure_action == "rollback"
                 && rollout.kind == RolloutKind::Update
                 && can_go_back(work);
@@ -74,7 +81,7 @@ impl RolloutEngine {
             course = RolloutDecision::Pause;
             next.state = RolloutState::Paused;
             next.message = format!("{word} paused {why}");
-        } else if self.left == 0 && self.watched == 0 && self.failed.is_empty() && !work.is_cut() {
+        } else if self.left == 0 && self.watched == 0 && is_clear && !work.is_cut() {
             failover::stop_outdated_global(work);
             next.state = RolloutState::Completed;
             next.ended_at = Some(work.now);

@@ -56,8 +56,9 @@ fn unready_tasks_leave_routing_and_come_back() {
 }
 
 #[test]
-fn a_dependent_service_waits_for_readiness() {
+fn a_dependent_service_waits_for_one_ready_task() {
     let mut world = two_replicas();
+    set_ready(&mut world, 2, false);
     set_ready(&mut world, 1, false);
     world.create(
         r#"{"Name":"app","TaskTemplate":{"ContainerSpec":{"Image":"app:1"}},

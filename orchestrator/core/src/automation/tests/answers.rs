@@ -1,0 +1,94 @@
+//! Tests of updates that are judged by the answers of their new tasks.
+
+use model::spec::ServiceMode;
+use model::wire::traffic::{NodeTraffic, RequestStats, TrafficSteps};
+
+use super::*;
+use crate::automation::rollouts::{RolloutAction, Trials};
+use crate::diagnosis::progress::report;
+
+fn updated(action: &str) -> TestCluster {
+    let mut world = routed(1, "", "");
+    pass(&mut world, 10);
+    edit(&mut world, |spec| {
+        new_image(spec);
+        spec.update_config.get_or_insert_default().failure_action = action.to_owned();
+    });
+    world
+}
+
+/// One leader's rounds, each with its errors in 100 requests. The old version had `before`.
+fn serve(world: &mut TestCluster, before: u64, rounds: &[u64]) {
+    let (mut trials, mut counted) = (Trials::default(), NodeTraffic::default());
+    let (id, node, task) = (service(world).id, world.node("m1"), world.newest("web", 1).id);
+    let stats = |errors| RequestStats { requests: 100, errors, ..RequestStats::default() };
+    for errors in rounds {
+        let tasks = &mut counted.services.entry(id).or_default().tasks;
+        tasks.entry(task).or_default().add(&stats(*errors), None);
+        let findings = Findings {
+            traffic: vec![(node, counted.clone())],
+            past_traffic: [(id, vec![(node, TrafficSteps::from([(0, stats(before))]))])].into(),
+            ..Findings::default()
+        };
+        control(world, &mut trials, findings);
+        pass(world, 2);
+    }
+}
+
+#[track_caller]
+fn expect(world: &TestCluster, state: &str, note: Option<&str>) {
+    let progress = report(&world.state, &service(world), Vec::new(), world.now);
+    assert_eq!(progress.update.expect("an update").state, state);
+    match (progress.answers.as_deref(), note) {
+        (Some(answers), Some(note)) => assert!(answers.contains(note), "{answers}"),
+        (answers, note) => assert_eq!(answers, note),
+    }
+}
+
+#[test]
+fn new_errors_bring_the_failure_action() {
+    for (action, state) in
+        [("pause", "paused"), ("rollback", "rollback_completed"), ("continue", "completed")]
+    {
+        let mut world = updated(action);
+        serve(&mut world, 0, &[30; 12]);
+        expect(&world, state, Some("the old ones 0 of 100"));
+    }
+}
+
+#[test]
+fn rare_errors_a_warm_up_and_earlier_errors_fail_no_update() {
+    for (before, rounds, note) in [
+        (0, [2; 6], None),
+        (0, [100, 100, 100, 0, 0, 0], None),
+        (100, [0; 6], None),
+        (100, [60; 6], Some("the old ones 100 of 100")),
+        (30, [35; 6], Some("the old ones 30 of 100")),
+    ] {
+        let mut world = updated("rollback");
+        serve(&mut world, before, &rounds);
+        expect(&world, "completed", note);
+    }
+}
+
+#[test]
+fn update_without_traffic_says_so() {
+    let mut world = updated("rollback");
+    control(&mut world, &mut Trials::default(), Findings::default());
+    pass(&mut world, 10);
+    expect(&world, "completed", Some("no answer"));
+}
+
+#[test]
+fn doubt_outlasts_a_leader_and_the_failure_outlasts_scaling() {
+    let mut world = updated("pause");
+    serve(&mut world, 0, &[100; 2]);
+    world.change_leader();
+    pass(&mut world, 60);
+    serve(&mut world, 0, &[100; 2]);
+    edit(&mut world, |spec| spec.mode = ServiceMode::replicated(2));
+    expect(&world, "paused", Some("failed 100 of 100"));
+    super::rollouts::operate(&mut world, RolloutAction::Resume);
+    pass(&mut world, 10);
+    assert!(!service(&world).has_open_rollout());
+}

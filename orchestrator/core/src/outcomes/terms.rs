@@ -1,0 +1,87 @@
+//! Tells what a deploy has caused from what it has found.
+
+use model::object::{DeployTerms, Service, StackRevision, Task};
+use model::{Millis, Timestamp};
+
+use super::Health;
+use crate::State;
+use crate::command::Command;
+use crate::one_shot::is_one_shot;
+use crate::upgrade::Feature;
+
+/// Crashes that begin this soon after a deploy are those of its version.
+const EARLY: Millis = Millis::from_secs(300);
+/// A task that has run for this long has ended a series of crashes.
+const RECOVERED_AFTER: Millis = Millis::from_secs(60);
+/// Answers are measured only during an update. After this time their cause may be gone.
+const ANSWERS_EXPIRE: Millis = Millis::from_secs(3_600);
+
+/// Adds what a deploy finds to the command that records its revision. `after` has its changes.
+pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], now: Timestamp) {
+    for command in commands.iter_mut().filter(|_| state.has(Feature::Verdicts)) {
+        let Command::RecordStack { name, request, terms, .. } = command else { continue };
+        let services = request.services.iter().filter_map(|it| state.service_named(&it.name));
+        let degraded = services.filter(|old| {
+            after.service(old.id).is_some_and(|new| new.spec == old.spec)
+                && is_established(state, old)
+                && (Health::of_service(state, old, now) < Health::Converged
+                    || state.wanted_tasks(old.id).any(|task| keeps_crashing(task, now)))
+        });
+        let last = state.stack(name).and_then(|it| it.newest());
+        *terms = Some(Box::new(DeployTerms {
+            verify: None,
+            degraded: degraded.map(|it| it.spec.name.clone()).collect(),
+            follows_failure: last.is_some_and(|it| has_only_failed(state, it, now)),
+        }));
+    }
+}
+
+/// Whether the service is degraded, and the last deploy of its stack does not answer for that.
+pub(crate) fn is_excused(state: &State, service: &Service, now: Timestamp) -> bool {
+    let newest = service.spec.stack().and_then(|it| state.stack(it)?.newest());
+    newest.is_some_and(|it| excuses(state, it, service)) && !super::is_stable(state, service, now)
+}
+
+/// Whether the revision can serve without waiting for the service.
+pub(super) fn excuses(state: &State, revision: &StackRevision, service: &Service) -> bool {
+    let tasks = || state.wanted_tasks(service.id);
+    let is_lost = |task: &Task| {
+        task.has_run() && state.is_out_of_reach(task) && !state.is_unreachable_global(task)
+    };
+    // A node may also be lost after the deploy has begun.
+    let lacks_only_nodes = || {
+        tasks().any(is_lost)
+            && tasks().all(|it| is_lost(it) || state.serves(it))
+            && (service.meta.updated_at < revision.at || tasks().any(|it| state.serves(it)))
+    };
+    is_established(state, service)
+        && (revision.terms.degraded.contains(&service.spec.name) || lacks_only_nodes())
+}
+
+/// A spec that has never served is not, so a failed deploy fails again when it is repeated.
+fn is_established(state: &State, service: &Service) -> bool {
+    service.outcomes.has_served && !service.has_open_rollout() && !is_one_shot(state, service)
+}
+
+fn keeps_crashing(task: &Task, now: Timestamp) -> bool {
+    let has_lasted = task.status.running_since.is_some_and(|it| now.since(it) >= RECOVERED_AFTER);
+    task.restarts.in_a_row >= 2 && !has_lasted
+}
+
+/// Whether a service that the revision has changed has done nothing but crash or answer with errors.
+fn has_only_failed(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
+    let has_only_crashed = |task: &Task| {
+        keeps_crashing(task, now)
+            && u64::from(task.restarts.in_a_row) >= task.restarts.in_window
+            && task.restarts.window_began.is_some_and(|it| it.since(revision.at) < EARLY)
+    };
+    let services = revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
+    let mut changed =
+        services.filter(|it| it.meta.updated_at == revision.at && is_established(state, it));
+    changed.any(|service| {
+        let answers = service.answers().filter(|_| now.since(revision.at) < ANSWERS_EXPIRE);
+        let mut tasks = state.wanted_tasks(service.id).peekable();
+        answers.is_some_and(|it| it.has_only_errors())
+            || (tasks.peek().is_some() && tasks.all(has_only_crashed))
+    })
+}
