@@ -102,6 +102,14 @@ groups:
           summary: "the update of {{ $labels.service }} has stopped because of failures"
           description: "Mend it and update again, or: swarmctl service rollback {{ $labels.service }}"
 
+      - alert: SwarmctlIncident
+        expr: max by (name, check) (swarmctl_incident_start_timestamp_seconds) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} has a lasting problem: {{ $labels.check }}"
+          description: "See its figures: swarmctl status"
+
       - alert: SwarmctlScheduleFailing
         expr: max by (service) (swarmctl_schedule_failing) > 0
         labels:

@@ -57,7 +57,11 @@ fn gain(new: &ServiceTraffic, old: Option<&ServiceTraffic>) -> RequestStats {
     gained.tasks.values().for_each(|task| sum.add(task, None));
     sum.latency.retain(|_, count| *count > 0);
     let had_no_task = new.tasks.is_empty() && old.is_none_or(|old| old.tasks.is_empty());
-    let errors = if had_no_task { gained.requests } else { sum.errors };
+    let errors = match new.outcomes.and(gained.outcomes) {
+        Some(outcomes) => outcomes.failed(),
+        None if had_no_task => gained.requests,
+        None => sum.errors,
+    };
     RequestStats { requests: gained.requests, errors, ..sum }
 }
 

@@ -14,7 +14,7 @@ use http::header::HOST;
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
-use model::wire::traffic::ServiceTraffic;
+use model::wire::traffic::{RequestOutcomes, ServiceTraffic};
 use model::{Millis, ServiceId, TaskId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -32,6 +32,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const MAX_PAUSE: Duration = Duration::from_millis(400);
 /// Tasks that are tried without a pause.
 const MAX_ROUND: usize = 8;
+/// A client that leaves after this long without a response has given up, and not changed its mind.
+const PATIENCE: Duration = Duration::from_millis(1_500);
 
 pub(crate) type Services = BTreeMap<ServiceId, Arc<Service>>;
 
@@ -48,6 +50,7 @@ struct ServiceState {
     balancer: Balancer,
     pools: BTreeMap<(TaskId, u16, bool), Arc<Pool>>,
     requests: u64,
+    outcomes: RequestOutcomes,
     /// Requests that wait because there is no task.
     waiting: u32,
     /// For a port that a route has left: where it leads now, and since when.
@@ -93,18 +96,66 @@ impl Drop for Slot {
     }
 }
 
+/// A client's wait for a response.
+struct Wait {
+    began: Instant,
+    upload: Option<Arc<Upload>>,
+}
+
+impl Wait {
+    fn begin(body: &RequestBody) -> Wait {
+        Wait { began: Instant::now(), upload: body.upload() }
+    }
+
+    /// Whether the service is to blame if the client leaves now.
+    fn is_overdue(&self) -> bool {
+        self.began.elapsed() >= PATIENCE
+            && self.upload.as_ref().is_none_or(|it| it.client_error(true).is_none())
+    }
+}
+
+/// Counts a timeout if it is dropped during the wait, which happens when the client leaves.
+struct PendingRequest<'a> {
+    service: &'a Service,
+    wait: Option<Wait>,
+}
+
+impl PendingRequest<'_> {
+    fn finish(mut self, result: &Result<(Response<Incoming>, InFlight), Reply>) {
+        self.wait = None;
+        let mut state = self.service.state.lock();
+        match result {
+            Ok((response, _)) if is_failure(response) => state.outcomes.errors += 1,
+            Ok(_) => state.outcomes.served += 1,
+            Err(own) if own.status() == StatusCode::GATEWAY_TIMEOUT => state.outcomes.timeouts += 1,
+            Err(own) => state.outcomes.errors += u64::from(own.status().is_server_error()),
+        }
+    }
+}
+
+impl Drop for PendingRequest<'_> {
+    fn drop(&mut self) {
+        if self.wait.as_ref().is_some_and(Wait::is_overdue) {
+            self.service.state.lock().outcomes.timeouts += 1;
+        }
+    }
+}
+
 /// Records the attempt when dropped, which also happens when the client leaves.
 struct Attempt<'a> {
     service: &'a Service,
     task: TaskId,
-    began: Instant,
+    wait: Wait,
     outcome: AttemptOutcome,
 }
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        let Attempt { service, task, began, outcome } = *self;
-        let milliseconds = began.elapsed().as_secs_f64() * 1e3;
+        let Attempt { service, task, mut outcome, .. } = *self;
+        if outcome == AttemptOutcome::Abandoned && self.wait.is_overdue() {
+            outcome = AttemptOutcome::Unanswered;
+        }
+        let milliseconds = self.wait.began.elapsed().as_secs_f64() * 1e3;
         if service.state.lock().balancer.record(task, outcome, milliseconds, service.shared.now()) {
             service.shared.metrics.ejections.add(&[&service.name], 1);
             tracing::info!(service = service.name, %task, ?outcome, "task ejected from HTTP routing");
@@ -139,6 +190,7 @@ impl Service {
             balancer,
             pools: BTreeMap::new(),
             requests: 0,
+            outcomes: RequestOutcomes::default(),
             waiting: 0,
             moved_ports: BTreeMap::new(),
         });
@@ -190,12 +242,26 @@ impl Service {
             requests: state.requests,
             active: self.active.load(Relaxed),
             tasks: state.balancer.stats(),
+            outcomes: Some(state.outcomes),
         }
+    }
+
+    /// Gets the response, and counts how the request ends for its client.
+    pub async fn send(
+        self: &Arc<Self>,
+        head: &Parts,
+        body: RequestBody,
+        options: SendOptions,
+    ) -> Result<(Response<Incoming>, InFlight), Reply> {
+        let pending = PendingRequest { service: self, wait: Some(Wait::begin(&body)) };
+        let result = self.try_tasks(head, body, options).await;
+        pending.finish(&result);
+        result
     }
 
     /// A request that reached no task goes to another. One that did is repeated only if it is
     /// idempotent and has no body.
-    pub async fn send(
+    async fn try_tasks(
         self: &Arc<Self>,
         head: &Parts,
         mut body: RequestBody,
@@ -315,7 +381,7 @@ impl Service {
         let mut attempt = Attempt {
             service: self,
             task,
-            began: Instant::now(),
+            wait: Wait::begin(body),
             outcome: AttemptOutcome::Abandoned,
         };
         let mut lease = pool.lease(can_retry).await.map_err(|error| {

@@ -50,7 +50,8 @@ pub async fn run(
             let word = coloured(word(status.health), colour(status.health));
             let (name, counts) = (printable(&status.name), counts(&status));
             print_raw(&format!("Cluster {name}: {word}\n{counts}\n"))?;
-            let problems = status.problems.iter().map(|problem| describe(client, problem));
+            let groups = ClusterProblem::grouped(&status.problems);
+            let problems = groups.iter().map(|(cause, effects)| describe(client, cause, effects));
             print_raw(&join_all(problems).await.concat())?;
             if let more @ 1.. = status.more_problems {
                 print(&format!("\nand {more} more: swarmctl service ls, swarmctl node ls\n"))?;
@@ -99,7 +100,11 @@ fn counts(status: &ClusterStatus) -> String {
     )
 }
 
-async fn describe(client: &Client, problem: &ClusterProblem) -> String {
+async fn describe(
+    client: &Client,
+    problem: &ClusterProblem,
+    effects: &[&ClusterProblem],
+) -> String {
     let label = format!("{:INDENT$}", word(problem.severity).to_uppercase());
     let mut text = format!(
         "\n{}{}\n",
@@ -114,6 +119,11 @@ async fn describe(client: &Client, problem: &ClusterProblem) -> String {
     }
     if !problem.remedy.is_empty() {
         text += &format!("{:INDENT$}{}\n", "", paragraph(&problem.remedy, INDENT));
+    }
+    for effect in effects {
+        let remedy = if effect.remedy == problem.remedy { "" } else { effect.remedy.as_str() };
+        let line = format!("{} {remedy}", effect.summary);
+        text += &format!("{:INDENT$}- {}\n", "", paragraph(line.trim_end(), INDENT + 2));
     }
     text
 }

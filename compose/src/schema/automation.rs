@@ -1,5 +1,5 @@
-//! `deploy.x-schedule`, `x-backup`, `x-autoscale`, `x-canary` and `x-disruption-budget`. Each key becomes
-//! a label of the service.
+//! `deploy.x-schedule`, `x-backup`, `x-autoscale`, `x-canary`, `x-alerts` and `x-disruption-budget`.
+//! Each key becomes a label of the service.
 
 use super::{BOOL, COUNT, DURATION, TEXT, ValueKind, WORD, field, shape};
 
@@ -68,6 +68,16 @@ pub const CANARY: ValueKind = ValueKind::Object(&shape(
         field("latency_margin", &WORD).to("Labels").keep_empty(),
         field("min_requests", &COUNT).to("Labels").keep_empty(),
         field("manual", &BOOL).to("Labels").keep_empty(),
+    ],
+));
+
+/// `x-alerts`
+pub const ALERTS: ValueKind = ValueKind::Object(&shape(
+    "x-alerts",
+    &[
+        field("error_rate", &WORD).to("Labels").keep_empty(),
+        field("error_duration", &DURATION).to("Labels").keep_empty(),
+        field("crashes", &WORD).to("Labels").keep_empty(),
     ],
 ));
 

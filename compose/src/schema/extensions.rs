@@ -3,7 +3,7 @@
 //! The schema, the conversion to labels, the hints for misplaced keys and the tables in
 //! `docs/compose.md` and `docs/settings.md` follow from [`EXTENSIONS`].
 
-use model::automation::{AUTOSCALE, BACKUP, CANARY, REBALANCE_LABEL, SCHEDULE};
+use model::automation::{ALERTS, AUTOSCALE, BACKUP, CANARY, REBALANCE_LABEL, SCHEDULE};
 use model::disruption::DISRUPTION_BUDGET;
 use model::routing::{CERTIFICATE_LABEL, DRAIN_LABEL, ROUTE_PREFIX, UPSTREAM_PREFIX};
 use model::spec::{LOCAL_VOLUMES_LABEL, NODE_TIMEOUT_LABEL, NOT_READY_PEERS_LABEL};
@@ -73,6 +73,11 @@ pub const EXTENSIONS: &[Extension] = &[
         field("x-canary", &automation::CANARY),
         CANARY.prefix(),
         "Tries a new version on [a share of the requests](rollouts.md) first",
+    ),
+    service_label(
+        field("x-alerts", &automation::ALERTS),
+        ALERTS.prefix(),
+        "Changes or silences the checks for [failed requests and crashes](monitoring.md#health-over-time)",
     ),
     service_label(
         field("x-rebalance", &BOOL).keep_empty(),

@@ -1,5 +1,7 @@
 //! The cluster's health: `/status`.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +62,29 @@ pub struct ClusterProblem {
     /// The task that failed last, if it has a log.
     #[serde(rename = "TaskID", skip_serializing_if = "Option::is_none")]
     pub task_id: Option<String>,
+    /// Names a problem that can be the `Cause` of others.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub key: String,
+    /// The `Key` of the problem of which this is an effect. That one has no `Cause` itself.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub cause: String,
+    /// When it began, if it was found over time: failed requests, repeated crashes or flapping.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<super::Moment>,
+}
+
+impl ClusterProblem {
+    /// Each cause with its effects, in the list's order. An effect whose cause is not listed stands alone.
+    #[must_use]
+    pub fn grouped(all: &[ClusterProblem]) -> Vec<(&ClusterProblem, Vec<&ClusterProblem>)> {
+        let keys = all.iter().map(|it| &it.key).filter(|key| !key.is_empty());
+        let mut effects = BTreeMap::from_iter(keys.map(|key| (key, Vec::<&ClusterProblem>::new())));
+        let mut causes = Vec::new();
+        for problem in all {
+            effects.get_mut(&problem.cause).unwrap_or(&mut causes).push(problem);
+        }
+        causes.into_iter().map(|it| (it, effects.remove(&it.key).unwrap_or_default())).collect()
+    }
 }
 
 /// A count of healthy objects and of all objects.

@@ -94,7 +94,7 @@ fn steps(text: &str) -> Option<Vec<u8>> {
     steps.is_sorted_by(|a, b| a < b).then_some(steps)
 }
 
-fn fraction(text: &str) -> Option<f64> {
+pub(super) fn fraction(text: &str) -> Option<f64> {
     let percent: f64 = text.trim_end_matches('%').parse().ok()?;
     (percent.is_finite() && percent >= 0.0).then_some(percent / 100.0)
 }

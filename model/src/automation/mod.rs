@@ -2,6 +2,7 @@
 //!
 //! They are service labels, so that every Docker client can set them and none drops them.
 
+mod alerts;
 mod autoscale;
 mod backup;
 mod canary;
@@ -13,6 +14,7 @@ mod tests;
 
 use std::sync::Arc;
 
+pub use alerts::{ALERTS, AlertLimits};
 pub use autoscale::{AUTOSCALE, AUTOSCALE_MIN, Autoscale, Metric, Target};
 pub(crate) use backup::CHECKS as BACKUP_CHECKS;
 pub use backup::{BACKUP, BackupMode, BackupPolicy, Retention};
@@ -61,6 +63,7 @@ pub fn may_rebalance(labels: &Labels) -> bool {
 #[must_use]
 pub fn check(spec: &ServiceSpec, is_routed: bool) -> Vec<LabelError> {
     let mut errors = Vec::new();
+    AlertLimits::parse(spec, &mut errors);
     Schedule::parse(spec, &mut errors);
     Autoscale::parse(spec, is_routed, &mut errors);
     BackupPolicy::parse(spec, &mut errors);

@@ -141,6 +141,11 @@ impl NodeDescription {
         self.supported_level() >= FeatureLevel::V3
     }
 
+    /// The nodes to which its probes find no path, with or without WireGuard.
+    pub fn unreached_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.silent_peers.iter().chain(self.mesh.iter().flat_map(|it| &it.unreachable)).copied()
+    }
+
     /// The address for overlay traffic.
     #[must_use]
     pub fn data_address(&self) -> &str {

@@ -27,6 +27,21 @@ pub struct ServiceTraffic {
     /// Requests that wait or are in progress now, WebSockets included.
     pub active: u64,
     pub tasks: BTreeMap<TaskId, RequestStats>,
+    /// Older data planes do not count them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcomes: Option<RequestOutcomes>,
+}
+
+/// How requests ended for their clients, after all retries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RequestOutcomes {
+    /// Any response but a server error.
+    pub served: u64,
+    /// Server errors, of a task or of the proxy.
+    pub errors: u64,
+    /// The route's timeout passed, or the client gave up waiting.
+    pub timeouts: u64,
 }
 
 /// By the start of each step, in seconds since 1970.
@@ -37,7 +52,8 @@ pub type TrafficSteps = BTreeMap<u64, RequestStats>;
 #[serde(default)]
 pub struct RequestStats {
     pub requests: u64,
-    /// No connection, no response, or a server error; also if a retry hid it from the client.
+    /// No connection, a server error, or no response before the route or the client gave up; also if
+    /// a retry hid it from the client.
     pub errors: u64,
     /// Attempts by the time until their response began; see [`RequestStats::upper_bound`].
     pub latency: BTreeMap<u8, u64>,
@@ -50,12 +66,54 @@ impl ServiceTraffic {
         self.requests =
             self.requests.saturating_add(new.requests - old.map_or(0, |old| old.requests));
         self.active = self.active.saturating_add(new.active);
+        self.outcomes.get_or_insert_default().add(new.ended(), old.map(ServiceTraffic::ended));
         for (task, new) in &new.tasks {
             let old =
                 old.and_then(|old| old.tasks.get(task)).filter(|old| old.requests <= new.requests);
             self.tasks.entry(*task).or_default().add(new, old);
         }
     }
+
+    /// The attempts stand in for the outcomes that an older data plane lacks.
+    fn ended(&self) -> RequestOutcomes {
+        self.outcomes.unwrap_or_else(|| {
+            let mut sum = RequestOutcomes::default();
+            for task in self.tasks.values() {
+                let served = task.requests.saturating_sub(task.errors);
+                sum.add(RequestOutcomes { served, errors: task.errors, timeouts: 0 }, None);
+            }
+            sum
+        })
+    }
+}
+
+impl RequestOutcomes {
+    /// Adds `new`, less what `old` had counted already.
+    pub fn add(&mut self, new: RequestOutcomes, old: Option<RequestOutcomes>) {
+        rise(&mut self.served, new.served, old.map(|old| old.served));
+        rise(&mut self.errors, new.errors, old.map(|old| old.errors));
+        rise(&mut self.timeouts, new.timeouts, old.map(|old| old.timeouts));
+    }
+
+    #[must_use]
+    pub fn failed(self) -> u64 {
+        self.errors.saturating_add(self.timeouts)
+    }
+
+    #[must_use]
+    pub fn total(self) -> u64 {
+        self.served.saturating_add(self.failed())
+    }
+
+    /// From 0 to 1; 0 without requests.
+    #[must_use]
+    pub fn failure_rate(self) -> f64 {
+        self.failed() as f64 / self.total().max(1) as f64
+    }
+}
+
+fn rise(sum: &mut u64, new: u64, old: Option<u64>) {
+    *sum = sum.saturating_add(new.saturating_sub(old.unwrap_or(0)));
 }
 
 impl RequestStats {
@@ -69,9 +127,6 @@ impl RequestStats {
 
     /// Adds `new`, less what `old` had counted already.
     pub fn add(&mut self, new: &RequestStats, old: Option<&RequestStats>) {
-        let rise = |sum: &mut u64, new: u64, old: Option<u64>| {
-            *sum = sum.saturating_add(new.saturating_sub(old.unwrap_or(0)));
-        };
         rise(&mut self.requests, new.requests, old.map(|old| old.requests));
         rise(&mut self.errors, new.errors, old.map(|old| old.errors));
         for (bucket, count) in &new.latency {

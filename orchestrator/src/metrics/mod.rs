@@ -76,6 +76,8 @@ model::families! {
         "Tasks of the service that still have to be replaced by the update under way.";
     UPDATING = "swarmctl_service_update_running", Gauge, "0 or 1", ["service"],
         "Whether an update or a rollback of the service is under way.";
+    INCIDENT = "swarmctl_incident_start_timestamp_seconds", Gauge, "seconds", ["name", "check"],
+        "When a lasting problem of a service (errors, crashes) or node (flapping, link) began, as Unix time; none when all is well.";
     RUN_PROBLEM = "swarmctl_schedule_failing", Gauge, "0 or 1", ["service"],
         "Whether a scheduled run has failed, timed out, hung or been skipped repeatedly since the last successful one.";
     RUN_SUCCESS = "swarmctl_schedule_last_success_timestamp_seconds", Gauge, "seconds", ["service"],
@@ -179,12 +181,24 @@ pub fn of_state(state: &State) -> String {
     let succeeded = |s: &Service| s.last_success().map_or(0.0, |at| at.0 as f64 / 1_000.0);
     page.all(&RUN_SUCCESS, scheduled().map(|s| (vec![&*s.spec.name], succeeded(s))));
     backups(&mut page, state);
+    incidents(&mut page, state);
     let services = state.services().filter(|s| s.removed.is_none() && s.one_off.is_none());
     let services = Vec::from_iter(services.map(|s| (&*s.spec.name, service_gauges(state, s))));
     for (index, family) in SERVICE_GAUGES.into_iter().enumerate() {
         page.all(family, services.iter().map(|(name, values)| (vec![*name], values[index])));
     }
     page.into_text()
+}
+
+fn incidents(page: &mut Page, state: &State) {
+    let services = state.live_services().map(|it| (it.id.0, &*it.spec.name));
+    let nodes = state.nodes().map(|it| (it.id.0, &*it.description.hostname));
+    let series = services.chain(nodes).flat_map(|(id, name)| {
+        let open = state.incidents_of(id);
+        open.map(move |(kind, it)| (vec![name, kind.name()], it.since.0 as f64 / 1_000.0))
+    });
+    // The links of one node are one series.
+    page.all(&INCIDENT, BTreeMap::from_iter(series));
 }
 
 fn backups(page: &mut Page, state: &State) {

@@ -76,6 +76,8 @@ pub enum AttemptOutcome {
     Unreached,
     /// The client left first. That tells the task's latency, but not its health.
     Abandoned,
+    /// The client left after a long wait. That is an error, but clients must not be able to eject tasks.
+    Unanswered,
 }
 
 impl Balancer {
@@ -227,10 +229,11 @@ impl Balancer {
         let Some(health) = self.tasks.get_mut(&task) else { return false };
         let is_unreached = outcome == AttemptOutcome::Unreached;
         if !(is_unreached && health.new_since.is_some_and(|since| now.since(since) < STARTUP)) {
-            health.stats.record(milliseconds, is_unreached || outcome == AttemptOutcome::Failure);
+            let is_error = !matches!(outcome, AttemptOutcome::Success | AttemptOutcome::Abandoned);
+            health.stats.record(milliseconds, is_error);
         }
         match outcome {
-            AttemptOutcome::Abandoned => return false,
+            AttemptOutcome::Abandoned | AttemptOutcome::Unanswered => return false,
             AttemptOutcome::Success => {
                 (health.new_since, health.failures, health.ejection) = (None, 0, None);
                 return false;

@@ -22,6 +22,7 @@ async fn only_idempotent_requests_are_repeated() {
     }
     let traffic = &harness.proxy.traffic().services[&SERVICE];
     assert_eq!(traffic.requests, 3);
+    assert_eq!(traffic.outcomes.map(|it| (it.served, it.failed())), Some((3, 0)));
     assert_eq!(traffic.tasks.values().filter(|task| task.errors > 0).count(), 2);
     let harness = Harness::new(&[], &[CRASHING]);
     harness.expect(POST, 502, &[]).await;
@@ -83,6 +84,20 @@ async fn requests_beyond_the_limit_are_refused_at_once() {
 }
 
 #[tokio::test]
+async fn a_client_that_gives_up_counts_as_a_timeout_unless_it_leaves_early() {
+    let harness = Harness::new(&[], &[1]);
+    for patience in [10, 2_000].map(std::time::Duration::from_millis) {
+        assert!(tokio::time::timeout(patience, harness.send("GET /wait")).await.is_err());
+    }
+    while harness.proxy.traffic().services[&SERVICE].active > 0 {
+        tokio::task::yield_now().await;
+    }
+    let traffic = &harness.proxy.traffic().services[&SERVICE];
+    assert_eq!(traffic.outcomes.map(|it| (it.timeouts, it.total())), Some((1, 1)));
+    assert_eq!(traffic.tasks.values().map(|it| it.errors).sum::<u64>(), 1);
+}
+
+#[tokio::test]
 async fn a_slow_task_opens_the_circuit_and_a_slow_client_does_not() {
     let settings = [
         "route.timeout=300ms",
@@ -94,6 +109,8 @@ async fn a_slow_task_opens_the_circuit_and_a_slow_client_does_not() {
     harness.expect("POST /\nContent-Length: 9\n\nhalf", 408, &[]).await;
     harness.expect("GET /wait", 504, &[]).await;
     harness.expect("GET /", 503, &["circuit"]).await;
+    let outcomes = harness.proxy.traffic().services[&SERVICE].outcomes.expect("counted");
+    assert_eq!((outcomes.served, outcomes.errors, outcomes.timeouts), (0, 1, 1));
 }
 
 #[tokio::test]

@@ -236,6 +236,7 @@ fn admit_command(
         | Command::StepService(_)
         | Command::RecordRuns { .. }
         | Command::RecordAnswers { .. }
+        | Command::RecordIncident { .. }
         | Command::Acme(_)
         | Command::RaiseLevel { .. }
         | Command::Bootstrap(_)

@@ -16,7 +16,7 @@ use model::{Millis, NodeId, SecretId, ServiceId, Timestamp};
 use super::acme::{CertificateOrder, Coverage, OrderOutcome, Renewals};
 use super::notifier::{Delivery, DeliveryError, Notifier};
 use super::rollouts::Trials;
-use super::{Autoscaler, HotNodes, TrafficQuery};
+use super::{Autoscaler, HotNodes, Incidents, TrafficQuery};
 use crate::{Batch, State};
 
 /// One control loop.
@@ -81,13 +81,20 @@ pub enum ControllerKind {
     Trials,
     HotNodes,
     Renewals,
+    Incidents,
     Notifier,
 }
 
 impl ControllerKind {
     /// Every controller.
-    pub const ALL: [ControllerKind; 5] =
-        [Self::Autoscaler, Self::Trials, Self::HotNodes, Self::Renewals, Self::Notifier];
+    pub const ALL: [ControllerKind; 6] = [
+        Self::Autoscaler,
+        Self::Trials,
+        Self::HotNodes,
+        Self::Renewals,
+        Self::Incidents,
+        Self::Notifier,
+    ];
 }
 
 /// The controllers of one term.
@@ -97,6 +104,7 @@ pub struct Controllers {
     pub trials: Trials,
     pub hot_nodes: HotNodes,
     pub renewals: Renewals,
+    pub incidents: Incidents,
     pub notifier: Notifier,
 }
 
@@ -108,6 +116,7 @@ impl Controllers {
             ControllerKind::Trials => &mut self.trials,
             ControllerKind::HotNodes => &mut self.hot_nodes,
             ControllerKind::Renewals => &mut self.renewals,
+            ControllerKind::Incidents => &mut self.incidents,
             ControllerKind::Notifier => &mut self.notifier,
         }
     }

@@ -8,6 +8,7 @@ use model::spec::{Availability, ModeKind};
 use model::{TaskState, Timestamp};
 
 use super::managers::Members;
+use super::status::incidents;
 use super::{ServiceNotes, describe, explain_automation, managers, tunnels};
 use crate::english::{capital, duration};
 use crate::progress::{created_directories, judge, warnings};
@@ -67,6 +68,7 @@ pub fn service(
     } else {
         sentences.push(running_of(running, desired));
     }
+    sentences.extend(sentences_of(incidents::of_service(state, service)));
     sentences.extend(sentences_of(super::dependencies::problem(state, service)));
     sentences.extend(summary(&waiting));
     sentences.extend(super::exclusive::remedy(state, &judged.waiting));
@@ -98,6 +100,7 @@ pub fn service(
         name: service.spec.name.clone(),
         settled: judged.verdict == Verdict::Converged
             && warnings.is_empty()
+            && state.incidents_of(service.id.0).next().is_none()
             && service.run_problem().is_none(),
         sentences,
         waiting,
@@ -118,8 +121,10 @@ fn running_of(running: u64, wanted: u64) -> String {
     }
 }
 
-fn sentences_of(problem: Option<ClusterProblem>) -> impl Iterator<Item = String> {
-    problem.into_iter().flat_map(|it| [it.summary, it.remedy])
+fn sentences_of(
+    problems: impl IntoIterator<Item = ClusterProblem>,
+) -> impl Iterator<Item = String> {
+    problems.into_iter().flat_map(|it| [it.summary, it.remedy])
 }
 
 /// One sentence for each reason, with the number of tasks that share it. For retried tasks it
@@ -362,6 +367,7 @@ pub fn node(
     if !log.is_empty() {
         sentences.push(format!("{}.", capital(&log)));
     }
+    sentences.extend(sentences_of(incidents::of_node(state, node)));
     sentences.extend(hidden(state, node));
     let running =
         live.iter().filter(|t| t.status.state == TaskState::Running && !state.is_unreachable(t));
@@ -380,7 +386,12 @@ pub fn node(
         kind: "node".to_owned(),
         id: node.id.to_string(),
         name: host.clone(),
-        settled: is_ready && log.is_empty() && unsettled.is_empty() && closed.is_empty() && drained,
+        settled: is_ready
+            && log.is_empty()
+            && unsettled.is_empty()
+            && closed.is_empty()
+            && drained
+            && state.incidents_of(node.id.0).next().is_none(),
         sentences,
         waiting: unsettled,
     }

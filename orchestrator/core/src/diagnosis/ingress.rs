@@ -12,6 +12,7 @@ use model::spec::Protocol;
 use model::{Millis, Timestamp};
 
 use super::ports;
+use super::status::incidents;
 use crate::automation::acme::{self, Coverage, Renewals};
 use crate::english::duration;
 use crate::{State, check};
@@ -66,6 +67,7 @@ pub fn status(
         problems.extend(
             route.used_target().and_then(|(id, port)| closed.get(&id)?.get(&port).cloned()),
         );
+        problems.extend(route.used_target().and_then(|(id, _)| incidents::of_route(state, id)));
         IngressRoute {
             rule: route.summary.clone(),
             service: owner(state, route),

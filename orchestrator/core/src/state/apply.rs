@@ -131,6 +131,7 @@ impl Transaction<'_> {
             | Command::StepService(_)
             | Command::RecordRuns { .. }
             | Command::RecordAnswers { .. }
+            | Command::RecordIncident { .. }
             | Command::Acme(_)
             | Command::Notifications(_)
             | Command::Volumes(_)
@@ -221,6 +222,9 @@ impl Transaction<'_> {
             Command::StepService(step) => self.step_service(step),
             Command::RecordRuns { service, version, runs } => {
                 self.record_runs(*service, *version, runs.clone())
+            }
+            Command::RecordIncident { key, incident } => {
+                Ok(self.record_incident(*key, incident.as_deref()))
             }
             Command::Acme(change) => self.change_acme(change),
             Command::Notifications(change) => Ok(self.change_notifications(change)),

@@ -17,6 +17,7 @@ mod cluster;
 mod collections;
 mod digest;
 mod disruption;
+mod incidents;
 mod index;
 mod ingress;
 mod keyed;
@@ -89,6 +90,7 @@ macro_rules! state {
             volumes: Map<volumes::VolumeKey, Arc<Volume>>,
             operations: Map<u64, Arc<object::Operation>>,
             repositories: Map<String, Arc<object::Repository>>,
+            incidents: Map<object::IncidentKey, object::Incident>,
             access: access::AccessState,
             audit: audit::AuditLog,
             cursors: Cursors,

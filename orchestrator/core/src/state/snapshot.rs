@@ -55,6 +55,8 @@ macro_rules! snapshot {
             operations: Vec<Arc<object::Operation>>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             repositories: Vec<Arc<object::Repository>>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            incidents: Vec<(object::IncidentKey, object::Incident)>,
             #[serde(default, skip_serializing_if = "AccessState::is_empty")]
             access: AccessState,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -79,6 +81,7 @@ macro_rules! snapshot {
                     volumes: state.volumes.values().cloned().collect(),
                     operations: state.operations.values().cloned().collect(),
                     repositories: state.repositories.values().cloned().collect(),
+                    incidents: state.incidents().map(|(key, it)| (*key, it.clone())).collect(),
                     access: state.access.clone(),
                     audit: state.audit.records.values().cloned().collect(),
                     cursors: state.cursors,
@@ -101,6 +104,7 @@ macro_rules! snapshot {
                     volumes: volumes.collect(),
                     operations: self.operations.into_iter().map(|o| (o.number, o)).collect(),
                     repositories: repositories.collect(),
+                    incidents: self.incidents.into_iter().collect(),
                     access: self.access,
                     audit: self.audit.into_iter().collect(),
                     cursors: self.cursors,

@@ -69,6 +69,7 @@ features! {
     AnonymousVolumes(V4, "the records of anonymous volumes");
     EmptiedVolumes(V4, "noticing that a host has emptied a volume with a backup");
     Generations(V4, "the generations of volumes", Command::UseVolume { .. });
+    Incidents(V4, "health over time", Command::RecordIncident { .. });
     KeptData(V4, "the refusal of updates that leave data behind");
     Operations(V4, "drains and recoveries as operations");
     StackData(V4, "the record of a stack's directories and volumes", Command::RecordStackData { .. });

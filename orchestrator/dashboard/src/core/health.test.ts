@@ -28,3 +28,8 @@ test("a problem has no countdown of its own", () => {
 test("a lost node shows how long it has been silent", () => {
   expect(downText(reportOf("w2 has been down for 3 min."), sparse({ ID: "w2", Status: { Message: "no heartbeat for 2.0 s" } }))).toBe("no heartbeat for 3 min");
 });
+
+test("a cause and its effects count as one problem", () => {
+  const Problems = [{ Summary: "", Key: "a" }, { Summary: "", Cause: "a" }, { Summary: "", Cause: "unlisted" }];
+  expect(healthReport(sparse<Status>({ Health: "critical", Problems }), null).label).toBe("2 problems");
+});

@@ -25,6 +25,13 @@ const NO_LEADER: Problem = {
   Remedy: "More than half of the managers must be running and able to reach each other. Run `swarmctl status` on a manager.",
 };
 
+/** Each cause with its effects. An effect whose cause is not listed stands alone. */
+export function grouped(all: Problem[]): { problem: Problem; effects: Problem[] }[] {
+  const follows = (effect: Problem, cause: Problem) => Boolean(effect.Cause) && effect.Cause === cause.Key;
+  const causes = all.filter((problem) => !all.some((other) => follows(problem, other)));
+  return causes.map((problem) => ({ problem, effects: all.filter((other) => follows(other, problem)) }));
+}
+
 /** `error` is that of the latest request. An older status is never shown in its place. */
 export function healthReport(status: Status | null, error: unknown, silentManagers: string[] = []): HealthReport {
   if (hasStatus(error, 503) && /have a leader/.test(String(error))) {
@@ -35,9 +42,10 @@ export function healthReport(status: Status | null, error: unknown, silentManage
   // The page counts down to the next try itself; this figure would be up to 15 s old beside it.
   const problems = (status.Problems ?? []).map((problem) => ({ ...problem, Summary: problem.Summary.replace(/; next try in( [\d.]+ ?[a-z]+)+/, "") }));
   const unlisted = status.MoreProblems ?? 0;
-  const serious = problems.filter((problem) => problem.Severity !== "changing").length;
-  // The worst come first, so unlisted ones can be serious only if all listed ones are.
-  const count = serious === problems.length ? serious + unlisted : serious;
+  const serious = grouped(problems).filter(({ problem }) => problem.Severity !== "changing").length;
+  // The worst come first and effects after causes, so the last listed one tells what the unlisted ones are.
+  const last = problems[problems.length - 1];
+  const count = last?.Severity === "changing" || last?.Cause ? serious : serious + unlisted;
   const labels = { healthy: "Healthy", changing: "Changing", warning: plural(count, "warning"), critical: plural(count, "problem"), unknown: "Health unknown" };
   return { health: status.Health, label: labels[status.Health], problems, unlisted };
 }

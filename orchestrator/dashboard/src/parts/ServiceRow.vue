@@ -8,6 +8,7 @@ import { activityOf, modeName, shortName } from "../core/services";
 import type { UsageRow } from "../core/usage";
 import { joined, plural, since } from "../core/words";
 import { cluster, colours, now, untrackedCluster } from "../state/cluster";
+import { report } from "../state/health";
 import { linkTo } from "../state/route";
 import DomainLinks from "./DomainLinks.vue";
 import Meter from "./Meter.vue";
@@ -17,6 +18,7 @@ import Progress from "./Progress.vue";
 const props = defineProps<{ service: Service; routes: HttpRoute[]; usage?: UsageRow }>();
 const tally = computed(() => cluster().tally(props.service.ID));
 const activity = computed(() => activityOf(props.service, tally.value));
+const incident = computed(() => report.value.problems.find(({ ID, Since }) => Since && ID === props.service.ID));
 const nodes = computed(() => {
   const ids = tally.value.nodes;
   return ids.size > 3 ? plural(ids.size, "node") : [...ids].map((id) => untrackedCluster().nodeName(id)).sort().join(", ");
@@ -34,6 +36,7 @@ const nodes = computed(() => {
     <span class="large quiet" :title="nodes">{{ nodes }}</span>
     <span class="large quiet">{{ since(service.UpdatedAt ?? service.CreatedAt, now) }} ago</span>
     <span v-if="activity" class="below" :class="`${activity.tone}-text`">{{ activity.text }} <DomainLinks :routes="routes" /></span>
+    <span v-else-if="incident" class="below" :class="incident.Severity === 'critical' ? 'bad-text' : 'wait-text'" :title="incident.Summary">{{ incident.Summary }}</span>
     <span v-else class="below quiet"><DomainLinks :routes="routes" />{{ joined([imageOfSpec(service.Spec), !service.Spec.Mode.Replicated && modeName(service.Spec.Mode), automationOf(service)]) }}</span>
   </div>
 </template>

@@ -76,14 +76,16 @@ impl Stack {
         }
     }
 
-    /// Every node and service is well. Warnings about the machine, such as a full disk, do not count.
+    /// Every node and service is well. Warnings about the machine, such as a full disk, and about
+    /// the crashes that this test has caused do not count.
     pub fn check_healthy(&self) -> Result<()> {
         let status = self.status()?;
         let is_whole = |kind, count| status[kind]["Good"] == count && status[kind]["All"] == count;
         ensure!(
             is_whole("Nodes", 3)
                 && is_whole("Tasks", 5)
-                && problems(&status).all(|problem| problem["Kind"] != "service"),
+                && problems(&status)
+                    .all(|problem| problem["Kind"] != "service" || problem["Since"].is_string()),
             "status is not healthy: {status}"
         );
         Ok(())

@@ -10,16 +10,8 @@ const CAUSES: &[Cause] = &[
             && it.error.to_string().ends_with("exited with 0")
             && it.error.to_string().contains("BEHAVIOUR=hang")
     }),
-    ("status does not look at failed requests", |it| {
-        it.rule == Rule::Status
-            && is_step(it, &["release-that-fails-requests"])
-            && it.service.as_ref().is_some_and(|it| !it.has_data())
-    }),
     ("no probe takes the path inside WireGuard", |it| {
         it.rule == Rule::Status && it.is_encrypted && is_step(it, &["firewall", "closed-port"])
-    }),
-    ("a problem that keeps returning is not announced", |it| {
-        it.rule == Rule::Status && is_step(it, &["flapping-link"])
     }),
 ];
 

@@ -9,7 +9,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::ClusterProblem;
+use model::api::{ClusterHealth, ClusterProblem};
 use model::object::{Channel, ChannelKind, ChannelSpec, Notice, NoticeStatus};
 use model::{Millis, Timestamp};
 
@@ -75,6 +75,8 @@ pub struct DeliveryError {
 pub struct Notifier {
     /// Since when each key differs from what has been announced.
     differing: BTreeMap<String, Timestamp>,
+    /// For the key of each incident, that of the notice which tells of it.
+    told: BTreeMap<String, String>,
     attempts: BTreeMap<String, Attempts>,
     assess_at: Timestamp,
 }
@@ -182,14 +184,17 @@ impl Notifier {
         now: Timestamp,
     ) -> Option<NotificationChange> {
         self.assess_at = now + Millis(state.tasks().len() as u64 / TASKS_PER_MILLI);
-        let (open, current) =
-            (&state.cluster()?.notifications.open, notices::current(state, problems, now));
+        let open = &state.cluster()?.notifications.open;
+        let notices::Current { notices: current, ongoing, incidents } =
+            notices::current(state, problems, open, &self.told, now);
+        self.told = incidents;
         // A problem that an outage hides has not ended.
-        let outages =
-            current.values().filter(|it| it.critical && it.status == NoticeStatus::Firing);
+        let outages = problems.iter().filter(|it| it.severity == ClusterHealth::Critical);
         let outages = BTreeSet::from_iter(outages.map(|it| (&it.kind, &it.name)));
         let has_ended = |it: &&Notice| {
-            !current.contains_key(&it.key) && !outages.contains(&(&it.kind, &it.name))
+            !current.contains_key(&it.key)
+                && !ongoing.contains(&it.key)
+                && !outages.contains(&(&it.kind, &it.name))
         };
         let mut ended = Vec::from_iter(open.values().filter(has_ended).map(|it| it.key.clone()));
         let mut begun = Vec::from_iter(current.into_values());
@@ -202,7 +207,11 @@ impl Notifier {
         }
         let is_due = self.differing.values().any(|since| now.since(*since) >= SETTLE_TIME);
         let goes = |key: &String| is_due && now.since(self.differing[key]) >= GROUP_TIME;
-        begun.retain(|it| it.status == NoticeStatus::Failed || goes(&it.key));
+        // An incident has lasted already.
+        let lasting = BTreeSet::from_iter(self.told.values());
+        begun.retain(|it| {
+            it.status == NoticeStatus::Failed || lasting.contains(&it.key) || goes(&it.key)
+        });
         ended.retain(goes);
         for key in begun.iter().map(|it| &it.key).chain(&ended) {
             self.differing.remove(key);

@@ -1,6 +1,6 @@
 //! What there is to announce now: problems, and recent failures.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::api::{ClusterHealth, ClusterProblem};
@@ -16,37 +16,88 @@ use crate::{State, outcomes};
 const RECENT: Millis = Millis::from_secs(86_400);
 /// How long the tasks of a deploy may fail before it counts as failed.
 const RECOVERY: Millis = Millis::from_secs(60);
+/// An effect that begins this long after its cause was announced gets a notice of its own.
+const LATE_EFFECT: Millis = Millis::from_secs(120);
 /// Characters of a summary, and of a remedy.
 const MAX_TEXT: usize = 600;
 
-/// By key. `problems` come worst first.
+/// The notices that the present problems and failures call for.
+#[derive(Default)]
+pub(super) struct Current {
+    /// By key.
+    pub notices: BTreeMap<String, Notice>,
+    /// The keys of notices that need no announcement, but have not ended if they are open.
+    pub ongoing: BTreeSet<String>,
+    /// For the key of each incident, that of the notice which tells of it.
+    pub incidents: BTreeMap<String, String>,
+}
+
+/// `problems` come worst first. `told` is the last assessment's [`Current::incidents`].
 pub(super) fn current(
     state: &State,
     problems: &[ClusterProblem],
+    open: &BTreeMap<String, Notice>,
+    told: &BTreeMap<String, String>,
     now: Timestamp,
-) -> BTreeMap<String, Notice> {
-    let mut notices =
-        BTreeMap::from_iter(failures(state, now).into_iter().map(|it| (it.key.clone(), it)));
-    for problem in problems.iter().filter(|it| it.severity >= ClusterHealth::Warning) {
-        // A lasting warning must not hide the beginning or the end of an outage.
-        let critical = problem.severity == ClusterHealth::Critical;
-        // A node's causes are independent, and their remedies tell them apart. A service's alternate.
-        let cause = if problem.kind == "service" { "" } else { &problem.remedy };
-        let cause = xxh3_64_with_seed(cause.as_bytes(), critical.into()) as u32;
-        let key = format!("{}/{}/{cause:08x}", problem.kind, problem.id);
-        let notice = notices.entry(key.clone()).or_insert_with(|| Notice {
-            key,
-            critical,
-            kind: problem.kind.clone(),
-            name: problem.name.clone(),
-            remedy: format!("{:.MAX_TEXT$}", problem.remedy),
-            at: now,
+) -> Current {
+    let notices = failures(state, now).into_iter().map(|it| (it.key.clone(), it)).collect();
+    let mut current = Current { notices, ..Current::default() };
+    let groups = ClusterProblem::grouped(problems).into_iter();
+    for (cause, effects) in groups.filter(|(it, _)| it.severity >= ClusterHealth::Warning) {
+        // An incident stays with the notice that told of it, unless it has become worse.
+        let telling = |problem: &ClusterProblem| {
+            let notice = told.get(&problem.key).and_then(|key| open.get(key));
+            notice.filter(|it| it.critical || problem.severity < ClusterHealth::Critical)
+        };
+        let of_cause = telling(cause).or_else(|| open.get(&key_of(cause)));
+        for problem in [cause].into_iter().chain(effects) {
+            let is_news = of_cause
+                .zip(problem.since)
+                .is_some_and(|(notice, since)| since.0 > notice.at + LATE_EFFECT);
+            let key = match (telling(problem), of_cause) {
+                (Some(notice), _) => notice.key.clone(),
+                _ if is_news => current.add(problem, problem, now),
+                (None, Some(notice)) => notice.key.clone(),
+                (None, None) => current.add(cause, problem, now),
+            };
+            if problem.since.is_some() {
+                current.incidents.insert(problem.key.clone(), key.clone());
+            }
+            current.ongoing.extend([key, key_of(problem)]);
+        }
+    }
+    current
+}
+
+impl Current {
+    /// Adds the problem to the notice of `cause`, and returns the key of that.
+    fn add(&mut self, cause: &ClusterProblem, problem: &ClusterProblem, at: Timestamp) -> String {
+        let notice = self.notices.entry(key_of(cause)).or_insert_with_key(|key| Notice {
+            key: key.clone(),
+            critical: cause.severity == ClusterHealth::Critical,
+            kind: cause.kind.clone(),
+            name: cause.name.clone(),
+            remedy: format!("{:.MAX_TEXT$}", cause.remedy),
+            at,
             ..Notice::default()
         });
         notice.summary =
             format!("{:.MAX_TEXT$}", [&*notice.summary, &problem.summary].join(" ").trim());
+        notice.key.clone()
     }
-    notices
+}
+
+fn key_of(problem: &ClusterProblem) -> String {
+    // A lasting warning must not hide the beginning or the end of an outage.
+    let critical = problem.severity == ClusterHealth::Critical;
+    // A node's causes are independent, and their remedies tell them apart. A service's alternate.
+    let cause = match problem.since {
+        Some(_) => problem.key.as_str(),
+        None if problem.kind == "service" => "",
+        None => problem.remedy.as_str(),
+    };
+    let cause = xxh3_64_with_seed(cause.as_bytes(), critical.into()) as u32;
+    format!("{}/{}/{cause:08x}", problem.kind, problem.id)
 }
 
 /// Each is announced, even if its problem is over before anyone would be told.

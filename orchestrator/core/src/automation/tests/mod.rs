@@ -4,6 +4,7 @@ mod acme;
 mod answers;
 mod autoscaler;
 mod hot_nodes;
+mod incidents;
 mod levels;
 mod port_check;
 mod rebalancer;

@@ -1,7 +1,9 @@
 //! The cluster's health, and every problem with its remedy. The dashboard and `swarmctl status`
 //! show this and have no rules of their own.
 
+pub(crate) mod causes;
 pub mod encryption;
+pub(super) mod incidents;
 mod node;
 mod remedy;
 mod service;
@@ -13,7 +15,7 @@ use std::collections::BTreeSet;
 use model::api::{ClusterHealth, ClusterProblem, ClusterStatus, IngressRoute, Moment, Share};
 use model::object::{Channel, NodeState, Task};
 use model::spec::Role;
-use model::{Millis, TaskState, Timestamp};
+use model::{Millis, ServiceId, TaskState, Timestamp};
 
 use super::describe;
 use super::managers::Members;
@@ -40,6 +42,11 @@ pub fn assess(
             kind: kind.to_owned(),
             id: id.clone(),
             name: name.to_owned(),
+            key: if problem.key.is_empty() {
+                String::new()
+            } else {
+                causes::key(kind, &id, &problem.key)
+            },
             ..problem
         }));
     };
@@ -52,6 +59,8 @@ pub fn assess(
         let mut found = node::problems(state, node, members, now);
         found.extend(encryption::of_node(state, node));
         found.extend(upgrade::of_manager(node, members));
+        causes::mark_outage(&mut found);
+        found.extend(incidents::of_node(state, node));
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
     let shared = crate::stack_data::shared_unknowingly(state);
@@ -63,9 +72,16 @@ pub fn assess(
         status.tasks.good += tasks.running_tasks.min(desired);
         status.tasks.all += desired;
         found.extend(service::shared_data(service, &shared));
+        // Crashes come first, because they may explain failed requests.
+        found.extend(incidents::of_service(state, service).into_iter().rev());
         status.services.count(found.is_empty());
         add("service", service.id.to_string(), &service.spec.name, found);
     }
+    // Failed requests are listed with their service.
+    let listed =
+        state.incidents().filter_map(|(key, _)| incidents::of_route(state, ServiceId(key.0)));
+    let (listed, mut routes) = (BTreeSet::from_iter(listed), routes.to_vec());
+    routes.iter_mut().for_each(|route| route.problems.retain(|it| !listed.contains(it)));
     // A router has a route for each port, and for each service that it leads to.
     let mut seen = BTreeSet::new();
     let troubled = routes.iter().filter(|route| !route.problems.is_empty());
@@ -77,7 +93,10 @@ pub fn assess(
         add("service", route.service_id.clone(), &route.service, vec![found]);
     }
     if let Some(cluster) = state.cluster() {
-        let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now));
+        let lost = state.managers().find(|it| it.status.state == NodeState::Down);
+        let cause = lost.map(|it| causes::key("node", it.id, causes::OUTAGE)).unwrap_or_default();
+        let found = quorum(status.managers).map(|it| ClusterProblem { cause, ..it });
+        let found = found.into_iter().chain(authority(ca_expiry, now));
         let found = found.chain(state.channels().filter_map(failing_channel));
         let found = found.chain(encryption::of_cluster(state, now));
         let backups =
@@ -88,8 +107,11 @@ pub fn assess(
         let found = found.chain(upgrade::unfinished(state, members)).collect();
         add("cluster", cluster.id.to_string(), &status.name, found);
     }
+    causes::link(state, &mut problems);
     // Causes come before their effects: `cluster`, `node`, `service` is also the alphabetical order.
-    problems.sort_by_cached_key(|p| (Reverse(p.severity), p.kind.clone(), p.name.clone()));
+    problems.sort_by_cached_key(|p| {
+        (Reverse(p.severity), !p.cause.is_empty(), p.kind.clone(), p.name.clone())
+    });
     status.health = problems.first().map_or(ClusterHealth::Healthy, |worst| worst.severity);
     ClusterStatus { problems, ..status }
 }

@@ -6,9 +6,9 @@ use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Task, Trial};
 use model::reason::{Objection, Reason};
 use model::storage::VolumeName;
-use model::{Millis, TaskState, Timestamp};
+use model::{Millis, NodeId, TaskState, Timestamp};
 
-use super::{problem, remedy, with_log};
+use super::{causes, problem, remedy, with_log};
 use crate::diagnosis::{describe, disruption, exclusive, explain, ports};
 use crate::english::{capital, counted, duration, few};
 use crate::one_shot::is_one_shot;
@@ -63,7 +63,12 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let wanted = progress.wanted + global.count() as u64;
         let severity = if count == 0 { Critical } else { Warning };
         let summary = format!("{name}: {count} of {} {verb}. {text}.", counted(wanted, "task"));
-        found.push(with_log(problem(severity, summary, remedy), failed));
+        let lost = lost_node(state, service, &progress, now);
+        found.push(ClusterProblem {
+            key: causes::TASKS.to_owned(),
+            cause: lost.map(|id| causes::key("node", id, causes::OUTAGE)).unwrap_or_default(),
+            ..with_log(problem(severity, summary, remedy), failed)
+        });
     } else if let Some(why) = ports::closed(state, service).into_values().next() {
         let severity = if ports::reaches_nothing(state, service) { Critical } else { Warning };
         found.push(problem(severity, format!("{name}: {why}."), ports::REMEDY));
@@ -104,6 +109,24 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let warnings = warnings(state, service).into_iter().take(3);
     found.extend(warnings.map(|text| problem(Warning, format!("{name}: {text}."), "")));
     found
+}
+
+/// The node on which the missing tasks were lost, unless tasks elsewhere have trouble too.
+fn lost_node(
+    state: &State,
+    service: &Service,
+    progress: &Convergence<'_>,
+    now: Timestamp,
+) -> Option<NodeId> {
+    let (lost, others): (Vec<&Task>, Vec<&Task>) =
+        state.wanted_tasks(service.id).partition(|it| state.is_unreachable(it));
+    if others.iter().any(|it| is_failing(it, now) || it.status.is_unready()) {
+        return None;
+    }
+    let replaced = progress.waiting.iter().filter_map(|task| {
+        state.tasks_in(service.id, task.slot).filter(|it| it.node.is_some()).last()
+    });
+    lost.into_iter().chain(replaced.map(|it| &**it)).find(|it| state.is_out_of_reach(it))?.node
 }
 
 /// `shared` has the stacks that take a volume or directory for their own.

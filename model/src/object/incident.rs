@@ -1,0 +1,71 @@
+//! Problems that only show over time. The leader records them, so that all reports agree.
+
+use serde::{Deserialize, Serialize};
+
+use crate::wire::traffic::RequestOutcomes;
+use crate::{Id, Millis, NodeId, Timestamp};
+
+/// The service or node, and what is wrong with it.
+pub type IncidentKey = (Id, IncidentKind);
+
+/// A problem that has begun and not ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Incident {
+    pub since: Timestamp,
+    /// The service's last deploy before it began.
+    pub deploy: Option<PriorDeploy>,
+    pub evidence: IncidentEvidence,
+}
+
+/// What is watched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IncidentKind {
+    /// Requests for a service fail.
+    Errors,
+    /// A service's tasks keep crashing.
+    Crashes,
+    /// A node keeps going down.
+    Flapping,
+    /// A node keeps losing its path to this one, which has the higher id.
+    Link(NodeId),
+}
+
+/// The figures of an incident.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IncidentEvidence {
+    /// The requests that ended in the `span` before `at`.
+    Requests { outcomes: RequestOutcomes, span: Millis, at: Timestamp },
+    /// When it happened, oldest first.
+    Occurrences(Vec<Timestamp>),
+}
+
+/// An update of a service, or a deploy of its stack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PriorDeploy {
+    pub at: Timestamp,
+    /// Of the stack.
+    pub revision: Option<u64>,
+}
+
+impl IncidentKind {
+    /// The name in metrics and in the keys of problems.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            IncidentKind::Errors => "errors",
+            IncidentKind::Crashes => "crashes",
+            IncidentKind::Flapping => "flapping",
+            IncidentKind::Link(_) => "link",
+        }
+    }
+}
+
+impl IncidentEvidence {
+    /// At least half of the requests fail.
+    #[must_use]
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Requests { outcomes, .. } if outcomes.failed() >= outcomes.served)
+    }
+}

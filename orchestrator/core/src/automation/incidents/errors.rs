@@ -1,0 +1,137 @@
+//! Decides when a service's failed requests begin to be a problem, and when they cease to be one.
+
+use std::collections::VecDeque;
+
+use model::automation::AlertLimits;
+use model::object::{Incident, IncidentEvidence, Service};
+use model::wire::traffic::RequestOutcomes;
+use model::{Millis, Timestamp};
+
+use super::Observation;
+
+/// How long a sample counts, beyond the service's `error_duration`.
+const WINDOW: Millis = Millis::from_secs(600);
+/// So many failures in a row are no chance. Each success among them asks for one more failure.
+const MIN_FAILURES: u64 = 3;
+/// So many are no chance among any number of successes.
+const ENOUGH_FAILURES: u64 = 10;
+/// A recovery takes this long, and enough requests for this many failures at the former rate.
+const RECOVERY: Millis = Millis::from_secs(30);
+const AVOIDED_FAILURES: f64 = 4.0;
+/// An incident also ends below this part of the limit, so that a rate at the limit is one incident.
+const HYSTERESIS: f64 = 0.7;
+/// How often the figures are recorded, and the time that they cover on a busy service.
+const REFRESH: Millis = Millis::from_secs(60);
+
+/// The requests of one service since they began to fail; empty while all is well.
+#[derive(Debug, Default)]
+pub(super) struct ErrorHistory {
+    /// Newest first.
+    samples: VecDeque<Sample>,
+}
+
+/// The requests that ended in one round.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    outcomes: RequestOutcomes,
+    span: Millis,
+    at: Timestamp,
+}
+
+impl ErrorHistory {
+    pub(super) fn add(&mut self, outcomes: RequestOutcomes, span: Millis, at: Timestamp) {
+        if outcomes.total() > 0 {
+            self.samples.push_front(Sample { outcomes, span, at });
+        }
+    }
+
+    /// `None` if there is no problem, or the open one has ended.
+    pub(super) fn judge(
+        &mut self,
+        service: &Service,
+        open: Option<&Incident>,
+        now: Timestamp,
+    ) -> Option<Observation> {
+        let AlertLimits { error_rate, error_duration, .. } = AlertLimits::of(&service.spec);
+        let limit = error_rate? * if open.is_some() { HYSTERESIS } else { 1.0 };
+        let recorded = open.and_then(|it| match it.evidence {
+            IncidentEvidence::Requests { outcomes, span, at } => {
+                Some(Sample { outcomes, span, at })
+            }
+            IncidentEvidence::Occurrences(_) => None,
+        });
+        if self.samples.is_empty() {
+            // A new leader goes on from the recorded figures.
+            self.samples.extend(recorded);
+        }
+        self.samples.retain(|it| it.at + error_duration + WINDOW > now);
+        if self.has_recovered(service, limit) {
+            self.samples.clear();
+            return None;
+        }
+        let Some((open, recorded)) = open.zip(recorded) else {
+            let since = self.failing_since(limit, error_duration)?;
+            return Some((since, self.figures(since, limit)?));
+        };
+        if sum(self.samples.iter().filter(|it| it.at >= open.since)).failure_rate() < limit {
+            self.samples.clear();
+            return None;
+        }
+        let fresh = self.figures(open.since, limit).filter(|it| {
+            now.since(recorded.at) >= REFRESH || (it.is_outage() && !open.evidence.is_outage())
+        });
+        Some((open.since, fresh.unwrap_or_else(|| open.evidence.clone())))
+    }
+
+    fn has_recovered(&self, service: &Service, limit: f64) -> bool {
+        let is_bad = |it: &Sample| it.outcomes.failure_rate() >= limit;
+        let Some(last) = self.samples.iter().position(is_bad) else { return true };
+        let (good, bad) = (sum(self.samples.range(..last)), sum(self.samples.range(last..)));
+        let failed_at = self.samples[last].at;
+        let is_replaced = service.rollout.as_ref().and_then(|it| it.ended_at) > Some(failed_at);
+        (is_replaced || self.samples[0].at.since(failed_at) >= RECOVERY)
+            && good.served as f64 * bad.failure_rate().max(limit) >= AVOIDED_FAILURES
+    }
+
+    /// The latest start from which requests have failed long and often enough, and still do.
+    fn failing_since(&self, limit: f64, duration: Millis) -> Option<Timestamp> {
+        let newest = self.samples.front().filter(|it| it.outcomes.failure_rate() >= limit)?;
+        let (mut all, mut bad_rounds) = (RequestOutcomes::default(), 0);
+        for sample in &self.samples {
+            all.add(sample.outcomes, None);
+            let is_bad = sample.outcomes.failure_rate() >= limit;
+            bad_rounds += u64::from(is_bad);
+            if is_bad
+                && bad_rounds >= MIN_FAILURES
+                && newest.at.since(sample.at) >= duration
+                && all.failure_rate() >= limit
+                && all.failed() >= all.served.saturating_add(MIN_FAILURES).min(ENOUGH_FAILURES)
+            {
+                return Some(sample.at);
+            }
+        }
+        None
+    }
+
+    /// Those of the last minute, or of as much more as shows the problem. `None` during a recovery.
+    fn figures(&self, since: Timestamp, limit: f64) -> Option<IncidentEvidence> {
+        let at = self.samples.front().filter(|it| it.outcomes.failure_rate() >= limit)?.at;
+        let (mut outcomes, mut span) = (RequestOutcomes::default(), Millis(0));
+        for sample in self.samples.iter().take_while(|it| it.at >= since) {
+            outcomes.add(sample.outcomes, None);
+            span = at.since(sample.at - sample.span);
+            let is_telling =
+                outcomes.failed() >= ENOUGH_FAILURES && outcomes.failure_rate() >= limit;
+            if span >= REFRESH && is_telling {
+                break;
+            }
+        }
+        Some(IncidentEvidence::Requests { outcomes, span, at })
+    }
+}
+
+fn sum<'a>(samples: impl Iterator<Item = &'a Sample>) -> RequestOutcomes {
+    let mut all = RequestOutcomes::default();
+    samples.for_each(|it| all.add(it.outcomes, None));
+    all
+}

@@ -1,0 +1,131 @@
+//! Judges health over time, and records an incident while requests fail (`errors`), or while tasks
+//! keep crashing or a node or link keeps failing (`recurrence`).
+//!
+//! A new leader takes the open incidents over from the state, and ends them by the same rules.
+
+mod errors;
+mod recurrence;
+
+use std::collections::BTreeMap;
+
+use model::automation::AlertLimits;
+use model::object::{Incident, IncidentEvidence, IncidentKey, IncidentKind, PriorDeploy, Service};
+use model::{Millis, ServiceId, Timestamp};
+
+use super::traffic::Meter;
+use super::{Controller, Findings, Inquiry, TrafficQuery};
+use crate::specs::replicas;
+use crate::upgrade::Feature;
+use crate::{Batch, Command, State};
+use errors::ErrorHistory;
+use recurrence::Recurrences;
+
+const INTERVAL: Millis = Millis::from_secs(5);
+/// A round asks every ingress node and visits every task, so large clusters have fewer rounds.
+const MILLIS_PER_NODE: usize = 20;
+const TASKS_PER_MILLI: usize = 20;
+const MAX_PAUSE: Millis = Millis::from_secs(30);
+
+/// When a problem began, and its figures.
+type Observation = (Timestamp, IncidentEvidence);
+
+/// The controller.
+#[derive(Debug, Default)]
+pub struct Incidents {
+    meter: Meter,
+    errors: BTreeMap<ServiceId, ErrorHistory>,
+    recurrences: Recurrences,
+    not_before: Timestamp,
+    /// The last round came too early, and has left changes unseen.
+    has_skipped: bool,
+}
+
+impl Controller for Incidents {
+    fn interval(&self) -> Millis {
+        INTERVAL
+    }
+
+    fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp> {
+        let has_work = self.has_skipped
+            || state.incidents().next().is_some()
+            || watched(state).next().is_some();
+        (has_work && state.has(Feature::Incidents)).then_some(now)
+    }
+
+    fn inquire(&mut self, state: &State, now: Timestamp) -> Inquiry {
+        self.has_skipped = now < self.not_before || !state.has(Feature::Incidents);
+        if self.has_skipped {
+            return Inquiry::default();
+        }
+        let traffic = TrafficQuery::new(state, watched(state).map(|it| it.id).collect());
+        let pause = traffic.nodes.len() * MILLIS_PER_NODE + state.tasks().len() / TASKS_PER_MILLI;
+        self.not_before = now + Millis(pause as u64).min(MAX_PAUSE);
+        Inquiry { traffic, ..Inquiry::default() }
+    }
+
+    fn decide(
+        &mut self,
+        state: &State,
+        inquiry: &Inquiry,
+        findings: Findings,
+        now: Timestamp,
+    ) -> Vec<Batch> {
+        if self.has_skipped {
+            return Vec::new();
+        }
+        let traffic = self.meter.read(&inquiry.traffic, findings.traffic, now);
+        let mut observed = self.recurrences.observe(state, now);
+        let mut before = std::mem::take(&mut self.errors);
+        for service in watched(state) {
+            let key = (service.id.0, IncidentKind::Errors);
+            let mut history = before.remove(&service.id).unwrap_or_default();
+            if let Some(outcomes) = traffic.services.get(&service.id).and_then(|it| it.outcomes) {
+                history.add(outcomes, traffic.span, now);
+            }
+            observed.extend(history.judge(service, state.incident(key), now).map(|it| (key, it)));
+            self.errors.insert(service.id, history);
+        }
+        let commands = changes(state, observed);
+        Vec::from_iter((!commands.is_empty()).then_some(Batch { commands, base: None }))
+    }
+}
+
+/// The services whose requests are judged. One that is scaled to zero is not meant to answer.
+fn watched(state: &State) -> impl Iterator<Item = &Service> {
+    state.routed_services().map(|it| &**it).filter(|it| {
+        it.removed.is_none()
+            && replicas(&it.spec) != Some(0)
+            && AlertLimits::of(&it.spec).error_rate.is_some()
+    })
+}
+
+/// The commands after which exactly the observed incidents are open.
+fn changes(state: &State, observed: BTreeMap<IncidentKey, Observation>) -> Vec<Command> {
+    let ended = state.incidents().map(|(key, _)| *key).filter(|key| !observed.contains_key(key));
+    let mut commands =
+        Vec::from_iter(ended.map(|key| Command::RecordIncident { key, incident: None }));
+    for (key, (since, evidence)) in observed {
+        let (since, deploy) = match state.incident(key) {
+            Some(open) if open.evidence == evidence => continue,
+            Some(open) => (open.since, open.deploy),
+            None => (since, deploy_before(state, ServiceId(key.0), since)),
+        };
+        let incident = Some(Box::new(Incident { since, deploy, evidence }));
+        commands.push(Command::RecordIncident { key, incident });
+    }
+    commands
+}
+
+/// A deploy of its stack counts even if it changed only another service, such as its database.
+fn deploy_before(state: &State, service: ServiceId, since: Timestamp) -> Option<PriorDeploy> {
+    let service = state.service(service)?;
+    let own = PriorDeploy { at: changed_at(service), revision: None };
+    let stack = service.spec.stack().and_then(|name| state.stack(name));
+    let revisions = stack.into_iter().flat_map(|it| it.revisions.iter());
+    let of_stack = revisions.map(|it| PriorDeploy { at: it.at, revision: Some(it.number) });
+    of_stack.chain([own]).filter(|it| it.at <= since).max_by_key(|it| (it.at, it.revision))
+}
+
+fn changed_at(service: &Service) -> Timestamp {
+    service.rollout.as_ref().map_or(service.meta.created_at, |it| it.started_at)
+}

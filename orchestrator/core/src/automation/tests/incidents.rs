@@ -1,0 +1,219 @@
+//! Tests of health over time: what `status` says, and what a channel receives.
+
+use model::access::{AccessRole, Permissions, RoleBinding};
+use model::api::{ClusterHealth, ClusterStatus};
+use model::object::{ChannelKind, ChannelSpec};
+use model::wire::traffic::{NodeTraffic, RequestOutcomes};
+
+use super::*;
+use crate::automation::Controllers;
+use crate::command::NotificationChange;
+use crate::diagnosis::{explain, ingress, status};
+use crate::{Command, State};
+
+/// The requests that are served and that fail in a round of 5 s, by its number.
+type Load = fn(u64) -> (u64, u64);
+
+const IDLE: Load = |_| (0, 0);
+const GOOD: Load = |_| (50, 0);
+const BROKEN: Load = |_| (0, 50);
+
+struct Site {
+    world: TestCluster,
+    controllers: Controllers,
+    counted: RequestOutcomes,
+    messages: Vec<String>,
+}
+
+impl Site {
+    /// One routed task, which can only run on w1.
+    fn new(alerts: &str) -> Site {
+        let mut world = TestCluster::with_workers(2);
+        let mut spec = routed_spec(1, "swarmctl.alerts.", alerts);
+        spec.labels.insert(model::spec::STACK_LABEL.to_owned(), "shop".to_owned());
+        let placement = spec.task_template.placement.get_or_insert_default();
+        placement.constraints.push("node.hostname==w1".to_owned());
+        world.create(&serde_json::to_string(&spec).expect("JSON"));
+        let (name, url) = ("ops".to_owned(), "https://a.test/ops".to_owned());
+        let channel = ChannelSpec { name, url, kind: ChannelKind::Ntfy, critical_only: false };
+        let change = Box::new(NotificationChange::SetChannel(channel));
+        world.client(Command::Notifications(change)).expect("accepted");
+        let (controllers, counted, messages) = Default::default();
+        let mut site = Site { world, controllers, counted, messages };
+        site.run(70, GOOD);
+        site
+    }
+
+    fn status(&self) -> ClusterStatus {
+        let (state, now) = (&self.world.state, self.world.now);
+        let routes =
+            ingress::status(state, &Default::default(), |_| Err(String::new()), now).routes;
+        status::assess(state, &Default::default(), &routes, None, now)
+    }
+
+    fn run(&mut self, seconds: u64, load: Load) {
+        for (served, errors) in (1..=seconds / 5).map(load) {
+            pass(&mut self.world, 5);
+            self.counted.add(RequestOutcomes { served, errors, timeouts: 0 }, None);
+            let mut traffic = NodeTraffic::default();
+            let counters = traffic.services.entry(service(&self.world).id).or_default();
+            counters.outcomes = Some(self.counted);
+            let traffic = vec![(self.world.node("m1"), traffic)];
+            let findings = Findings { traffic, ..Findings::default() };
+            control(&mut self.world, &mut self.controllers.incidents, findings);
+
+            let (problems, now) = (Some(self.status().problems), self.world.now);
+            let sent = self.controllers.notifier.inquire(&self.world.state, now).deliveries;
+            self.messages.extend(sent.iter().filter_map(|it| it.request(now).body));
+            let deliveries = vec![Ok(()); sent.len()];
+            let findings = Findings { problems, deliveries, ..Findings::default() };
+            control(&mut self.world, &mut self.controllers.notifier, findings);
+        }
+    }
+
+    /// Exactly one notice has arrived since the last call, and it has this text.
+    #[track_caller]
+    fn expect_notice(&mut self, text: &str) {
+        let all = std::mem::take(&mut self.messages).concat();
+        assert!(all.matches("\n\n").count() == 1 && all.contains(text), "{all}");
+    }
+}
+
+#[test]
+fn failing_requests_are_one_problem_across_leaders_until_they_succeed() {
+    let three_a_minute: Load = |round| (0, u64::from(round.is_multiple_of(4)));
+    let a_fifth: Load = |_| (40, 10);
+    for (load, word) in [(BROKEN, "CRITICAL"), (three_a_minute, "CRITICAL"), (a_fifth, "WARNING")] {
+        let mut site = Site::new("");
+        site.run(70, load);
+        site.expect_notice(word);
+        let state = &site.world.state;
+        assert!(
+            State::from_bytes(&state.to_bytes()).expect("valid").incidents().eq(state.incidents())
+        );
+        let web = service(&site.world);
+        assert!(!explain::service(state, &web, &Default::default(), site.world.now).settled);
+        site.controllers = Controllers::default();
+        site.run(120, IDLE);
+        site.run(120, load);
+        let problems = site.status().problems;
+        assert!(
+            matches!(&problems[..], [it] if it.summary.contains("after a deploy")),
+            "{problems:?}"
+        );
+        site.run(35, GOOD);
+        assert_eq!(site.status().health, ClusterHealth::Healthy);
+        site.run(60, GOOD);
+        site.expect_notice("RESOLVED");
+    }
+}
+
+#[test]
+fn rare_brief_and_tolerated_errors_raise_no_alarm() {
+    let cases: [(&str, Load); 6] = [
+        ("", |_| (98, 2)),
+        ("", |round| if round % 40 < 2 { (0, 1) } else { (1, 0) }),
+        ("", |round| if round % 20 < 4 { (0, 50) } else { (50, 0) }),
+        ("error_rate=30%", |_| (40, 10)),
+        ("error_duration=15m", BROKEN),
+        ("error_rate=off", BROKEN),
+    ];
+    for (alerts, load) in cases {
+        let mut site = Site::new(alerts);
+        site.run(600, load);
+        assert_eq!(site.messages, [""; 0], "{alerts}");
+    }
+}
+
+#[test]
+fn invalid_limits_are_refused() {
+    for alerts in ["error_rate=0.5", "error_rate=101%", "error_duration=2h", "crashes=0", "oom=1"] {
+        let spec = routed_spec(1, "swarmctl.alerts.", alerts);
+        assert_eq!(model::automation::check(&spec, true).len(), 1, "{alerts}");
+    }
+}
+
+#[test]
+fn third_crash_is_announced_and_a_new_version_ends_it() {
+    let mut site = Site::new("");
+    for crash in 1..=6 {
+        site.world.kill("web", 1, 137);
+        site.run(80, IDLE);
+        assert_eq!(site.status().health == ClusterHealth::Warning, crash >= 3);
+        site.controllers = Controllers::default();
+    }
+    site.expect_notice("web has crashed 3 times");
+    edit(&mut site.world, new_image);
+    site.run(60, IDLE);
+    site.expect_notice("RESOLVED");
+}
+
+#[test]
+fn flapping_node_is_announced_once() {
+    let mut site = Site::new("");
+    for flap in 1..=6 {
+        site.world.silence("w1");
+        site.run(20, IDLE);
+        site.world.hear("w1");
+        site.run(15, IDLE);
+        assert_eq!(site.messages.len(), usize::from(flap >= 3));
+    }
+    site.expect_notice("w1 is flapping");
+    site.run(180, IDLE);
+    site.expect_notice("RESOLVED");
+}
+
+#[test]
+fn flapping_link_is_announced_once() {
+    let mut site = Site::new("");
+    let [node, peer] = ["w1", "w2"].map(|name| site.world.node(name));
+    for is_cut in [true, false].repeat(5) {
+        let mut description =
+            Box::new(site.world.state.node(node).expect("there").description.clone());
+        description.silent_peers = is_cut.then_some(peer).into_iter().collect();
+        site.world.propose(Command::DescribeNode { node, description }).expect("accepted");
+        site.run(15, IDLE);
+    }
+    site.expect_notice("is flapping: it failed 3 times");
+}
+
+#[test]
+fn lost_node_is_one_problem_with_its_effects() {
+    let mut site = Site::new("");
+    site.world.silence("w1");
+    site.run(180, BROKEN);
+    let problems = site.status().problems;
+    let causes = Vec::from_iter(problems.iter().map(|it| &*it.cause));
+    assert_eq!(causes, ["", &*problems[0].key, &*problems[0].key], "{problems:?}");
+    site.expect_notice("web: 0 of 1 task");
+    site.world.hear("w1");
+    site.run(120, GOOD);
+    site.expect_notice("RESOLVED: w1");
+}
+
+#[test]
+fn old_loss_of_a_node_hides_no_new_errors() {
+    let mut site = Site::new("");
+    site.world.silence("w1");
+    site.run(300, IDLE);
+    site.expect_notice("w1 has been down");
+    site.run(60, BROKEN);
+    site.expect_notice("requests failed");
+}
+
+#[test]
+fn deployer_sees_the_outage_of_a_node_that_routes_its_stack() {
+    let mut site = Site::new("");
+    site.world.silence("w2");
+    site.run(30, IDLE);
+    for (stack, health) in [("shop", ClusterHealth::Critical), ("blog", ClusterHealth::Healthy)] {
+        let binding = RoleBinding { role: AccessRole::Deployer, stacks: vec![stack.to_owned()] };
+        let seen = crate::access::views::status(
+            &site.world.state,
+            &Permissions(vec![binding]),
+            site.status(),
+        );
+        assert_eq!(seen.health, health);
+        assert!(seen.problems.iter().all(|it| !it.remedy.contains("node rm")));
+    }
+}

@@ -1,0 +1,107 @@
+//! Finds the problems that are effects of another. An effect has no effects of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::api::ClusterHealth::Critical;
+use model::api::ClusterProblem;
+use model::object::{IncidentKind, Node, NodeState, Service};
+use model::{Millis, NodeId, Timestamp};
+
+use super::incidents;
+use crate::State;
+
+/// The last parts of two keys: a node's first critical problem, and a service's missing tasks.
+pub(super) const OUTAGE: &str = "outage";
+pub(super) const TASKS: &str = "tasks";
+
+/// What begins further from a node's loss than this has another cause.
+const COINCIDENCE: Millis = Millis::from_secs(120);
+
+pub(super) fn key(kind: &str, id: impl std::fmt::Display, check: &str) -> String {
+    format!("{kind}/{id}/{check}")
+}
+
+/// A problem of a node that may have effects.
+struct NodeCause<'a> {
+    index: usize,
+    node: &'a Node,
+    /// The node, and the peers that it does not reach.
+    nodes: BTreeSet<NodeId>,
+}
+
+/// Sets each effect's `cause`, and clears those that name no problem. Nodes must come before
+/// services in `problems`, and an object's incidents after its other problems.
+pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
+    let (mut known, mut of_nodes) = (BTreeMap::<String, usize>::new(), Vec::<NodeCause>::new());
+    for index in 0..problems.len() {
+        let named = std::mem::take(&mut problems[index].cause);
+        let problem = &problems[index];
+        let mut cause = known.get(&named).copied();
+        if problem.kind == "node"
+            && !problem.key.is_empty()
+            && let Some(node) = problem.id.parse().ok().and_then(|id| state.node(id))
+        {
+            let own = NodeCause { index, node, nodes: affected_nodes(state, node) };
+            cause = of_nodes.iter().find(|it| it.includes(&own, problems)).map(|it| it.index);
+            of_nodes.push(own);
+        } else if let Some(since) = problem.since
+            && let Some(service) = problem.id.parse().ok().and_then(|id| state.service(id))
+        {
+            let own = [TASKS, IncidentKind::Crashes.name()].into_iter();
+            let mut own = own.filter_map(|it| known.get(&key("service", service.id, it)).copied());
+            let of_node = of_nodes.iter().find(|it| it.harms(state, service, since.0));
+            cause = of_node.map(|it| it.index).or_else(|| {
+                own.find(|it| {
+                    problems[*it].cause.is_empty() && problems[*it].severity >= problem.severity
+                })
+            });
+        }
+        if !problem.key.is_empty() {
+            known.insert(problem.key.clone(), index);
+        }
+        if let Some(cause) = cause {
+            let root = known.get(&problems[cause].cause).copied().unwrap_or(cause);
+            problems[index].cause = problems[root].key.clone();
+            problems[root].severity = problems[root].severity.max(problems[index].severity);
+        }
+    }
+}
+
+/// The node, and the ready peers to which its path is cut or flapping.
+pub(crate) fn affected_nodes(state: &State, node: &Node) -> BTreeSet<NodeId> {
+    let is_ready = |id| state.node(id).is_some_and(|it| it.status.state == NodeState::Ready);
+    let peers = node.description.unreached_peers().chain(incidents::flapping_peers(state, node));
+    peers.filter(|peer| is_ready(node.id) && is_ready(*peer)).chain([node.id]).collect()
+}
+
+/// Lets the node's first critical problem have effects.
+pub(super) fn mark_outage(of_node: &mut [ClusterProblem]) {
+    if let Some(first) = of_node.iter_mut().find(|it| it.severity == Critical) {
+        OUTAGE.clone_into(&mut first.key);
+    }
+}
+
+impl NodeCause<'_> {
+    /// The other is of the same node, or the same broken path as another node sees it.
+    fn includes(&self, other: &NodeCause<'_>, problems: &[ClusterProblem]) -> bool {
+        self.node.id == other.node.id
+            || (problems[self.index].remedy == problems[other.index].remedy
+                && !self.nodes.is_disjoint(&other.nodes))
+    }
+
+    /// Whether it explains an incident: tasks of the service or of its stack were there.
+    fn harms(&self, state: &State, service: &Service, since: Timestamp) -> bool {
+        let status = &self.node.status;
+        let is_flapping = state.incident((self.node.id.0, IncidentKind::Flapping)).is_some();
+        let is_lost = status.state != NodeState::Ready && !is_flapping;
+        if is_lost && status.since.0.abs_diff(since.0) > COINCIDENCE.0 {
+            return false;
+        }
+        let tasks = self.nodes.iter().flat_map(|id| state.tasks_on(*id));
+        let present = tasks.filter(|it| !it.status.state.is_terminal() || it.status.since >= since);
+        let stack = service.spec.stack();
+        present
+            .filter_map(|task| state.service(task.service))
+            .any(|it| it.id == service.id || (stack.is_some() && it.spec.stack() == stack))
+    }
+}

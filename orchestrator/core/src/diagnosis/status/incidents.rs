@@ -1,0 +1,106 @@
+//! Words for the recorded incidents. `status`, `explain` and `ingress ls` all use them.
+
+use model::api::ClusterHealth::{Critical, Warning};
+use model::api::{ClusterProblem, Moment};
+use model::object::{Incident, IncidentEvidence, IncidentKind, Node, Service};
+use model::{NodeId, ServiceId};
+
+use super::{problem, remedy, with_log};
+use crate::State;
+use crate::diagnosis::describe;
+use crate::english::{counted, duration};
+
+pub(crate) fn of_service(state: &State, service: &Service) -> Vec<ClusterProblem> {
+    let name = &service.spec.name;
+    let problems = state.incidents_of(service.id.0).map(|(kind, incident)| {
+        let figures = figures(&incident.evidence);
+        if kind == IncidentKind::Errors {
+            let back = match service.spec.stack() {
+                Some(stack) => format!("stack history {stack}"),
+                None => format!("events --service {name} --since 1h"),
+            };
+            let remedy = format!(
+                "Read its log: `swarmctl logs {name}`. If a deploy is the cause, roll it back; `swarmctl {back}` lists them."
+            );
+            return worded(kind, incident, &format!("{name}: {figures}"), remedy);
+        }
+        let failed = state.last_failure(service.id).map(|it| &**it);
+        let why = failed.map(|it| format!(", last with {}", describe::failure(it)));
+        let what = format!("{name} has crashed {figures}{}", why.unwrap_or_default());
+        with_log(worded(kind, incident, &what, remedy::for_failure(service, failed)), failed)
+    });
+    problems.collect()
+}
+
+/// All its flapping links are one problem, with the figures of the first.
+pub(crate) fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
+    let host = &node.description.hostname;
+    let problems = state.incidents_of(node.id.0).map(|(kind, incident)| {
+        let figures = figures(&incident.evidence);
+        if kind == IncidentKind::Flapping {
+            let remedy = format!(
+                "Check the network, power and load of {host}, and run `swarmctl doctor` there."
+            );
+            return worded(
+                kind,
+                incident,
+                &format!("{host} is flapping: it went down {figures}"),
+                remedy,
+            );
+        }
+        let peers = flapping_peers(state, node).filter_map(|id| state.node(id));
+        let peers = crate::english::few(&Vec::from_iter(peers.map(|it| &*it.description.hostname)));
+        let what = format!("The link from {host} to {peers} is flapping: it failed {figures}");
+        let remedy = "Check the network between these hosts, and run `swarmctl doctor` on them.";
+        worded(kind, incident, &what, remedy.to_owned())
+    });
+    let mut problems = Vec::from_iter(problems);
+    problems.dedup_by(|a, b| a.key == b.key);
+    problems
+}
+
+pub(super) fn flapping_peers(state: &State, node: &Node) -> impl Iterator<Item = NodeId> {
+    state.incidents_of(node.id.0).filter_map(|(kind, _)| match kind {
+        IncidentKind::Link(peer) => Some(peer),
+        IncidentKind::Errors | IncidentKind::Crashes | IncidentKind::Flapping => None,
+    })
+}
+
+/// A clause for the routes that lead to the service, if its requests fail.
+pub(crate) fn of_route(state: &State, service: ServiceId) -> Option<String> {
+    state.incident((service.0, IncidentKind::Errors)).map(|it| figures(&it.evidence))
+}
+
+fn figures(evidence: &IncidentEvidence) -> String {
+    match evidence {
+        IncidentEvidence::Requests { outcomes, span, .. } => {
+            let kinds = [(outcomes.errors, "server error"), (outcomes.timeouts, "timeout")];
+            let kinds = kinds.into_iter().filter(|it| it.0 > 0).map(|it| counted(it.0, it.1));
+            let (failed, all) = (outcomes.failed(), outcomes.total());
+            let kinds = Vec::from_iter(kinds).join(", ");
+            format!("{failed} of {all} requests failed in {} ({kinds})", duration(*span))
+        }
+        IncidentEvidence::Occurrences(times) => match times[..] {
+            [first, .., last] => {
+                format!("{} times in {}", times.len(), duration(last.since(first)))
+            }
+            _ => "once".to_owned(),
+        },
+    }
+}
+
+fn worded(kind: IncidentKind, incident: &Incident, what: &str, remedy: String) -> ClusterProblem {
+    let after = incident.deploy.map(|deploy| {
+        let revision = deploy.revision.map(|it| format!(" (revision {it})")).unwrap_or_default();
+        format!(", {} after a deploy{revision}", duration(incident.since.since(deploy.at)))
+    });
+    let since = Moment(incident.since);
+    let summary =
+        format!("{what}. It began at {}{}.", since.for_people(), after.unwrap_or_default());
+    let severity = if incident.evidence.is_outage() { Critical } else { Warning };
+    ClusterProblem {
+        key: kind.name().to_owned(),
+        since: Some(since),
+        ..problem(severity, summary, remedy)
+    }
+}
