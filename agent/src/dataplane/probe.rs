@@ -1,22 +1,29 @@
-//! Probes other nodes through the tunnels and reports those that do not reply.
+//! Probes other nodes on the paths of their traffic, outside and inside WireGuard, and reports those
+//! that do not reply.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use agent_core::net::mesh::data_port::{Trial, Trials};
 use agent_core::net::probe::{Probe, Probes};
+use futures_util::future::join_all;
 use model::NodeId;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::{debug, info, warn};
+use transport::Endpoint;
 
+use super::mesh::Mesh;
 use super::{Desired, overlay, update};
 
 /// The interval between checks for due probes.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
+/// The same inside WireGuard, where a change of the encryption waits for the results.
+const MESH_ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// How long an answer may take; it comes from the kernel of the other host.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The EtherType of replies (`ETH_P_ARP`).
@@ -29,13 +36,24 @@ pub async fn run(
     own: IpAddr,
     desired: watch::Receiver<Desired>,
     silent: watch::Sender<BTreeSet<NodeId>>,
+    mesh: Mesh,
 ) {
     let began = Instant::now();
     let mut probes = Probes::default();
     let mut rounds = interval(ROUND_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut trials = Trials::default();
+    let mut mesh_rounds = interval(MESH_ROUND_INTERVAL);
+    mesh_rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        rounds.tick().await;
+        // They take turns, because a reply does not say which way its probe went.
+        tokio::select! {
+            _ = rounds.tick() => {}
+            _ = mesh_rounds.tick() => {
+                try_mesh(own, &mesh, &mut trials, began.elapsed()).await;
+                continue;
+            }
+        }
         let orders = desired.borrow().orders.clone();
         let questions = probes.ask(&orders, began.elapsed());
         let port = overlay::port(&orders);
@@ -64,6 +82,47 @@ pub async fn run(
         }
         update(&silent, now);
     }
+}
+
+/// Runs the trials that are due inside WireGuard.
+async fn try_mesh(own: IpAddr, mesh: &Mesh, trials: &mut Trials, now: Duration) {
+    let (orders, step) = mesh.followed();
+    let due = trials.due(&orders, step, now);
+    if let Some(member) = orders.mesh.get(&orders.node.id) {
+        let port = overlay::port(&orders);
+        let relays = Vec::from_iter(due.iter().map(|it| accepts((it.address, port).into())));
+        let tunnels = closed_tunnels(own, member.address.into(), port, &due);
+        let (accepted, closed) = tokio::join!(join_all(relays), tunnels);
+        for (trial, has_accepted) in due.iter().zip(accepted) {
+            trials.judge(trial.node, has_accepted && !closed.contains(&trial.node), now);
+        }
+    }
+    mesh.learn(trials.findings());
+}
+
+async fn accepts(relay: SocketAddr) -> bool {
+    Endpoint::Tcp(relay.to_string()).connect(TIMEOUT).await.is_ok()
+}
+
+/// The nodes whose tunnels take nothing from `inside`, this node's address in the mesh.
+async fn closed_tunnels(
+    own: IpAddr,
+    inside: IpAddr,
+    port: u16,
+    trials: &[Trial],
+) -> BTreeSet<NodeId> {
+    let nobody = |error: io::Error| {
+        debug!(%error, "the tunnels cannot be probed");
+        BTreeSet::new()
+    };
+    let probes = Vec::from_iter(trials.iter().filter_map(|it| it.tunnel));
+    let answered = ask(inside, port, &probes).await.unwrap_or_else(nobody);
+    let mut missed = trials.to_vec();
+    missed.retain(|it| it.tunnel.is_some() && !answered.contains(&it.node));
+    let controls = Vec::from_iter(missed.iter().filter_map(|it| it.control));
+    let confirmed = ask(own, port, &controls).await.unwrap_or_else(nobody);
+    missed.retain(|it| it.control.is_none() || confirmed.contains(&it.node));
+    missed.iter().map(|it| it.node).collect()
 }
 
 /// Probes from the calling thread's namespace and returns the nodes that replied.

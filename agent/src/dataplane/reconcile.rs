@@ -189,7 +189,7 @@ impl Reconciler {
         self.overlay.prepare_host().await;
         // Ends with this.
         let mut aside = JoinSet::new();
-        aside.spawn(probe::run(self.config.advertise, desired.clone(), silent));
+        aside.spawn(probe::run(self.config.advertise, desired.clone(), silent, self.mesh.clone()));
         let mut directories = Directories::new(&self.config.netns_directories)?;
         let mut links = wakers::links()?;
         let mut losses = routing_watch::losses(&mut aside)?;

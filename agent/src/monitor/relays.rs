@@ -54,7 +54,7 @@ impl RelayCheck {
         let published =
             orders.services.values().filter(|it| !it.ports.is_empty() || !it.routing.is_empty());
         let backends = published.flat_map(|it| it.backends.values());
-        // The mesh has probes of its own.
+        // The data plane tries those inside WireGuard.
         let clear = backends.filter(|it| !orders.encrypts(it.addresses.keys().copied()));
         let nodes = BTreeSet::from_iter(clear.map(|it| it.node));
         let mut peers = Vec::from_iter(nodes.into_iter().filter_map(|node| {

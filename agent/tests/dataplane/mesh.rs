@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use agent::dataplane::{DataPlaneConfig, Networking};
-use model::wire::mesh::{Coverage, Implementation, PathState};
+use model::wire::mesh::{Coverage, Implementation, MeshPhase, PathState};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -257,6 +257,23 @@ fn node_reaches_only_the_clusters_ports_and_nothing_once_it_is_removed() {
         world.hosts[&2].data_plane.apply(Arc::new(orders), Vec::new());
         wait_until("host 2 knows", || world.path(2, 1).hostname.is_empty());
         assert!(!arrives(world, 11, 12, SILENCE) && !connects(world, "h1", 4789, SILENCE));
+    });
+}
+
+#[test]
+fn data_port_that_is_closed_inside_wireguard_shows_on_both_hosts_before_the_switch() {
+    with_hosts(3, |world| {
+        world.step(|_| {});
+        for (host, protocol) in [("h2", "tcp"), ("h3", "udp")] {
+            let rule = format!("ip saddr != 192.0.2.0/24 {protocol} dport 4789 drop");
+            let chain = format!("chain input {{ type filter hook input priority 0; {rule}; }}");
+            world.nft(host, &format!("table ip closed {{ {chain}; }}"));
+        }
+        let order = world.orders.cluster.mesh.as_mut().expect("a mesh");
+        (order.step, order.phase) = (2, MeshPhase::Checking);
+        world.publish_orders();
+        wait_until("both are found", || world.report(1).filtered == [node(2), node(3)].into());
+        wait_until("they know", || world.path(2, 1).filtered && world.path(3, 1).filtered);
     });
 }
 

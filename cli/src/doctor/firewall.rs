@@ -64,7 +64,7 @@ pub(super) fn judge(facts: &FirewallFacts) -> Check {
             "rules of iptables-legacy exist, which are not checked: iptables-legacy -S INPUT",
         ),
         Some(chain) => TOPIC.ok(format!("{chain} names the ports of the cluster")),
-        None => TOPIC.ok("lets other hosts in"),
+        None => TOPIC.ok("no input chain drops packets by default"),
     }
 }
 

@@ -38,6 +38,9 @@ fn judge(path: &MeshPath, port: u16) -> Check {
     let text = printable(&path.to_string());
     match path.state {
         PathState::Direct | PathState::Relayed => TOPIC.ok(text),
+        PathState::Unreachable if path.filtered => {
+            TOPIC.problem(text, MeshPorts::below(port).inside_remedy())
+        }
         PathState::Unreachable => TOPIC.problem(text, MeshPorts::below(port).remedy()),
     }
 }

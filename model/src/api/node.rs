@@ -146,6 +146,9 @@ pub struct MeshPath {
     /// The largest packet of a container that arrives.
     #[serde(rename = "MTU")]
     pub mtu: u32,
+    /// It is unreachable because the data path port is closed inside WireGuard, in either direction.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub filtered: bool,
 }
 
 /// The kind of a path.
@@ -160,8 +163,11 @@ pub enum PathState {
 
 impl std::fmt::Display for MeshPath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let MeshPath { hostname, state, via, round_trip_micros: micros, mtu } = self;
+        let MeshPath { hostname, state, via, round_trip_micros: micros, mtu, filtered } = self;
         match state {
+            PathState::Unreachable if *filtered => {
+                return write!(f, "{hostname} answers, but traffic to or from it is dropped");
+            }
             PathState::Unreachable => return write!(f, "{hostname} does not answer"),
             PathState::Direct => write!(f, "{hostname} directly at {via}")?,
             PathState::Relayed => write!(f, "{hostname} relayed by {via}")?,

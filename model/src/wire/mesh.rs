@@ -72,6 +72,17 @@ impl MeshPorts {
              rules of nftables also need `iifname \"{DEVICE_PREFIX}*\" accept`."
         )
     }
+
+    /// The same where WireGuard works, and a firewall drops what it carries.
+    #[must_use]
+    pub fn inside_remedy(self) -> String {
+        let port = self.data_path;
+        format!(
+            "Encrypted traffic reaches {port}/tcp and {port}/udp from {SUBNET}. On both hosts, put \
+             `iifname \"{DEVICE_PREFIX}*\" accept` first in each input chain that restricts this \
+             port; `nft list ruleset` shows them."
+        )
+    }
 }
 
 /// A node of the mesh, as all nodes know it.

@@ -115,7 +115,6 @@ firewall() { # host, rule: drops the packets that arrive and match
   on "$1" "nft 'add table inet torture; add chain inet torture input { type filter hook input priority 0; }
     add rule inet torture input $2 drop'"
 }
-is_encrypted() { on m1 "ss -Hlun" | grep -E ':478[78] '; }
 open_firewall() { on "$1" 'nft delete table inet torture'; }
 
 flap() { # host, seconds: its link is down for 25 s in every 32

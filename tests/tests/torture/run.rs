@@ -101,7 +101,6 @@ impl Run {
             step_number: self.steps.len(),
             step: self.steps.last().map(|it| it.what.clone()).unwrap_or_default(),
             service: service.cloned(),
-            is_encrypted: self.shell.output("is_encrypted").is_ok(),
             error,
         };
         println!("{}: {finding}", if known::cause(&finding).is_some() { "KNOWN" } else { "FOUND" });

@@ -2,19 +2,20 @@
 //!
 //! A probe is an ARP request in a VXLAN packet. The peer's kernel replies regardless of agent
 //! version and of firewall rules for containers, so no reply means that the port between the two
-//! hosts is blocked in at least one direction.
+//! hosts is blocked in at least one direction. [`super::mesh::data_port`] sends the same probes
+//! inside WireGuard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use model::NodeId;
 use model::wire::orders::{NetworkOrder, Orders};
+use model::{NetworkId, NodeId};
 
 use super::overlay::{Mac, mac_of};
 
 /// The interval between probes of a node.
-const PROBE_INTERVAL: Duration = Duration::from_secs(20);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 /// The interval for a node that has not replied for a long time.
 const SILENT_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// Unanswered questions after which the tunnel counts as closed: packets get lost.
@@ -38,15 +39,23 @@ pub struct Probe {
     /// The addresses of the two nodes on a network that both are on.
     from: Ipv4Addr,
     to: Ipv4Addr,
+    /// That of the frame. The reply goes to the MAC of `from` in any case.
+    source: Mac,
 }
 
 impl Probe {
+    /// Sends the probe of a network that is not encrypted between two addresses of the mesh. It gets
+    /// another MAC, because a tunnel that learns drops a static one that comes from elsewhere.
+    pub(super) fn through_mesh(self, own: Ipv4Addr, peer: Ipv4Addr) -> Probe {
+        Probe { underlay: peer.into(), source: mac_of(own), ..self }
+    }
+
     /// The datagram for the tunnel's port.
     #[must_use]
     pub fn datagram(&self) -> Vec<u8> {
         let [_, vni @ ..] = self.vni.to_be_bytes();
         let vxlan = [&[0x08, 0, 0, 0][..], &vni, &[0]].concat();
-        let ethernet = [&mac_of(self.to)[..], &mac_of(self.from), &ARP].concat();
+        let ethernet = [&mac_of(self.to)[..], &self.source, &ARP].concat();
         let sender = [&mac_of(self.from)[..], &self.from.octets()].concat();
         let target = [&Mac::default()[..], &self.to.octets()].concat();
         [&vxlan[..], &ethernet, &ARP_KIND, &REQUEST, &sender, &target].concat()
@@ -80,7 +89,7 @@ struct ProbedPeer {
 impl Probes {
     /// The questions that are due, the longest unasked first. `now` is the time since the start.
     pub fn ask(&mut self, orders: &Orders, now: Duration) -> Vec<Probe> {
-        let questions = questions(orders);
+        let questions = questions(orders, |network| !orders.encrypts([network]));
         self.peers.retain(|node, _| questions.contains_key(node));
         let mut due = Vec::from_iter(questions.into_values());
         due.retain(|question| {
@@ -112,11 +121,13 @@ impl Probes {
     }
 }
 
-/// One for each live node that has a container on a network that this one is on too.
-fn questions(orders: &Orders) -> BTreeMap<NodeId, Probe> {
+/// One for each live node that has a container on a selected network that this one is on too.
+pub(super) fn questions(
+    orders: &Orders,
+    selects: impl Fn(NetworkId) -> bool,
+) -> BTreeMap<NodeId, Probe> {
     let mut questions = BTreeMap::new();
-    // The mesh has probes of its own.
-    for network in orders.networks.values().filter(|it| !orders.encrypts([it.id])) {
+    for network in orders.networks.values().filter(|it| selects(it.id)) {
         let standalone = network.members.containers.values().map(|it| it.node);
         let busy: BTreeSet<NodeId> =
             network.members.tasks.values().copied().chain(standalone).collect();
@@ -137,13 +148,14 @@ fn questions(orders: &Orders) -> BTreeMap<NodeId, Probe> {
 }
 
 fn question(orders: &Orders, network: &NetworkOrder, node: NodeId, to: Ipv4Addr) -> Option<Probe> {
-    let peer = orders.peers.get(&node).filter(|peer| peer.alive)?;
-    let underlay = peer.address.parse().ok()?;
+    orders.peers.get(&node).filter(|peer| peer.alive)?;
+    let underlay = orders.peer_address(node, [network.id])?;
     if underlay == IpAddr::V4(network.gateway) {
         // It would take the question for its own.
         return None;
     }
-    Some(Probe { node, underlay, vni: network.vni, from: network.gateway, to })
+    let from = network.gateway;
+    Some(Probe { node, underlay, vni: network.vni, from, to, source: mac_of(from) })
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use agent_core::net::mesh::data_port::Findings;
 use agent_core::net::mesh::{Device, Probe};
 use model::wire::mesh::{MeshPath, MeshReport};
 use model::wire::orders::Orders;
@@ -35,6 +36,7 @@ struct MeshInput {
     pub mtu: u32,
     /// The step that overlay, rules and ingress follow.
     pub applied_step: Option<u64>,
+    pub findings: Findings,
 }
 
 /// What the task's sockets pass on to it.
@@ -51,7 +53,7 @@ enum Event {
 }
 
 /// Controls the task, which goes on without it until a successor takes the devices.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Mesh {
     input: watch::Sender<MeshInput>,
     clear: mpsc::Sender<oneshot::Sender<()>>,
@@ -89,6 +91,19 @@ impl Mesh {
         let step = orders.cluster.mesh.as_ref().map(|mesh| mesh.step);
         self.input
             .send_if_modified(|input| std::mem::replace(&mut input.applied_step, step) != step);
+    }
+
+    /// The orders that it follows, and the step that the rest of the data plane has applied.
+    pub(super) fn followed(&self) -> (Arc<Orders>, Option<u64>) {
+        let input = self.input.borrow();
+        (input.orders.clone(), input.applied_step)
+    }
+
+    /// Takes the results of the probes of the data path port.
+    pub(super) fn learn(&self, findings: Findings) {
+        self.input.send_if_modified(|input| {
+            std::mem::replace(&mut input.findings, findings) != input.findings
+        });
     }
 
     /// Removes devices, routes and keys.

@@ -94,6 +94,7 @@ impl RunningMesh {
                 Ok(()) = inputs.changed() => {
                     self.input = inputs.borrow_and_update().clone();
                     self.paths.follow(&self.input.orders, self.input.mtu, self.started.elapsed());
+                    self.paths.set_silent(&self.input.findings.silent);
                     has_news = true;
                 }
                 Some(event) = events.recv() => {
@@ -128,7 +129,11 @@ impl RunningMesh {
             let is_routed = self.route().await;
             self.perform(effects).await;
             let is_applied = self.input.applied_step == Some(order.step) && self.error.is_none();
-            if is_applied && is_routed && self.paths.is_ready() {
+            if is_applied
+                && is_routed
+                && self.paths.is_ready()
+                && self.input.findings.allow(&orders)
+            {
                 self.acknowledged = order.step;
             }
             update(report, Some(self.report()));

@@ -39,7 +39,8 @@ pub enum EncryptionCommand {
         format: Format,
     },
     /// Check the ports between all nodes, then encrypt all networks and ingress traffic
-    #[command(after_help = "No container is restarted. If the check fails, nothing changes.\n\n\
+    #[command(after_help = "No container is restarted. If the check fails, nothing changes.\n\
+        If traffic stops at the switch, the managers go back.\n\n\
         Examples:\n  \
         swarmctl network encryption enable\n  \
         swarmctl network encryption enable --requested")]
@@ -130,6 +131,14 @@ async fn enable(client: &Client, requested: bool, wait: &WaitArgs) -> anyhow::Re
     };
     let operation = change(client, widen).await?;
     let Err(error) = follow(client, operation, wait).await else {
+        if operation.is_none() && !wait.detach {
+            // Nothing has changed, or the cluster is below level 4: no manager has judged the traffic.
+            let problems = status::problems(read(client).await?.1.iter());
+            ensure!(
+                problems.is_empty(),
+                "encryption is on, but some nodes have problems\n{problems}"
+            );
+        }
         eprintln!(
             "note: clients' connections to published ports and routes that are already open may stay in the clear between nodes until they end"
         );

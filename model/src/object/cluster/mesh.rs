@@ -95,10 +95,11 @@ impl MeshOrder {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MeshPhase {
-    /// Only that it has applied the step.
+    /// That it has applied the step. While clear text is still accepted, also whether traffic passes.
     #[default]
     Steady,
-    /// That every live node answers with the keys of this generation and the next, so on both ports.
+    /// That every live node answers with the keys of this generation and the next, so on both ports,
+    /// and at the data path port inside WireGuard.
     Checking,
     /// That the keys of the next generation reach every node that those of this one reach.
     Rotating,
@@ -116,9 +117,13 @@ pub struct MeshReport {
     pub error: Option<String>,
     /// A manager sees it at another address than its own.
     pub is_behind_nat: bool,
-    /// Live nodes to which it has no path; truncated if there are many.
+    /// Live nodes that its encrypted traffic does not reach; truncated if there are many.
     pub unreachable: BTreeSet<NodeId>,
-    /// Those that it reaches, though a port between them is closed; truncated too.
+    /// Those of them that WireGuard reaches, while the data path port is closed inside it. Stored
+    /// from feature level 4 on.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub filtered: BTreeSet<NodeId>,
+    /// Nodes that it reaches, though a port between them is closed; truncated too.
     pub blocked: BTreeSet<NodeId>,
 }
 

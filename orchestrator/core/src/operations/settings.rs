@@ -1,4 +1,6 @@
 //! Reports on rotations and on changes of encryption, which the state advances as nodes report.
+//!
+//! A switch to encryption that stops traffic fails, and the entry that records this undoes it.
 
 use model::object::OperationPhase;
 use model::spec::EncryptionScope;
@@ -6,6 +8,7 @@ use model::wire::volumes::JobError;
 
 use super::{Pending, Step, await_nodes};
 use crate::State;
+use crate::diagnosis::tunnels;
 
 const REPLACED: &str = "a later change of the cluster's settings has replaced it";
 
@@ -37,6 +40,13 @@ pub(super) fn mesh(
     let Some(mesh) = state.mesh().filter(|it| !it.is_settled) else { return Ok(()) };
     if phase == OperationPhase::Probing && mesh.order.encrypted.includes(&mesh.wanted) {
         return Ok(());
+    }
+    let mut outages = state.cut_off_by_switch().flat_map(|it| tunnels::mesh_outages(state, it));
+    if scope.is_some()
+        && let Some((summary, remedy)) = outages.next()
+    {
+        let message = format!("traffic stopped, so the change was rolled back. {summary} {remedy}");
+        return Err(JobError::permanent(message).into());
     }
     await_nodes(state, |it| state.mesh_awaits(it)).and(Err(Pending::Wait(None)))
 }

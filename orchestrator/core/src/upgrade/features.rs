@@ -68,6 +68,7 @@ features! {
 
     AnonymousVolumes(V4, "the records of anonymous volumes");
     EmptiedVolumes(V4, "noticing that a host has emptied a volume with a backup");
+    EncryptionRollback(V4, "going back when encryption stops the traffic");
     Generations(V4, "the generations of volumes", Command::UseVolume { .. });
     Incidents(V4, "health over time", Command::RecordIncident { .. });
     KeptData(V4, "the refusal of updates that leave data behind");

@@ -12,6 +12,8 @@ const CAUSES: &[Cause] = &[
     }),
     ("no probe takes the path inside WireGuard", |it| {
         it.rule == Rule::Status && it.is_encrypted && is_step(it, &["firewall", "closed-port"])
+    ("a problem that keeps returning is not announced", |it| {
+        it.rule == Rule::Status && is_step(it, &["flapping-link"])
     }),
 ];
 

@@ -27,7 +27,6 @@ pub struct Finding {
     /// Such as "move" or "move, during power-loss".
     pub step: String,
     pub service: Option<Service>,
-    pub is_encrypted: bool,
     pub error: anyhow::Error,
 }
 

@@ -5,8 +5,10 @@
 //! on each device, and a route selects the best ([`Paths`]). Nodes receive on all devices, so the
 //! two ends need not agree.
 //!
-//! Read next: `path` (probes and attempts), [`relay`] (through a manager), [`rules`] (no clear text).
+//! Read next: `path` (probes and attempts), [`relay`] (through a manager), [`rules`] (no clear text),
+//! [`data_port`] (whether traffic gets through).
 
+pub mod data_port;
 mod path;
 mod paths;
 mod peer;
@@ -89,6 +91,9 @@ pub struct Probe {
     pub public: Option<SocketAddr>,
     /// Where the sender sees the receiver.
     pub observed: Option<SocketAddr>,
+    /// The sender's traffic does not reach the receiver, whose `doctor` could not tell otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_filtered: bool,
 }
 
 /// What the shell is to do.

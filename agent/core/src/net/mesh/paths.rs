@@ -3,7 +3,7 @@
 //! Input: orders, probes, the devices' endpoints, the time since the start. Output: [`Effect`]s,
 //! each device's peers, routes, and what to report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,9 +81,14 @@ impl Paths {
         self.by_address = orders.mesh.iter().map(|(id, member)| (member.address, *id)).collect();
         self.peers.retain(|id, _| orders.mesh.contains_key(id));
         for (id, member) in orders.mesh.iter().filter(|(id, _)| **id != self.node) {
-            let new = || Peer { member: member.clone(), tunnels: BTreeMap::new(), selected: None };
+            let new = || Peer::new(member.clone());
             self.peers.entry(*id).or_insert_with(new).follow(member, &self.order, now);
         }
+    }
+
+    /// Takes the nodes whose data path port does not answer.
+    pub fn set_silent(&mut self, silent: &BTreeSet<NodeId>) {
+        self.peers.iter_mut().for_each(|(id, peer)| peer.is_silent = silent.contains(id));
     }
 
     /// The device has been opened, and may know nothing of its peers.
@@ -117,6 +122,9 @@ impl Paths {
     ) -> Option<Effect> {
         let public = self.public(device.generation);
         let peer = self.peers.get_mut(self.by_address.get(&from)?)?;
+        if !probe.is_reply {
+            peer.finds_us_silent = probe.is_filtered;
+        }
         let tunnel = peer.tunnels.get_mut(&device.generation)?;
         tunnel.path_mut(device.kind).heard(&probe, now);
         tunnel.public = probe.public.filter(|it| !is_inside(it.ip()));
@@ -187,9 +195,11 @@ impl Paths {
             let faulty = self.peers.iter().filter(|(_, peer)| peer.fault(now) == Some(fault));
             faulty.map(|(id, _)| *id).take(MAX_REPORTED).collect()
         };
+        let filtered = self.peers.iter().filter(|(_, peer)| peer.is_filtered());
         MeshReport {
             is_behind_nat: self.any_public().is_some(),
             unreachable: with(Fault::Unreachable),
+            filtered: filtered.map(|(id, _)| *id).take(MAX_REPORTED).collect(),
             blocked: with(Fault::Blocked),
             ..MeshReport::default()
         }
@@ -221,6 +231,9 @@ impl Paths {
     fn describe_working(&self, peer: &Peer) -> Option<MeshPath> {
         let device = peer.selected?;
         let path = peer.path(device).filter(|path| path.is_up)?;
+        if peer.is_silent || peer.finds_us_silent {
+            return Some(MeshPath { filtered: true, ..MeshPath::default() });
+        }
         let (state, via) = match (device.kind, path.endpoint?) {
             (DeviceKind::Relayed, SocketAddr::V4(endpoint)) => {
                 let (relay, _) =
@@ -249,6 +262,7 @@ impl Paths {
         let (public, relays) = (self.public(generation), self.usable_relays(direct));
         let spread = INTERVAL_PER_NODE * u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
         for (id, peer) in &mut self.peers {
+            let is_filtered = peer.is_filtered();
             let Some(tunnel) = peer.tunnels.get_mut(&generation) else { continue };
             let (key, to) = (tunnel.key, peer.member.address);
 
@@ -281,7 +295,14 @@ impl Paths {
             let observed = tunnel.direct.known;
             for device in std::iter::once(direct).chain(needs_relay.then_some(relayed)) {
                 for size in tunnel.path_mut(device.kind).probes(now, interval, self.mtu) {
-                    let probe = Probe { is_reply: false, sent_at: now, size, public, observed };
+                    let probe = Probe {
+                        is_reply: false,
+                        sent_at: now,
+                        size,
+                        public,
+                        observed,
+                        is_filtered,
+                    };
                     effects.push(Effect::Send { device, to, probe });
                 }
             }

@@ -20,6 +20,10 @@ pub(super) struct Peer {
     pub tunnels: BTreeMap<Generation, Tunnel>,
     /// It stays while no path works.
     pub selected: Option<Device>,
+    /// Its data path port does not answer inside WireGuard.
+    pub is_silent: bool,
+    /// It says the same of this node.
+    pub finds_us_silent: bool,
 }
 
 /// The two paths to one key of a node.
@@ -78,6 +82,16 @@ impl Tunnel {
 }
 
 impl Peer {
+    pub fn new(member: Arc<MeshMember>) -> Peer {
+        Peer {
+            member,
+            tunnels: BTreeMap::new(),
+            selected: None,
+            is_silent: false,
+            finds_us_silent: false,
+        }
+    }
+
     /// Keeps the tunnels whose key is still the member's, and adds the others.
     pub fn follow(&mut self, member: &Arc<MeshMember>, order: &MeshOrder, now: Duration) {
         let mut old = std::mem::take(&mut self.tunnels);
@@ -140,7 +154,15 @@ impl Peer {
         }
     }
 
+    /// Whether WireGuard reaches it, and traffic does not.
+    pub fn is_filtered(&self) -> bool {
+        self.is_silent && self.working().next().is_some()
+    }
+
     pub fn fault(&self, now: Duration) -> Option<Fault> {
+        if self.is_silent {
+            return Some(Fault::Unreachable);
+        }
         let is_faulty = self.tunnels.values().any(|tunnel| now >= tunnel.good_at + GRACE);
         is_faulty.then(|| self.working().next().map_or(Fault::Unreachable, |_| Fault::Blocked))
     }

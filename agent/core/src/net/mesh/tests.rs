@@ -7,6 +7,7 @@ use model::object::Subnet;
 use model::wire::mesh::{MeshMember, MeshPhase};
 use model::wire::orders::Orders;
 
+use super::data_port::Trials;
 use super::*;
 use crate::net::names::tests::{HERE, THERE, orders};
 use crate::net::overlay::{self, Underlay};
@@ -155,4 +156,59 @@ fn relay_forwards_between_nodes_and_never_between_aliases() {
     assert_eq!(relay::forward(address(0, 1), address(3, 2)), Some((address(3, 1), address(0, 2))));
     assert_eq!(relay::forward(address(4, 1), address(3, 2)), None);
     assert_eq!(relay::forward(address(0, 1), address(0, 3)), None);
+}
+
+/// Only the worker may fail.
+fn run_trials(trials: &mut Trials, orders: &Orders, seconds: std::ops::Range<u64>, passes: bool) {
+    let step = orders.cluster.mesh.as_ref().map(|it| it.step);
+    for now in seconds.map(Duration::from_secs) {
+        for trial in trials.due(orders, step, now) {
+            trials.judge(trial.node, passes || trial.node != THERE, now);
+        }
+    }
+}
+
+#[test]
+fn check_needs_an_open_data_port_and_the_switch_a_new_verdict() {
+    let (mut trials, mut orders) = (Trials::default(), with_mesh(MeshPhase::Checking));
+    run_trials(&mut trials, &orders, 0..20, false);
+    assert!(!trials.findings().allow(&orders));
+    run_trials(&mut trials, &orders, 20..25, true);
+    assert!(trials.findings().allow(&orders));
+
+    let order = orders.cluster.mesh.as_mut().expect("a mesh");
+    (order.step, order.phase) = (1, MeshPhase::Steady);
+    assert!(!trials.findings().allow(&orders));
+    run_trials(&mut trials, &orders, 25..35, false);
+    assert!(!trials.findings().allow(&orders) && trials.findings().silent.is_empty());
+    run_trials(&mut trials, &orders, 35..40, false);
+    assert!(trials.findings().allow(&orders));
+    assert_eq!(trials.findings().silent, [THERE].into());
+}
+
+#[test]
+fn tunnel_is_tried_inside_wireguard_and_outside_only_before_the_switch() {
+    let destinations = |phase, everything| {
+        let mut orders = with_mesh(phase);
+        orders.cluster.mesh.as_mut().expect("a mesh").encrypted.everything = everything;
+        let due = Trials::default().due(&orders, Some(0), Duration::ZERO);
+        let probes = due.into_iter().flat_map(|it| [it.tunnel, it.control]).flatten();
+        Vec::from_iter(probes.map(|it| it.underlay.to_string()))
+    };
+    assert_eq!(destinations(MeshPhase::Checking, false), ["241.0.0.2", "192.0.2.2"]);
+    assert_eq!(destinations(MeshPhase::Steady, true), ["241.0.0.2"]);
+    assert!(destinations(MeshPhase::Steady, false).is_empty());
+}
+
+#[test]
+fn silent_data_port_is_blamed_on_a_filter_only_while_wireguard_works() {
+    let mut node = Node::new(MeshPhase::Steady);
+    node.paths.set_silent(&[THERE].into());
+    for works in [true, false] {
+        node.run(10, |_, _| works);
+        let report = node.paths.report(node.now);
+        assert_eq!(report.unreachable, [THERE].into());
+        assert_eq!(report.filtered.contains(&THERE), works);
+        assert_eq!(node.paths.describe()[0].filtered, works);
+    }
 }

@@ -44,6 +44,7 @@ pub(super) async fn show_paths(client: &Client, name: &str, format: &Format) -> 
         let round_trip = format!("{:.1} ms", path.round_trip_micros as f64 / 1e3);
         let measured = [printable(&path.via), round_trip, path.mtu.to_string()];
         let (state, measured) = match path.state {
+            PathState::Unreachable if path.filtered => ("filtered", Default::default()),
             PathState::Unreachable => ("unreachable", Default::default()),
             PathState::Direct => ("direct", measured),
             PathState::Relayed => ("relayed", measured),

@@ -1,12 +1,10 @@
 //! The problems of the encryption between nodes.
 
-use std::collections::BTreeSet;
-
 use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::ClusterProblem;
 use model::object::{Node, NodeState};
 use model::wire::mesh::{MeshPhase, MeshPorts};
-use model::{Millis, NodeId, Timestamp};
+use model::{Millis, Timestamp};
 
 use super::problem;
 use crate::diagnosis::tunnels;
@@ -20,8 +18,8 @@ const STALLED_AFTER: Millis = Millis::from_secs(120);
 /// What keeps a ready node from encrypting.
 #[must_use]
 pub fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
-    let is_ready = |node: &Node| node.status.state == NodeState::Ready;
-    let mesh = state.mesh().filter(|mesh| !mesh.wanted.is_empty() && is_ready(node));
+    let is_ready = node.status.state == NodeState::Ready;
+    let mesh = state.mesh().filter(|mesh| !mesh.wanted.is_empty() && is_ready);
     let Some(mesh) = mesh else { return Vec::new() };
     let host = &node.description.hostname;
     let outage = if mesh.order.encrypted.is_empty() { Warning } else { Critical };
@@ -40,21 +38,12 @@ pub fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
             "It needs the kernel module `wireguard` or /dev/net/tun, and its ports free (`ss -lnup`).",
         )];
     }
-    let names = |ids: &BTreeSet<NodeId>| {
-        let peers = ids.iter().filter_map(|id| state.node(*id)).filter(|peer| is_ready(peer));
-        let mut names = Vec::from_iter(peers.map(|peer| &*peer.description.hostname));
-        names.sort_unstable();
-        (!names.is_empty()).then(|| few(&names))
-    };
-    let remedy = || MeshPorts::below(tunnels::port(state)).remedy();
-    let unreachable = names(&report.unreachable).map(|peers| {
-        problem(outage, format!("{host} does not reach {peers} through WireGuard."), remedy())
-    });
-    let blocked = names(&report.blocked).map(|peers| {
+    let outages = tunnels::mesh_outages(state, node).into_iter();
+    let blocked = tunnels::ready_hosts(state, &report.blocked).map(|peers| {
         let summary = format!("A port of WireGuard is closed between {host} and {peers}.");
-        problem(Warning, summary, remedy())
+        problem(Warning, summary, MeshPorts::below(tunnels::port(state)).remedy())
     });
-    unreachable.into_iter().chain(blocked).collect()
+    outages.map(|(summary, remedy)| problem(outage, summary, remedy)).chain(blocked).collect()
 }
 
 pub(super) fn of_cluster(state: &State, now: Timestamp) -> impl Iterator<Item = ClusterProblem> {

@@ -1,7 +1,7 @@
 //! Deploys, rotations, encryption and copies of images.
 
 use model::object::{DeployOutcome, NodeTrust, RootRotation};
-use model::spec::{EncryptionScope, NetworkEncryption, ServiceMode};
+use model::spec::{EncryptionScope, NetworkEncryption, NetworkSpec, ServiceMode};
 use model::wire::mesh::MeshReport;
 use serde_json::Value;
 
@@ -19,7 +19,8 @@ pub(super) fn follow_orders(world: &mut TestCluster) {
         description.trust = crate::project::orders(&state, node, 1).cluster.trust;
         description.mesh = state.mesh().map(|mesh| {
             let keys = mesh.order.generations().map(|it| (it, [1; 32])).collect();
-            Box::new(MeshReport { step: mesh.order.step, keys, ..MeshReport::default() })
+            let last = old.description.mesh.as_deref().cloned().unwrap_or_default();
+            Box::new(MeshReport { step: mesh.order.step, keys, ..last })
         });
         if *description != old.description {
             if let Some(trust) = description.trust.clone().map(Box::new) {
@@ -85,6 +86,17 @@ impl Rig {
             Some(NetworkEncryption { scope, force_rotate, ..Default::default() });
         self.world.client(Command::update_cluster(cluster.meta.version, spec)).expect("set");
         self
+    }
+
+    /// From now on m1 reports that its traffic does not reach these hosts.
+    fn filter(&mut self, hosts: &[&str]) {
+        let node = self.world.node("m1");
+        let mut description =
+            Box::new(self.world.state.node(node).expect("joined").description.clone());
+        let report = description.mesh.as_mut().expect("a report");
+        report.filtered = hosts.iter().map(|it| self.world.node(it)).collect();
+        report.unreachable = report.filtered.clone();
+        self.world.propose(Command::DescribeNode { node, description }).expect("written");
     }
 
     fn rotate_ca(mut self, to: &str) -> Rig {
@@ -376,6 +388,45 @@ fn encryption_and_key_rotation_survive_every_fault() {
     check_every_step(enabled, check);
     check_every_step(|| enabled().done().encrypt(EncryptionScope::All, 1), check);
     check_every_step(|| enabled().done().encrypt(EncryptionScope::New, 0), |_, _| ());
+}
+
+/// With one encrypted network from before. All nodes have switched, and no leader has looked yet.
+fn switch_that_stops_traffic() -> Rig {
+    let mut rig = with_database();
+    let options = [("encrypted".to_owned(), String::new())].into();
+    let spec = Box::new(NetworkSpec { name: "secret".into(), options, ..NetworkSpec::default() });
+    rig.world.client(Command::CreateNetwork { spec }).expect("created");
+    let mut rig = rig.encrypt(EncryptionScope::All, 0);
+    rig.run_until(|it| it.world.state.mesh().is_some_and(|it| it.order.encrypted.everything));
+    rig.filter(&["w1"]);
+    (0..10).for_each(|_| follow_orders(&mut rig.world));
+    rig
+}
+
+#[test]
+fn switch_that_stops_traffic_is_rolled_back_to_what_was_in_force() {
+    for fault in [Fault::None, Fault::Repeat, Fault::NewLeader] {
+        let mut rig = switch_that_stops_traffic();
+        rig.fault = fault;
+        rig.assert_fails(1, "closed inside WireGuard between m1 and w1");
+        rig.run_until(|it| it.world.state.mesh().is_some_and(|it| it.is_settled));
+        let order = &rig.world.state.mesh().expect("a mesh").order;
+        assert!(!order.encrypted.everything && order.enforced.networks.len() == 1, "{order:?}");
+        rig.filter(&[]);
+        rig.encrypt(EncryptionScope::All, 0).done();
+    }
+}
+
+#[test]
+fn encryption_in_force_is_never_rolled_back_but_can_be_turned_off() {
+    let mut rig = switch_that_stops_traffic();
+    let late = crate::operations::record(&rig.root(), StepResult::Failed("stopped".into()));
+    rig.filter(&[]);
+    rig.filter(&["w1"]);
+    assert!(rig.world.entry(late).responses.iter().all(Result::is_err));
+    let rig = rig.done().encrypt(EncryptionScope::All, 1).done();
+    assert!(rig.world.state.mesh().is_some_and(|it| it.order.enforced.everything));
+    rig.encrypt(EncryptionScope::New, 1).done();
 }
 
 #[test]

@@ -2,6 +2,9 @@
 //!
 //! On: check the paths, send encrypted, refuse clear text. Off: accept clear text, send it. Rotation:
 //! add the next keys, drop the old ones. Nodes that are down are not waited for.
+//!
+//! Encryption is in force once clear text is refused. If traffic stops before that, the steps halt,
+//! and the failure of the change's operation takes the nodes back.
 
 #[cfg(test)]
 mod tests;
@@ -43,6 +46,31 @@ impl State {
     #[must_use]
     pub fn mesh_awaits(&self, node: &Node) -> bool {
         self.mesh().is_some_and(|mesh| awaits(&mesh.order, node))
+    }
+
+    /// The nodes that have switched to encryption that is not in force yet, and do not reach another.
+    pub(crate) fn cut_off_by_switch(&self) -> impl Iterator<Item = &Node> {
+        let mesh = self.mesh().filter(|it| {
+            self.has(Feature::EncryptionRollback)
+                && it.order.encrypted.includes(&it.wanted)
+                && !it.order.enforced.includes(&it.wanted)
+        });
+        let is_ready =
+            move |id: NodeId| self.node(id).is_some_and(|it| it.status.state == NodeState::Ready);
+        mesh.into_iter().flat_map(move |mesh| {
+            self.nodes().filter_map(move |node| {
+                let report = node.description.mesh.as_deref()?;
+                let is_cut_off = report.step == mesh.order.step
+                    && report.unreachable.iter().copied().any(is_ready);
+                (is_cut_off && is_ready(node.id)).then_some(&**node)
+            })
+        })
+    }
+
+    /// Whether the operation is for the setting of encryption that the cluster has now.
+    pub(in crate::state) fn is_current_encryption(&self, kind: &OperationKind) -> bool {
+        let settings = self.cluster().and_then(|it| it.spec.network_encryption);
+        *kind == OperationKind::Encryption { scope: settings.unwrap_or_default().scope }
     }
 
     /// Whether nodes are about to report their first keys. Encrypted tasks wait for that, or the
@@ -126,6 +154,21 @@ impl Transaction<'_> {
         self.advance_mesh();
     }
 
+    /// Returns to the encryption that is in force. That takes one step, because all nodes still
+    /// accept the other traffic in the clear.
+    pub(in crate::state) fn roll_back_encryption(&mut self) {
+        let Some(cluster) = self.state.cluster() else { return };
+        let mut cluster = Cluster::clone(cluster);
+        let Some(mesh) = &mut cluster.mesh else { return };
+        mesh.wanted = mesh.order.enforced.clone();
+        mesh.order.encrypted = mesh.order.enforced.clone();
+        mesh.order.step += 1;
+        mesh.stepped_at = self.now;
+        cluster.spec.network_encryption.get_or_insert_default().scope = EncryptionScope::New;
+        self.written(&mut cluster.meta);
+        self.put_cluster(cluster);
+    }
+
     /// Takes the next step if no node is awaited.
     pub(super) fn advance_mesh(&mut self) {
         let Some(mesh) = self.state.mesh().filter(|mesh| !mesh.is_settled) else { return };
@@ -140,7 +183,7 @@ impl Transaction<'_> {
         let mut mesh = mesh.clone();
         if is_withdrawn {
             mesh.wants_rotation |= std::mem::take(&mut mesh.order.phase) == MeshPhase::Rotating;
-        } else if is_acknowledged {
+        } else if is_acknowledged && self.state.cut_off_by_switch().next().is_none() {
             step(&mut mesh, self.now);
         } else {
             return;

@@ -274,6 +274,13 @@ impl Transaction<'_> {
                 new.step.attempt += 1;
                 (*old.spec.kind.phases().first()?, Some(why.clone()))
             }
+            // The traffic has recovered since the leader looked, and the encryption may be in force.
+            StepResult::Failed(_)
+                if self.state.is_current_encryption(&old.spec.kind)
+                    && self.state.cut_off_by_switch().next().is_none() =>
+            {
+                return None;
+            }
             StepResult::Failed(why) => (OperationPhase::Failed, Some(why.clone())),
             StepResult::Cancelled => (OperationPhase::Cancelled, None),
         };
@@ -312,6 +319,11 @@ impl Transaction<'_> {
 
     fn end_operation(&mut self, operation: &Operation) {
         let spec = &operation.spec;
+        if operation.step.phase == OperationPhase::Failed
+            && self.state.is_current_encryption(&spec.kind)
+        {
+            self.roll_back_encryption();
+        }
         if operation.step.phase == OperationPhase::Done && spec.kind.relocates() {
             self.state.relocate(spec, !operation.is_recovery_restore());
             spec.source.into_iter().for_each(|node| self.replan_node(node));
