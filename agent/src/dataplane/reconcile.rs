@@ -199,8 +199,8 @@ impl Reconciler {
         let mut again: Option<Instant> = None;
         let mut backoff = BACKOFF;
         loop {
-            let next_rescan = self.namespaces.next_rescan().map(|pause| Instant::now() + pause);
-            let wake = [again, next_rescan].into_iter().flatten().min();
+            let next_pass = self.namespaces.next_pass().map(|pause| Instant::now() + pause);
+            let wake = [again, next_pass].into_iter().flatten().min();
             let pass = tokio::select! {
                 changed = desired.changed() => {
                     if changed.is_err() {

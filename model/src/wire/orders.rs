@@ -230,7 +230,8 @@ pub struct ServiceOrder {
     /// Present while a new version is on trial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryOrder>,
-    /// An update or a rollback is replacing its tasks. Set only for services behind the ingress.
+    /// An update, a rollback or an operation on its volumes is replacing its tasks. Older managers
+    /// set it only for services behind the ingress.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub updating: bool,
     /// Present from feature level 3 on, if routes or published TCP ports lead to its tasks.

@@ -7,7 +7,8 @@
 //!
 //! Read in this order: [`overlay`] (bridges, tunnels, static forwarding), [`rules`] (nftables text
 //! of the host and of a container), [`firewall`] (what the host's own rules must let
-//! through), [`vip`] (virtual addresses), [`names`] and [`message`] (DNS), [`routes`] (ingress and relays), [`relay`]
+//! through), [`vip`] and [`vip_holds`] (virtual addresses), [`lost`] (containers of lost nodes),
+//! [`names`] and [`message`] (DNS), [`routes`] (ingress and relays), [`relay`]
 //! (the header between two agents), [`offload`] (connections that the kernel carries), [`udp`] (datagrams),
 //! [`probe`] (closed tunnels), [`mesh`] (WireGuard),
 //! [`gate`] (what holds a container until its network is ready).
@@ -17,6 +18,7 @@ pub mod forward_probe;
 pub mod gate;
 pub mod hold;
 pub mod local;
+pub mod lost;
 pub mod marks;
 pub mod mesh;
 pub mod message;
@@ -29,5 +31,6 @@ pub mod routes;
 pub mod rules;
 pub mod udp;
 pub mod vip;
+pub mod vip_holds;
 
 pub use local::LocalContainer;

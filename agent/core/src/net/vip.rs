@@ -16,6 +16,8 @@ pub struct VipTable {
     /// Virtual address to the tasks behind it; empty: connections are refused. Namespaces share
     /// the sets, so that comparing an unchanged one costs nothing.
     pub services: BTreeMap<Ipv4Addr, Arc<BTreeSet<Ipv4Addr>>>,
+    /// Virtual addresses to which a TCP connection waits instead of being refused.
+    pub held: BTreeSet<Ipv4Addr>,
     /// Ports of virtual addresses whose connections go to the node's HTTP proxy instead.
     pub proxied: BTreeMap<SocketAddrV4, ServiceId>,
     /// Where that proxy listens in the namespace. Without it, they go straight to the tasks.
@@ -88,7 +90,7 @@ impl VipIndex {
         VipTable {
             services: services.map(|(vip, backends)| (*vip, backends.clone())).collect(),
             proxied: tables.flat_map(|table| table.proxied.clone()).collect(),
-            proxy: None,
+            ..VipTable::default()
         }
     }
 }

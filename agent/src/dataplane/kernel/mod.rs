@@ -14,9 +14,10 @@ pub mod nfqueue;
 pub mod nft;
 pub mod owned_table;
 pub(super) mod program;
+pub mod sock_diag;
 pub mod sysctl;
 #[cfg(test)]
-mod test_namespace;
+pub(super) mod test_namespace;
 pub mod transaction;
 
 /// A kernel operation failed.

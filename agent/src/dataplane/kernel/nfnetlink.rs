@@ -1,6 +1,9 @@
-//! The framing of netfilter's netlink protocol (`linux/netfilter/nfnetlink.h`).
+//! The framing of netfilter's netlink protocol (`linux/netfilter/nfnetlink.h`), which also fits
+//! socket diagnostics.
 
 use std::io;
+
+use rtnetlink::sys::Socket;
 
 pub const MESSAGE_ERROR: u16 = 2;
 pub const MESSAGE_DONE: u16 = 3;
@@ -16,7 +19,10 @@ const TYPE_MASK: u16 = 0x3fff;
 
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
-const AF_INET: u8 = 2;
+pub const AF_INET: u8 = 2;
+
+/// An error quotes the request.
+const MAX_ERROR: usize = 1_024;
 
 /// A message about IPv4.
 pub fn message(kind: u16, flags: u16, attributes: &[u8]) -> Vec<u8> {
@@ -35,11 +41,45 @@ pub fn batch(subsystem: u8, messages: &[u8]) -> Vec<u8> {
     [&marker(BATCH_BEGIN), messages, &marker(BATCH_END)].concat()
 }
 
-fn frame(kind: u16, flags: u16, nfgenmsg: [u8; 4], attributes: &[u8]) -> Vec<u8> {
+/// A message whose body begins with a header of four octets, such as `nfgenmsg`.
+pub fn frame(kind: u16, flags: u16, header: [u8; 4], attributes: &[u8]) -> Vec<u8> {
     let length = u32::try_from(20 + attributes.len()).unwrap_or(u32::MAX);
     let (kind, flags) = (kind.to_ne_bytes(), flags.to_ne_bytes());
     let (sequence, sender) = (1u32.to_ne_bytes(), [0; 4]);
-    [&length.to_ne_bytes()[..], &kind, &flags, &sequence, &sender, &nfgenmsg, attributes].concat()
+    [&length.to_ne_bytes()[..], &kind, &flags, &sequence, &sender, &header, attributes].concat()
+}
+
+/// Sends a request with [`DUMP`]. `select` gets the body of each reply, after its header.
+pub fn dump<T>(
+    socket: &Socket,
+    request: &[u8],
+    select: impl Fn(&[u8]) -> Option<T>,
+) -> io::Result<Vec<T>> {
+    socket.send(request, 0)?;
+    let mut selected = Vec::new();
+    loop {
+        let (bytes, _) = socket.recv_from_full()?;
+        for (kind, body) in Messages(&bytes) {
+            match kind {
+                MESSAGE_DONE => return Ok(selected),
+                MESSAGE_ERROR => return Err(error_of(body)),
+                _ => selected.extend(body.get(4..).and_then(&select)),
+            }
+        }
+    }
+}
+
+/// The kernel runs the request during `send`, and replies only with an error.
+pub fn request(socket: &Socket, request: &[u8]) -> io::Result<()> {
+    socket.send(request, 0)?;
+    let mut reply = [0; MAX_ERROR];
+    match socket.recv(&mut &mut reply[..], nix::libc::MSG_DONTWAIT) {
+        Ok(_) => Err(Messages(&reply)
+            .next()
+            .map_or(io::ErrorKind::InvalidData.into(), |(_, body)| error_of(body))),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// `value` must be shorter than 64 KiB.

@@ -27,6 +27,7 @@ const TYPE_INTEGER: i32 = 4;
 const TYPE_ADDRESS: i32 = 7;
 const KEYS_IN_HOST_ORDER: [u8; 6] = [0, 4, 1, 0, 0, 0];
 const ICMP_PORT_UNREACHABLE: u8 = 3;
+const TCP_RST_ACK: u8 = 0x14;
 
 /// The first attribute of every message.
 const OBJECT_TABLE: u16 = 1;
@@ -103,6 +104,10 @@ pub enum Statement<'a> {
     Destination(Ipv4Addr),
     /// `ip daddr @SET`
     DestinationIn(&'a str),
+    /// `ip saddr @SET`
+    SourceIn(&'a str),
+    /// `tcp flags == rst | ack tcp sequence 0`: the reset that answers a SYN
+    Refusal,
     /// `ip daddr vmap @MAP`
     Dispatch(&'a str),
     /// `dnat to ADDRESS:PORT`
@@ -304,6 +309,15 @@ impl Transaction {
             }
             Statement::Destination(address) => vec![destination(), equals(&address.octets())],
             Statement::DestinationIn(set) => vec![destination(), lookup(set, &[])],
+            Statement::SourceIn(set) => {
+                vec![payload(libc::NFT_PAYLOAD_NETWORK_HEADER, 12, 4), lookup(set, &[])]
+            }
+            Statement::Refusal => vec![
+                payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, 13, 1),
+                equals(&[TCP_RST_ACK]),
+                payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, 4, 4),
+                equals(&[0; 4]),
+            ],
             Statement::Dispatch(map) => {
                 vec![destination(), lookup(map, &[number(LOOKUP_DREG, libc::NFT_REG_VERDICT)])]
             }

@@ -5,6 +5,7 @@
 //! that.
 
 mod address_events;
+mod lost_peers;
 mod proxy;
 mod serve;
 
@@ -18,11 +19,14 @@ use std::time::{Duration, Instant};
 
 use agent_core::net::LocalContainer;
 use agent_core::net::local::{self, netns_client};
+use agent_core::net::lost::Suspects;
 use agent_core::net::rules;
 use agent_core::net::vip::VipIndex;
+use agent_core::net::vip_holds::VipHolds;
 use futures_util::{StreamExt, stream};
 use model::wire::orders::Orders;
-use tokio::sync::Notify;
+use model::{Millis, Timestamp};
+use tokio::sync::{Notify, watch};
 use tracing::{debug, warn};
 
 use self::address_events::AddressEvents;
@@ -54,6 +58,10 @@ pub struct Namespaces {
     directory: Arc<DnsContext>,
     ingress: Arc<IngressShared>,
     vips: VipIndex,
+    holds: VipHolds,
+    suspects: Suspects,
+    suspected: watch::Sender<lost_peers::Addresses>,
+    started: Instant,
     own: Netns,
     address_changed: Arc<Notify>,
     namespaces: BTreeMap<PathBuf, Namespace>,
@@ -146,6 +154,10 @@ impl Namespaces {
             directory,
             ingress,
             vips: VipIndex::default(),
+            holds: VipHolds::default(),
+            suspects: Suspects::default(),
+            suspected: watch::Sender::new(BTreeSet::new()),
+            started: Instant::now(),
             address_changed: Arc::default(),
             own: Netns::own()?,
             namespaces: BTreeMap::new(),
@@ -165,9 +177,20 @@ impl Namespaces {
         self.listed = None;
     }
 
-    /// When to rescan new namespaces that cannot be opened or watched yet.
+    /// A monotonic clock.
+    fn now(&self) -> Timestamp {
+        Timestamp(Millis::from(self.started.elapsed()).0)
+    }
+
+    /// When a pass is due even if nothing changes.
     #[must_use]
-    pub fn next_rescan(&self) -> Option<Duration> {
+    pub fn next_pass(&self) -> Option<Duration> {
+        let hold_end = self.holds.next_end().map(|end| Duration::from(end.since(self.now())));
+        hold_end.into_iter().chain(self.next_rescan()).min()
+    }
+
+    /// When to rescan new namespaces that cannot be opened or watched yet.
+    fn next_rescan(&self) -> Option<Duration> {
         self.namespaces
             .values()
             .filter(|namespace| namespace.served.is_none() && namespace.events.is_none())
@@ -255,7 +278,10 @@ impl Namespaces {
     ///
     /// Returns false if something failed and should be retried.
     pub async fn apply(&mut self, orders: &Orders) -> bool {
+        let now = self.now();
         self.vips.follow(orders);
+        self.holds.follow(orders, now);
+        super::update(&self.suspected, self.suspects.follow(orders, now));
         let may_change = local::reservations(orders).next().is_some();
         let mut passes = Vec::new();
         for (path, namespace) in &mut self.namespaces {
@@ -285,7 +311,8 @@ impl Namespaces {
                     known.mac = wanted.mac;
                 }
             }
-            let table = self.vips.table(&netns_client);
+            let mut table = self.vips.table(&netns_client);
+            table.held = self.holds.addresses(&netns_client);
             let id = namespace.netns.id();
             let inherited = self
                 .inherited
@@ -297,6 +324,7 @@ impl Namespaces {
                 threads: &self.threads,
                 directory: &self.directory,
                 ingress: &self.ingress,
+                suspected: &self.suspected,
                 orders,
                 route_mtus: &self.route_mtus,
                 path,
@@ -343,6 +371,7 @@ impl Namespaces {
 
     /// Takes rules and sockets out of every namespace.
     pub async fn clear(&mut self) {
+        self.holds = VipHolds::default();
         self.files_changed();
         for (_, namespace) in std::mem::take(&mut self.namespaces) {
             if namespace.served.is_some() {

@@ -12,8 +12,11 @@ use agent_core::net::rules;
 use agent_core::net::vip::{self, Forget, Removed, VipTable};
 use model::NetworkId;
 use model::wire::orders::Orders;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info, warn};
 
+use super::lost_peers;
 use super::proxy::{self, ProxyListener};
 use crate::dataplane::dns::{self, DnsClient, DnsContext, DnsServer, DnsSockets};
 use crate::dataplane::engine_dns::EngineResolver;
@@ -29,6 +32,7 @@ pub struct ServedNamespace {
     pub complete: bool,
     pub server: Option<DnsServer>,
     pub proxy: Option<ProxyListener>,
+    lost_peers: Option<AbortOnDropHandle<()>>,
     vips: VipSupport,
     table: VipTable,
     /// Whether the kernel is believed to hold `table`.
@@ -57,6 +61,7 @@ pub struct NamespaceWork<'a> {
     pub threads: &'a Threads,
     pub directory: &'a Arc<DnsContext>,
     pub ingress: &'a Arc<IngressShared>,
+    pub suspected: &'a watch::Sender<lost_peers::Addresses>,
     pub orders: &'a Orders,
     pub route_mtus: &'a BTreeMap<NetworkId, u32>,
     pub path: &'a Path,
@@ -78,6 +83,11 @@ impl NamespaceWork<'_> {
         let (threads, netns, path) = (self.threads, self.netns, self.path.display());
         let (fresh, taken_over) = (served.is_none(), self.inherited.is_some());
         let served = served.get_or_insert_default();
+        served.lost_peers.get_or_insert_with(|| {
+            let watching =
+                lost_peers::run(threads.clone(), netns.clone(), self.suspected.subscribe());
+            AbortOnDropHandle::new(tokio::spawn(watching))
+        });
         let mut sockets = self.inherited.take();
         if !taken_over && served.server.is_none() {
             match threads.inside(netns, dns::open).await {

@@ -260,9 +260,8 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
         not_ready_peers: has_not_ready_peers(service),
         routing: state.routing_labels(&service.spec),
         canary,
-        updating: (service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running)
-            || state.is_service_held(service))
-            && ServiceScope::of(state, id).everywhere,
+        updating: service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running)
+            || state.is_service_held(service),
         port_check: crate::port_check::ordered(state, service),
     }))
 }

@@ -241,13 +241,11 @@ fn a_failed_task_is_one_changed_backend_for_agents_that_understand_that() {
 }
 
 #[test]
-fn published_service_is_updating_until_its_rollout_ends() {
+fn service_is_updating_until_its_rollout_ends() {
     let mut world = TestCluster::with_workers(1);
-    let id = world.create(
-        r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"}},
-        "EndpointSpec":{"Ports":[{"TargetPort":80,"PublishedPort":8080}]}}"#,
-    );
-    let is_updating = |world: &TestCluster| world.told("w1").services[&id].updating;
+    let id = world.create(&web(1));
+    let is_updating =
+        |world: &TestCluster| super::parts::service(&world.state, id).expect("web").updating;
     world.settle();
     assert!(!is_updating(&world));
     world.update("web", |spec| spec.task_template.force_update += 1);

@@ -16,8 +16,7 @@ use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 pub use self::nat::Translation;
 use super::nfnetlink::{
-    DUMP, MESSAGE_DONE, MESSAGE_ERROR, Messages, NESTED, REQUEST, attribute, error_of, find,
-    message,
+    self, DUMP, MESSAGE_ERROR, Messages, NESTED, REQUEST, attribute, find, message,
 };
 
 const NEW: u16 = 0x0100;
@@ -37,9 +36,6 @@ const IP_DESTINATION: u16 = 2;
 const PROTO_NUMBER: u16 = 1;
 const INFO_TCP: u16 = 1;
 const TCP_STATE: u16 = 1;
-
-/// An error quotes the request.
-const MAX_ERROR: usize = 1_024;
 
 const PROTOCOL_TCP: u8 = 6;
 const SYN_SENT: u8 = 1;
@@ -81,20 +77,8 @@ impl Conntrack {
     ) -> io::Result<Vec<T>> {
         let filter =
             mark.map(|mark| [MARK, MARK_MASK].map(|kind| attribute(kind, &mark.to_be_bytes())));
-        self.0.send(&message(GET, REQUEST | DUMP, &filter.unwrap_or_default().concat()), 0)?;
-        let mut selected = Vec::new();
-        loop {
-            let (bytes, _) = self.0.recv_from_full()?;
-            for (kind, body) in Messages(&bytes) {
-                match kind {
-                    MESSAGE_DONE => return Ok(selected),
-                    MESSAGE_ERROR => return Err(error_of(body)),
-                    _ => {
-                        selected.extend(body.get(4..).and_then(|body| select(&Entry::read(body)?)))
-                    }
-                }
-            }
-        }
+        let request = message(GET, REQUEST | DUMP, &filter.unwrap_or_default().concat());
+        nfnetlink::dump(&self.0, &request, |body| select(&Entry::read(body)?))
     }
 
     /// Returns the number of entries that matched.
@@ -126,17 +110,8 @@ impl Conntrack {
         }
     }
 
-    /// The kernel runs the request during `send`, and replies only with an error.
     fn request(&self, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<()> {
-        self.0.send(&message(kind, REQUEST | flags, attributes), 0)?;
-        let mut reply = [0; MAX_ERROR];
-        match self.0.recv(&mut &mut reply[..], nix::libc::MSG_DONTWAIT) {
-            Ok(_) => Err(Messages(&reply)
-                .next()
-                .map_or(io::ErrorKind::InvalidData.into(), |(_, body)| error_of(body))),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
-            Err(error) => Err(error),
-        }
+        nfnetlink::request(&self.0, &message(kind, REQUEST | flags, attributes))
     }
 }
 

@@ -15,7 +15,7 @@ use std::net::Ipv4Addr;
 
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT, ENGINE_DNS_MARK, TABLE};
 use agent_core::net::vip::VipTable;
-use nix::libc::{NF_INET_FORWARD, NF_INET_LOCAL_OUT, NF_INET_PRE_ROUTING};
+use nix::libc::{NF_INET_FORWARD, NF_INET_LOCAL_IN, NF_INET_LOCAL_OUT, NF_INET_PRE_ROUTING};
 use rtnetlink::sys::Socket;
 
 use super::transaction::{Generation, Statement, Transaction, open_socket};
@@ -26,10 +26,14 @@ const VIPS: &str = "vips";
 const LIVE: &str = "live";
 /// Virtual addresses without tasks.
 const DEAD: &str = "dead";
+/// Virtual addresses whose refusals are dropped.
+const HELD: &str = "held";
 /// The chain that diverts connections to the HTTP proxy. It exists while the proxy listens.
 const PROXY: &str = "proxy";
 /// Before the engine's own DNS rules, which have -100.
 const NAT_PRIORITY: i32 = -105;
+/// After replies have got the virtual address back as their source, at 100.
+const HOLD_PRIORITY: i32 = 101;
 const TCP: Statement<'_> = Statement::Protocol(6);
 const UDP: Statement<'_> = Statement::Protocol(17);
 
@@ -98,6 +102,7 @@ fn empty_table() -> Transaction {
     table.add_verdict_map(VIPS);
     table.add_set(LIVE);
     table.add_set(DEAD);
+    table.add_set(HELD);
 
     table.add_chain("dns");
     table.add_rule("dns", &[Statement::Mark(ENGINE_DNS_MARK), Statement::Return]);
@@ -118,6 +123,11 @@ fn empty_table() -> Transaction {
         table.add_rule(chain, &[Statement::DestinationIn(DEAD), Statement::Reject]);
         table.add_rule(chain, &[Statement::DestinationIn(LIVE), Statement::Drop]);
     }
+
+    // A refusal, ours or that of a task that does not listen yet, leaves no conntrack entry. If the
+    // caller misses it, its kernel repeats the SYN, which is translated anew.
+    table.add_base_chain("hold", "filter", NF_INET_LOCAL_IN, HOLD_PRIORITY);
+    table.add_rule("hold", &[TCP, Statement::Refusal, Statement::SourceIn(HELD), Statement::Drop]);
     table
 }
 
@@ -158,6 +168,12 @@ fn changes(mut transaction: Transaction, old: &VipTable, new: &VipTable) -> Tran
         } else if after.is_some() {
             transaction.add_element(DEAD, vip, None);
         }
+    }
+    for &vip in old.held.difference(&new.held) {
+        transaction.delete_element(HELD, vip);
+    }
+    for &vip in new.held.difference(&old.held) {
+        transaction.add_element(HELD, vip, None);
     }
     if (old.proxy, &old.proxied) != (new.proxy, &new.proxied) {
         divert(&mut transaction, old, new);

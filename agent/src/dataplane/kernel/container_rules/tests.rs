@@ -1,7 +1,8 @@
 //! Against the kernel, each test in a network namespace of its own, with `nft` as the reader.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddrV4, UdpSocket};
+use std::net::{SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -56,6 +57,11 @@ fn the_table_is_the_one_that_nft_would_load() {
               }
               set live { type ipv4_addr; elements = { 10.1.0.5, 10.1.0.6 }; }
               set dead { type ipv4_addr; elements = { 10.1.0.7 }; }
+              set held { type ipv4_addr; }
+              chain hold {
+                type filter hook input priority 101; policy accept;
+                tcp flags == rst | ack tcp sequence 0 ip saddr @held drop
+              }
               chain output {
                 type nat hook output priority -105; policy accept;
                 ip daddr vmap @vips
@@ -93,6 +99,7 @@ fn an_update_gives_the_same_table_as_a_replacement() {
                 .map(|_| (random.random_range(1..9), 20..random.random_range(20..24)))
                 .collect();
             let mut new = table(services);
+            new.held = new.services.keys().take(random.random_range(0..3)).copied().collect();
             let proxied = new.services.keys().take(random.random_range(0..3));
             new.proxied =
                 proxied.map(|vip| (SocketAddrV4::new(*vip, 80), Default::default())).collect();
@@ -104,6 +111,33 @@ fn an_update_gives_the_same_table_as_a_replacement() {
             assert_eq!(updated, listed(), "from {old:?}");
             old = new;
         }
+    });
+}
+
+#[test]
+fn connection_to_a_held_address_waits_for_a_task_that_listens() {
+    in_new_namespace(|mut rules| {
+        let vip = std::net::SocketAddr::from((address(5), 80));
+        let mut load = |tasks: &[u8], is_held: bool| {
+            let tasks = tasks.iter().map(|last| Ipv4Addr::new(127, 0, 0, *last)).collect();
+            let services = [(address(5), std::sync::Arc::new(tasks))].into();
+            let held = is_held.then_some(address(5)).into_iter().collect();
+            rules.load(VipTable { services, held, ..VipTable::default() }).expect("loads");
+        };
+        let failure = |limit| TcpStream::connect_timeout(&vip, limit).expect_err("closed").kind();
+        for tasks in [&[][..], &[2]] {
+            load(tasks, false);
+            assert_eq!(failure(Duration::from_secs(10)), io::ErrorKind::ConnectionRefused);
+            load(tasks, true);
+            assert_eq!(failure(Duration::from_millis(20)), io::ErrorKind::TimedOut);
+        }
+        let caller = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None)
+            .expect("a socket");
+        caller.connect_timeout(&vip.into(), Duration::from_millis(20)).expect_err("still waits");
+        let _listener = TcpListener::bind("127.0.0.3:80").expect("listens");
+        load(&[3], true);
+        caller.set_write_timeout(Some(Duration::from_secs(10))).expect("set");
+        caller.send(b"?").expect("reaches the next task");
     });
 }
 
