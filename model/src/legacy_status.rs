@@ -14,6 +14,9 @@ const NOT_READY: &str = "not ready: ";
 const CREATED: &str = "made ";
 const SEPARATOR: &str = "; ";
 
+/// Why a task is not ready between the end of its process and the engine's report of it.
+pub const PROCESS_ENDED: &str = "its process has ended";
+
 /// The status message of a task that is not ready.
 #[must_use]
 pub fn not_ready_message(why: &str) -> String {

@@ -223,7 +223,8 @@ mod on_real_hosts {
 
         // A node that has the image needs no registry.
         registry.refuse();
-        let out = registry.deploy(&file, &login).expect("it deploys");
+        registry.deploy(&file, &login).expect_err("the tag cannot be checked");
+        let out = registry.deploy(&file, &["--resolve-image", "changed"]).expect("it deploys");
         assert!(out.contains("unchanged service  shop_web"), "{out}");
         kill(&cluster, "w1");
         runs(&cluster, "w1", &["3"]);

@@ -143,6 +143,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         reply => reply?,
     };
     finish(client, &args.stack, reply, &args.wait).await?;
+    super::deployed::note_new_data(&request.services, &planned);
     Ok(ExitCode::SUCCESS)
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use model::api::{IngressStatus, StackAction, StackReply};
 use model::object::DeployOutcome;
+use model::spec::ServiceSpec;
 
 use super::revisions::revisions;
 use crate::client::Client;
@@ -65,6 +66,19 @@ pub(super) async fn with_way_back(
     }
 }
 
+/// Points to `node loss` if the deploy has created a service with data.
+pub(super) fn note_new_data(services: &[ServiceSpec], reply: &StackReply) {
+    let created =
+        reply.changes.iter().filter(|it| it.kind == "service" && it.action == StackAction::Create);
+    let created = created.filter_map(|it| services.iter().find(|spec| spec.name == it.name));
+    if created.flat_map(|it| it.task_template.mounts()).any(|it| it.is_writable_data()) {
+        eprintln!(
+            "note: local data stays on its host; `swarmctl node loss` shows what each host's loss \
+             would stop, and what has no backup"
+        );
+    }
+}
+
 /// Prints the URLs of the deployed services, after the problems of their routes.
 pub(super) async fn print_urls(client: &Client, reply: &StackReply) {
     // The deploy has succeeded, and managers of the first release have no ingress.
@@ -77,7 +91,9 @@ pub(super) async fn print_urls(client: &Client, reply: &StackReply) {
         warnings.extend(
             route.problems.iter().map(|problem| format!("{name}: route {rule}: {problem}")),
         );
-        lines.extend(route.urls.iter().map(|url| format!("{name} is at {url}")));
+        lines.extend(route.urls.iter().map(|url| if route.uncertified_urls.contains(url) {
+ format!("{name} is not ready at {url}: it has no valid certificate (swarmctl ingress ls)")
+} else { format!("{name} is at {url}") }));
         if route.urls.is_empty() && route.problems.is_empty() {
             lines.insert(format!("{name} serves {rule}"));
         }

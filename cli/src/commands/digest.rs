@@ -2,8 +2,9 @@
 //! the same image.
 //!
 //! The manager's engine queries the registry, using its own mirrors, proxy and certificates. Images
-//! are resolved concurrently, each once. An unresponsive registry is not fatal: deployed images
-//! stay as they are, and new ones use their tag, with a single note.
+//! are resolved concurrently, each once. A tag that is pinned and cannot be checked stops the
+//! deploy, because it may have been pushed again. Other images may be in no registry, so they go by
+//! their tag, with a single note.
 
 pub(super) mod platforms;
 mod unpinned;
@@ -65,7 +66,8 @@ impl ImageArgs {
     /// to send with them.
     ///
     /// # Errors
-    /// When a login cannot be read or the stack's services cannot be listed.
+    /// When a login cannot be read, the stack's services cannot be listed, or a pinned tag cannot
+    /// be checked.
     pub async fn pin(
         &self,
         client: &Client,
@@ -108,7 +110,7 @@ impl ImageArgs {
             }
         }
         let lookups = resolve_all(client, to_resolve, &logins).await;
-        let mut tags = BTreeMap::new();
+        let (mut tags, mut unchecked) = (BTreeMap::new(), Lookups::new());
         for spec in services {
             let name = spec.name.clone();
             let deployed = running.get(name.as_str()).copied();
@@ -120,15 +122,20 @@ impl ImageArgs {
                     }
                     pinned.clone_into(image);
                 }
-                Some(Err(_)) => {
-                    if let Some(deployed) =
-                        deployed.filter(|deployed| image::is_same_tag(deployed, image))
-                    {
-                        deployed.clone_into(image);
-                    }
+                Some(Err(why))
+                    if deployed
+                        .is_some_and(|it| it.contains('@') && image::is_same_tag(it, image)) =>
+                {
+                    unchecked.insert(image.clone(), Err(why.clone()));
                 }
-                None => {}
+                Some(Err(_)) | None => {}
             }
+        }
+        if let Some(note) = note(&unchecked) {
+            anyhow::bail!(
+                "{note}\nThe tag may have been pushed again, so nothing was changed. To go on with \
+                 the deployed image, add --resolve-image changed"
+            );
         }
         print_failures(&lookups);
         unpinned::keep(client, stack, specs, tags, &logins).await;
@@ -238,7 +245,7 @@ async fn digest(client: &Client, image: &str, login: Option<String>) -> anyhow::
 /// Prints one note for all images that could not be pinned.
 fn print_failures(lookups: &Lookups) {
     if let Some(note) = note(lookups) {
-        eprintln!("note: {note}");
+        eprintln!("note: {note}; nodes use the image that they have or can pull under that tag");
     }
 }
 
@@ -262,7 +269,7 @@ fn note(lookups: &Lookups) -> Option<String> {
         ""
     };
     Some(format!(
-        "no digest for {}: {}{hint}; what was deployed before stays, a new image goes by its tag",
+        "no digest for {}: {}{hint}",
         names.join(", "),
         why.unwrap_or("no reason was given"),
     ))
@@ -314,7 +321,7 @@ mod tests {
         let missed = |number| (format!("web:{number}"), Err("no such host".to_owned()));
         let lookups: Lookups = (1..=9).map(missed).collect();
         let note = note(&lookups).expect("a note");
-        assert!(note.starts_with("no digest for web:1, web:2, web:3, 6 more: no such host; "));
+        assert_eq!(note, "no digest for web:1, web:2, web:3, 6 more: no such host");
         let found = Resolved { pinned: "a@b".into(), platforms: Vec::new() };
         assert_eq!(super::note(&Lookups::from([("a".into(), Ok(found))])), None);
     }

@@ -1,6 +1,7 @@
 //! `node`: the hosts of the cluster.
 
 mod drain;
+mod loss;
 
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub enum NodeCommand {
         #[command(flatten)]
         list: task::ListArgs,
     },
+    /// Show what the loss of each node would stop, and the age of its data's backups
+    Loss(loss::LossArgs),
     /// Update a node's labels, role or availability
     Update(UpdateArgs),
     /// Promote nodes to managers
@@ -133,6 +136,7 @@ pub async fn run(client: &Client, command: &NodeCommand) -> anyhow::Result<()> {
             let matching = Vec::from_iter(nodes.iter().map(|it| ("node", it.id.as_str())));
             task::list(client, &matching, list).await
         }
+        NodeCommand::Loss(args) => loss::run(client, args).await,
         NodeCommand::Update(args) => update(client, args).await,
         NodeCommand::Promote { nodes, impact } => {
             let promote = |spec: &mut NodeSpec| spec.role = Role::Manager;

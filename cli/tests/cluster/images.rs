@@ -62,7 +62,7 @@ async fn a_tag_that_was_pushed_anew_is_rolled_out_and_one_that_was_not_changes_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_that_does_not_answer_changes_nothing_and_is_said_once() {
+async fn a_registry_that_does_not_answer_fails_only_the_deploy_of_a_pinned_tag() {
     let world = TestCluster::start(1);
     world.write("compose.yml", FILE);
     push(&world, "reg.example/web:latest", 'b');
@@ -71,11 +71,13 @@ async fn a_registry_that_does_not_answer_changes_nothing_and_is_said_once() {
     assert_eq!(done.err.matches("note: ").count(), 1, "{}", done.err);
     assert!(done.err.contains("no digest for reg.example/api:1: "), "{}", done.err);
     assert_eq!(image(&world, "shop_api").await, "reg.example/api:1");
+    world.ok("deploy shop --verify 0s").await;
 
     world.engine.registries.lock().expect("no panic").digests.clear();
     let done = world.run("deploy shop --verify 0s").await;
-    assert!(done.code == 0 && !done.out.contains("updated"), "{}{}", done.out, done.err);
-    assert_eq!(done.err.matches("note: ").count(), 1, "{}", done.err);
+    assert!(done.code == 1 && done.err.contains("for reg.example/web:latest: "), "{done:?}");
+    let out = world.ok("deploy shop --resolve-image changed --verify 0s").await;
+    assert!(!out.contains("updated"), "{out}");
     assert!(image(&world, "shop_web").await.ends_with('b'));
 }
 

@@ -49,3 +49,18 @@ async fn drain_that_leaves_service_down_says_so_each_time() {
         assert_eq!(lines(&out), ["w1: draining", "w1: empty, but s_db is down"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_deploy_of_data_points_to_what_a_loss_costs() {
+    let world = TestCluster::start(1);
+    world.write("s.yml", STACK);
+    for is_first in [true, false] {
+        let done = world.run("deploy s -c s.yml --verify 0s").await;
+        assert_eq!(done.err.contains("swarmctl node loss"), is_first, "{done:?}");
+    }
+    let out = world.ok("node loss").await;
+    for part in ["no quorum", "w1 is lost:\n  s_db will be down", "s_data of s_db has no backup"] {
+        assert!(out.contains(part), "{out}");
+    }
+    assert_eq!(world.ok("node loss --format {{.LosesQuorum}} w1").await, "false\n");
+}

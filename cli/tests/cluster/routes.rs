@@ -82,6 +82,8 @@ async fn the_certificate_in_use_is_that_of_the_last_deploy() {
         expect(&world, "ingress certificates", true, &[host]).await;
         let status = world.get("/status").await.to_string();
         assert_eq!(status.contains("no certificate for a.org"), host == "b.org", "{status}");
+        let ingress = world.get("/ingress").await.to_string();
+        assert_eq!(ingress.contains("UncertifiedURLs"), host == "b.org", "{ingress}");
     }
 }
 
@@ -89,6 +91,6 @@ async fn the_certificate_in_use_is_that_of_the_last_deploy() {
 async fn deploy_ends_with_the_urls() {
     let world = TestCluster::start(1);
     world.write("compose.yml", &file("[{host: a.org, path: /api, port: 80, tls: true}]"));
-    let parts = ["shop_app is at https://a.org/api", "no certificate for a.org"];
+    let parts = ["shop_app is not ready at https://a.org/api", "no certificate for a.org"];
     expect(&world, "deploy shop --verify 0", true, &parts).await;
 }

@@ -1,10 +1,11 @@
-//! What changes would cost, before they are made: `/explain/impact`.
+//! What changes would cost, before they are made, and what the loss of a node would.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Moment;
 use crate::spec::{NodeSpec, ServiceSpec, is_zero};
 
 /// Changes to assess together. None of them is made.
@@ -49,6 +50,34 @@ pub struct ImpactReply {
     /// Why a change would be refused. Only those before it have been assessed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
+}
+
+/// What the sudden loss of one node would cost: `/nodes/{id}/loss`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeLoss {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub hostname: String,
+    /// It is down already, so no impacts are forecast.
+    pub is_down: bool,
+    /// The other managers are no majority: no task is replaced, and nothing can be changed.
+    pub loses_quorum: bool,
+    /// Worst first, and without remedies.
+    pub impacts: Vec<Impact>,
+    pub data: Vec<DataAtRisk>,
+}
+
+/// A volume or directory that a service writes to on that node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DataAtRisk {
+    pub service: String,
+    /// The volume's name, or the directory's path.
+    pub volume: String,
+    /// When its newest good backup ended; absent if this cluster has made none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<Moment>,
 }
 
 /// One consequence for one service.

@@ -43,6 +43,9 @@ pub struct IngressRoute {
     /// One for each host that it names in full.
     #[serde(rename = "URLs", skip_serializing_if = "Vec::is_empty")]
     pub urls: Vec<String>,
+    /// Those of the URLs whose certificate is missing, expired or from a staging authority.
+    #[serde(rename = "UncertifiedURLs", skip_serializing_if = "Vec::is_empty")]
+    pub uncertified_urls: Vec<String>,
 }
 
 /// One secret with a certificate.

@@ -127,6 +127,7 @@ routes! {
     ExplainImpact: Post "/explain/impact",
         Deployer, "cluster explain impact", Dashboard, AuditNever;
     NodeImpact: Get "/nodes/{id}/impact", Viewer, "node impact", Dashboard;
+    NodeLoss: Get "/nodes/{id}/loss", Viewer, "node loss", Dashboard;
     Status: Get "/status", Viewer, "cluster status", Dashboard;
     History: Get "/history", Viewer, "cluster history", Dashboard;
     Usage: Get "/usage", Viewer, "usage list", Dashboard;

@@ -48,6 +48,18 @@ pub(super) async fn of_drain(api: Api, Path(id): Path<String>) -> ApiResult {
     ok(&impacts)
 }
 
+pub(super) async fn of_loss(api: Api, Path(id): Path<String>) -> ApiResult {
+    let (state, members, caller) = (api.read().await?, api.cluster().members(), caller::current());
+    let node = lookup::node(&state, &id)?.id;
+    let loss = spawn_blocking(move || {
+        let mut loss = impact::of_loss(&state, &members, node, context().now);
+        loss.impacts.retain(|it| it.service.is_empty() || caller.sees_service(&state, &it.service));
+        loss.data.retain(|it| caller.sees_service(&state, &it.service));
+        loss
+    });
+    ok(&loss.await.map_err(ApiError::internal)?)
+}
+
 pub(super) async fn of_deploy(
     before: Arc<State>,
     after: State,

@@ -153,6 +153,7 @@ async fn answers_are_as_the_document_says() {
         ("/operations", "/operations"),
         ("/operations/{id}", "/operations/1"),
         ("/nodes/{id}/impact", "/nodes/m1/impact"),
+        ("/nodes/{id}/loss", "/nodes/m1/loss"),
         ("/networks", "/networks"),
         ("/networks/{id}", "/networks/front?verbose=1"),
         ("/secrets", "/secrets"),

@@ -6,6 +6,7 @@ const IGNORED: &[&str] = &[
     "status",
     "explain",
     "logs",
+    "loss",
     "ps",
     "ls",
     "inspect",

@@ -11,7 +11,7 @@ const MANUAL: &str = include_str!("../../../docs/cli.md");
 const EXCLUDED: &[(&str, &str)] = &[
     (
         "it changes nothing",
-        "token ls, whoami, oidc ls, audit, config ls, convert, node ps, \
+        "token ls, whoami, oidc ls, audit, config ls, convert, node ps, node loss, \
          service ls, service ps, service logs, stack ls, stack services, \
          stack ps, stack diff, stack history, stack grants, status, ps, inspect, stats, \
          port-forward, logs, events, explain, doctor, rollout status, repository ls, \

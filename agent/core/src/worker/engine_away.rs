@@ -13,7 +13,6 @@ use super::{ContainerPhase, Observed, Worker};
 const NOTICE: Millis = Millis(500);
 /// Longer than an engine takes to restart.
 const LIMIT: Millis = Millis::from_secs(30);
-const GONE: &str = "its process has ended";
 
 /// What one task waits for the engine with.
 #[derive(Debug, Default)]
@@ -91,8 +90,8 @@ impl TaskProgress {
 
     pub(super) fn with_exit(&self, mut report: TaskReport) -> TaskReport {
         if self.away.is_exit_reported && report.state == TaskState::Running {
-            report.message = legacy_status::not_ready_message(GONE);
-            report.not_ready = Some(GONE.to_owned());
+            report.message = legacy_status::not_ready_message(legacy_status::PROCESS_ENDED);
+            report.not_ready = Some(legacy_status::PROCESS_ENDED.to_owned());
         }
         report
     }

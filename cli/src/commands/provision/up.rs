@@ -371,6 +371,7 @@ impl Setup {
         if !has_email {
             println!("For HTTPS certificates: swarmctl ingress update --acme-email ADDRESS");
         }
+        println!("To see what the loss of each host would stop: swarmctl node loss");
         println!("Next, in the directory of your Compose file: swarmctl deploy NAME --build");
         let advised = plan::default_managers(nodes.len());
         if args.managers.is_none() && managers < advised {

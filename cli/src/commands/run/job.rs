@@ -41,7 +41,11 @@ impl<'a> OneOffJob<'a> {
                 "the managers are too old for `run`; upgrade them, or use a running task: \
                  swarmctl exec {service} COMMAND"
             ),
-            created => Ok(OneOffJob { client, id: created?.id }),
+            created => {
+                let Created { id, warnings } = created?;
+                crate::warnings::print(warnings);
+                Ok(OneOffJob { client, id })
+            }
         }
     }
 

@@ -127,8 +127,10 @@ pub fn admit(
             Ok((Admitted(Batch { commands, base: None }), notes.warnings))
         }
         Request::OneOff(id, request) => {
-            let command = one_off::create(state, state.existing_service(id)?, &request)?;
-            Ok((Admitted(Batch { commands: vec![command], base: None }), Vec::new()))
+            let service = state.existing_service(id)?;
+            let commands = vec![one_off::create(state, service, &request)?];
+            let warnings = Vec::from_iter(one_off::version_warning(state, service));
+            Ok((Admitted(Batch { commands, base: None }), warnings))
         }
         Request::Rollout(id, action) => {
             let batch = rollouts::act(state, state.existing_service(id)?, action, context.now)?;

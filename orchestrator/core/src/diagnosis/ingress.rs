@@ -81,7 +81,8 @@ pub fn status(
             .to_owned(),
             weight: route.weight,
             problems,
-            urls: if route.errors.is_empty() { urls(route, &settings) } else { Vec::new() },
+            urls: urls(route, &settings, |_| true),
+            uncertified_urls: urls(route, &settings, |host| is_tls && !tls.is_valid_for(host)),
         }
     });
     let certificates = stored.iter().map(|(secret, parsed)| IngressCertificate {
@@ -137,7 +138,7 @@ fn label_warnings(
     unknown.into_iter().chain(ineffective).collect()
 }
 
-fn urls(route: &Route, settings: &IngressSettings) -> Vec<String> {
+fn urls(route: &Route, settings: &IngressSettings, has_host: impl Fn(&str) -> bool) -> Vec<String> {
     let (scheme, port, usual) = match route.tls {
         Tls::Off => ("http", settings.http_port, 80),
         Tls::Secret | Tls::Acme => ("https", settings.https_port, 443),
@@ -145,6 +146,7 @@ fn urls(route: &Route, settings: &IngressSettings) -> Vec<String> {
     let port = if port == usual { String::new() } else { format!(":{port}") };
     let path = route.rule.path().unwrap_or_default();
     let hosts = route.rule.hosts().into_iter().flatten().filter(|host| !host.starts_with('*'));
+    let hosts = hosts.filter(|host| route.errors.is_empty() && has_host(host));
     hosts.map(|host| format!("{scheme}://{host}{port}{path}")).collect()
 }
 
@@ -187,6 +189,14 @@ struct TlsState<'a> {
 }
 
 impl TlsState<'_> {
+    fn is_valid_for(&self, host: &str) -> bool {
+        self.certificates.iter().any(|(it, is_staging)| {
+            !is_staging
+                && it.valid_to > self.now
+                && it.hosts.iter().any(|name| host_matches(name, host))
+        })
+    }
+
     fn problem(&self, route: &Route, host: &str) -> Option<String> {
         let covers =
             |certificate: &Coverage| certificate.hosts.iter().any(|name| host_matches(name, host));

@@ -268,6 +268,8 @@ impl RecordWriter<'_> {
             self.task_state(task, &host);
         }
         match (old.map(|old| &old.status), task.status.not_ready()) {
+            // It may have succeeded. The record of its end follows, and says how.
+            (_, Some(model::legacy_status::PROCESS_ENDED)) => {}
             (Some(old), Some(why)) if old.serves() => {
                 self.observed("unready", Warning, &format!("is not ready on {host}: {why}"));
             }

@@ -228,6 +228,65 @@ fn stack_rollback_runs_no_migration_after_a_later_one() {
     assert_eq!(outcomes(&world).last(), Some(&Served));
 }
 
+/// A migration and its app, which have builds and share a variable.
+fn built(schema: &str, app: &str, variable: &str) -> [Value; 2] {
+    let [mut migrate, mut app] = [schema, app].map(|image| {
+        json!({"Name": "web", "TaskTemplate": {"ContainerSpec":
+            {"Image": image, "Env": [variable], "Engine": {"PullPolicy": "never"}}}})
+    });
+    migrate["Name"] = json!("migrate");
+    migrate["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "none"});
+    app["DependsOn"] =
+        json!([{"Service": "migrate", "Condition": "service_completed_successfully"}]);
+    [migrate, app]
+}
+
+fn with_withdrawn_build() -> TestCluster {
+    let mut world = cluster();
+    for (schema, app) in [("schema:1", "one"), ("schema:2", "two")] {
+        world.break_image(schema, 0);
+        deploy(&mut world, &built(schema, app, "A=1"));
+    }
+    assert_eq!(roll_back(&mut world), 1);
+    world
+}
+
+#[test]
+fn withdrawn_build_runs_again_only_with_a_release() {
+    let mut world = with_withdrawn_build();
+    deploy(&mut world, &built("schema:2", "one", "A=1"));
+    let request = json!({"Services": built("schema:2", "one", "A=2")});
+    let request = serde_json::from_value(request).expect("a stack");
+    let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
+    let refusal =
+        stack::deploy(&world.state, "shop", &request, &options, context).expect_err("withdrawn");
+    assert!(refusal.to_string().contains("migrate would run again"), "{refusal}");
+    deploy(&mut world, &built("schema:2", "two", "A=2"));
+    deploy(&mut world, &built("schema:2", "two", "A=3"));
+}
+
+#[test]
+fn failed_migration_does_not_return_to_a_withdrawn_build() {
+    let mut world = with_withdrawn_build();
+    deploy(&mut world, &built("bad", "three", "A=1"));
+    roll_back(&mut world);
+    assert_eq!((image(&world, "migrate"), image(&world, "web")), ("bad", "one"));
+}
+
+#[test]
+fn one_off_after_failed_migration_warns_of_its_version() {
+    let mut world = with_withdrawn_build();
+    let warnings = |world: &TestCluster| {
+        let request = crate::admission::Request::OneOff(service(world, "web").id, Box::default());
+        crate::admission::admit(&world.state, request, Context::simulated(world.now))
+            .expect("valid")
+            .1
+    };
+    assert!(warnings(&world).is_empty());
+    deploy(&mut world, &built("bad", "three", "A=1"));
+    assert!(warnings(&world)[0].contains("waiting for migrate"));
+}
+
 #[test]
 fn stack_rollback_after_bad_service_update_returns_to_newest_revision() {
     let mut world = cluster();

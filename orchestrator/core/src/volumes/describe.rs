@@ -11,6 +11,7 @@ use super::{generations, has_records, has_vanished, location, mounts};
 use crate::State;
 use crate::english::few;
 use crate::released::task_volumes;
+use crate::stateful::has_not_ready_peers;
 
 /// One copy of each name that the task needs: that on `node`, if there is one.
 fn needed<'a>(state: &'a State, task: &Task, node: NodeId) -> Vec<&'a Volume> {
@@ -80,7 +81,8 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     let Some(Reason::NoSuitableNode { objections, volumes_on: Some(node) }) = &task.waiting else {
         return None;
     };
-    let service = &state.service(task.service)?.spec.name;
+    let owner = state.service(task.service)?;
+    let service = &owner.spec.name;
     let label = |policy: &str| {
         format!("`swarmctl service update --label-add {LOCAL_VOLUMES_LABEL}={policy} {service}`")
     };
@@ -108,10 +110,12 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     };
     // Without another service's data a backup would succeed and contain nothing.
     let is_own = |it: &&&Volume| it.writers().all(|claim| claim.service == *service);
-    // A service with backups cannot have the label.
-    let has_backup = state.service(task.service)?.settings.backup.is_some();
-    let mut text = if copies.iter().all(|it| is_own(&it)) && !has_backup {
-        format!("{first}, or start with empty volumes elsewhere: {}.", label("move"))
+    // Without records there is no copy to forget, and the label is the only way out.
+    let mut text = if copies.is_empty() {
+        format!(
+            "{first}. If it is only a cache, let it start empty at every outage: {}.",
+            label("move")
+        )
     } else {
         format!("{first}.")
     };
@@ -126,7 +130,16 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     }
     text.extend(worst.filter(|it| !is_ready(it.node)).map(|it| old_copy_advice(state, it)));
     if let Some(volume) = worst.filter(is_own).or(copies.iter().find(is_own).filter(|_| is_split)) {
-        text = format!("{text} To give up only that copy: {}.", forget_command(volume));
+        text = format!(
+            "{text} Only if you can do without that data, give it up: {}.",
+            forget_command(volume)
+        );
+        if has_not_ready_peers(owner)
+            || state.disruption_budget(owner).is_some()
+            || mounts::replicas(owner) > Some(2)
+        {
+            text += " A member of a quorum, as in etcd, may not start empty until the other members have removed it and added it again.";
+        }
     }
     if copies.iter().any(|it| it.name.is_directory() && it.content == VolumeContent::Data) {
         text = format!("{text} If all nodes have the same directory: {}.", label("shared"));

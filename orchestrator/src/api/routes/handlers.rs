@@ -304,6 +304,10 @@ fn operation(name: RouteName) -> Option<Operation> {
             .returns::<api::ImpactReply>(),
         NodeImpact => serve(impact::of_drain, "What a drain waits for and has left down")
             .returns::<Vec<api::Impact>>(),
+        NodeLoss => {
+            serve(impact::of_loss, "What the node's loss would stop, and its data's backups")
+                .returns::<api::NodeLoss>()
+        }
         Status => {
             serve(diagnosis::status, "The cluster's health, and each problem with its remedy")
                 .returns::<api::ClusterStatus>()

@@ -42,6 +42,14 @@ pub(super) fn create(
     Ok(Command::OneOff(OneOffChange::Create { origin, spec, registry_auth }))
 }
 
+/// Says so if the command gets a version that is held back, as after a failed migration.
+pub(super) fn version_warning(state: &State, service: &Service) -> Option<String> {
+    let (name, blocked) = (&service.spec.name, crate::dependencies::blocked(state, service)?);
+    Some(format!(
+        "this command runs the new version of {name}, while the old one still serves: its update is {blocked}"
+    ))
+}
+
 /// Refuses the job of a one-off command, which can only be removed.
 pub(super) fn check_ordinary(service: &Service) -> Result<(), Refusal> {
     let Some(one_off) = &service.one_off else { return Ok(()) };

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::admission::shared_writers;
-use crate::diagnosis::impact::of_drain;
+use crate::diagnosis::impact::{of_drain, of_loss};
+use crate::diagnosis::managers::Members;
 use crate::test_kit::{SECOND, TestCluster, web};
 
 fn db(replicas: u64, volume: &str) -> Value {
@@ -175,4 +176,41 @@ fn several_writers_get_a_warning_unless_intended() {
         assert_eq!(warnings.len(), usize::from(expected.is_some()), "{warnings:?}");
         assert!(expected.is_none_or(|text| warnings[0].contains(text)), "{warnings:?}");
     }
+}
+
+fn loss(world: &TestCluster, node: &str) -> model::api::NodeLoss {
+    of_loss(&world.state, &Members::default(), world.node(node), world.now)
+}
+
+#[test]
+fn loss_of_worker_stops_only_what_cannot_move() {
+    let mut world = cluster(1, &db(1, "data"));
+    world.create(&web(4));
+    world.settle();
+    let found = loss(&world, "w1");
+    assert_eq!((found.loses_quorum, kinds(&found.impacts)), (false, vec![Down]), "{found:?}");
+    assert_eq!((found.data[0].volume.as_str(), found.data[0].last_backup), ("data", None));
+    let found = loss(&world, "m1");
+    assert_eq!((found.loses_quorum, kinds(&found.impacts)), (true, vec![Degraded]), "{found:?}");
+}
+
+#[test]
+fn second_loss_costs_the_majority() {
+    let mut spec = db(3, "data-{{.Task.Slot}}");
+    spec["TaskTemplate"]["Placement"] = json!({"MaxReplicas": 1});
+    let mut world = cluster(2, &spec);
+    for node in ["w1", "w2"] {
+        world.edit_node(node, |it| it.role = Role::Manager);
+    }
+    let found = loss(&world, "w1");
+    assert_eq!((found.loses_quorum, kinds(&found.impacts)), (false, vec![Degraded]));
+    world.silence("w2");
+    world.advance(Millis::from_secs(60));
+    let found = loss(&world, "w1");
+    assert_eq!((found.loses_quorum, kinds(&found.impacts)), (true, vec![MajorityLost]));
+    assert!(loss(&world, "w2").is_down);
+    let id = world.state.service_named("db").expect("there").id;
+    let remedy = world.state.unplaced(id).find_map(|it| crate::volumes::remedy(&world.state, it));
+    let remedy = remedy.expect("a remedy");
+    assert!(remedy.contains("quorum") && !remedy.contains("=move"), "{remedy}");
 }

@@ -130,6 +130,7 @@ pub fn deploy(
         run.problems = [routers.problems, changes.problems].concat();
         run.warnings.extend([routers.warnings, changes.warnings].concat());
     }
+    run.refuse_withdrawn(state, name, &deployed);
     if !options.accepts_data_loss {
         run.keep_data(state, name, &deployed, &project);
     }

@@ -2,19 +2,21 @@
 //!
 //! An old migration may fail on a newer schema, or drop what it does not know, so no version runs
 //! again after a later one has completed. One-shots are not among the plan's changes, and so no
-//! client waits for them.
+//! client waits for them. A one-shot may thus keep a build that the rollback has withdrawn, which
+//! later deploys must not run again: its work may have been undone by hand.
 
 use std::collections::BTreeSet;
 
 use model::Timestamp;
 use model::api::StackRequest;
 use model::object::{DeployOutcome, Service};
+use model::spec::ServiceSpec;
 
 use super::dry_run::DryRun;
 use super::services_of;
 use crate::command::{Command, ServiceChange};
 use crate::one_shot::{is_one_shot, is_under_way};
-use crate::{State, outcomes};
+use crate::{State, dependencies, outcomes};
 
 /// The services that a rollback to `target` neither deploys nor removes.
 pub(super) fn spared(
@@ -41,7 +43,65 @@ fn runs(state: &State, service: &Service, now: Timestamp) -> bool {
         && outcomes::of_service(state, service, now) != DeployOutcome::Failed
 }
 
+/// The image, if it is from no registry. Files do not name a build, so a deploy keeps the stored one.
+fn build_of(spec: &ServiceSpec) -> Option<&str> {
+    let container = spec.task_template.container_spec.as_ref()?;
+    (container.engine.as_ref()?.pull_policy == "never").then_some(container.image.as_str())
+}
+
+fn build_in<'a>(request: &'a StackRequest, service: &str) -> Option<&'a str> {
+    build_of(request.services.iter().find(|it| it.name == service)?)
+}
+
+/// Whether `new` gives a server another build. That asks for the builds of its one-shots too.
+fn is_release(state: &State, old: &StackRequest, new: &StackRequest) -> bool {
+    new.services.iter().any(|spec| {
+        build_of(spec).zip(build_in(old, &spec.name)).is_some_and(|(new, old)| new != old)
+            && state.service_named(&spec.name).is_some_and(|it| !is_one_shot(state, it))
+    })
+}
+
+/// Whether a rollback has left the build of this spec of the service, and no release has had it since.
+fn is_withdrawn(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+    let history = spec.stack().and_then(|it| state.stack(it));
+    let Some((history, build)) = history.zip(build_of(spec)) else { return false };
+    let (mut was_deployed, mut withdrawn) = (false, false);
+    for (old, new) in history.revisions.iter().zip(history.revisions.iter().skip(1)) {
+        was_deployed |= build_in(&old.request, &spec.name) == Some(build);
+        let has_build = build_in(&new.request, &spec.name) == Some(build);
+        if new.rollback_to.is_some() {
+            withdrawn = was_deployed && !has_build && service.meta.created_at <= new.at;
+        } else if has_build && is_release(state, &old.request, &new.request) {
+            withdrawn = false;
+        }
+    }
+    withdrawn
+}
+
 impl DryRun {
+    /// Refuses a deploy that would run a withdrawn build again, as after the change of a secret.
+    pub(super) fn refuse_withdrawn(&mut self, before: &State, stack: &str, request: &StackRequest) {
+        let newest = before.stack(stack).and_then(|it| it.newest());
+        if newest.is_none_or(|it| is_release(before, &it.request, request)) {
+            return;
+        }
+        for ServiceSpec { name, .. } in &request.services {
+            if let Some((old, new)) = before.service_named(name).zip(self.state.service_named(name))
+                && (old.iteration() != new.iteration() || !new.is_current(old.template))
+                && is_one_shot(before, old)
+                && !old.settings.is_scheduled
+                && build_of(&old.spec) == build_of(&new.spec)
+                && is_withdrawn(before, old, &old.spec)
+            {
+                self.problems.push(format!(
+                    "service {name} would run again with a build that was rolled back; deploy the \
+                     code that you want with --build. If that gives the same builds, remove the \
+                     service first"
+                ));
+            }
+        }
+    }
+
     /// Withdraws the versions that have failed or not begun: they would run beside the old services.
     pub(super) fn withdraw_one_shots(&mut self, now: Timestamp) {
         for name in self.spared.clone() {
@@ -49,7 +109,12 @@ impl DryRun {
             let is_unwanted = !runs(&self.state, &service, now)
                 && outcomes::of_service(&self.state, &service, now) != DeployOutcome::Served;
             let (id, version) = (service.id, service.meta.version);
-            if is_unwanted && service.last_served_spec().is_some() {
+            // One that has given up does less harm than a withdrawn build.
+            let has_way_back = service.last_served_spec().is_some_and(|spec| {
+                !(is_withdrawn(&self.state, &service, spec)
+                    && dependencies::has_failed(&self.state, &service))
+            });
+            if is_unwanted && has_way_back {
                 self.try_silently(Command::update_service(&service, ServiceChange::Rollback));
             }
             let what = if self.state.service(id).is_some_and(|it| it.meta.version != version) {

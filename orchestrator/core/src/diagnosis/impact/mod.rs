@@ -6,6 +6,7 @@
 mod availability;
 mod data;
 mod drain;
+mod loss;
 mod only_copies;
 
 use std::collections::BTreeSet;
@@ -18,6 +19,7 @@ use model::{NodeId, ServiceId, Timestamp};
 
 pub use drain::of_drain;
 pub(super) use drain::sentences as drain_sentences;
+pub use loss::of_loss;
 pub(crate) use only_copies::{describe as only_copies_on, restore_commands};
 
 use crate::plan::forecast;

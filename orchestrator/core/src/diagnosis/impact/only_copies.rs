@@ -90,7 +90,7 @@ fn find(state: &State, node: NodeId) -> Vec<(&str, String)> {
 }
 
 /// The slots that may have data on the node, including those without a task.
-fn candidates(state: &State, node: NodeId) -> BTreeSet<(ServiceId, Slot)> {
+pub(super) fn candidates(state: &State, node: NodeId) -> BTreeSet<(ServiceId, Slot)> {
     let named =
         |name: &str, slot: u64| state.service_named(name).map(|it| (it.id, Slot::Replica(slot)));
     let mut slots: BTreeSet<_> =

@@ -453,3 +453,14 @@ fn restore_must_fill_the_directory_in_which_the_database_looks() {
     };
     assert_eq!(json!(job.database_directories), json!({"data": "pg"}));
 }
+
+#[test]
+fn loss_of_a_node_names_only_a_good_backup() {
+    use crate::diagnosis::{impact, managers::Members};
+    let mut world = cluster();
+    for (state, counts) in [(SnapshotState::Broken, false), (SnapshotState::Verified, true)] {
+        back_up(&mut world, state);
+        let loss = impact::of_loss(&world.state, &Members::default(), world.node("w1"), world.now);
+        assert_eq!(loss.data[0].last_backup.is_some(), counts, "{loss:?}");
+    }
+}
