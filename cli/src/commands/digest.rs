@@ -24,7 +24,7 @@ use model::spec::{Platform, ServiceSpec, TaskSpec};
 use serde_json::Value;
 
 use super::login::{HEADER, Logins};
-use crate::client::Client;
+use crate::client::{Client, encoded};
 
 /// The total timeout for all registries. Working ones respond in one or two seconds.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -109,7 +109,7 @@ impl ImageArgs {
                 None => drop(to_resolve.insert(image.clone())),
             }
         }
-        let lookups = resolve_all(client, to_resolve, &logins).await;
+        let lookups = resolve_all(client, to_resolve, &logins, &running).await;
         let (mut tags, mut unchecked) = (BTreeMap::new(), Lookups::new());
         for spec in services {
             let name = spec.name.clone();
@@ -122,10 +122,7 @@ impl ImageArgs {
                     }
                     pinned.clone_into(image);
                 }
-                Some(Err(why))
-                    if deployed
-                        .is_some_and(|it| it.contains('@') && image::is_same_tag(it, image)) =>
-                {
+                Some(Err(why)) if deployed.is_some_and(|it| is_pinned_tag(it, image)) => {
                     unchecked.insert(image.clone(), Err(why.clone()));
                 }
                 Some(Err(_)) | None => {}
@@ -190,7 +187,7 @@ pub async fn pin_task(client: &Client, task: &mut TaskSpec, logins: &Logins) {
     if usual.starts_with("sha256:") || model::built_image::is_built(&container.image) {
         return;
     }
-    let lookups = resolve_all(client, BTreeSet::from([usual]), logins).await;
+    let lookups = resolve_all(client, BTreeSet::from([usual]), logins, &BTreeMap::new()).await;
     print_failures(&lookups);
     if let Some(Ok(Resolved { pinned, platforms })) = lookups.into_values().next() {
         if !container.image.contains('@') {
@@ -210,13 +207,28 @@ struct Resolved {
 /// By image; an error says why there is no answer.
 type Lookups = BTreeMap<String, Result<Resolved, String>>;
 
-async fn resolve_all(client: &Client, images: BTreeSet<String>, logins: &Logins) -> Lookups {
+/// `running` has the deployed images by service, whose stored logins are tried if a registry refuses.
+async fn resolve_all(
+    client: &Client,
+    images: BTreeSet<String>,
+    logins: &Logins,
+    running: &BTreeMap<&str, &str>,
+) -> Lookups {
     let mut lookups: Lookups = images
         .iter()
         .map(|image| (image.clone(), Err(format!("no answer in {} s", LOOKUP_TIMEOUT.as_secs()))))
         .collect();
     let questions = images.into_iter().map(|image| async move {
-        let lookup = digest(client, &image, logins.header(&image)).await;
+        let path = format!("/distribution/{image}/json");
+        let mut lookup = digest(client, &path, &image, logins.header(&image)).await;
+        // An image without a digest is probably a local one.
+        let owner = running.iter().find(|(_, deployed)| is_pinned_tag(deployed, &image));
+        if let Some((service, _)) =
+            owner.filter(|_| lookup.is_err() && logins.header(&image).is_none())
+        {
+            let path = format!("/services/{}/distribution", encoded(service));
+            lookup = digest(client, &path, &image, None).await.or(lookup);
+        }
         (image, lookup.map_err(|error| error.to_string()))
     });
     let mut questions = futures_util::stream::iter(questions).buffer_unordered(CONCURRENCY);
@@ -230,11 +242,19 @@ async fn resolve_all(client: &Client, images: BTreeSet<String>, logins: &Logins)
     lookups
 }
 
+fn is_pinned_tag(deployed: &str, tag: &str) -> bool {
+    deployed.contains('@') && image::is_same_tag(deployed, tag)
+}
+
 /// Queries the registry through the engine.
-async fn digest(client: &Client, image: &str, login: Option<String>) -> anyhow::Result<Resolved> {
+async fn digest(
+    client: &Client,
+    path: &str,
+    image: &str,
+    login: Option<String>,
+) -> anyhow::Result<Resolved> {
     let login: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
-    let path = format!("/distribution/{image}/json");
-    let response = client.send(Method::GET, &path, &login, Bytes::new()).await?;
+    let response = client.send(Method::GET, path, &login, Bytes::new()).await?;
     let found: Value = serde_json::from_slice(&response.into_body().collect().await?.to_bytes())?;
     let digest = found["Descriptor"]["digest"].as_str().context("the answer has no digest")?;
     let pinned = if image.contains('@') { image.to_owned() } else { format!("{image}@{digest}") };

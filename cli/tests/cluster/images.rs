@@ -146,3 +146,15 @@ async fn tasks_are_not_replaced_merely_to_write_a_digest() {
     let out = world.ok("deploy shop --verify 0s").await;
     assert!(out.contains("updated   service  shop_web"), "another build: {out}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn private_tag_is_checked_with_the_stored_login() {
+    let world = TestCluster::start(1);
+    world.write("compose.yml", "services: {api: {image: 'a.example/api:1'}}\n");
+    world.write("config.json", r#"{"auths":{"a.example":{"auth":"YW5uOjE="}}}"#);
+    push(&world, "a.example/api:1", 'a');
+    world.ok("deploy shop --with-registry-auth -d").await;
+    world.engine.registries.lock().expect("no panic").digests.clear();
+    world.ok("deploy shop -d").await;
+    assert!(image(&world, "shop_api").await.ends_with('f'));
+}

@@ -14,6 +14,7 @@ use super::request::{JsonBody, Params, registry_auth};
 use super::response::{ApiError, ApiResult, json, ok};
 use super::write::Written;
 use super::{Api, caller, lookup, page, render};
+use crate::backend::node_call::{self, NodeCall};
 
 const FILTERS: &[&str] = &["id", "label", "mode", "name", "runtime"];
 const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"];
@@ -88,6 +89,23 @@ fn without_client_options(mut spec: ServiceSpec) -> Box<ServiceSpec> {
 pub(super) fn created(written: Written) -> ApiResult {
     let id = written.id()?.to_string();
     Ok(json(StatusCode::CREATED, &Created { id, warnings: written.warnings }))
+}
+
+/// The engine's `/distribution/{image}/json` for the service's tag. Clients never get its login.
+pub(super) async fn distribution(api: Api, Path(id): Path<String>) -> ApiResult {
+    let state = api.read().await?;
+    let (tag, login) = admission::tag_with_login(lookup::deployed_service(&state, &id)?);
+    // It becomes a part of the path.
+    compose::quantity::image::check(tag).map_err(|it| ApiError::bad_request(it.to_string()))?;
+    let mut call = NodeCall::get(&format!("/distribution/{tag}/json"));
+    if let Some(login) = login {
+        call = call.header("x-registry-auth", &login);
+    }
+    let answer = call.json::<serde_json::Value>(api.cluster(), api.cluster().node());
+    let answer = tokio::time::timeout(node_call::TIMEOUT, answer).await;
+    let answer = answer.map_err(|_| ApiError::unavailable("the registry did not answer"))?;
+    // The registry's 401 is not about the caller's token.
+    ok(&answer.map_err(|it| ApiError::new(StatusCode::BAD_GATEWAY, it.text()))?)
 }
 
 pub(super) async fn update(

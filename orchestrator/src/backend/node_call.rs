@@ -38,7 +38,7 @@ impl NodeCall {
         NodeCall { request: StreamRequest { method, path, headers: Vec::new() }, body }
     }
 
-    fn header(mut self, name: &str, value: &str) -> NodeCall {
+    pub(crate) fn header(mut self, name: &str, value: &str) -> NodeCall {
         self.request.headers.push((name.to_owned(), value.to_owned()));
         self
     }

@@ -179,6 +179,7 @@ async fn answers_are_as_the_document_says() {
         ("/usage", "/usage?tasks=1"),
         ("/usage/{kind}/{id}", "/usage/service/web"),
         ("/services/{id}/diff", "/services/demo_app/diff"),
+        ("/services/{id}/distribution", "/services/web/distribution"),
         ("/stacks/{name}/diff", "/stacks/demo/diff?from=1&to=2"),
         ("/stacks", "/stacks"),
         ("/stacks/{name}/services", "/stacks/demo/services"),

@@ -563,6 +563,13 @@ fn exec(request: &StreamRequest) -> Option<NodeStream> {
             let state = r#"{"Status":"running","Running":true}"#;
             (200, format!(r#"{{"Id":"{id}","State":{state},"Config":{{"Tty":false}}}}"#))
         }
+        // A registry that shows digests only to those with a login.
+        ("GET", ["distribution", .., "json"]) => match request.header("x-registry-auth") {
+            Some(_) => {
+                (200, format!(r#"{{"Descriptor":{{"digest":"sha256:{}"}}}}"#, "f".repeat(64)))
+            }
+            None => (200, "{}".to_owned()),
+        },
         ("POST", ["containers", _, "exec"]) => (201, r#"{"Id":"e1"}"#.to_owned()),
         ("GET", ["exec", "e1", "json"]) => {
             (200, r#"{"ID":"e1","Running":false,"ExitCode":7}"#.to_owned())

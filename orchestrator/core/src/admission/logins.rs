@@ -41,9 +41,7 @@ impl Logins {
         services.sort_by_key(|service| service.meta.version);
         for service in services {
             let image = image_of(&service.spec);
-            let kept = service.registry_auth.as_deref().and_then(read::<StoredLogins>);
-            let login = kept.map(|kept| kept.login_for(image)).filter(|it| !it.0.is_empty());
-            self.stored.extend(login.map(|login| (registry_of(image).to_owned(), login)));
+            self.stored.extend(stored(service).map(|login| (registry_of(image).to_owned(), login)));
         }
         self
     }
@@ -118,6 +116,18 @@ pub(super) fn after(
         Some(text) if next != kept => RegistryAuth::Set(text),
         Some(_) | None => RegistryAuth::Keep,
     }
+}
+
+/// The service's image without its digest, and the `X-Registry-Auth` that nodes pull it with.
+#[must_use]
+pub fn tag_with_login(service: &Service) -> (&str, Option<String>) {
+    let image = image_of(&service.spec);
+    (image.split_once('@').map_or(image, |(tag, _)| tag), stored(service).and_then(|it| write(&it)))
+}
+
+fn stored(service: &Service) -> Option<Login> {
+    let kept = read::<StoredLogins>(service.registry_auth.as_deref()?)?;
+    Some(kept.login_for(image_of(&service.spec))).filter(|it| !it.0.is_empty())
 }
 
 fn image_of(spec: &ServiceSpec) -> &str {

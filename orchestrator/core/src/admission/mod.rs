@@ -36,7 +36,7 @@ use model::{ServiceId, Timestamp};
 
 pub use crate::refusal::Refusal;
 pub use files::{FileSpec, Stored};
-pub use logins::{AuthFrom, Logins};
+pub use logins::{AuthFrom, Logins, tag_with_login};
 pub use preview::preview;
 pub use service::{HostIpFrom, UpdateOptions};
 

@@ -83,6 +83,10 @@ fn operation(name: RouteName) -> Option<Operation> {
         ServiceProgress => serve(diagnosis::progress, "How far a service is from what was asked")
             .query(&[number("revision", 0)])
             .returns::<api::Progress>(),
+        ServiceDistribution => {
+            serve(services::distribution, "Look its tag up with its stored login")
+                .returns::<Map<String, Value>>()
+        }
         ServiceDiff => {
             serve(diagnosis::diff, "What the last update changed").returns::<Vec<api::FieldDiff>>()
         }
