@@ -5,9 +5,9 @@ branding: {icon: upload-cloud, color: blue}
 inputs:
   stack: {description: "The stack's name", required: true}
   files: {description: "Compose files, separated by spaces or lines [default: those of the directory]"}
-  host: {description: "ssh://USER@MANAGER[:PORT] or tcp://MANAGER:PORT", required: true}
+  host: {description: "ssh://USER@MANAGER[:PORT] or tcp://MANAGER:PORT of each manager, with commas", required: true}
   ssh-key: {description: "ssh: the private key"}
-  ssh-known-hosts: {description: "ssh: the manager's line of known_hosts"}
+  ssh-known-hosts: {description: "ssh: the managers' lines of known_hosts"}
   tls-ca: {description: "tcp: the certificate that signed that of the manager's API"}
   token: {description: "tcp: a token of the API"}
   id-token: {description: "tcp: `github` to log in with this job's identity token"}

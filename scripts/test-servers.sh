@@ -9,6 +9,7 @@
 #           replace   after the guide: the host with the data dies, and a new one takes its place
 #           recover   after the guide: every host dies, and a blank one recovers from the repository
 #           upgrade   from release 11aa27a under load, first to a broken package
+#           succession  alone: each host dies and is replaced, while an unchanged pipeline deploys
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
 #   BINS    the programs [default: the development build]
 #   DIST    what `make dist` has built, instead of BINS

@@ -1,25 +1,31 @@
-//! The API client, over a unix socket or TCP.
+//! The API client, over a unix socket, ssh or TCP.
 //!
-//! A new connection for each call: a command makes few, and the socket is local. Error responses
-//! become [`CallError::Refused`] with the server's message.
+//! Each call has a connection of its own. `managers` chooses the host, `link` sends the request, and
+//! `watched` notices that the host has died. Only a `GET` is ever sent twice. Error responses become
+//! [`CallError::Refused`] with the server's message.
 
+mod link;
+mod managers;
+mod watched;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode};
+use futures_util::FutureExt as _;
+use http::{Method, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 pub use transport::client::encoded;
-use transport::client::{self, HttpBody, full};
-use transport::{ConnectError, Connection, Endpoint};
+use transport::client::{HttpBody, full};
 
+use self::link::Address;
+use self::managers::Managers;
 use crate::connect_help;
-use crate::endpoint::{ApiEndpoint, Token};
-
-/// The timeout for connecting.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::endpoint::contexts::KnownCluster;
+use crate::endpoint::{ApiEndpoint, Token, addresses};
 
 /// The timeout for the response head. Joining a cluster and deploying large stacks can be slow.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -29,7 +35,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 pub enum CallError {
     /// Nothing was sent.
     #[error(
-        "{0:?} is not an API address (ssh://user@host, unix:///path or tcp://host:port); nothing was changed"
+        "{0:?} is not an API address (ssh://user@host, unix:///path or tcp://host:port, or several of one kind with commas); nothing was changed"
     )]
     Address(String),
     /// Nothing was sent.
@@ -38,6 +44,9 @@ pub enum CallError {
     /// Nothing was sent.
     #[error("cannot connect to {host}: {reason}; nothing was changed\n{}", connect_help::unreachable(host, *kind))]
     Unreachable { host: String, reason: String, kind: std::io::ErrorKind },
+    /// Nothing was sent to any of several addresses.
+    #[error("no manager can be reached; nothing was changed{}", reasons(.0))]
+    NoManager(Vec<CallError>),
     /// Timed out: the request may have been carried out.
     #[error(
         "{host} accepted the request and did not answer in {waited_s} s; it may have been carried out: check before you retry"
@@ -68,6 +77,18 @@ pub enum CallError {
         #[source]
         source: serde_json::Error,
     },
+}
+
+/// A line for each host, and the advice for the first.
+fn reasons(errors: &[CallError]) -> String {
+    let (mut lines, mut advice) = (String::new(), None);
+    for text in errors.iter().map(ToString::to_string) {
+        let (reason, rest) =
+            text.split_once("; nothing was changed").unwrap_or((text.as_str(), ""));
+        lines.extend(["\n  ", reason]);
+        advice.get_or_insert_with(|| rest.to_owned());
+    }
+    lines + advice.as_deref().unwrap_or("")
 }
 
 /// Errors that Docker's API tells apart only by their text. The words are Docker's and part of the
@@ -105,6 +126,7 @@ impl CallError {
             CallError::Unreachable { .. } | CallError::Broken { .. } | CallError::Silent { .. } => {
                 true
             }
+            CallError::NoManager(errors) => errors.iter().any(CallError::is_transient),
             CallError::Address(_)
             | CallError::NotHttp { .. }
             | CallError::Untrusted { .. }
@@ -124,45 +146,13 @@ pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(CallError::is_transient)
 }
 
-/// A client for one API address.
+/// A client for one host, or for the managers of one cluster.
 #[derive(Clone, Debug)]
 pub struct Client {
     host: String,
-    route: ApiRoute,
+    managers: Arc<Managers>,
     /// Sent over TLS only.
     token: Option<Token>,
-}
-
-#[derive(Clone, Debug)]
-enum ApiRoute {
-    Direct(Endpoint),
-    #[cfg(unix)]
-    Ssh(std::sync::Arc<crate::ssh::SshHost>),
-}
-
-impl ApiRoute {
-    fn parse(host: &str) -> Option<ApiRoute> {
-        #[cfg(unix)]
-        if let Some(ssh) = crate::ssh::SshHost::parse(host) {
-            return Some(ApiRoute::Ssh(ssh.into()));
-        }
-        endpoint_of(host).map(ApiRoute::Direct)
-    }
-
-    async fn connect(self) -> Result<Box<dyn Connection>, ConnectError> {
-        match self {
-            ApiRoute::Direct(endpoint) => endpoint.connect(CONNECT_TIMEOUT).await,
-            #[cfg(unix)]
-            ApiRoute::Ssh(host) => {
-                let socket = tokio::task::spawn_blocking(move || host.local_socket()).await;
-                let socket = socket
-                    .map_err(std::io::Error::other)
-                    .flatten()
-                    .map_err(ConnectError::Unreachable)?;
-                Endpoint::Unix(socket).connect(CONNECT_TIMEOUT).await
-            }
-        }
-    }
 }
 
 impl Client {
@@ -171,8 +161,22 @@ impl Client {
     /// # Errors
     /// [`CallError::Address`] for any other form.
     pub fn new(host: &str) -> Result<Client, CallError> {
-        let route = ApiRoute::parse(host).ok_or_else(|| CallError::Address(host.to_owned()))?;
-        Ok(Client { host: host.to_owned(), route, token: None })
+        Client::of(host, None, KnownCluster::default())
+    }
+
+    fn of(
+        host: &str,
+        tls: Option<&Arc<rustls::ClientConfig>>,
+        cluster: KnownCluster,
+    ) -> Result<Client, CallError> {
+        // With one scheme for all, a token that may go to the first address may go to each.
+        let scheme = host.split("://").next();
+        let urls = addresses(host).into_iter().chain(cluster.managers.iter().map(String::as_str));
+        let named: Option<Vec<Address>> = urls
+            .map(|url| Address::parse(url, tls).filter(|_| url.split("://").next() == scheme))
+            .collect();
+        let named = named.ok_or_else(|| CallError::Address(host.to_owned()))?;
+        Ok(Client { host: host.to_owned(), managers: Managers::new(named, cluster), token: None })
     }
 
     /// A client with the endpoint's TLS settings and credentials.
@@ -180,16 +184,18 @@ impl Client {
     /// # Errors
     /// [`CallError::Address`], or when a credential file is invalid.
     pub fn at(endpoint: &ApiEndpoint) -> anyhow::Result<Client> {
-        let mut client = Client::new(&endpoint.host)?;
-        if let Some(config) = endpoint.tls()?
-            && let ApiRoute::Direct(Endpoint::Tcp(address)) = client.route.clone()
-        {
-            let name = address.rsplit_once(':').map_or(&*address, |(name, _)| name);
-            let name = name.trim_start_matches('[').trim_end_matches(']').to_owned();
-            client.route = ApiRoute::Direct(Endpoint::Tls { address, name, config });
-            client.token.clone_from(&endpoint.token);
-        }
-        Ok(client)
+        let client =
+            Client::of(&endpoint.host, endpoint.tls()?.as_ref(), endpoint.cluster.clone())?;
+        Ok(Client { token: endpoint.token.clone().filter(|_| client.uses_tls()), ..client })
+    }
+
+    /// A client for the first address alone. What is meant for one host must not reach another.
+    #[must_use]
+    pub fn first_host(&self) -> Client {
+        let first = self.managers.first().clone();
+        let host = first.url.clone();
+        let managers = Managers::new(vec![first], KnownCluster::default());
+        Client { host, managers, token: self.token.clone() }
     }
 
     /// The address as it was given.
@@ -199,7 +205,7 @@ impl Client {
     }
 
     pub(crate) fn uses_tls(&self) -> bool {
-        matches!(self.route, ApiRoute::Direct(Endpoint::Tls { .. }))
+        self.managers.first().uses_tls()
     }
 
     pub(crate) fn token(&self) -> Option<&Token> {
@@ -216,7 +222,7 @@ impl Client {
     /// See [`CallError`].
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
         let response = self.open(Method::GET, path).await?;
-        self.read(path, response).await
+        read(&self.host, path, response).await
     }
 
     /// `GET` of a list, with filters as keys and values.
@@ -274,7 +280,7 @@ impl Client {
         let bytes = serde_json::to_vec(body)
             .map_err(|source| CallError::Malformed { what: format!("POST {path}"), source })?;
         let response = self.send(Method::POST, path, headers, Bytes::from(bytes)).await?;
-        self.read(path, response).await
+        read(&self.host, path, response).await
     }
 
     /// Sends a `DELETE`.
@@ -291,7 +297,7 @@ impl Client {
     /// See [`CallError`].
     pub async fn delete_for<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
         let response = self.open(Method::DELETE, path).await?;
-        self.read(path, response).await
+        read(&self.host, path, response).await
     }
 
     /// Sends a request and leaves the response body to the caller. An error status is an error.
@@ -308,6 +314,14 @@ impl Client {
         let json = ("content-type", "application/json");
         let headers: Vec<(&str, &str)> =
             (!body.is_empty()).then_some(json).iter().chain(headers).copied().collect();
+        // An upgrade opens a shell or a tunnel.
+        let only_reads =
+            method == Method::GET && !headers.iter().any(|it| it.0.eq_ignore_ascii_case("upgrade"));
+        match self.call(method.clone(), path, &headers, full(body.clone()), RESPONSE_TIMEOUT).await
+        {
+            Err(CallError::Broken { .. }) if only_reads && self.managers.are_several() => {}
+            outcome => return outcome,
+        }
         self.call(method, path, &headers, full(body), RESPONSE_TIMEOUT).await
     }
 
@@ -333,98 +347,25 @@ impl Client {
         body: HttpBody,
         limit: Duration,
     ) -> Result<Response<Incoming>, CallError> {
-        let broken = |source| self.broken(source);
-        let mut request = Request::builder().method(method).uri(path).header("host", "swarmctl");
-        // Request our own messages and states instead of Docker's.
-        request = request.header(model::api::EXACT_STATES_HEADER, "exact");
-        if let Some(token) = &self.token {
-            request = request.header("authorization", format!("Bearer {}", token.0));
-        }
+        let mut request = link::request(method, path, self.token());
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let request = request.body(body).map_err(|_| CallError::Address(path.to_owned()))?;
-        let stream = self.route.clone().connect().await.map_err(|e| self.failed(e))?;
-        let response = tokio::time::timeout(limit, client::send(stream, request)).await;
-        let silent = CallError::Silent { host: self.host.clone(), waited_s: limit.as_secs() };
-        let response = response.map_err(|_| silent)?.map_err(broken)?;
-        if response.status().is_success() || response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return Ok(response);
-        }
-        let status = response.status();
-        let requires_login = response.headers().contains_key(http::header::WWW_AUTHENTICATE);
-        let bytes = response.into_body().collect().await.map_err(broken)?.to_bytes();
-        let mut message = message_of(status, &bytes);
-        if status == StatusCode::UNAUTHORIZED && requires_login && self.token.is_none() {
-            message += "\nrun `swarmctl login`, or give --token-file FILE or SWARMCTL_TOKEN, or --tlscert FILE and --tlskey FILE";
-        }
-        Err(CallError::Refused { status, message })
-    }
-
-    /// Why a connection ended before its response did.
-    fn broken(&self, source: hyper::Error) -> CallError {
-        let host = self.host.clone();
-        // In TLS 1.3 a client learns only after its handshake that its certificate was refused.
-        if let Some((problem, advice)) = connect_help::tls(&source) {
-            let reason = client::error_chain(&source);
-            return CallError::Untrusted { host, problem, reason, advice };
-        }
-        if source.is_parse() && matches!(self.route, ApiRoute::Direct(Endpoint::Tcp(_))) {
-            return CallError::NotHttp { host };
-        }
-        CallError::Broken { host, source }
-    }
-
-    /// Why there is no connection, and what to do about it.
-    fn failed(&self, error: ConnectError) -> CallError {
-        let host = self.host.clone();
-        match error {
-            ConnectError::Tls(error) => {
-                let other = (
-                    "did not complete the TLS handshake",
-                    "is this the port of the agent's api-addr, and does it speak TLS?",
-                );
-                let (problem, advice) = connect_help::tls(&error).unwrap_or(other);
-                CallError::Untrusted { host, problem, reason: error.to_string(), advice }
-            }
-            ConnectError::Unreachable(error) => {
-                CallError::Unreachable { host, reason: plain(&error), kind: error.kind() }
-            }
-            ConnectError::Timeout(limit) => {
-                let reason = format!("no answer in {} s", limit.as_secs());
-                CallError::Unreachable { host, reason, kind: std::io::ErrorKind::TimedOut }
-            }
-        }
-    }
-
-    async fn read<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        response: Response<Incoming>,
-    ) -> Result<T, CallError> {
-        let broken = |source| CallError::Broken { host: self.host.clone(), source };
-        let bytes = response.into_body().collect().await.map_err(broken)?.to_bytes();
-        let text: &[u8] = if bytes.is_empty() { b"null" } else { &bytes };
-        serde_json::from_slice(text)
-            .map_err(|source| CallError::Malformed { what: path.to_owned(), source })
+        self.managers.send(request, self.token(), limit).boxed().await
     }
 }
 
-fn endpoint_of(host: &str) -> Option<Endpoint> {
-    #[cfg(unix)]
-    if let Some(path) = host.strip_prefix("unix://") {
-        return Some(Endpoint::Unix(path.into()));
-    }
-    let address = ["tcp://", "http://", "https://"].iter().find_map(|it| host.strip_prefix(it))?;
-    let address = address.trim_end_matches('/');
-    let has_port = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    has_port.then(|| Endpoint::Tcp(address.to_owned()))
-}
-
-/// The error message without the OS error number.
-fn plain(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    text.split(" (os error").next().unwrap_or(&text).to_lowercase()
+async fn read<T: DeserializeOwned>(
+    host: &str,
+    path: &str,
+    response: Response<Incoming>,
+) -> Result<T, CallError> {
+    let broken = |source| CallError::Broken { host: host.to_owned(), source };
+    let bytes = response.into_body().collect().await.map_err(broken)?.to_bytes();
+    let text: &[u8] = if bytes.is_empty() { b"null" } else { &bytes };
+    serde_json::from_slice(text)
+        .map_err(|source| CallError::Malformed { what: path.to_owned(), source })
 }
 
 /// The message from Docker's error body, or a fallback.
@@ -474,7 +415,15 @@ mod tests {
 
     #[test]
     fn an_address_of_another_form_is_refused() {
-        for wrong in ["ftp://x", "tcp://host", "host:2375", "tcp://host:port", ""] {
+        for wrong in [
+            "ftp://x",
+            "tcp://host",
+            "host:2375",
+            "tcp://host:port",
+            "",
+            "tcp://a:1,b:1",
+            "ssh://a,tcp://b:1",
+        ] {
             assert!(Client::new(wrong).is_err(), "{wrong}");
         }
         assert!(Client::new("tcp://[::1]:2375/").is_ok());

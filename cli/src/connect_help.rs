@@ -4,6 +4,9 @@ use std::io::ErrorKind::{self, ConnectionRefused, NotFound, PermissionDenied};
 
 use rustls::{AlertDescription, CertificateError};
 
+/// The kind of error of a login that may succeed if `ssh` can ask the user.
+pub const NEEDS_USER: ErrorKind = ErrorKind::WouldBlock;
+
 /// Advice for an address that accepts no connection.
 pub fn unreachable(host: &str, kind: ErrorKind) -> String {
     match (host.split("://").next(), kind) {
@@ -60,7 +63,7 @@ pub fn tls(error: &(dyn std::error::Error + 'static)) -> Option<(&'static str, &
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => (
             "is not trusted: its certificate is for another name",
-            "use a name that the certificate lists, or add this one to the agent's api-tls-cert",
+            "use a name that the certificate lists, or add this one to the agent's api-tls-cert (swarmctl cluster up --api --api-name NAME)",
         ),
         rustls::Error::InvalidCertificate(_) => {
             ("is not trusted", "check this machine's clock, and the agent's api-tls-cert")

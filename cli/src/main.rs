@@ -297,9 +297,9 @@ fn call(
 
 async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Init(args) => cluster::init(client, args).await?,
-        Command::Join(args) => cluster::join(client, args).await?,
-        Command::Leave(args) => cluster::leave(client, args).await?,
+        Command::Init(args) => cluster::init(&client.first_host(), args).await?,
+        Command::Join(args) => cluster::join(&client.first_host(), args).await?,
+        Command::Leave(args) => cluster::leave(&client.first_host(), args).await?,
         Command::Dashboard(args) => return dashboard::run(client, args).await,
         Command::Deploy(args) => return deploy::run(client, args).await,
         Command::Token(TokenWords { api: Some(command), .. }) => {
@@ -315,7 +315,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Ca(args) => ca::ca(client, args).await?,
         Command::Autolock(args) => lock::autolock(client, args).await?,
         Command::UnlockKey(args) => lock::unlock_key(client, args).await?,
-        Command::Unlock => lock::unlock(client).await?,
+        Command::Unlock => lock::unlock(&client.first_host()).await?,
         Command::Exec(args) | Command::Service(service::ServiceCommand::Exec(args)) => {
             return Ok(exec::run(client, args).await);
         }
@@ -334,7 +334,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Node(command) => node::run(client, command).await?,
         Command::Service(command) => service::run(client, command).await?,
         Command::Stack(command) => return stack::run(client, command).await,
-        Command::Convert(args) => return convert::container(client, args).await,
+        Command::Convert(args) => return convert::container(&client.first_host(), args).await,
         Command::Ps(args) => task::list(client, &[], args).await?,
         Command::Ingress(command) => ingress::run(client, command).await?,
         Command::Repository(command) => repository::run(client, command).await?,

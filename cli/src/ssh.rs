@@ -3,25 +3,39 @@
 //! One `ssh` process serves all requests of a command, so a password is asked for once. Its remote command
 //! reads standard input, so it ends with this process, however that ends.
 
-use std::io::{self, BufRead as _, BufReader};
+use std::io;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::process::Stdio;
 
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::{Child, Command};
+
+use crate::connect_help::NEEDS_USER;
 use crate::endpoint::DEFAULT_HOST;
 
-/// A host that is reached over ssh. The tunnel opens with the first request, and again after it broke.
-#[derive(Debug)]
+const PATIENT: &[&str] = &["-oConnectTimeout=10", "-oServerAliveInterval=15"];
+/// For one of several managers, which is given up after about eight seconds of silence.
+const UNATTENDED: &[&str] = &[
+    "-oBatchMode=yes",
+    "-oConnectTimeout=10",
+    "-oServerAliveInterval=2",
+    "-oServerAliveCountMax=3",
+];
+
+/// A host that is reached over ssh.
+#[derive(Clone, Debug)]
 pub struct SshHost {
     /// `ssh://[USER@]HOST[:PORT]`, which `ssh` reads itself.
-    destination: String,
+    pub destination: String,
     socket: String,
-    tunnel: Mutex<Option<Tunnel>>,
+    /// The user has not named it, so its key must be known, whatever the user's settings accept.
+    is_learned: bool,
 }
 
+/// A running `ssh`, which ends when this is dropped.
 #[derive(Debug)]
-struct Tunnel {
-    process: Child,
+pub struct Tunnel {
+    _process: Child,
     /// Private; holds the local socket.
     folder: tempfile::TempDir,
 }
@@ -43,19 +57,21 @@ impl SshHost {
         is_valid.then(|| SshHost {
             destination: format!("ssh://{authority}"),
             socket: socket.to_owned(),
-            tunnel: Mutex::default(),
+            is_learned: false,
         })
     }
 
-    /// The local end of the tunnel. Blocks while `ssh` logs in.
-    pub fn local_socket(&self) -> io::Result<PathBuf> {
-        let mut current = self.tunnel.lock().unwrap_or_else(PoisonError::into_inner);
-        let alive = current.take_if(|tunnel| matches!(tunnel.process.try_wait(), Ok(None)));
-        let tunnel = alive.map_or_else(|| self.open(), Ok)?;
-        Ok(current.insert(tunnel).folder.path().join("api"))
+    /// The same user, port and socket on another host.
+    pub fn on(&self, host: &str) -> Option<SshHost> {
+        let authority = self.destination.strip_prefix("ssh://")?;
+        let (user, own) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+        let port = own.rfind(':').filter(|_| !own.ends_with(']')).map_or("", |at| &own[at..]);
+        let other = SshHost::parse(&format!("ssh://{user}{host}{port}{}", self.socket))?;
+        Some(SshHost { is_learned: true, ..other })
     }
 
-    fn open(&self) -> io::Result<Tunnel> {
+    /// Logs in. Unless it `may_ask`, `ssh` stays off the terminal, and its last line is the error.
+    pub async fn open(&self, may_ask: bool) -> io::Result<Tunnel> {
         // `ssh` creates the socket with mode 0600.
         let folder = tempfile::Builder::new().prefix("swarmctl-").tempdir()?;
         let socket = &self.socket;
@@ -63,32 +79,33 @@ impl SshHost {
             "sh -c 'if test -w {socket}; then echo swarmctl:ready; exec cat; \
              elif test -e {socket}; then echo swarmctl:denied; else echo swarmctl:missing; fi'"
         );
+        let log = folder.path().join("log");
         let mut process = Command::new("ssh")
-            .args([
-                "-T",
-                "-oExitOnForwardFailure=yes",
-                "-oConnectTimeout=10",
-                "-oServerAliveInterval=15",
-                "-L",
-            ])
+            .args(if may_ask { PATIENT } else { UNATTENDED })
+            .args(self.is_learned.then_some("-oStrictHostKeyChecking=yes"))
+            .args(["-T", "-oExitOnForwardFailure=yes", "-L"])
             .arg(format!("{}:{socket}", folder.path().join("api").display()))
             .args(["--", &self.destination, &script])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
+            .stderr(if may_ask { Stdio::inherit() } else { std::fs::File::create(&log)?.into() })
+            .kill_on_drop(true)
             .spawn()
             .map_err(|error| io::Error::other(format!("cannot run ssh: {}", error.kind())))?;
         // A login script may print lines of its own.
-        let mut lines = process
-            .stdout
-            .iter_mut()
-            .flat_map(|out| BufReader::new(out).split(b'\n').map_while(Result::ok));
-        let verdict = lines.find_map(|line| {
-            Some(String::from_utf8_lossy(&line).rsplit_once("swarmctl:")?.1.to_owned())
-        });
-        drop(lines);
-        let tunnel = Tunnel { process, folder };
+        let mut verdict = None;
+        if let Some(output) = &mut process.stdout {
+            let mut lines = BufReader::new(output).split(b'\n');
+            while verdict.is_none()
+                && let Some(line) = lines.next_segment().await?
+            {
+                verdict = String::from_utf8_lossy(&line)
+                    .rsplit_once("swarmctl:")
+                    .map(|it| it.1.to_owned());
+            }
+        }
         Err(match verdict.as_deref() {
-            Some("ready") => return Ok(tunnel),
+            Some("ready") => return Ok(Tunnel { _process: process, folder }),
             Some("denied") => io::Error::new(
                 io::ErrorKind::PermissionDenied,
                 format!("no permission for {socket}"),
@@ -96,22 +113,36 @@ impl SshHost {
             Some(_) => {
                 io::Error::new(io::ErrorKind::NotFound, format!("{socket} does not exist there"))
             }
-            None => io::Error::other("ssh failed"),
+            None => failure(&std::fs::read_to_string(log).unwrap_or_default()),
         })
     }
 }
 
-impl Drop for Tunnel {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+fn failure(log: &str) -> io::Error {
+    let needs_user =
+        ["Permission denied", "Host key verification"].iter().any(|it| log.contains(it));
+    let kind = if needs_user { NEEDS_USER } else { io::ErrorKind::Other };
+    io::Error::new(kind, log.trim().lines().next_back().unwrap_or("ssh failed"))
+}
+
+impl Tunnel {
+    /// The local end.
+    pub fn socket(&self) -> PathBuf {
+        self.folder.path().join("api")
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn learned_host_keeps_the_user_and_the_port() {
+        let on = |url, host| Some(SshHost::parse(url)?.on(host)?.destination);
+        assert_eq!(on("ssh://ann@a:2222", "[::1]").as_deref(), Some("ssh://ann@[::1]:2222"));
+        assert_eq!(on("ssh://[::1]", "b").as_deref(), Some("ssh://b"));
+        assert_eq!(on("ssh://a", "-v"), None);
+    }
 
     #[test]
     fn an_address_names_a_destination_and_a_socket_and_no_command() {

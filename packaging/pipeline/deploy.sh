@@ -6,9 +6,9 @@
 #
 #   DEPLOY_STACK            the stack's name
 #   DEPLOY_FILES            Compose files, separated by spaces or lines [default: those of the directory]
-#   DEPLOY_HOST             ssh://USER@MANAGER[:PORT] or tcp://MANAGER:PORT
+#   DEPLOY_HOST             ssh://USER@MANAGER[:PORT] or tcp://MANAGER:PORT of each manager, with commas
 #   DEPLOY_SSH_KEY          the private key, and
-#   DEPLOY_SSH_KNOWN_HOSTS  the manager's line of known_hosts
+#   DEPLOY_SSH_KNOWN_HOSTS  the managers' lines of known_hosts
 #   DEPLOY_TLS_CA           the certificate that signed the server's, and
 #   DEPLOY_TOKEN            a token, or
 #   DEPLOY_ID_TOKEN         the job's OIDC identity token (`github` requests it from GitHub), or
@@ -43,12 +43,11 @@ need() { # name, where to get it
 
 umask 077
 folder=$(mktemp -d)
-tunnel=
 # The session is stored in the folder, and not in the runner's home.
 in_session() { DOCKER_CONFIG=$folder swarmctl --tlscacert "$folder/ca.pem" "$@"; }
 finish() {
   [ ! -e "$folder/session" ] || in_session logout >/dev/null || true
-  [ -z "$tunnel" ] || ssh -S "$folder/control" -O exit "$tunnel" 2>/dev/null || true
+  for tunnel in $(jobs -pr); do kill "$tunnel" 2>/dev/null || true; done
   rm -rf "$folder"
 }
 trap finish EXIT
@@ -71,27 +70,44 @@ case ${DEPLOY_PRUNE:-} in
 esac
 command -v swarmctl >/dev/null || die "swarmctl is not installed on this runner"
 
+read -r -d '' -a hosts <<<"${DEPLOY_HOST//,/ }" || true
+with_commas() { local IFS=, && echo "$*"; }
+
+# Opens a tunnel to each manager, and leaves the choice to swarmctl. A dead host delays it by 2 s.
+open_tunnels() {
+  local host sockets=() open grace=20 alive=15
+  [ ${#hosts[@]} = 1 ] || alive=2
+  for host in "${hosts[@]}"; do
+    [[ $host == ssh://* ]] || die "each address of DEPLOY_HOST begins with ssh://, unlike \`$host\`"
+    ssh -F /dev/null -o BatchMode=yes -o StrictHostKeyChecking=yes -o IdentitiesOnly=yes \
+      -o UserKnownHostsFile="$folder/known_hosts" -o GlobalKnownHostsFile=/dev/null \
+      -o ExitOnForwardFailure=yes -o ConnectTimeout=20 -o ServerAliveInterval=$alive \
+      -i "$folder/key" -nN -L "$folder/${#sockets[@]}.sock:/run/swarmctl/docker.sock" "$host" &
+    sockets+=("unix://$folder/${#sockets[@]}.sock")
+  done
+  # ssh creates its socket once it has logged in.
+  while sleep 0.1; do
+    open=$(compgen -G "$folder/*.sock" | wc -l) || true
+    ((open < $(jobs -pr | wc -l) && (open == 0 || --grace > 0))) || break
+  done
+  ((open > 0)) || { echo "deploy: no connection to $DEPLOY_HOST" >&2 && exit 1; }
+  SWARMCTL_HOST=$(with_commas "${sockets[@]}")
+}
+
+export SWARMCTL_HOST
 case $DEPLOY_HOST in
   ssh://*)
     need DEPLOY_SSH_KEY "the private key that the manager accepts"
     need DEPLOY_SSH_KNOWN_HOSTS "print it with \`ssh-keyscan MANAGER\`, and compare it with /etc/ssh/ssh_host_*_key.pub there"
     keep DEPLOY_SSH_KEY key
     keep DEPLOY_SSH_KNOWN_HOSTS known_hosts
-    tunnel=$DEPLOY_HOST
-    # In the background as soon as the socket is forwarded, or not at all.
-    ssh -F /dev/null -o BatchMode=yes -o StrictHostKeyChecking=yes -o IdentitiesOnly=yes \
-      -o UserKnownHostsFile="$folder/known_hosts" -o GlobalKnownHostsFile=/dev/null \
-      -o ExitOnForwardFailure=yes -o ConnectTimeout=20 -o ServerAliveInterval=15 \
-      -i "$folder/key" -fNM -S "$folder/control" \
-      -L "$folder/docker.sock:/run/swarmctl/docker.sock" "$DEPLOY_HOST" ||
-      { tunnel='' && echo "deploy: no connection to $DEPLOY_HOST" >&2 && exit 1; }
-    export SWARMCTL_HOST=unix://$folder/docker.sock
+    open_tunnels
     access=()
     ;;
   tcp://*)
     need DEPLOY_TLS_CA "the certificate that signed that of the manager's API"
     keep DEPLOY_TLS_CA ca.pem
-    export SWARMCTL_HOST=$DEPLOY_HOST
+    SWARMCTL_HOST=$(with_commas "${hosts[@]}")
     access=(--tlscacert "$folder/ca.pem")
     if [ -n "${DEPLOY_TOKEN:-}" ]; then
       keep DEPLOY_TOKEN token

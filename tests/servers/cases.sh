@@ -57,13 +57,12 @@ case_guide() {
   ok "a second run changes nothing"
 }
 
+block() { # number: of docs/pipelines.md, for the guide's stack
+  awk -v number="$1" '/^```/ { fences++; next } fences == 2 * number - 1' docs/pipelines.md | sed 's/\.example\.com//g; s/shop/hello/'
+}
+
 case_pipeline() {
-  block() { # number: of docs/pipelines.md, for host a and the guide's stack
-    awk -v number="$1" '/^```/ { fences++; next } fences == 2 * number - 1' docs/pipelines.md | sed 's/m1.example.com/a/; s/shop/hello/'
-  }
-  server a bash -ec "$(block 1)"
-  laptop 'scp a:ci.token a:/etc/swarmctl/api.pem .'
-  until_true 60 "the API answers" laptop 'swarmctl whoami -H tcp://a:2376 --tlscacert api.pem --token-file ci.token'
+  expect 0 "$(block 1)" '-H tcp://a:2376,tcp://b:2376,tcp://c:2376'
   expect 0 "cd hello; swarmctl stack grant hello --repository nas; sed -i s/visitor/guest/ app.py; $(block 2)"
   expect 0 'swarmctl audit --user ci; swarmctl stack rollback hello' deploy
   ok "a pipeline deploys as the manual says"
@@ -75,7 +74,6 @@ case_replace() {
   others=$(printf 'root@%s\n' a b c | grep -vx "root@$dead" | xargs)
   power_off "$dead"
   start_servers g
-  expect 0 "swarmctl cluster up $others"
   until_true 60 "$dead is down" laptop 'swarmctl node ls | grep Down'
   expect 0 "swarmctl node rm --force --plan $dead" 'volume restore hello_web'
   expect 1 'swarmctl status' 'gone for good: `swarmctl volume restore hello_web'
@@ -120,6 +118,29 @@ case_upgrade() {
   expect 0 'kill $(cat load); sleep 1; ! grep -v "^200" codes-*'
   [ "$(on_all 'docker ps -q' d e f)" = "$before" ] || die "containers were replaced"
   ok "11aa27a is upgraded, and none of $(laptop 'cat codes-* | wc -l') requests failed"
+}
+
+case_succession() {
+  local dead new living=(a b c)
+  ship() { expect 0 "cd site; echo $1 >version; $(block 2)"; }
+  start_servers a b c
+  expect 0 "sh dist/install.sh; $(block 1)"
+  laptop 'mkdir site; printf "FROM python:3-slim\nCOPY version /\n" >site/Dockerfile
+    echo "services: {web: {build: ., init: true, command: busybox sleep 9999}}" >site/compose.yml
+    swarmctl context create colleague -H tcp://a:2376 --tlscacert cluster-api.pem --token-file ci.token
+    swarmctl --context colleague whoami'
+  for new in d e f; do
+    dead=${living[0]} living=("${living[@]:1}" "$new")
+    power_off "$dead"
+    until_true 60 "$dead is down" laptop 'swarmctl node ls | grep Down'
+    expect 0 'timeout 10 swarmctl node ls; timeout 10 swarmctl --context colleague whoami'
+    ship "without-$dead"
+    start_servers "$new"
+    expect 0 "swarmctl node rm --force $dead; swarmctl cluster up ${living[*]/#/root@}" 'Nodes ready: 3 of 3. Managers: 3.'
+    laptop "sed -i 's/^${address[$dead]} /${address[$new]} /' /etc/hosts"
+  done
+  ship last
+  ok "each host is replaced in turn, and the contexts and the pipeline stay as they are"
 }
 
 case_wait() {

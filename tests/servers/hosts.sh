@@ -57,6 +57,8 @@ start_servers() { # host...
 power_off() { # host...
   local host
   for host; do
+    # First the link, so that no peer sees a connection close.
+    [ -z "${pid[$host]:-}" ] || ip -n "$name" link set "p-$host" down
     [ -z "${pid[$host]:-}" ] || kill -KILL "${pid[$host]}"
     unset "pid[$host]"
   done

@@ -162,7 +162,8 @@ END
 
         cluster.exec("m1", &["bash", "-c", &TLS.replace("ADDRESS", ip)]);
         cluster.run(&["restart", "agent", "m1"]);
-        let tcp = format!("tcp://{address}");
+        // Nothing listens at the first address.
+        let tcp = format!("tcp://{ip}:1,tcp://{address}");
         let (ca, token) = (text("/etc/swarmctl/ca.pem"), text("/etc/swarmctl/tokens"));
         let (certificate, key) =
             (text("/etc/swarmctl/pipeline.pem"), text("/etc/swarmctl/pipeline.key"));
@@ -206,7 +207,7 @@ END
         eventually("sshd listens", Duration::from_secs(60), || {
             Ok(std::net::TcpStream::connect((ip, 22))?)
         });
-        let ssh = format!("ssh://deploy@{ip}");
+        let ssh = format!("ssh://deploy@{ip}:1,ssh://deploy@{ip}");
         let key = text("/etc/ssh/lab/key");
         let known = format!("{ip} {}", text("/etc/ssh/lab/host.pub"));
         let other = format!("{ip} {}", text("/etc/ssh/lab/key.pub"));
@@ -219,7 +220,8 @@ END
         assert_eq!(code, Some(1), "{said}");
         assert!(said.contains("Host key verification failed"), "{said}");
 
-        let nodes = over_ssh(folder.path(), &format!("ssh://ann@{ip}"), &key, &known);
+        let nodes =
+            over_ssh(folder.path(), &format!("ssh://ann@{ip}:1,ssh://ann@{ip}"), &key, &known);
         assert_eq!(nodes.stdout, b"m1\n", "{}", words(&nodes));
         let missing =
             words(&over_ssh(folder.path(), &format!("ssh://ann@{ip}/run/none"), &key, &known));

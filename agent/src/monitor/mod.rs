@@ -176,7 +176,10 @@ impl Monitor {
         let api = async {
             let path = self.api_certificate.as_ref()?;
             let validity = transport::certificate::validity(&tokio::fs::read(path).await.ok()?)?;
-            let remedy = format!("Replace {} and its key; no restart is needed.", path.display());
+            let remedy = format!(
+                "Replace {} and its key; no restart is needed. `swarmctl cluster up` renews one that it has issued.",
+                path.display()
+            );
             alerts::certificate("the certificate of the API", validity, now, &remedy)
         };
         node.into_iter().chain(api.await).collect()

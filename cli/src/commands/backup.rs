@@ -116,7 +116,7 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
         anyhow::bail!("{} already exists (--force overwrites it)", args.file);
     }
     if args.disk {
-        return disk(client, &args.file).await;
+        return disk(&client.first_host(), &args.file).await;
     }
     let path = match &args.replaced {
         Some(node) => format!("/backup/replaced/{}", crate::client::encoded(node)),

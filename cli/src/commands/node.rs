@@ -240,7 +240,7 @@ pub async fn own_id(client: &Client) -> Result<String, CallError> {
 
 /// Resolves a user's reference to a node.
 pub(super) async fn find(client: &Client, text: &str) -> anyhow::Result<Node> {
-    let text = if text == "self" { own_id(client).await? } else { text.to_owned() };
+    let text = if text == "self" { own_id(&client.first_host()).await? } else { text.to_owned() };
     Ok(client.get(&format!("/nodes/{}", crate::client::encoded(&text))).await?)
 }
 

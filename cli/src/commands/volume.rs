@@ -104,7 +104,8 @@ pub async fn run(client: &Client, command: &VolumeCommand) -> anyhow::Result<()>
                 "Name": args.name, "Driver": args.driver,
                 "DriverOpts": pairs(&args.options), "Labels": pairs(&args.label),
             });
-            let created: show::EngineVolume = client.post("/volumes/create", &body).await?;
+            let created: show::EngineVolume =
+                client.first_host().post("/volumes/create", &body).await?;
             println!("{}", created.name);
         }
         VolumeCommand::Ls(args) => show::list(client, args).await?,

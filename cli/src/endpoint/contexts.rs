@@ -10,7 +10,9 @@ use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::endpoint::{ApiEndpoint, Credentials, DEFAULT_HOST, Environment, Token, environment};
+use crate::endpoint::{
+    ApiEndpoint, Credentials, DEFAULT_HOST, Environment, Token, addresses, environment,
+};
 use crate::{UsageError, private_file};
 
 /// The built-in context: this host's agent.
@@ -42,6 +44,57 @@ pub struct Context {
     /// The TLS files that authenticate the server and the client.
     #[serde(rename = "TLS")]
     pub tls: Vec<String>,
+    #[serde(rename = "ClusterID", skip_serializing_if = "String::is_empty")]
+    pub cluster_id: String,
+    /// Where it turns when its host is lost.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub managers: Vec<String>,
+}
+
+/// What a context knows of its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct KnownCluster {
+    /// The context's address. After `docker context update` has changed that, the rest is void.
+    host: String,
+    /// Empty until a manager has answered.
+    pub(crate) id: String,
+    /// The further URLs that the user has given.
+    pub(crate) managers: Vec<String>,
+    /// The hosts of the other managers, as the cluster has last named them.
+    pub(crate) learned: Vec<String>,
+    #[serde(skip)]
+    pub(crate) file: Option<PathBuf>,
+}
+
+impl KnownCluster {
+    fn load(file: PathBuf, host: &str) -> anyhow::Result<KnownCluster> {
+        let saved = read::<KnownCluster>(&file)?.filter(|it| it.host == host).unwrap_or_default();
+        // A socket stands for its host, whichever cluster that is in.
+        let file =
+            Some(file).filter(|_| !host.starts_with("unix://") || !saved.managers.is_empty());
+        Ok(KnownCluster { host: host.to_owned(), file, ..saved })
+    }
+
+    /// Notes what a manager has said. Without a context, only the given addresses are ever used.
+    pub(crate) fn learn(&mut self, id: &str, hosts: Vec<String>) {
+        let before = self.clone();
+        id.clone_into(&mut self.id);
+        let Some(file) = &before.file else { return };
+        self.learned = hosts;
+        // The context may have been changed or removed while this command ran.
+        let meta = read::<Meta>(&file.with_file_name("meta.json")).ok().flatten();
+        let saved =
+            meta.and_then(|it| KnownCluster::load(file.clone(), &it.endpoints.docker.host).ok());
+        if *self != before && saved.as_ref() == Some(&before) {
+            // A store that is read-only works with what it has.
+            let _ = self.save(file);
+        }
+    }
+
+    fn save(&self, file: &Path) -> anyhow::Result<()> {
+        write(file, &serde_json::to_vec_pretty(self)?)
+    }
 }
 
 /// `meta.json`, as docker writes it.
@@ -89,6 +142,8 @@ const FILES: [&str; 4] = ["docker/ca.pem", "docker/cert.pem", "docker/key.pem", 
 const SESSIONS: &str = "swarmctl-sessions";
 /// Beside a context's metadata: the other hosts that `cluster up` has set up.
 const HOSTS: &str = "hosts.json";
+/// Beside it too: the [`KnownCluster`].
+const CLUSTER: &str = "cluster.json";
 
 impl Contexts {
     /// The user's store: `$DOCKER_CONFIG`, else `~/.docker`.
@@ -117,6 +172,8 @@ impl Contexts {
                 .or_else(|| environment("DOCKER_HOST"))
                 .unwrap_or_else(|| DEFAULT_HOST.to_owned()),
             tls: Vec::new(),
+            cluster_id: String::new(),
+            managers: Vec::new(),
         }];
         let folders = match std::fs::read_dir(self.folder.join("contexts/meta")) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
@@ -132,7 +189,10 @@ impl Contexts {
 
     fn shown(&self, meta: Meta, current: &str) -> Context {
         let tls = self.files(&meta.name).into_iter().flatten();
+        let cluster = self.cluster(&meta.name).unwrap_or_default();
         Context {
+            cluster_id: cluster.id,
+            managers: [cluster.managers, cluster.learned].concat(),
             current: meta.name == current,
             description: meta.metadata.description,
             host: meta.endpoints.docker.host,
@@ -157,7 +217,19 @@ impl Contexts {
         }
         let [tlscacert, tlscert, tlskey, token_file] = self.files(name);
         let credentials = Credentials { tlscacert, tlscert, tlskey, token_file };
-        Ok(ApiEndpoint { host: docker.host, credentials, token: None })
+        Ok(ApiEndpoint {
+            host: docker.host,
+            credentials,
+            token: None,
+            cluster: self.cluster(name)?,
+        })
+    }
+
+    /// Empty if there is no such context.
+    pub(crate) fn cluster(&self, name: &str) -> anyhow::Result<KnownCluster> {
+        let path = self.meta(name);
+        let Some(meta) = read::<Meta>(&path)? else { return Ok(KnownCluster::default()) };
+        KnownCluster::load(path.with_file_name(CLUSTER), &meta.endpoints.docker.host)
     }
 
     /// The name of the context in use.
@@ -206,14 +278,20 @@ impl Contexts {
         for (path, bytes) in contents {
             write(&path, &bytes)?;
         }
+        // docker takes one address.
+        let mut urls = addresses(&api.host).into_iter().map(str::to_owned);
+        let mut cluster =
+            KnownCluster { host: urls.next().unwrap_or_default(), ..api.cluster.clone() };
+        cluster.managers.extend(urls);
         let meta = Meta {
             name: name.to_owned(),
             metadata: Metadata { description: description.to_owned() },
             endpoints: Endpoints {
-                docker: DockerEndpoint { host: api.host.clone(), skip_tls_verify: false },
+                docker: DockerEndpoint { host: cluster.host.clone(), skip_tls_verify: false },
             },
         };
-        write(&self.meta(name), &serde_json::to_vec(&meta)?)
+        write(&self.meta(name), &serde_json::to_vec(&meta)?)?;
+        cluster.save(&self.meta(name).with_file_name(CLUSTER))
     }
 
     /// Removes a context.
@@ -251,11 +329,13 @@ impl Contexts {
         Ok([self.endpoint(name)?.host].into_iter().chain(others).collect())
     }
 
-    /// Points a context at `manager`, sets its `hosts`, and makes it the current one.
+    /// Points a context at `manager`, records its cluster, and makes it the current one.
     pub(crate) fn save_cluster(
         &self,
         name: &str,
+        id: &str,
         manager: &str,
+        mut managers: Vec<String>,
         hosts: impl Iterator<Item = String>,
     ) -> anyhow::Result<()> {
         let others: std::collections::BTreeSet<String> =
@@ -268,6 +348,14 @@ impl Contexts {
             self.create(name, "", &ApiEndpoint::at(manager))?;
         }
         write(&path.with_file_name(HOSTS), &serde_json::to_vec_pretty(&others)?)?;
+        managers.retain(|it| it != manager);
+        let cluster = KnownCluster {
+            host: manager.to_owned(),
+            id: id.to_owned(),
+            managers,
+            ..KnownCluster::default()
+        };
+        cluster.save(&path.with_file_name(CLUSTER))?;
         self.use_(name)
     }
 
@@ -345,7 +433,8 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>
 fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     use std::io::Write as _;
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-    let new = path.with_extension("new");
+    // Commands may run side by side.
+    let new = path.with_extension(format!("{}.new", std::process::id()));
     let mut file = private_file::options().create(true).truncate(true).open(&new)?;
     file.write_all(bytes)?;
     file.sync_all()?;
@@ -386,6 +475,22 @@ mod tests {
         assert_eq!(contexts.current().expect("one"), DEFAULT_CONTEXT);
         assert!(contexts.endpoint("prod").is_err());
         assert!(!kept.exists());
+    }
+
+    #[test]
+    fn learned_managers_are_saved_unless_the_context_has_changed() {
+        let (_folder, contexts) = store();
+        contexts.create("prod", "", &at("ssh://a,ssh://b")).expect("kept");
+        let saved = || contexts.cluster("prod").expect("readable");
+        let mut running = saved();
+        running.learn("one", vec!["c".into()]);
+        assert_eq!(contexts.list().expect("a list")[1].managers, ["ssh://b", "c"]);
+        assert_eq!(saved().id, "one");
+        contexts
+            .save_cluster("prod", "two", "ssh://d", Vec::new(), std::iter::empty())
+            .expect("kept");
+        running.learn("one", Vec::new());
+        assert_eq!(saved().id, "two");
     }
 
     #[test]

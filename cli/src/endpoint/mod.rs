@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject as _;
 use transport::tls;
 
 use crate::UsageError;
-use crate::endpoint::contexts::Contexts;
+use crate::endpoint::contexts::{Contexts, KnownCluster};
 
 /// The default API address.
 pub const DEFAULT_HOST: &str = "unix:///run/swarmctl/docker.sock";
@@ -26,8 +26,8 @@ const API: &str = "Where the API is";
 /// What was said on the command line.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct EndpointArgs {
-    /// API address: unix:///path, tcp://host:port or ssh://user@host [env: SWARMCTL_HOST,
-    /// DOCKER_HOST] [default: the context in use, or the agent's socket]
+    /// API address: unix:///path, tcp://host:port or ssh://user@host, or those of several managers
+    /// with commas [env: SWARMCTL_HOST, DOCKER_HOST] [default: the context in use, or the agent's socket]
     #[arg(short = 'H', long, value_name = "URL", help_heading = API)]
     pub host: Option<String>,
     /// The context to use for this command; see `swarmctl context` [env: SWARMCTL_CONTEXT]
@@ -62,6 +62,14 @@ pub struct ApiEndpoint {
     pub credentials: Credentials,
     /// Sent only over TLS.
     pub token: Option<Token>,
+    /// Empty without a context.
+    pub cluster: KnownCluster,
+}
+
+/// The URLs of a list with commas. A comma may also be part of a socket's path.
+pub(crate) fn addresses(list: &str) -> Vec<&str> {
+    let urls = Vec::from_iter(list.split(',').map(str::trim));
+    if urls.iter().all(|it| it.contains("://")) { urls } else { vec![list] }
 }
 
 /// A token, redacted in debug output.

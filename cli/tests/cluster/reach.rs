@@ -19,6 +19,8 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use rustls::ServerConfig;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde_json::{Value, json};
+use swarmctl::client::{CallError, Client};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::process::Command;
 use tokio::sync::Notify;
@@ -128,6 +130,66 @@ async fn a_server_that_is_not_known_gets_nothing() {
     let done = swarmctl(&world, &format!("node ls -H https://{address}")).await;
     assert_eq!(done.code, 2);
     assert!(done.err.contains("--tlscacert"), "{}", done.err);
+}
+
+/// A manager of the cluster `id` that hangs up on every request but `/info`, and is then gone.
+/// Returns its address, and its task, which ends with that request's first line.
+fn dying_manager(
+    world: &TestCluster,
+    name: &str,
+    id: &Value,
+) -> (String, tokio::task::JoinHandle<String>) {
+    let listener = UnixListener::bind(world.path(name)).expect("a socket");
+    let info = json!({"Swarm": {"ControlAvailable": true, "Cluster": {"ID": id}}}).to_string();
+    let task = tokio::spawn(async move {
+        loop {
+            let mut stream = BufReader::new(listener.accept().await.expect("a client").0);
+            let mut line = String::new();
+            stream.read_line(&mut line).await.expect("a request");
+            if !line.starts_with("GET /info") {
+                return line;
+            }
+            let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{info}", info.len());
+            stream.write_all(answer.as_bytes()).await.expect("it waits");
+        }
+    });
+    (format!("unix://{}", world.path(name).display()), task)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_is_repeated_on_another_manager_and_a_write_is_not() {
+    let world = TestCluster::stopped(0);
+    let id = world.get("/swarm").await["ID"].clone();
+    let client = |first: &str| Client::new(&format!("{first},{}", world.host())).expect("valid");
+    let (first, request) = dying_manager(&world, "read.sock", &id);
+    client(&first).get::<Value>("/nodes").await.expect("the second answers");
+    assert!(request.await.expect("it died").starts_with("GET /nodes"));
+
+    let writer = client(&dying_manager(&world, "write.sock", &id).0);
+    let secret = json!({"Name": "key", "Data": "eA=="});
+    let lost = writer.post::<_, Value>("/secrets/create", &secret).await;
+    assert!(matches!(lost, Err(CallError::Broken { .. })), "{lost:?}");
+    assert_eq!(writer.get::<Value>("/secrets").await.expect("the second answers"), json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_context_passes_over_a_silent_host_and_another_cluster() {
+    let world = TestCluster::stopped(0);
+    let silent = UnixListener::bind(world.path("first.sock")).expect("a socket");
+    let hosts = format!("unix://{},{}", world.path("first.sock").display(), world.host());
+    assert_eq!(swarmctl(&world, &format!("context create prod -H {hosts}")).await.code, 0);
+    let list = "--context prod node ls --format {{.Hostname}}";
+    assert_eq!(swarmctl(&world, list).await.out, "m1\n");
+
+    drop(silent);
+    std::fs::remove_file(world.path("first.sock")).expect("removed");
+    let done = swarmctl(&world, "--context prod node inspect self").await;
+    assert!(done.code == 1 && done.err.contains("first.sock"), "no other host is `self`: {done:?}");
+
+    let (_, request) = dying_manager(&world, "first.sock", &json!("other"));
+    let done = swarmctl(&world, list).await;
+    assert!(done.out == "m1\n" && done.err.contains("another cluster"), "{done:?}");
+    assert!(!request.is_finished());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,6 +38,20 @@ pub(super) struct Facts {
     pub agent_pid: u32,
     /// The user that logs in may use the agent's socket.
     pub has_socket_access: bool,
+    pub api: TcpApi,
+    /// The names in the certificate that we have issued for it.
+    pub api_names: Vec<String>,
+}
+
+/// Whether a host serves the API over TCP.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum TcpApi {
+    #[default]
+    Closed,
+    /// As `cluster up --api` has set it up.
+    Managed,
+    /// By the user's own settings, or another program has the port.
+    Other,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,6 +101,11 @@ impl Facts {
                 }
                 ("docker", "package") => facts.docker = Docker::Packaged,
                 ("docker", _) => facts.docker = Docker::Other,
+                ("api", "managed") => facts.api = TcpApi::Managed,
+                ("api", _) => facts.api = TcpApi::Other,
+                ("api_names", _) => {
+                    facts.api_names = value.split_terminator(',').map(str::to_owned).collect()
+                }
                 ("swarm_files", _) => facts.is_in_swarm = true,
                 ("engine", _) => {
                     let state = &swarm(value)["LocalNodeState"];
@@ -116,6 +135,11 @@ impl Facts {
 
     pub fn is_manager(&self) -> bool {
         self.agent.as_ref().is_some_and(|it| it.control_available)
+    }
+
+    /// Known only on a running manager.
+    pub fn cluster_id(&self) -> Option<&str> {
+        Some(&self.agent.as_ref()?.cluster.as_ref()?.id)
     }
 
     /// Its record among the nodes of a cluster.

@@ -8,6 +8,8 @@ unset DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS_VERIFY
 cache=/var/cache/swarmctl
 log=/var/log/swarmctl-install.log
 lock=/run/swarmctl-install.lock
+settings=/etc/swarmctl/agent.toml
+api=/etc/swarmctl/api
 
 fail() {
   echo "$*" >&2
@@ -86,6 +88,12 @@ facts() {
   echo "agent_pid=$(systemctl show --value -p MainPID swarmctl-agent 2>/dev/null)"
   echo "program=$(swarmctl-agent --version 2>/dev/null | cut -d' ' -f2)"
   echo "group=$(getent group swarmctl | cut -d: -f4)"
+  if api_is_managed; then
+    echo api=managed
+    echo "api_names=$(cat "$api/names" 2>/dev/null)"
+  elif api_listens || grep -qsE '^ *(api-|SWARMCTL_API_)' "$settings" /etc/default/swarmctl; then
+    echo api=other
+  fi
 }
 
 receive() { # checksum; the package is on standard input
@@ -184,6 +192,82 @@ init() { # address
 join() { # token, own address, manager
   exclusively
   SWARMCTL_JOIN_TOKEN=$1 swarmctl join --advertise-addr "$2" "$3"
+}
+
+api_is_managed() {
+  grep -qs "^api-tls-cert = \"$api/server.pem\"" "$settings"
+}
+
+api_listens() {
+  ss -Hltn 'sport = :2376' 2>/dev/null | grep -q .
+}
+
+# The agent reads its files at any time, and must find them after a power loss.
+put_in_place() { # file, whose new content is in FILE.new
+  sync "$1.new"
+  mv "$1.new" "$1"
+}
+
+enter_api_directory() {
+  exclusively
+  has openssl || apt_install openssl
+  install -d -m 700 "$api"
+  cd "$api"
+  umask 077
+}
+
+new_key() {
+  openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256
+}
+
+# Prints the key and the certificate of the API's authority, which it creates if there is none.
+api_authority() {
+  enter_api_directory
+  if [ ! -e authority.pem ]; then
+    new_key >authority.pem.new
+    certificate=$(openssl req -x509 -key authority.pem.new -days 7300 -subj '/CN=swarmctl API authority' \
+      -addext keyUsage=critical,keyCertSign)
+    echo "$certificate" >>authority.pem.new
+    put_in_place authority.pem
+  fi
+  cat authority.pem
+}
+
+api_certificate() {
+  openssl x509 -in "$api/authority.pem"
+}
+
+serve_api() { # authority, names
+  enter_api_directory
+  echo "$1" >authority.pem.new
+  put_in_place authority.pem
+  # A certificate is renewed in its last year. It shares a file with its key, so both change at once.
+  if [ "$(cat names 2>/dev/null)" != "$2" ] ||
+    ! openssl verify -CAfile authority.pem -attime $(($(date +%s) + 365 * 86400)) server.pem >/dev/null 2>&1; then
+    new_key >server.pem.new
+    printf '%s\n' "subjectAltName=$2" extendedKeyUsage=serverAuth authorityKeyIdentifier=keyid >extensions
+    certificate=$(openssl req -new -key server.pem.new -subj /CN=swarmctl |
+      openssl x509 -req -CA authority.pem -set_serial "0x$(openssl rand -hex 16)" -days 825 -extfile extensions)
+    rm extensions
+    # The certificate comes first, for programs that read only one block.
+    key=$(cat server.pem.new)
+    printf '%s\n' "$certificate" "$key" >server.pem.new
+    put_in_place server.pem
+    echo "$2" >names.new
+    put_in_place names
+  fi
+  if ! api_is_managed; then
+    touch "$settings"
+    cp -p "$settings" "$settings.new"
+    printf '\napi-addr = ":2376"\napi-tls-cert = "%s"\napi-tls-key = "%s"\n' "$api/server.pem" "$api/server.pem" >>"$settings.new"
+    put_in_place "$settings"
+  fi
+  # The user may have moved it to another port since.
+  if ! api_listens && grep -q '^api-addr = ":2376"' "$settings"; then
+    /usr/lib/swarmctl/agent --check >&2
+    logged systemctl restart swarmctl-agent && retry api_listens || fail "the API does not listen:
+$(journalctl --no-pager -o cat -n 8 -u swarmctl-agent)"
+  fi
 }
 
 # For commands that report, and exit with 1 if they have found a problem.

@@ -3,6 +3,7 @@
 //! Both keep no journal. They read each host's state (`facts`), decide what is missing (`plan`,
 //! `health`), and run the steps of `host.sh` there. So a second run continues an interrupted one.
 
+mod api;
 mod board;
 mod facts;
 mod health;

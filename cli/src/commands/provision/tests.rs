@@ -5,7 +5,8 @@ use model::api::{
 };
 use model::spec::Role;
 
-use super::facts::{Facts, Problems};
+use super::api::{ApiArgs, ApiPlan};
+use super::facts::{Facts, Problems, TcpApi};
 use super::plan::{HostPlan, Wishes, decide};
 use super::release::ReleaseArgs;
 use super::remote::{BEGIN, Destination, script};
@@ -81,6 +82,30 @@ fn added_host_gets_a_unique_address_and_makes_no_second_manager() {
     let nodes = [enrol(&mut hosts[0], Role::Manager), enrol(&mut blank(2), Role::Worker)];
     let expected = HostPlan { new_address: Some([192, 0, 2, 3].into()), ..HostPlan::default() };
     assert_eq!(plans(&hosts, &nodes).expect("a plan")[1], expected);
+}
+
+#[test]
+fn new_manager_serves_the_api_under_the_dead_ones_name_too() {
+    let mut hosts = [4, 2, 3].map(blank);
+    let nodes = [1, 2].map(|it| enrol(&mut hosts[it], Role::Manager));
+    hosts[1].agent.get_or_insert_default().control_available = true;
+    let planned = |hosts: &[Facts], api| {
+        let (args, mut problems) = (ApiArgs { api, ..ApiArgs::default() }, Problems::default());
+        let plan = args.decide(
+            hosts,
+            &plans(hosts, &nodes).expect("a plan"),
+            &nodes,
+            false,
+            &mut problems,
+        );
+        problems.check("").map(|()| plan).map_err(|error| error.to_string())
+    };
+    assert_eq!(planned(&hosts, false), Ok(ApiPlan::default()));
+    (hosts[1].api, hosts[1].api_names) = (TcpApi::Managed, vec!["DNS:h1".into()]);
+    hosts[2].api = TcpApi::Other;
+    let names = "DNS:h1,DNS:h2,DNS:h3,DNS:h4,IP:192.0.2.4".to_owned();
+    assert_eq!(planned(&hosts, false), Ok(ApiPlan { hosts: vec![0, 1], source: Some(1), names }));
+    assert!(planned(&hosts, true).expect_err("refused").contains("h3: has API settings"));
 }
 
 #[test]

@@ -9,8 +9,9 @@ use model::routing::{INGRESS_PREFIX, IngressSettings};
 use model::spec::Labels;
 use serde_json::Value;
 
+use super::api::{ApiArgs, ApiPlan, host_of};
 use super::board::Board;
-use super::facts::{Docker, Facts, Problems, REFUSED, survey};
+use super::facts::{Docker, Facts, Problems, REFUSED, TcpApi, survey};
 use super::health::{host_is_ready, until};
 use super::plan::{self, HostPlan, Wishes};
 use super::ports;
@@ -31,6 +32,7 @@ const STOPPED: &str =
     after_help = "Hosts need Debian or Ubuntu, sshd, and root or sudo. Run the command again to \
     continue after an interruption, or with more hosts to add them.\n\nExamples:\n  \
     swarmctl cluster up root@a root@b root@c --acme-email ops@example.com\n  \
+    swarmctl cluster up root@a root@b root@c --api      for pipelines and colleagues\n  \
     swarmctl cluster up root@a root@d --plan      what adding d would do"
 )]
 pub struct UpArgs {
@@ -61,6 +63,8 @@ pub struct UpArgs {
     /// Do not test the ports between hosts; needed for workers behind NAT
     #[arg(long)]
     skip_port_check: bool,
+    #[command(flatten)]
+    tcp: ApiArgs,
     #[command(flatten)]
     release: ReleaseArgs,
 }
@@ -93,6 +97,7 @@ struct Setup {
     remotes: Vec<Remote>,
     hosts: Vec<Facts>,
     plans: Vec<HostPlan>,
+    api: ApiPlan,
     packages: Packages,
     /// The manager that commands go to.
     manager: usize,
@@ -120,18 +125,15 @@ pub async fn run(args: &UpArgs) -> anyhow::Result<()> {
             setup.on_each(board, CONCURRENCY, async |it| setup.install(it, board).await).await?;
         // In order: the first creates the cluster, and Raft adds one voter at a time.
         setup.on_each(board, 1, async |it| setup.enrol(it, board).await).await?;
+        setup.save_context(&contexts, &args.name).await?;
+        // Before the promotions, because a worker restarts without an election or an unlock key.
+        let api_ca = setup.serve_api(board).await?;
         setup.on_each(board, 1, async |it| setup.promote(it, board).await).await?;
         setup.on_each(board, CONCURRENCY, async |it| setup.verify(it, board).await).await?;
         crate::warnings::print(warnings.concat());
 
-        let url = setup.remotes[setup.manager].destination.url();
         let nodes: Vec<Node> = setup.remotes[setup.manager].json(&["get", "/nodes"]).await?;
-        // If all nodes are named, any other saved host has been removed.
-        let saved =
-            contexts.hosts(&args.name)?.into_iter().filter(|_| nodes.len() > args.hosts.len());
-        let hosts = args.hosts.iter().map(Destination::url).chain(saved);
-        contexts.save_cluster(&args.name, &url, hosts)?;
-        let client = Client::new(&url)?;
+        let client = Client::at(&contexts.endpoint(&args.name)?)?;
         let unreachable =
             "the cluster runs, but its API cannot be reached over ssh; sshd must allow forwarding";
         let mut cluster =
@@ -142,6 +144,9 @@ pub async fn run(args: &UpArgs) -> anyhow::Result<()> {
             cluster.write(&client).await?;
         }
         setup.summarize(&nodes, args, has_email);
+        if let Some(certificate) = api_ca.filter(|_| args.tcp.api) {
+            setup.show_api(&certificate, &args.name)?;
+        }
         Ok(())
     })
     .await
@@ -156,8 +161,10 @@ impl Setup {
         let is_saved = |it: &Remote| saved.contains(&it.destination.url());
         // A manager that is merely among the hosts may be a typing error.
         let managers = || (0..hosts.len()).filter(|it| hosts[*it].is_manager());
-        let manager = managers().find(|it| *it == 0 || is_saved(&remotes[*it]));
-        let (mut nodes, mut cluster) = (Vec::new(), None);
+        let id = contexts.cluster(&args.name)?.id;
+        let known = managers().find(|it| hosts[*it].cluster_id() == Some(id.as_str()));
+        let manager = known.or_else(|| managers().find(|it| *it == 0 || is_saved(&remotes[*it])));
+        let (mut nodes, mut cluster) = (Vec::new(), None::<ClusterInfo>);
         if let Some(manager) = manager {
             let remote = &remotes[manager];
             let read =
@@ -170,9 +177,12 @@ impl Setup {
         // A saved host that is not named may still be a node, as when only this one was reinstalled.
         let named =
             saved.iter().filter(|url| args.hosts.iter().any(|it| it.url() == **url)).count();
-        if named < saved.len()
-            && (named == 0 || manager.is_none() && hosts.len() == args.hosts.len())
-        {
+        let is_other_cluster = match &cluster {
+            Some(cluster) if !id.is_empty() => cluster.id != id,
+            Some(_) => named == 0,
+            None => named == 0 || hosts.len() == args.hosts.len(),
+        };
+        if named < saved.len() && is_other_cluster {
             let text = format!(
                 "has the hosts {}\nto add hosts to that cluster, name one of its managers too; for another cluster, choose a --name",
                 saved.join(", ")
@@ -181,6 +191,9 @@ impl Setup {
         }
         let wishes = Wishes { managers: args.managers, interface: args.interface.as_deref() };
         let plans = plan::decide(&hosts, &nodes, &wishes, &mut problems);
+        let has_autolock =
+            cluster.as_ref().is_some_and(|it| it.spec.encryption_config.auto_lock_managers);
+        let api = args.tcp.decide(&hosts, &plans, &nodes, has_autolock, &mut problems);
         let new = || hosts.iter().filter(|it| !it.is_node());
         let packages = args.release.load(new(), &mut problems).await;
         let running = manager.and_then(|it| hosts[it].package.as_ref());
@@ -197,7 +210,7 @@ impl Setup {
             ports::check(&remotes, &hosts, &plans, (cluster.as_ref(), &nodes), &mut problems).await;
         }
         problems.check(REFUSED)?;
-        Ok(Setup { remotes, hosts, plans, packages, manager: manager.unwrap_or(0), cluster })
+        Ok(Setup { remotes, hosts, plans, api, packages, manager: manager.unwrap_or(0), cluster })
     }
 
     fn package_to_install(&self, index: usize) -> Option<&Package> {
@@ -212,7 +225,7 @@ impl Setup {
 
     /// The context logs in as this user.
     fn needs_group(&self, index: usize) -> bool {
-        index == self.manager && !self.hosts[index].has_socket_access
+        self.plans[index].is_manager && !self.hosts[index].has_socket_access
     }
 
     fn show_plan(&self, sets_acme: bool, context: &str) {
@@ -223,6 +236,10 @@ impl Setup {
                 self.package_to_install(index)
                     .map(|it| format!("install {}", self.software(index, it))),
                 plan.new_address.map(|it| format!("{verb} as {it}")),
+                self.api.hosts.contains(&index).then(|| match host.api {
+                    TcpApi::Managed => "keep the API's certificate current".to_owned(),
+                    _ => "restart the agent to serve the API on 2376/tcp".to_owned(),
+                }),
                 plan.is_promoted.then(|| "become a manager".to_owned()),
                 self.needs_group(index)
                     .then(|| format!("add {} to the group swarmctl", self.remotes[index].user)),
@@ -301,6 +318,62 @@ impl Setup {
             remote.run(&["join", &token, &address.to_string(), &status.addr]).await?;
         }
         board.set(index, "joined");
+        Ok(())
+    }
+
+    /// Saved hosts that are not named are kept while the cluster has nodes that they may be.
+    async fn save_context(&self, contexts: &Contexts, name: &str) -> anyhow::Result<()> {
+        let manager = &self.remotes[self.manager];
+        let (cluster, nodes): (ClusterInfo, Vec<Node>) = until(READY_TIMEOUT, async || {
+            Ok((manager.json(&["get", "/swarm"]).await?, manager.json(&["get", "/nodes"]).await?))
+        })
+        .await?;
+        let mut hosts = Vec::from_iter(self.remotes.iter().map(|it| it.destination.url()));
+        let named = hosts.iter().zip(&self.plans).filter(|it| it.1.is_manager);
+        let mut managers = Vec::from_iter(named.map(|it| it.0.clone()));
+        if nodes.len() > hosts.len() {
+            let saved = contexts.hosts(name)?;
+            let earlier =
+                saved.first().cloned().into_iter().chain(contexts.cluster(name)?.managers);
+            managers.extend(earlier.filter(|it| it.starts_with("ssh://") && !hosts.contains(it)));
+            hosts.extend(saved);
+        }
+        contexts.save_cluster(
+            name,
+            &cluster.id,
+            &manager.destination.url(),
+            managers,
+            hosts.into_iter(),
+        )
+    }
+
+    /// Returns the certificate of the API's authority, if the API is served.
+    async fn serve_api(&self, board: &Board) -> anyhow::Result<Option<String>> {
+        let Some(source) = self.api.source else { return Ok(None) };
+        let authority = self.remotes[source].run(&["api_authority"]).await?;
+        // One at a time, because an agent's restart is its manager's too.
+        self.on_each(board, 1, async |index| {
+            if self.api.hosts.contains(&index) {
+                board.set(index, "setting up the API");
+                self.remotes[index].run(&["serve_api", &authority, &self.api.names]).await?;
+                self.ready_node(index).await?;
+            }
+            Ok(())
+        })
+        .await?;
+        self.remotes[source].run(&["api_certificate"]).await.map(Some)
+    }
+
+    fn show_api(&self, certificate: &str, context: &str) -> anyhow::Result<()> {
+        let file = format!("{context}-api.pem");
+        std::fs::write(&file, format!("{certificate}\n"))
+            .with_context(|| format!("the API is served, but {file} cannot be written here"))?;
+        let hosts = self.api.hosts.iter().map(|it| host_of(&self.hosts[*it].name));
+        let urls = Vec::from_iter(hosts.map(|it| format!("tcp://{it}:2376"))).join(",");
+        println!(
+            "\nThe managers serve the API. Open 2376/tcp to its clients. They need a token (swarmctl token create), and:\n  \
+             -H {urls} --tlscacert {file}"
+        );
         Ok(())
     }
 

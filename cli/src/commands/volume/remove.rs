@@ -35,11 +35,12 @@ pub struct ForgetArgs {
 
 /// Continues after a refusal, and fails at the end.
 pub(super) async fn remove(client: &Client, args: &RmArgs) -> anyhow::Result<()> {
+    let here = client.first_host();
     let mut refused = Vec::new();
     for name in &args.volumes {
         let removed = match &args.node {
             Some(node) => remove_on(client, name, node, args.force).await,
-            None => remove_here(client, name, args.force).await,
+            None => remove_here(&here, name, args.force).await,
         };
         match removed {
             Ok(()) => println!("{name}"),
