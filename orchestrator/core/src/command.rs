@@ -261,6 +261,7 @@ pub enum Command {
         service: ServiceId,
         started_at: Timestamp,
         answers: Answers,
+    },
     /// Opens or updates an incident, or ends it. From level 4 on.
     RecordIncident {
         key: model::object::IncidentKey,
