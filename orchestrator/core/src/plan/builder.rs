@@ -38,6 +38,8 @@ pub(super) struct PlanBuilder<'a> {
     pub(super) stopped: BTreeSet<TaskId>,
     /// Tasks of the current service whose stop waits for its disruption budget.
     pub(super) over_budget: BTreeSet<TaskId>,
+    /// Nodes that have yet to confirm a task of the current service.
+    pub(super) unconfirmed: BTreeSet<NodeId>,
     /// What the tasks that the plan places write to.
     writers: BTreeMap<NodeId, Vec<TemplateClaims>>,
     /// Addresses that are left once the plan is applied.
@@ -65,6 +67,7 @@ impl<'a> PlanBuilder<'a> {
             going: BTreeMap::new(),
             stopped: BTreeSet::new(),
             over_budget: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
             writers: BTreeMap::new(),
             addresses: BTreeMap::new(),
             gateways: BTreeSet::new(),

@@ -137,6 +137,9 @@ pub fn plan(
                 if !std::mem::take(&mut plan_builder.over_budget).is_empty() {
                     work_queue.over_budget.insert(id);
                 }
+                for node in std::mem::take(&mut plan_builder.unconfirmed) {
+                    work_queue.unconfirmed.entry(node).or_default().insert(id);
+                }
                 if cache.open().is_some() {
                     work_queue.slots.insert(id, cache);
                 }

@@ -28,6 +28,8 @@ pub struct WorkQueue {
     room: bool,
     /// Services with a stop that waits for their disruption budget.
     pub(super) over_budget: BTreeSet<ServiceId>,
+    /// Services whose update waits for a node's next heartbeat.
+    pub(super) unconfirmed: BTreeMap<NodeId, BTreeSet<ServiceId>>,
     pub(super) timers: Timers,
     /// When the next node may become silent.
     pub(super) nodes_at: Option<Timestamp>,
@@ -217,6 +219,7 @@ impl WorkQueue {
         if state.node(node).is_some_and(|n| n.status.state != NodeState::Ready) {
             self.nodes.insert(node);
         }
+        self.services.extend(self.unconfirmed.remove(&node).unwrap_or_default());
         self.acknowledged |= state.draining().next().is_some();
     }
 

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion};
 use model::reason::Reason;
-use model::spec::{Availability, DEFAULT_HEARTBEAT, UpdateConfig};
+use model::spec::{Availability, UpdateConfig};
 use model::{Millis, TaskId, TaskState};
 
 use super::restart::was_interrupted;
@@ -412,7 +412,11 @@ impl RolloutEngine {
                 {
                     self.watched += 1;
                     let safe_at = since + self.config.effective_monitor();
-                    work.wake_at(if safe_at > now { safe_at } else { now + DEFAULT_HEARTBEAT });
+                    if safe_at > now {
+                        work.wake_at(safe_at);
+                    } else {
+                        work.plan_builder.unconfirmed.extend(newest.node);
+                    }
                 }
             }
         }
