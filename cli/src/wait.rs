@@ -68,7 +68,7 @@ impl WaitArgs {
 
     /// To append to the query of a deploy, so that the managers accept what `--verify` accepts.
     pub(crate) fn query(&self) -> String {
-        self.verify.map(|it| format!("&verify={}", Millis::from(it).0)).unwrap_or_default()
+        self.verify.map_or("&monitor=1".to_owned(), |it| format!("&verify={}", Millis::from(it).0))
     }
 
     /// Whether success waits for the managers' record, which `--verify` replaces.

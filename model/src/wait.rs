@@ -90,9 +90,13 @@ impl Tracker {
         // A rollback is followed to its end, and reported with the failure that caused it.
         let goal = if self.is_overtaken || is_update { Goal::Spec } else { goal };
         self.is_overtaken &= !went_back(&progress);
-        progress.is_excused &= self.is_deploy && !(goal == Goal::Spec && went_back(&progress));
+        progress.is_excused &= self.is_deploy;
         let state = match state(goal, &progress, verify, good_for) {
             _ if self.is_overtaken => WaitState::Failed,
+            _ if progress.is_excused && goal == Goal::Spec && went_back(&progress) => {
+                progress.verdict = Verdict::Converged;
+                WaitState::Failed
+            }
             _ if progress.is_excused => {
                 let count = format!("{} of {} tasks run", progress.done, progress.wanted);
                 progress.warnings.push(format!("degraded, but not by this deploy: {count}"));

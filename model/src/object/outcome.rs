@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Version;
+use crate::Timestamp;
 
 /// Whether a spec or a revision has served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -62,6 +63,20 @@ pub struct Answers {
     pub errors: u64,
     pub old_requests: u64,
     pub old_errors: u64,
+    pub baseline: AnswerBaseline,
+}
+
+/// What the answers are compared with. One bad version must not excuse the next.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AnswerBaseline {
+    /// The service's last requests.
+    #[default]
+    Recent,
+    /// Those since a bad version was rolled back.
+    Since(Timestamp),
+    /// The stored figures: the old tasks are those of a bad version.
+    Inherited,
 }
 
 /// What the answers mean for the update.

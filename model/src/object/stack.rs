@@ -4,7 +4,7 @@
 //! requests, so that they can be shown, compared and deployed again. A secret's value is never in
 //! it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -51,8 +51,9 @@ pub struct StackRevision {
 pub struct DeployTerms {
     /// If it is replaced in its monitor time, it has served if its tasks have run for this long.
     pub verify: Option<Millis>,
-    /// The services that were degraded already, and that it has left unchanged.
-    pub degraded: BTreeSet<String>,
+    /// The services that were degraded already, and that it has left unchanged, each with the number
+    /// of its slots that served or only lacked a node.
+    pub degraded: BTreeMap<String, usize>,
     /// The revision before it had only crashed or answered with errors, although it is `served`.
     pub follows_failure: bool,
 }

@@ -173,7 +173,9 @@ fn obstacle(state: &State, service: &Service, dependency: &Dependency) -> Option
     };
     let (own, theirs) = (service.outcomes.template_since, other.outcomes.template_since);
     let rollout = other.rollout.as_ref();
-    let has_crashed = rollout.is_some_and(|it| it.state == RolloutState::Paused && it.failures > 0);
+    let has_errors = other.answers().is_some_and(|it| it.are_worse());
+    let has_crashed = rollout
+        .is_some_and(|it| it.state == RolloutState::Paused && (it.failures > 0 || has_errors));
     if other.outcomes.is_undone && theirs > own {
         Some(BlockedBy::Rollback)
     } else if has_crashed && theirs >= own {

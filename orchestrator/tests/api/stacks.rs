@@ -22,7 +22,7 @@ fn stack(image: &str, services: &[&str]) -> Value {
 }
 
 async fn deploy(client: &Client, stack: &Value) -> Value {
-    let done = client.post("/stacks/demo?prune=1&verify=0", stack).await.ok();
+    let done = client.post("/stacks/demo?prune=1", stack).await.ok();
     client.cluster.settle();
     done
 }

@@ -41,7 +41,12 @@ impl Health {
         if service.settings.is_scheduled {
             return Health::Stable;
         }
-        let judged = judge(state, service, now);
+        let mut judged = judge(state, service, now);
+        if judged.verdict == Verdict::Waiting && terms::is_short_of_nodes(state, service) {
+            let starts = state.wanted_tasks(service.id).filter_map(|it| it.status.running_since);
+            judged.stable_for = now.since(starts.max().unwrap_or(now));
+            judged.verdict = Verdict::Converged;
+        }
         let has_ended = service.job.is_some() || judged.completed >= judged.wanted;
         let monitor = service.spec.effective_update().effective_monitor();
         let has_failures = || {
@@ -70,7 +75,7 @@ impl Health {
             Some(it) if revision.rollback_to.is_some() && is_spared(state, revision, it) => {
                 Health::Stable
             }
-            Some(it) if terms::excuses(state, revision, it) => Health::Stable,
+            Some(it) if terms::excuses(state, revision, it, now) => Health::Stable,
             Some(it) => Health::of_service(state, it, now),
         };
         revision.request.services.iter().map(of).min().unwrap_or(Health::Stable)

@@ -1,5 +1,7 @@
 //! Tells what a deploy has caused from what it has found.
 
+use std::collections::BTreeSet;
+
 use model::object::{DeployTerms, Service, StackRevision, Task};
 use model::{Millis, Timestamp};
 
@@ -30,7 +32,9 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
         let last = state.stack(name).and_then(|it| it.newest());
         *terms = Some(Box::new(DeployTerms {
             verify: None,
-            degraded: degraded.map(|it| it.spec.name.clone()).collect(),
+            degraded: degraded
+                .map(|it| (it.spec.name.clone(), sound_slots(state, it, now)))
+                .collect(),
             follows_failure: last.is_some_and(|it| has_only_failed(state, it, now)),
         }));
     }
@@ -39,23 +43,51 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
 /// Whether the service is degraded, and the last deploy of its stack does not answer for that.
 pub(crate) fn is_excused(state: &State, service: &Service, now: Timestamp) -> bool {
     let newest = service.spec.stack().and_then(|it| state.stack(it)?.newest());
-    newest.is_some_and(|it| excuses(state, it, service)) && !super::is_stable(state, service, now)
+    newest.is_some_and(|it| excuses(state, it, service, now))
+        && (is_short_of_nodes(state, service) || !super::is_stable(state, service, now))
 }
 
 /// Whether the revision can serve without waiting for the service.
-pub(super) fn excuses(state: &State, revision: &StackRevision, service: &Service) -> bool {
+pub(super) fn excuses(
+    state: &State,
+    revision: &StackRevision,
+    service: &Service,
+    now: Timestamp,
+) -> bool {
     let tasks = || state.wanted_tasks(service.id);
-    let is_lost = |task: &Task| {
-        task.has_run() && state.is_out_of_reach(task) && !state.is_unreachable_global(task)
-    };
     // A node may also be lost after the deploy has begun.
     let lacks_only_nodes = || {
-        tasks().any(is_lost)
-            && tasks().all(|it| is_lost(it) || state.serves(it))
+        tasks().any(|it| is_lost(state, it))
+            && tasks().all(|it| is_lost(state, it) || state.serves(it))
             && (service.meta.updated_at < revision.at || tasks().any(|it| state.serves(it)))
     };
+    let found = revision.terms.degraded.get(&service.spec.name);
     is_established(state, service)
-        && (revision.terms.degraded.contains(&service.spec.name) || lacks_only_nodes())
+        && (found.is_some_and(|it| sound_slots(state, service, now) >= *it)
+            || is_short_of_nodes(state, service)
+            || lacks_only_nodes())
+}
+
+/// Whether all replicas serve, but for those that only nodes that are down have room for.
+pub(super) fn is_short_of_nodes(state: &State, service: &Service) -> bool {
+    let stranded = state.stranded_replicas(service);
+    let serving = state
+        .wanted_tasks(service.id)
+        .filter(|it| state.serves(it) && service.is_current(it.template));
+    stranded > 0
+        && !service.has_open_rollout()
+        && crate::specs::replicas(&service.spec) == Some(serving.count() as u64 + stranded)
+}
+
+fn is_lost(state: &State, task: &Task) -> bool {
+    task.has_run() && state.is_out_of_reach(task) && !state.is_unreachable_global(task)
+}
+
+fn sound_slots(state: &State, service: &Service, now: Timestamp) -> usize {
+    let sound = state
+        .wanted_tasks(service.id)
+        .filter(|it| (state.serves(it) || is_lost(state, it)) && !keeps_crashing(it, now));
+    BTreeSet::from_iter(sound.map(|it| it.slot)).len()
 }
 
 /// A spec that has never served is not, so a failed deploy fails again when it is repeated.
@@ -81,7 +113,7 @@ fn has_only_failed(state: &State, revision: &StackRevision, now: Timestamp) -> b
     changed.any(|service| {
         let answers = service.answers().filter(|_| now.since(revision.at) < ANSWERS_EXPIRE);
         let mut tasks = state.wanted_tasks(service.id).peekable();
-        answers.is_some_and(|it| it.has_only_errors())
+        answers.is_some_and(|it| it.are_worse() && it.has_only_errors())
             || (tasks.peek().is_some() && tasks.all(has_only_crashed))
     })
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use model::object::{
-    Answers, DeployOutcome, OperationKind, RolloutKind, RolloutState, Service, Version,
+    AnswerBaseline, Answers, DeployOutcome, OperationKind, RollbackCause, RolloutKind,
+    RolloutState, Service, Version,
 };
 use model::spec::ServiceSpec;
 use model::{ServiceId, Timestamp};
@@ -12,6 +13,24 @@ use super::State;
 use super::transaction::Transaction;
 use crate::specs::{replicas, unscaled, with_defaults};
 use crate::upgrade::Feature;
+
+/// What a new rollout takes over from the last one, if its answers have failed that.
+pub(super) fn first_answers(
+    service: &Service,
+    rollback: Option<RollbackCause>,
+    now: Timestamp,
+) -> Option<Answers> {
+    let last = service.rollout.as_ref()?;
+    let bad = last.answers.as_deref().copied().filter(Answers::are_worse)?;
+    let baseline = match (rollback, last.kind, last.state) {
+        (Some(_), ..) => return Some(bad),
+        (None, RolloutKind::Rollback, _) => AnswerBaseline::Since(last.ended_at.unwrap_or(now)),
+        // Its errors were accepted.
+        (None, RolloutKind::Update, RolloutState::Completed) => return None,
+        (None, RolloutKind::Update, _) => AnswerBaseline::Inherited,
+    };
+    Some(Answers { verdict: Default::default(), requests: 0, errors: 0, baseline, ..bad })
+}
 
 impl State {
     /// Whether the service's last rollout is judged by its answers. A canary has its own trial.

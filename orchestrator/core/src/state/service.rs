@@ -13,6 +13,7 @@ use model::spec::{PortConfig, ServiceSpec};
 use model::{FeatureLevel, NetworkId, ServiceId};
 
 use super::cluster::fresh_enough;
+use super::outcomes::first_answers;
 use super::transaction::Transaction;
 use super::{State, released};
 use crate::command::{
@@ -259,8 +260,7 @@ impl Transaction<'_> {
             undid_itself: false,
             open_ports: self.open_ports(&service),
             cause: rollback.map(|(cause, _)| cause),
-            answers: bad_answers
-                .filter(|_| matches!(rollback, Some((RollbackCause::Failure, _))))
+            answers: first_answers(&service, rollback.map(|(cause, _)| cause), self.now)
                 .map(Box::new),
         });
         service.rollout = match (begun, watched) {

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use model::ServiceId;
-use model::object::{NodeState, Slot, Task};
+use model::object::{NodeState, Service, Slot, Task};
+use model::spec::TaskSpec;
 
 use super::State;
+use super::node_filter::TaskRequirements;
 use super::read::with_any_id;
+use crate::upgrade::Feature;
 
 pub(super) fn is_down(state: NodeState) -> bool {
     matches!(state, NodeState::Down | NodeState::Disconnected)
@@ -40,6 +43,34 @@ impl State {
     /// The service's [unreachable](Self::is_unreachable) tasks.
     pub fn unreachable_tasks(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
         self.index.unreachable.range(with_any_id(service)).filter_map(|key| self.tasks.get(&key.1))
+    }
+
+    /// How many replicas exceed the service's limit per node only because nodes are down. None while
+    /// its placement changes, or if no node is left.
+    pub(crate) fn stranded_replicas(&self, service: &Service) -> u64 {
+        let Some(template) = service.templates.get(&service.template) else { return 0 };
+        let rules = |task: &TaskSpec| {
+            task.placement.as_ref().map(|it| (it.max_replicas, it.constraints.clone()))
+        };
+        let limit = template.task.placement.as_ref().map_or(0, |it| it.max_replicas);
+        let mut used =
+            self.wanted_tasks(service.id).filter_map(|it| service.templates.get(&it.template));
+        if limit == 0
+            || self.index.down_nodes.is_empty()
+            || !self.has(Feature::Verdicts)
+            || used.any(|it| rules(&it.task) != rules(&template.task))
+        {
+            return 0;
+        }
+        let requirements = TaskRequirements::of(self, template);
+        let [up, down] = [false, true].map(|down| {
+            let nodes = self
+                .nodes()
+                .filter(|it| is_down(it.status.state) == down && requirements.still_suits(it));
+            limit.saturating_mul(nodes.count() as u64)
+        });
+        let replicas = crate::specs::replicas(&service.spec).filter(|_| up > 0);
+        replicas.unwrap_or(0).saturating_sub(up).min(down)
     }
 
     /// The service of each unreachable task.

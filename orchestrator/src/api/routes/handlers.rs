@@ -203,6 +203,7 @@ fn operation(name: RouteName) -> Option<Operation> {
                 text("prune"),
                 one_of("changedFiles", &["version", "refuse"]),
                 number("verify", 0),
+                flag("monitor"),
                 flag("acceptDataLoss"),
             ])
             .takes::<api::StackRequest>()
@@ -224,7 +225,13 @@ fn operation(name: RouteName) -> Option<Operation> {
             serve(logs::of_stack, "The log of every task of a stack").query(LOGS).streams(FRAMES)
         }
         StackRollback => serve(stacks::rollback, "Deploy a revision once more")
-            .query(&[number("to", 0), number("verify", 0), flag("dryRun"), flag("acceptDataLoss")])
+            .query(&[
+                number("to", 0),
+                number("verify", 0),
+                flag("monitor"),
+                flag("dryRun"),
+                flag("acceptDataLoss"),
+            ])
             .returns::<api::StackReply>(),
 
         // The cluster

@@ -132,6 +132,8 @@ async fn run(
 ) -> ApiResult {
     let dry_run = params.flag("dryRun");
     let verify = params.parsed("verify", "milliseconds", |it| it.parse().ok().map(Millis))?;
+    // Released clients do not say for how long they watch, and may have reported success already.
+    let verify = verify.or((!params.flag("monitor")).then_some(Millis(0)));
     let mut refused = None;
     for _ in 0..MAX_ATTEMPTS {
         let state = api.read().await?;

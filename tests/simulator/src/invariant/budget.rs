@@ -11,7 +11,7 @@ use orchestrator_core::{Entry, State};
 use super::super::exclusive;
 use super::super::world::SimCluster;
 use super::TaskMove;
-use super::placement_valid::violated;
+use super::placement_valid::{RECENT, violated};
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "update-budget",
@@ -48,7 +48,8 @@ pub(super) fn check(
         if config.parallelism > 0 {
             reached!();
         }
-        if config.parallelism > 0 && away.len() as u64 > config.parallelism {
+        let most = config.parallelism + stranded(state, service).len() as u64;
+        if config.parallelism > 0 && away.len() as u64 > most {
             return Err(format!(
                 "{} replaces {} slots at a time, not {}: {away:?}",
                 service.spec.name,
@@ -58,6 +59,16 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Slots without a node, as many as the limit per node gives to nodes that the plan may have seen down.
+pub(super) fn stranded(state: &State, service: &Service) -> BTreeSet<Slot> {
+    let limit = service.task().placement.as_ref().map_or(0, |it| it.max_replicas);
+    let down = state.nodes().filter(|it| {
+        it.status.state != NodeState::Ready || state.clock().since(it.status.since) < RECENT
+    });
+    let unplaced = state.wanted_tasks(service.id).filter(|it| it.node.is_none());
+    unplaced.map(|it| it.slot).take(down.count() * limit as usize).collect()
 }
 
 /// Remembers the tasks that were stopped for their node's sake, because the node may suit them again.

@@ -40,12 +40,14 @@ pub(super) fn check(
                 let judged = match rollout.state {
                     RolloutState::Completed => {
                         let tasks = state.tasks_of(service.id);
+                        let stranded = super::budget::stranded(state, service);
                         // The plan could not know of later changes.
                         let known = tasks.filter(|t| {
                             let seen = world.watch.tasks.get(&t.id);
-                            // Nor does it wait for an updated global task on a silent node.
-                            let is_skipped =
-                                state.is_unreachable_global(t) && is_as_wanted(service, t);
+                            // Nor does it wait for an updated global task on a silent node, or a stranded one.
+                            let is_skipped = (state.is_unreachable_global(t)
+                                || stranded.contains(&t.slot))
+                                && is_as_wanted(service, t);
                             !is_skipped && seen.is_some_and(|s| s.version <= base.0)
                         });
                         known.map(|t| &**t).try_for_each(|t| {

@@ -56,7 +56,7 @@ impl Comparison {
     }
 }
 
-fn error_rate(stats: &RequestStats) -> f64 {
+pub(super) fn error_rate(stats: &RequestStats) -> f64 {
     stats.errors as f64 / stats.requests.max(1) as f64
 }
 

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use model::object::{AnswerVerdict, Answers, RolloutState, Service};
+use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Service};
 use model::wire::traffic::{RequestStats, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
-use super::analysis::{Finding, test};
+use super::analysis::{Finding, error_rate, test};
 use crate::State;
 use crate::automation::traffic::Traffic;
 use crate::command::{Batch, Command};
@@ -21,6 +21,8 @@ const WARM_UP: Millis = Millis::from_secs(5);
 const MAX_DOUBT: Millis = Millis::from_secs(30);
 /// So many requests describe a version.
 const SAMPLE: u64 = 20;
+/// Fewer errors of the old tasks excuse nothing.
+const MIN_OLD_ERRORS: u64 = 3;
 
 /// What was measured of each update, by its service and its start. A new leader measures again.
 #[derive(Debug, Default)]
@@ -32,6 +34,8 @@ struct Window {
     /// The last requests before the update; `None` until the nodes were asked.
     past: Option<RequestStats>,
     old: RequestStats,
+    /// The part of `old` from rounds in which it mostly failed, as when a database is away.
+    outage: RequestStats,
     new: RequestStats,
     /// The part of `new` that came after the warm-up.
     warm: RequestStats,
@@ -68,12 +72,12 @@ impl Updates {
             let key = (service.id, started_at);
             let mut window =
                 before.remove(&key).unwrap_or(Window { began: now, ..Window::default() });
+            let stored = service.answers().copied().unwrap_or_default();
             if let Some(nodes) = past.get(&service.id).filter(|it| !it.is_empty()) {
-                window.past = Some(last_requests(nodes, started_at));
+                window.past = Some(last_requests(nodes, stored.baseline, started_at));
             }
             window.measure(state, service, traffic, now);
             let answers = window.judge(state, service, traffic, now);
-            let stored = service.answers().copied().unwrap_or_default();
             let gist = |it: Answers| (it.verdict, it.has_only_errors());
             if gist(answers) != gist(stored) {
                 commands.push(Command::RecordAnswers { service: service.id, started_at, answers });
@@ -88,10 +92,17 @@ impl Updates {
 }
 
 /// No more steps than make a sample: a good hour must not hide the outage that the update is to end.
-fn last_requests(nodes: &[(NodeId, TrafficSteps)], until: Timestamp) -> RequestStats {
+fn last_requests(
+    nodes: &[(NodeId, TrafficSteps)],
+    baseline: AnswerBaseline,
+    until: Timestamp,
+) -> RequestStats {
     let (mut steps, mut sum) = (TrafficSteps::new(), RequestStats::default());
     for (start, stats) in nodes.iter().flat_map(|(_, it)| it.range(..=until.0 / 1_000)) {
         steps.entry(*start).or_default().add(stats, None);
+    }
+    if let AnswerBaseline::Since(since) = baseline {
+        steps.retain(|start, _| *start >= since.0 / 1_000);
     }
     for stats in steps.values().rev() {
         if sum.requests < SAMPLE {
@@ -113,9 +124,10 @@ fn allowed(old: &RequestStats) -> f64 {
 
 impl Window {
     fn measure(&mut self, state: &State, service: &Service, traffic: &Traffic, now: Timestamp) {
+        let mut old = RequestStats::default();
         for (task, stats) in traffic.of_tasks(state, service.id) {
             if !service.is_current(task.template) {
-                self.old.add(stats, None);
+                old.add(stats, None);
                 continue;
             }
             self.new.add(stats, None);
@@ -123,6 +135,26 @@ impl Window {
                 self.warm.add(stats, None);
             }
         }
+        self.old.add(&old, None);
+        if error_rate(&old) >= 0.5 {
+            self.outage.add(&old, None);
+        }
+    }
+
+    /// The larger sample of the old version, unless its tasks have done worse during the update.
+    fn baseline(&self, stored: Answers) -> RequestStats {
+        if stored.baseline == AnswerBaseline::Inherited {
+            let (requests, errors) = (stored.old_requests, stored.old_errors);
+            return RequestStats { requests, errors, ..RequestStats::default() };
+        }
+        let past = self.past.as_ref().filter(|it| it.requests > self.old.requests);
+        let mut worst = past.unwrap_or(&self.old);
+        for it in [&self.old, &self.outage] {
+            if it.errors >= MIN_OLD_ERRORS && error_rate(it) > error_rate(worst) {
+                worst = it;
+            }
+        }
+        worst.clone()
     }
 
     fn judge(
@@ -132,8 +164,8 @@ impl Window {
         traffic: &Traffic,
         now: Timestamp,
     ) -> Answers {
-        let past = self.past.as_ref().filter(|it| self.old.requests < it.requests.min(SAMPLE));
-        let old = past.unwrap_or(&self.old);
+        let stored = service.answers().copied().unwrap_or_default();
+        let old = &self.baseline(stored);
         let [all, warm] =
             [&self.new, &self.warm].map(|it| test(it, it.errors as f64, allowed(old)));
         let tasks = state.wanted_tasks(service.id).filter(|it| service.is_current(it.template));
@@ -141,26 +173,29 @@ impl Window {
         let has_time = newest.is_some_and(|it| now < it.max(self.began) + MAX_DOUBT);
         let may_hang = self.new.requests == 0
             && traffic.services.get(&service.id).is_some_and(|it| it.active > 0);
-        let is_suspect = all.max(warm) != Finding::Fine
-            || may_hang
-            || service.answers().is_some_and(|it| it.verdict == AnswerVerdict::Doubtful);
+        let is_suspect =
+            all.max(warm) != Finding::Fine || may_hang || stored.verdict == AnswerVerdict::Doubtful;
         let is_cleared = warm == Finding::Fine && self.warm.requests >= SAMPLE;
         let has_recovered = self.warm.requests > self.warm.errors;
         let new = if has_recovered { &self.warm } else { &self.new };
-        let verdict = match (all, warm) {
-            (_, Finding::Worse) => AnswerVerdict::Worse,
-            _ if is_suspect && !is_cleared && has_time => AnswerVerdict::Doubtful,
-            (Finding::Worse, _) if !has_recovered && !is_cleared => AnswerVerdict::Worse,
-            _ if new.requests == 0 => AnswerVerdict::Unobserved,
-            _ if test(new, new.errors as f64, MARGIN) == Finding::Fine => AnswerVerdict::Good,
-            _ => AnswerVerdict::Poor,
-        };
-        Answers {
-            verdict,
+        let answers = Answers {
             requests: new.requests,
             errors: new.errors,
             old_requests: old.requests,
             old_errors: old.errors,
-        }
+            ..stored
+        };
+        // Tasks that hang end too few requests for the test.
+        let never_answers =
+            answers.has_only_errors() && self.warm.errors > 0 && error_rate(old) < 0.5;
+        let verdict = match warm {
+            Finding::Worse => AnswerVerdict::Worse,
+            _ if is_suspect && !is_cleared && has_time => AnswerVerdict::Doubtful,
+            _ if never_answers => AnswerVerdict::Worse,
+            _ if new.requests == 0 => AnswerVerdict::Unobserved,
+            _ if error_rate(new) <= MARGIN => AnswerVerdict::Good,
+            _ => AnswerVerdict::Poor,
+        };
+        Answers { verdict, ..answers }
     }
 }

@@ -19,15 +19,24 @@ fn updated(action: &str) -> TestCluster {
 
 /// One leader's rounds, each with its errors in 100 requests. The old version had `before`.
 fn serve(world: &mut TestCluster, before: u64, rounds: &[u64]) {
+    let task = world.newest("web", 1).id;
+    let rounds = Vec::from_iter(rounds.iter().map(|errors| (task, 100, *errors)));
+    serve_tasks(world, before, &rounds);
+}
+
+/// The same with a task, its requests and its errors for each round. One request is always open.
+fn serve_tasks(world: &mut TestCluster, before: u64, rounds: &[(model::TaskId, u64, u64)]) {
     let (mut trials, mut counted) = (Trials::default(), NodeTraffic::default());
-    let (id, node, task) = (service(world).id, world.node("m1"), world.newest("web", 1).id);
-    let stats = |errors| RequestStats { requests: 100, errors, ..RequestStats::default() };
-    for errors in rounds {
+    let (id, node) = (service(world).id, world.node("m1"));
+    let stats = |requests, errors| RequestStats { requests, errors, ..RequestStats::default() };
+    for &(task, requests, errors) in rounds {
+        counted.services.entry(id).or_default().active = 1;
         let tasks = &mut counted.services.entry(id).or_default().tasks;
-        tasks.entry(task).or_default().add(&stats(*errors), None);
+        tasks.entry(task).or_default().add(&stats(requests, errors), None);
         let findings = Findings {
             traffic: vec![(node, counted.clone())],
-            past_traffic: [(id, vec![(node, TrafficSteps::from([(0, stats(before))]))])].into(),
+            past_traffic: [(id, vec![(node, TrafficSteps::from([(0, stats(100, before))]))])]
+                .into(),
             ..Findings::default()
         };
         control(world, &mut trials, findings);
@@ -91,4 +100,51 @@ fn doubt_outlasts_a_leader_and_the_failure_outlasts_scaling() {
     super::rollouts::operate(&mut world, RolloutAction::Resume);
     pass(&mut world, 10);
     assert!(!service(&world).has_open_rollout());
+}
+
+#[test]
+fn hanging_version_fails_but_a_quiet_one_outlasts_its_warm_up() {
+    for (hangs, state) in [(true, "paused"), (false, "completed")] {
+        let mut world = updated("pause");
+        let task = world.newest("web", 1).id;
+        let errors =
+            (1..20).map(|it| if hangs { u64::from(it % 4 == 0) } else { 6 * u64::from(it == 2) });
+        serve_tasks(&mut world, 0, &Vec::from_iter(errors.map(|it| (task, it, it))));
+        expect(&world, state, Some("the new tasks failed"));
+    }
+}
+
+#[test]
+fn outage_that_the_old_tasks_share_fails_no_update() {
+    let mut world = updated("pause");
+    let new = world.newest("web", 1).id;
+    let old = world.state.tasks().find(|it| it.id != new).expect("on record").id;
+    let mut rounds = vec![(old, 0, 0), (old, 500, 0), (old, 15, 15)];
+    rounds.extend([(new, 50, 50); 4]);
+    serve_tasks(&mut world, 0, &rounds);
+    expect(&world, "completed", Some("the old ones 15 of 15"));
+}
+
+#[test]
+fn bad_version_does_not_excuse_the_next() {
+    for (action, state) in [("pause", "paused"), ("rollback", "rollback_completed")] {
+        let mut world = updated(action);
+        serve(&mut world, 0, &[100; 12]);
+        edit(&mut world, |spec| {
+            spec.task_template.force_update += 1;
+            spec.update_config.get_or_insert_default().failure_action = action.to_owned();
+        });
+        serve(&mut world, 100, &[100; 12]);
+        expect(&world, state, Some("the new tasks failed"));
+    }
+}
+
+#[test]
+fn new_leader_measures_before_it_completes_an_update() {
+    let mut world = updated("pause");
+    pass(&mut world, 1);
+    world.change_leader();
+    pass(&mut world, 8);
+    serve(&mut world, 0, &[100; 2]);
+    expect(&world, "paused", Some("failed 100 of 100"));
 }

@@ -200,6 +200,38 @@ fn unchanged_service_fails_a_deploy_only_if_it_was_well_before() {
 }
 
 #[test]
+fn app_with_a_replica_on_each_node_is_updated_while_one_is_dead() {
+    for (order, dead_for) in [("stop-first", 60), ("start-first", 60), ("stop-first", 0)] {
+        let stack = |image| {
+            let mut app = app(image);
+            app["Mode"] = json!({"Replicated": {"Replicas": 3}});
+            app["TaskTemplate"]["Placement"] = json!({"MaxReplicas": 1});
+            app["UpdateConfig"] =
+                json!({"Parallelism": 1, "Order": order, "FailureAction": "rollback"});
+            [app]
+        };
+        let mut rig = Rig::of(TestCluster::with_workers(2)).deploy(&stack("one")).done();
+        rig.world.silence("w2");
+        rig.world.advance(Millis::from_secs(dead_for));
+        let rig = rig.deploy(&stack("two")).done();
+        assert_eq!(rig.outcome(2), Some(DeployOutcome::Served));
+        rig.deploy(&stack("bad")).assert_fails(3, "was rolled back");
+    }
+}
+
+#[test]
+fn deploy_fails_if_a_degraded_service_gets_worse() {
+    let task = json!({"ContainerSpec": {"Image": "one"}, "RestartPolicy": {"Condition": "none"}});
+    let mode = json!({"Replicated": {"Replicas": 2}});
+    let stack = |image| [app(image), json!({"Name": "worker", "Mode": mode, "TaskTemplate": task})];
+    let mut rig = with_database().deploy(&stack("one")).done();
+    rig.world.kill("worker", 1, 1);
+    let mut rig = rig.deploy(&stack("two"));
+    rig.world.kill("worker", 2, 1);
+    rig.assert_fails(2, "worker: given up");
+}
+
+#[test]
 fn deploy_that_keeps_the_template_fails_when_it_is_rolled_back() {
     let mut scaled = app("one");
     scaled["Labels"] = json!({"size": "large"});

@@ -33,6 +33,7 @@ use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost, is_released};
 use crate::dependencies::migration_using;
 use crate::node_filter::TaskRequirements;
 use crate::one_shot::is_under_way;
+use crate::stateful::has_state_or_identity;
 use outcome::RolloutDecision;
 
 /// Without an update config, at most one in this many slots is out of service at once for a drain.
@@ -184,6 +185,9 @@ struct RolloutEngine {
     /// Slots out of service for a move, and how many may be.
     away: u64,
     away_limit: u64,
+    /// Replicas that only nodes that are down have room for, and those of them that are not waited for.
+    stranded: u64,
+    skipped: u64,
     /// Outdated slots left over.
     left: u64,
     /// New tasks whose monitor time is not over.
@@ -228,6 +232,8 @@ impl RolloutEngine {
             in_flight: 0,
             away: 0,
             away_limit,
+            stranded: if changes { state.stranded_replicas(service) } else { 0 },
+            skipped: 0,
             // A held update is not done even without slots: new ones get the old template.
             left: work.cache.count(Settled::Outdated) + u64::from(work.stable.is_some()),
             watched: 0,
@@ -322,6 +328,17 @@ impl RolloutEngine {
         (work.is_migration && is_under_way(task)) || (self.is_migrating && work.state.serves(task))
     }
 
+    /// The slot's new task has no node, and may get none until one returns. Members with state are
+    /// waited for, because stopping another could cost their quorum.
+    fn is_stranded(&self, work: &ServicePlan<'_, '_>, case: &RolloutSlot<'_, '_>) -> bool {
+        self.runs
+            && self.stranded > 0
+            && case.old.is_some_and(|it| work.state.is_out_of_reach(it))
+            && case.new.or(case.old).is_some_and(|it| {
+                it.node.is_none() && self.is_good(it) && !has_state_or_identity(work.service, it)
+            })
+    }
+
     fn progress(&self) -> [u64; 3] {
         [self.left, self.watched, self.in_flight]
     }
@@ -354,6 +371,13 @@ impl RolloutEngine {
     fn count(&mut self, work: &mut ServicePlan<'_, '_>, case: &RolloutSlot<'_, '_>) {
         if case.need == SlotNeed::Outdated {
             self.left += 1;
+        }
+        if self.skipped < self.stranded
+            && self.is_stranded(work, case)
+            && case.old.is_some_and(|it| self.is_good(it))
+        {
+            self.skipped += 1;
+            return;
         }
         // Including a task that has failed before: while the old task is there, the slot is not done.
         if self.runs && case.new.is_some() {

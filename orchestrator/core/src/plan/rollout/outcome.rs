@@ -17,6 +17,9 @@ use crate::upgrade::Feature;
 /// Up to here a node is believed that a task ended earlier. Beyond it, its clock is more likely wrong.
 const MAX_REPORT_DELAY: Millis = Millis::from_secs(30);
 
+/// How long a new leader needs for two readings of the traffic, if its predecessor's node is silent.
+const MEASURING_TIME: Millis = Millis::from_secs(15);
+
 /// The rollout's progress.
 pub(super) enum RolloutDecision {
     On,
@@ -69,7 +72,14 @@ impl RolloutEngine {
             .map(|task| format!("due to failure or early termination of task {task}"))
             .or_else(|| answers.filter(|it| it.are_worse()).map(|it| format!("because {it}")));
         let is_in_doubt = answers.is_some_and(|it| it.verdict == AnswerVerdict::Doubtful);
-        let is_clear = self.failed.is_empty() && !is_in_doubt;
+        let measured_at = work.live.counting_since + MEASURING_TIME;
+        let is_unmeasured = rollout.started_at < work.live.counting_since
+            && work.now < measured_at
+            && work.state.judges_answers(work.service);
+        if is_unmeasured {
+            work.wake_at(measured_at);
+        }
+        let is_clear = self.failed.is_empty() && !is_in_doubt && !is_unmeasured;
         if let Some(why) = why.filter(|_| self.config.failure_action != "continue") {
             let back = self.config.failure_action == "rollback"
                 && rollout.kind == RolloutKind::Update

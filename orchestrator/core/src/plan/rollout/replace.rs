@@ -136,6 +136,10 @@ impl RolloutEngine {
 
     pub(super) fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
         match (case.old, case.new) {
+            // Nothing would replace it if its node returned after the update.
+            (Some(old), Some(_)) if !self.is_good(old) && self.is_stranded(work, case) => {
+                work.stop_within_budget(old);
+            }
             (Some(old), Some(new)) if new.is_staged => {
                 work.tend(case.view, new);
                 if let Some(due) = new.not_before.filter(|at| *at > work.now) {
