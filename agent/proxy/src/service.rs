@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use agent_core::http::{AttemptOutcome, Balancer, Choice, HttpService, Preference};
@@ -34,6 +34,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(400);
 const MAX_ROUND: usize = 8;
 /// A client that leaves after this long without a response has given up, and not changed its mind.
 const PATIENCE: Duration = Duration::from_millis(1_500);
+/// A task that has served others during a client's wait, or this long before it, does not hang.
+const RECENTLY: Millis = Millis::from_secs(5);
 
 pub(crate) type Services = BTreeMap<ServiceId, Arc<Service>>;
 
@@ -118,6 +120,8 @@ impl Wait {
 struct PendingRequest<'a> {
     service: &'a Service,
     wait: Option<Wait>,
+    /// The client has left a task that serves others, as it does with a long poll.
+    is_cancelled: AtomicBool,
 }
 
 impl PendingRequest<'_> {
@@ -135,7 +139,7 @@ impl PendingRequest<'_> {
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
-        if self.wait.as_ref().is_some_and(Wait::is_overdue) {
+        if self.wait.as_ref().is_some_and(Wait::is_overdue) && !self.is_cancelled.load(Relaxed) {
             self.service.state.lock().outcomes.timeouts += 1;
         }
     }
@@ -146,6 +150,7 @@ struct Attempt<'a> {
     service: &'a Service,
     task: TaskId,
     wait: Wait,
+    is_cancelled: &'a AtomicBool,
     outcome: AttemptOutcome,
 }
 
@@ -153,7 +158,12 @@ impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let Attempt { service, task, mut outcome, .. } = *self;
         if outcome == AttemptOutcome::Abandoned && self.wait.is_overdue() {
-            outcome = AttemptOutcome::Unanswered;
+            let since = service.shared.now() - Millis::from(self.wait.began.elapsed()) - RECENTLY;
+            if service.state.lock().balancer.has_served_since(task, since) {
+                self.is_cancelled.store(true, Relaxed);
+            } else {
+                outcome = AttemptOutcome::Unanswered;
+            }
         }
         let milliseconds = self.wait.began.elapsed().as_secs_f64() * 1e3;
         if service.state.lock().balancer.record(task, outcome, milliseconds, service.shared.now()) {
@@ -253,8 +263,12 @@ impl Service {
         body: RequestBody,
         options: SendOptions,
     ) -> Result<(Response<Incoming>, InFlight), Reply> {
-        let pending = PendingRequest { service: self, wait: Some(Wait::begin(&body)) };
-        let result = self.try_tasks(head, body, options).await;
+        let pending = PendingRequest {
+            service: self,
+            wait: Some(Wait::begin(&body)),
+            is_cancelled: AtomicBool::new(false),
+        };
+        let result = self.try_tasks(head, body, options, &pending.is_cancelled).await;
         pending.finish(&result);
         result
     }
@@ -266,6 +280,7 @@ impl Service {
         head: &Parts,
         mut body: RequestBody,
         mut options: SendOptions,
+        is_cancelled: &AtomicBool,
     ) -> Result<(Response<Incoming>, InFlight), Reply> {
         let (_slot, preference, mut hold) = self.admit(head, options.sticky)?;
         let began = Instant::now();
@@ -292,7 +307,8 @@ impl Service {
             };
             waiter = None;
             let task = pool.backend.task;
-            let result = self.attempt(pool, head, &mut body, can_retry, options).await;
+            let result =
+                self.attempt(pool, head, &mut body, can_retry, options, is_cancelled).await;
             tried.push(task);
             let mut take_retry = |needs_other: bool| {
                 let balancer = &mut self.state.lock().balancer;
@@ -376,12 +392,14 @@ impl Service {
         body: &mut RequestBody,
         can_retry: bool,
         options: SendOptions,
+        is_cancelled: &AtomicBool,
     ) -> Result<(Response<Incoming>, Lease), AttemptError> {
         let (task, upload) = (pool.backend.task, body.upload());
         let mut attempt = Attempt {
             service: self,
             task,
             wait: Wait::begin(body),
+            is_cancelled,
             outcome: AttemptOutcome::Abandoned,
         };
         let mut lease = pool.lease(can_retry).await.map_err(|error| {

@@ -42,7 +42,7 @@ impl RelayCheck {
         (!hosts.is_empty()).then(|| HostAlert {
             critical: true,
             summary: format!(
-                "published ports and routes do not reach the tasks on {}",
+                "{}{}", HostAlert::CLOSED_RELAYS,
                 hosts.join(", ")
             ),
             remedy: format!("Open port {port}/tcp between these hosts, in both directions. If one is behind NAT: `swarmctl network encryption enable`."),

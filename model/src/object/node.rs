@@ -106,6 +106,16 @@ pub struct HostAlert {
     pub remedy: String,
 }
 
+impl HostAlert {
+    /// Begins the alert about closed relays, in all releases. The names of the hosts follow.
+    pub const CLOSED_RELAYS: &str = "published ports and routes do not reach the tasks on ";
+
+    /// The hosts whose relays it reports as closed.
+    pub fn closed_relays(&self) -> impl Iterator<Item = &str> {
+        self.summary.strip_prefix(Self::CLOSED_RELAYS).into_iter().flat_map(|it| it.split(", "))
+    }
+}
+
 /// An engine's support for device requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -37,6 +37,7 @@ struct TaskHealth {
     is_canary: bool,
     /// `None` once it has responded.
     new_since: Option<Timestamp>,
+    served_at: Option<Timestamp>,
     failures: u32,
     ejection: Option<Ejection>,
     stats: RequestStats,
@@ -76,7 +77,7 @@ pub enum AttemptOutcome {
     Unreached,
     /// The client left first. That tells the task's latency, but not its health.
     Abandoned,
-    /// The client left after a long wait. That is an error, but clients must not be able to eject tasks.
+    /// The client gave up on a silent task. That is an error, but clients must not be able to eject tasks.
     Unanswered,
 }
 
@@ -105,6 +106,7 @@ impl Balancer {
                     place,
                     is_canary,
                     new_since: Some(now),
+                    served_at: None,
                     failures: 0,
                     ejection: None,
                     stats,
@@ -204,6 +206,12 @@ impl Balancer {
         Some(tasks[position].0)
     }
 
+    /// Whether the task has served a request at or after that time.
+    #[must_use]
+    pub fn has_served_since(&self, task: TaskId, since: Timestamp) -> bool {
+        self.tasks.get(&task).is_some_and(|health| health.served_at >= Some(since))
+    }
+
     /// Whether a stable task is left to try.
     #[must_use]
     pub fn has_other(&self, tried: &[TaskId]) -> bool {
@@ -229,12 +237,18 @@ impl Balancer {
         let Some(health) = self.tasks.get_mut(&task) else { return false };
         let is_unreached = outcome == AttemptOutcome::Unreached;
         if !(is_unreached && health.new_since.is_some_and(|since| now.since(since) < STARTUP)) {
-            let is_error = !matches!(outcome, AttemptOutcome::Success | AttemptOutcome::Abandoned);
+            let is_error = match outcome {
+                AttemptOutcome::Success | AttemptOutcome::Abandoned => false,
+                AttemptOutcome::Failure | AttemptOutcome::Unreached => true,
+                // A trial judges such waits by their latency.
+                AttemptOutcome::Unanswered => self.service.canary.is_empty(),
+            };
             health.stats.record(milliseconds, is_error);
         }
         match outcome {
             AttemptOutcome::Abandoned | AttemptOutcome::Unanswered => return false,
             AttemptOutcome::Success => {
+                health.served_at = Some(now);
                 (health.new_since, health.failures, health.ejection) = (None, 0, None);
                 return false;
             }

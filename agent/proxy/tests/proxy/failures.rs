@@ -84,16 +84,20 @@ async fn requests_beyond_the_limit_are_refused_at_once() {
 }
 
 #[tokio::test]
-async fn a_client_that_gives_up_counts_as_a_timeout_unless_it_leaves_early() {
+async fn a_client_that_gives_up_is_a_timeout_unless_it_leaves_early_or_the_task_serves_others() {
     let harness = Harness::new(&[], &[1]);
-    for patience in [10, 2_000].map(std::time::Duration::from_millis) {
+    for (is_serving, patience) in [(false, 10), (false, 2_000), (true, 2_000)] {
+        if is_serving {
+            harness.expect("GET /", 200, &[]).await;
+        }
+        let patience = std::time::Duration::from_millis(patience);
         assert!(tokio::time::timeout(patience, harness.send("GET /wait")).await.is_err());
-    }
-    while harness.proxy.traffic().services[&SERVICE].active > 0 {
-        tokio::task::yield_now().await;
+        while harness.proxy.traffic().services[&SERVICE].active > 0 {
+            tokio::task::yield_now().await;
+        }
     }
     let traffic = &harness.proxy.traffic().services[&SERVICE];
-    assert_eq!(traffic.outcomes.map(|it| (it.timeouts, it.total())), Some((1, 1)));
+    assert_eq!(traffic.outcomes.map(|it| (it.timeouts, it.total())), Some((1, 2)));
     assert_eq!(traffic.tasks.values().map(|it| it.errors).sum::<u64>(), 1);
 }
 

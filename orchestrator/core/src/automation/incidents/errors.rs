@@ -15,6 +15,8 @@ const WINDOW: Millis = Millis::from_secs(600);
 const MIN_FAILURES: u64 = 3;
 /// So many are no chance among any number of successes.
 const ENOUGH_FAILURES: u64 = 10;
+/// Fewer must be this close together, beyond `error_duration`: a crawler may revisit one broken page.
+const CLOSE_TOGETHER: Millis = Millis::from_secs(120);
 /// A recovery takes this long, and enough requests for this many failures at the former rate.
 const RECOVERY: Millis = Millis::from_secs(30);
 const AVOIDED_FAILURES: f64 = 4.0;
@@ -64,7 +66,10 @@ impl ErrorHistory {
             // A new leader goes on from the recorded figures.
             self.samples.extend(recorded);
         }
-        self.samples.retain(|it| it.at + error_duration + WINDOW > now);
+        // Silence is no recovery, unless the version that failed is gone.
+        let newest = self.samples.front()?.at;
+        let end = if open.is_some() && !is_replaced(service, newest) { newest } else { now };
+        self.samples.retain(|it| it.at + error_duration + WINDOW > end);
         if self.has_recovered(service, limit) {
             self.samples.clear();
             return None;
@@ -88,8 +93,7 @@ impl ErrorHistory {
         let Some(last) = self.samples.iter().position(is_bad) else { return true };
         let (good, bad) = (sum(self.samples.range(..last)), sum(self.samples.range(last..)));
         let failed_at = self.samples[last].at;
-        let is_replaced = service.rollout.as_ref().and_then(|it| it.ended_at) > Some(failed_at);
-        (is_replaced || self.samples[0].at.since(failed_at) >= RECOVERY)
+        (is_replaced(service, failed_at) || self.samples[0].at.since(failed_at) >= RECOVERY)
             && good.served as f64 * bad.failure_rate().max(limit) >= AVOIDED_FAILURES
     }
 
@@ -104,6 +108,8 @@ impl ErrorHistory {
             if is_bad
                 && bad_rounds >= MIN_FAILURES
                 && newest.at.since(sample.at) >= duration
+                && (all.failed() >= ENOUGH_FAILURES
+                    || newest.at <= sample.at + duration + CLOSE_TOGETHER)
                 && all.failure_rate() >= limit
                 && all.failed() >= all.served.saturating_add(MIN_FAILURES).min(ENOUGH_FAILURES)
             {
@@ -128,6 +134,10 @@ impl ErrorHistory {
         }
         Some(IncidentEvidence::Requests { outcomes, span, at })
     }
+}
+
+fn is_replaced(service: &Service, after: Timestamp) -> bool {
+    service.rollout.as_ref().and_then(|it| it.ended_at) > Some(after)
 }
 
 fn sum<'a>(samples: impl Iterator<Item = &'a Sample>) -> RequestOutcomes {

@@ -75,8 +75,8 @@ pub struct DeliveryError {
 pub struct Notifier {
     /// Since when each key differs from what has been announced.
     differing: BTreeMap<String, Timestamp>,
-    /// For the key of each incident, that of the notice which tells of it.
-    told: BTreeMap<String, String>,
+    /// By the key of each incident.
+    told: BTreeMap<String, notices::Told>,
     attempts: BTreeMap<String, Attempts>,
     assess_at: Timestamp,
 }
@@ -208,7 +208,7 @@ impl Notifier {
         let is_due = self.differing.values().any(|since| now.since(*since) >= SETTLE_TIME);
         let goes = |key: &String| is_due && now.since(self.differing[key]) >= GROUP_TIME;
         // An incident has lasted already.
-        let lasting = BTreeSet::from_iter(self.told.values());
+        let lasting = BTreeSet::from_iter(self.told.values().map(|it| &it.key));
         begun.retain(|it| {
             it.status == NoticeStatus::Failed || lasting.contains(&it.key) || goes(&it.key)
         });

@@ -18,8 +18,18 @@ const RECENT: Millis = Millis::from_secs(86_400);
 const RECOVERY: Millis = Millis::from_secs(60);
 /// An effect that begins this long after its cause was announced gets a notice of its own.
 const LATE_EFFECT: Millis = Millis::from_secs(120);
+/// So does a service's incident that outlasts the node's problem by this long.
+const AFTERMATH: Millis = Millis::from_secs(60);
 /// Characters of a summary, and of a remedy.
 const MAX_TEXT: usize = 600;
+
+/// The notice that tells of an incident.
+#[derive(Debug)]
+pub(super) struct Told {
+    pub key: String,
+    /// When the cause that the notice names was last seen.
+    seen_at: Timestamp,
+}
 
 /// The notices that the present problems and failures call for.
 #[derive(Default)]
@@ -28,8 +38,8 @@ pub(super) struct Current {
     pub notices: BTreeMap<String, Notice>,
     /// The keys of notices that need no announcement, but have not ended if they are open.
     pub ongoing: BTreeSet<String>,
-    /// For the key of each incident, that of the notice which tells of it.
-    pub incidents: BTreeMap<String, String>,
+    /// By the key of each incident.
+    pub incidents: BTreeMap<String, Told>,
 }
 
 /// `problems` come worst first. `told` is the last assessment's [`Current::incidents`].
@@ -37,7 +47,7 @@ pub(super) fn current(
     state: &State,
     problems: &[ClusterProblem],
     open: &BTreeMap<String, Notice>,
-    told: &BTreeMap<String, String>,
+    told: &BTreeMap<String, Told>,
     now: Timestamp,
 ) -> Current {
     let notices = failures(state, now).into_iter().map(|it| (it.key.clone(), it)).collect();
@@ -46,7 +56,10 @@ pub(super) fn current(
     for (cause, effects) in groups.filter(|(it, _)| it.severity >= ClusterHealth::Warning) {
         // An incident stays with the notice that told of it, unless it has become worse.
         let telling = |problem: &ClusterProblem| {
-            let notice = told.get(&problem.key).and_then(|key| open.get(key));
+            let last = told.get(&problem.key)?;
+            let notice = open
+                .get(&last.key)
+                .filter(|it| it.kind == cause.kind || now.since(last.seen_at) < AFTERMATH);
             notice.filter(|it| it.critical || problem.severity < ClusterHealth::Critical)
         };
         let of_cause = telling(cause).or_else(|| open.get(&key_of(cause)));
@@ -61,7 +74,10 @@ pub(super) fn current(
                 (None, None) => current.add(cause, problem, now),
             };
             if problem.since.is_some() {
-                current.incidents.insert(problem.key.clone(), key.clone());
+                let is_left_over = open.get(&key).is_some_and(|it| it.kind != cause.kind);
+                let last = told.get(&problem.key).filter(|_| is_left_over);
+                let seen_at = last.map_or(now, |it| it.seen_at);
+                current.incidents.insert(problem.key.clone(), Told { key: key.clone(), seen_at });
             }
             current.ongoing.extend([key, key_of(problem)]);
         }

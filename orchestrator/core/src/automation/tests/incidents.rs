@@ -2,7 +2,7 @@
 
 use model::access::{AccessRole, Permissions, RoleBinding};
 use model::api::{ClusterHealth, ClusterStatus};
-use model::object::{ChannelKind, ChannelSpec};
+use model::object::{ChannelKind, ChannelSpec, HostAlert};
 use model::wire::traffic::{NodeTraffic, RequestOutcomes};
 
 use super::*;
@@ -94,7 +94,7 @@ fn failing_requests_are_one_problem_across_leaders_until_they_succeed() {
         let web = service(&site.world);
         assert!(!explain::service(state, &web, &Default::default(), site.world.now).settled);
         site.controllers = Controllers::default();
-        site.run(120, IDLE);
+        site.run(700, IDLE);
         site.run(120, load);
         let problems = site.status().problems;
         assert!(
@@ -110,7 +110,8 @@ fn failing_requests_are_one_problem_across_leaders_until_they_succeed() {
 
 #[test]
 fn rare_brief_and_tolerated_errors_raise_no_alarm() {
-    let cases: [(&str, Load); 6] = [
+    let cases: [(&str, Load); 7] = [
+        ("", |round| (0, u64::from(round % 48 == 1))),
         ("", |_| (98, 2)),
         ("", |round| if round % 40 < 2 { (0, 1) } else { (1, 0) }),
         ("", |round| if round % 20 < 4 { (0, 50) } else { (50, 0) }),
@@ -216,4 +217,21 @@ fn deployer_sees_the_outage_of_a_node_that_routes_its_stack() {
         assert_eq!(seen.health, health);
         assert!(seen.problems.iter().all(|it| !it.remedy.contains("node rm")));
     }
+}
+
+#[test]
+fn errors_that_outlast_a_closed_relay_get_their_own_notice() {
+    let mut site = Site::new("");
+    let node = site.world.node("m1");
+    let description = Box::new(site.world.state.node(node).expect("there").description.clone());
+    let (mut closed, summary) = (description.clone(), [HostAlert::CLOSED_RELAYS, "w1"].concat());
+    closed.alerts.push(HostAlert { critical: true, summary, ..HostAlert::default() });
+    site.world.propose(Command::DescribeNode { node, description: closed }).expect("accepted");
+    site.run(90, BROKEN);
+    site.expect_notice("CRITICAL: On m1");
+    site.world.propose(Command::DescribeNode { node, description }).expect("accepted");
+    site.run(75, BROKEN);
+    site.expect_notice("CRITICAL: web");
+    site.run(45, BROKEN);
+    site.expect_notice("RESOLVED: On m1");
 }

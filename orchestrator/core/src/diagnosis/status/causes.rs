@@ -71,6 +71,8 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
 pub(crate) fn affected_nodes(state: &State, node: &Node) -> BTreeSet<NodeId> {
     let is_ready = |id| state.node(id).is_some_and(|it| it.status.state == NodeState::Ready);
     let peers = node.description.unreached_peers().chain(incidents::flapping_peers(state, node));
+    let relays = node.description.alerts.iter().flat_map(|it| it.closed_relays());
+    let peers = peers.chain(relays.filter_map(|host| Some(state.find_node(host).one()?.id)));
     peers.filter(|peer| is_ready(node.id) && is_ready(*peer)).chain([node.id]).collect()
 }
 

@@ -73,12 +73,16 @@ pub(crate) fn of_route(state: &State, service: ServiceId) -> Option<String> {
 
 fn figures(evidence: &IncidentEvidence) -> String {
     match evidence {
-        IncidentEvidence::Requests { outcomes, span, .. } => {
+        IncidentEvidence::Requests { outcomes, span, at } => {
             let kinds = [(outcomes.errors, "server error"), (outcomes.timeouts, "timeout")];
             let kinds = kinds.into_iter().filter(|it| it.0 > 0).map(|it| counted(it.0, it.1));
             let (failed, all) = (outcomes.failed(), outcomes.total());
             let kinds = Vec::from_iter(kinds).join(", ");
-            format!("{failed} of {all} requests failed in {} ({kinds})", duration(*span))
+            format!(
+                "{failed} of {all} requests failed in the {} before {} ({kinds})",
+                duration(*span),
+                Moment(*at).for_people()
+            )
         }
         IncidentEvidence::Occurrences(times) => match times[..] {
             [first, .., last] => {
