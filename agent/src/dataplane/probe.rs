@@ -93,8 +93,16 @@ async fn try_mesh(own: IpAddr, mesh: &Mesh, trials: &mut Trials, now: Duration) 
         let relays = Vec::from_iter(due.iter().map(|it| accepts((it.address, port).into())));
         let tunnels = closed_tunnels(own, member.address.into(), port, &due);
         let (accepted, closed) = tokio::join!(join_all(relays), tunnels);
+        if let Err(error) = &closed {
+            warn!(%error, "this host cannot probe the tunnels inside WireGuard");
+        }
         for (trial, has_accepted) in due.iter().zip(accepted) {
-            trials.judge(trial.node, has_accepted && !closed.contains(&trial.node), now);
+            match &closed {
+                Ok(closed) => {
+                    trials.judge(trial.node, has_accepted && !closed.contains(&trial.node), now)
+                }
+                Err(_) => trials.judge_by_relay(trial, has_accepted, now),
+            }
         }
     }
     mesh.learn(trials.findings());
@@ -110,19 +118,15 @@ async fn closed_tunnels(
     inside: IpAddr,
     port: u16,
     trials: &[Trial],
-) -> BTreeSet<NodeId> {
-    let nobody = |error: io::Error| {
-        debug!(%error, "the tunnels cannot be probed");
-        BTreeSet::new()
-    };
+) -> io::Result<BTreeSet<NodeId>> {
     let probes = Vec::from_iter(trials.iter().filter_map(|it| it.tunnel));
-    let answered = ask(inside, port, &probes).await.unwrap_or_else(nobody);
+    let answered = ask(inside, port, &probes).await?;
     let mut missed = trials.to_vec();
     missed.retain(|it| it.tunnel.is_some() && !answered.contains(&it.node));
     let controls = Vec::from_iter(missed.iter().filter_map(|it| it.control));
-    let confirmed = ask(own, port, &controls).await.unwrap_or_else(nobody);
+    let confirmed = ask(own, port, &controls).await?;
     missed.retain(|it| it.control.is_none() || confirmed.contains(&it.node));
-    missed.iter().map(|it| it.node).collect()
+    Ok(missed.iter().map(|it| it.node).collect())
 }
 
 /// Probes from the calling thread's namespace and returns the nodes that replied.

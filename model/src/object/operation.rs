@@ -78,6 +78,8 @@ pub enum OperationKind {
     },
     Encryption {
         scope: EncryptionScope,
+        #[serde(default)]
+        previous: EncryptionScope,
     },
 }
 

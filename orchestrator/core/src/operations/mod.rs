@@ -96,7 +96,7 @@ fn step(
         (Deploy(spec), _) => deploy::step(state, spec, facts, trackers, context.now)?,
         (CaRotation { issuer }, phase) => settings::ca_rotation(state, issuer, phase)?,
         (KeyRotation { .. }, phase) => settings::mesh(state, None, phase)?,
-        (Encryption { scope }, phase) => settings::mesh(state, Some(*scope), phase)?,
+        (Encryption { scope, .. }, phase) => settings::mesh(state, Some(*scope), phase)?,
         _ => return transfer::step(state, operation, facts, context.now),
     }
     Ok(OperationOutcome::default())

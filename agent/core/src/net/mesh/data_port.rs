@@ -117,6 +117,15 @@ impl Trials {
         }
     }
 
+    /// The same if this host could send no probe through the tunnel. That is no fault of the path,
+    /// but a network is not switched untried.
+    pub fn judge_by_relay(&mut self, trial: &Trial, has_accepted: bool, began: Duration) {
+        self.judge(trial.node, has_accepted, began);
+        if let Some(peer) = self.peers.get_mut(&trial.node) {
+            peer.has_passed &= trial.control.is_none();
+        }
+    }
+
     #[must_use]
     pub fn findings(&self) -> Findings {
         let with = |test: fn(&TriedPeer) -> bool| {

@@ -201,6 +201,21 @@ fn tunnel_is_tried_inside_wireguard_and_outside_only_before_the_switch() {
 }
 
 #[test]
+fn probe_that_cannot_be_sent_blames_no_node_and_passes_no_check() {
+    for (phase, is_encrypted) in [(MeshPhase::Checking, false), (MeshPhase::Steady, true)] {
+        let (mut trials, mut orders) = (Trials::default(), with_mesh(phase));
+        orders.cluster.mesh.as_mut().expect("a mesh").encrypted.everything = is_encrypted;
+        for now in (0..200).map(Duration::from_secs) {
+            for trial in trials.due(&orders, Some(0), now) {
+                trials.judge_by_relay(&trial, true, now);
+            }
+        }
+        assert!(trials.findings().silent.is_empty());
+        assert_eq!(trials.findings().allow(&orders), is_encrypted);
+    }
+}
+
+#[test]
 fn silent_data_port_is_blamed_on_a_filter_only_while_wireguard_works() {
     let mut node = Node::new(MeshPhase::Steady);
     node.paths.set_silent(&[THERE].into());

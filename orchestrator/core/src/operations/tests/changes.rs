@@ -428,7 +428,8 @@ fn switch_that_stops_traffic() -> Rig {
     let options = [("encrypted".to_owned(), String::new())].into();
     let spec = Box::new(NetworkSpec { name: "secret".into(), options, ..NetworkSpec::default() });
     rig.world.client(Command::CreateNetwork { spec }).expect("created");
-    let mut rig = rig.encrypt(EncryptionScope::All, 0);
+    let mut rig =
+        rig.encrypt(EncryptionScope::Requested, 0).done().encrypt(EncryptionScope::All, 0);
     rig.run_until(|it| it.world.state.mesh().is_some_and(|it| it.order.encrypted.everything));
     rig.filter(&["w1"]);
     (0..10).for_each(|_| follow_orders(&mut rig.world));
@@ -440,7 +441,9 @@ fn switch_that_stops_traffic_is_rolled_back_to_what_was_in_force() {
     for fault in [Fault::None, Fault::Repeat, Fault::NewLeader] {
         let mut rig = switch_that_stops_traffic();
         rig.fault = fault;
-        rig.assert_fails(1, "closed inside WireGuard between m1 and w1");
+        rig.assert_fails(2, "closed inside WireGuard between m1 and w1");
+        let settings = rig.world.state.cluster().and_then(|it| it.spec.network_encryption);
+        assert_eq!(settings.map(|it| it.scope), Some(EncryptionScope::Requested));
         rig.run_until(|it| it.world.state.mesh().is_some_and(|it| it.is_settled));
         let order = &rig.world.state.mesh().expect("a mesh").order;
         assert!(!order.encrypted.everything && order.enforced.networks.len() == 1, "{order:?}");

@@ -70,7 +70,8 @@ impl State {
     /// Whether the operation is for the setting of encryption that the cluster has now.
     pub(in crate::state) fn is_current_encryption(&self, kind: &OperationKind) -> bool {
         let settings = self.cluster().and_then(|it| it.spec.network_encryption);
-        *kind == OperationKind::Encryption { scope: settings.unwrap_or_default().scope }
+        let current = settings.unwrap_or_default().scope;
+        matches!(kind, OperationKind::Encryption { scope, .. } if *scope == current)
     }
 
     /// Whether nodes are about to report their first keys. Encrypted tasks wait for that, or the
@@ -147,7 +148,10 @@ impl Transaction<'_> {
             self.report_through(OperationKind::KeyRotation { requests: settings.force_rotate });
         }
         if settings.scope != old.scope {
-            self.report_through(OperationKind::Encryption { scope: settings.scope });
+            self.report_through(OperationKind::Encryption {
+                scope: settings.scope,
+                previous: old.scope,
+            });
         }
         mesh.is_settled &= !mesh.wants_rotation && mesh.wanted == mesh.order.enforced;
         self.put_mesh(Some(mesh));
@@ -156,7 +160,11 @@ impl Transaction<'_> {
 
     /// Returns to the encryption that is in force. That takes one step, because all nodes still
     /// accept the other traffic in the clear.
-    pub(in crate::state) fn roll_back_encryption(&mut self) {
+    pub(in crate::state) fn roll_back_encryption(&mut self, previous: EncryptionScope) {
+        // A scope that was never reached would begin another switch.
+        let is_in_force = previous == EncryptionScope::Requested
+            && !self.state.networks().any(|it| self.state.lacks_encryption(it));
+        let scope = if is_in_force { previous } else { EncryptionScope::New };
         let Some(cluster) = self.state.cluster() else { return };
         let mut cluster = Cluster::clone(cluster);
         let Some(mesh) = &mut cluster.mesh else { return };
@@ -164,7 +172,7 @@ impl Transaction<'_> {
         mesh.order.encrypted = mesh.order.enforced.clone();
         mesh.order.step += 1;
         mesh.stepped_at = self.now;
-        cluster.spec.network_encryption.get_or_insert_default().scope = EncryptionScope::New;
+        cluster.spec.network_encryption.get_or_insert_default().scope = scope;
         self.written(&mut cluster.meta);
         self.put_cluster(cluster);
     }

@@ -321,8 +321,9 @@ impl Transaction<'_> {
         let spec = &operation.spec;
         if operation.step.phase == OperationPhase::Failed
             && self.state.is_current_encryption(&spec.kind)
+            && let OperationKind::Encryption { previous, .. } = spec.kind
         {
-            self.roll_back_encryption();
+            self.roll_back_encryption(previous);
         }
         if operation.step.phase == OperationPhase::Done && spec.kind.relocates() {
             self.state.relocate(spec, !operation.is_recovery_restore());
