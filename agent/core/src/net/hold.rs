@@ -3,7 +3,7 @@
 use model::Millis;
 
 /// The longest wait for an update, whose new task may never get ready.
-const MAX_EXTENDED: Millis = Millis::from_secs(60);
+pub(super) const MAX_EXTENDED: Millis = Millis::from_secs(60);
 
 /// The wait of one request or connection. Its limit counts from the end of an update, because the
 /// stop and start of a single replica can take longer than anyone should wait for a broken service.

@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use model::routing::Upstream;
+use model::routing::{UPSTREAM_PREFIX, Upstream};
 use model::wire::orders::{Orders, ServiceOrder};
 use model::{Millis, ServiceId, Timestamp};
 
+use super::hold::MAX_EXTENDED;
 use super::local::NetnsClient;
 
-/// A service is held during its update, and for its `hold` afterwards: without a health check, an
-/// update can end before the new task listens.
+/// A hold counts from a planned change of tasks, not from the start or end of an update: that may be
+/// blocked for days, or end before the new task listens.
 #[derive(Debug, Default)]
 pub struct VipHolds {
     services: BTreeMap<ServiceId, Arc<ServiceOrder>>,
-    /// When each hold ends; `None` during an update.
-    ends: BTreeMap<ServiceId, Option<Timestamp>>,
+    ends: BTreeMap<ServiceId, Timestamp>,
 }
 
 impl VipHolds {
@@ -24,19 +24,17 @@ impl VipHolds {
     pub fn follow(&mut self, orders: &Orders, now: Timestamp) {
         let before = std::mem::replace(&mut self.services, orders.services.clone());
         for (id, new) in &orders.services {
-            let old = before.get(id);
-            if new.updating || old.is_some_and(|old| old.updating || is_vacated(orders, old, new)) {
-                let hold = Upstream::of(&new.routing).hold;
-                self.ends.insert(*id, (!new.updating || hold == Millis(0)).then_some(now + hold));
+            let old = before.get(id).filter(|old| !Arc::ptr_eq(old, new));
+            if let Some(hold) = old.and_then(|old| hold_after(orders, old, new)) {
+                self.ends.insert(*id, now + hold);
             }
         }
-        self.ends
-            .retain(|id, end| orders.services.contains_key(id) && end.is_none_or(|it| it > now));
+        self.ends.retain(|id, end| orders.services.contains_key(id) && *end > now);
     }
 
     #[must_use]
     pub fn next_end(&self) -> Option<Timestamp> {
-        self.ends.values().flatten().min().copied()
+        self.ends.values().min().copied()
     }
 
     /// Not those of the client's own service: a task that looks for peers would wait for itself.
@@ -51,13 +49,20 @@ impl VipHolds {
     }
 }
 
-/// Whether the last task was taken out while it still runs, as in a drain. After a crash nothing says
-/// that another will serve soon.
-fn is_vacated(orders: &Orders, old: &ServiceOrder, new: &ServiceOrder) -> bool {
-    new.backends.is_empty()
-        && old.backends.values().flat_map(|it| &it.addresses).any(|(network, address)| {
-            orders.networks.get(network).is_some_and(|it| it.members.tasks.contains_key(address))
-        })
+/// The hold that a change begins. A crash begins none: nothing says that another task will serve soon.
+fn hold_after(orders: &Orders, old: &ServiceOrder, new: &ServiceOrder) -> Option<Millis> {
+    let is_updating = old.updating || new.updating;
+    if old.backends.is_empty() || !(is_updating || new.backends.is_empty()) {
+        return None;
+    }
+    let removed = old.backends.iter().filter(|(task, _)| !new.backends.contains_key(*task));
+    let is_draining = removed.flat_map(|(_, it)| &it.addresses).any(|(network, address)| {
+        orders.networks.get(network).is_some_and(|it| it.members.tasks.contains_key(address))
+    });
+    let has_new_task = new.backends.keys().any(|task| !old.backends.contains_key(task));
+    let is_extended = is_updating && !new.routing.contains_key(&format!("{UPSTREAM_PREFIX}hold"));
+    let hold = if is_extended { MAX_EXTENDED } else { Upstream::of(&new.routing).hold };
+    (is_draining || has_new_task).then_some(hold)
 }
 
 #[cfg(test)]
@@ -88,21 +93,41 @@ mod tests {
         }
     }
 
+    fn updating(tasks: usize) -> Orders {
+        with_web(|web| {
+            web.updating = true;
+            web.backends = web.backends.take(tasks);
+        })
+    }
+
     #[test]
-    fn callers_wait_during_an_update_and_for_the_hold_after_it() {
-        let (calm, updating) = (&orders(), &with_web(|web| web.updating = true));
-        check(&[(calm, 0, false), (updating, 1, true), (updating, 90, true)]);
-        check(&[(updating, 0, true), (calm, 90, true), (calm, 104, true), (calm, 105, false)]);
-        check(&[(updating, 0, true), (&Orders::default(), 1, false)]);
+    fn callers_wait_for_a_minute_after_an_update_stops_or_adds_a_task() {
+        let (calm, none, one, two) = (&orders(), &updating(0), &updating(1), &updating(2));
+        check(&[(calm, 0, false), (none, 1, true), (none, 60, true), (none, 61, false)]);
+        check(&[(one, 0, false), (two, 1, true), (calm, 60, true), (calm, 61, false)]);
+        check(&[(two, 0, false), (one, 1, true), (&Orders::default(), 2, false)]);
+    }
+
+    #[test]
+    fn nobody_waits_for_a_blocked_update_even_if_its_tasks_crash() {
+        let (blocked, mut crashed) = (&updating(2), updating(0));
+        crashed.networks.get_mut(&NET_A).expect("demo_default").members = Arc::default();
+        check(&[
+            (&orders(), 0, false),
+            (blocked, 1, false),
+            (&crashed, 2, false),
+            (blocked, 3, false),
+        ]);
     }
 
     #[test]
     fn nobody_waits_with_a_hold_of_zero() {
-        let updating = with_web(|web| {
+        let stopped = with_web(|web| {
             web.updating = true;
+            web.backends.clear();
             web.routing.insert("swarmctl.upstream.hold".into(), "0s".into());
         });
-        check(&[(&updating, 0, false)]);
+        check(&[(&orders(), 0, false), (&stopped, 1, false)]);
     }
 
     #[test]
