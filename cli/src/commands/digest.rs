@@ -2,9 +2,8 @@
 //! the same image.
 //!
 //! The manager's engine queries the registry, using its own mirrors, proxy and certificates. Images
-//! are resolved concurrently, each once. A tag that is pinned and cannot be checked stops the
-//! deploy, because it may have been pushed again. Other images may be in no registry, so they go by
-//! their tag, with a single note.
+//! are resolved concurrently, each once. A pinned tag that cannot be checked keeps its digest, with
+//! a warning. Other images may be in no registry, so they go by their tag, with a single note.
 
 pub(super) mod platforms;
 mod unpinned;
@@ -63,17 +62,16 @@ enum When {
 
 impl ImageArgs {
     /// Pins the images of a stack's services, and keeps their restart policies. Returns the logins
-    /// to send with them.
+    /// to send with them, and whether all pinned tags that were to be checked have been.
     ///
     /// # Errors
-    /// When a login cannot be read, the stack's services cannot be listed, or a pinned tag cannot
-    /// be checked.
+    /// When a login cannot be read or the stack's services cannot be listed.
     pub async fn pin(
         &self,
         client: &Client,
         stack: &str,
         specs: &mut Specs,
-    ) -> anyhow::Result<Logins> {
+    ) -> anyhow::Result<(Logins, bool)> {
         let stored = super::stack::services_of(client, stack).await?;
         specs.keep_restart_policies(|name| {
             stored.iter().map(|it| &*it.spec).find(|it| it.name == name)
@@ -109,7 +107,14 @@ impl ImageArgs {
                 None => drop(to_resolve.insert(image.clone())),
             }
         }
-        let lookups = resolve_all(client, to_resolve, &logins, &running).await;
+        let mut lookups = resolve_all(client, to_resolve, &logins, &running).await;
+        // These registries have answered before. The time may have gone on finding another manager.
+        let late = lookups.iter().filter(|(tag, lookup)| {
+            lookup.as_ref().is_err_and(|why| *why == timed_out())
+                && running.values().any(|it| is_pinned_tag(it, tag))
+        });
+        let late = late.map(|(tag, _)| tag.clone()).collect();
+        lookups.extend(resolve_all(client, late, &logins, &running).await);
         let (mut tags, mut unchecked) = (BTreeMap::new(), Lookups::new());
         for spec in services {
             let name = spec.name.clone();
@@ -122,24 +127,27 @@ impl ImageArgs {
                     }
                     pinned.clone_into(image);
                 }
-                Some(Err(why)) if deployed.is_some_and(|it| is_pinned_tag(it, image)) => {
-                    unchecked.insert(image.clone(), Err(why.clone()));
+                Some(Err(why)) => {
+                    if let Some(deployed) = deployed.filter(|it| is_pinned_tag(it, image)) {
+                        unchecked.insert(image.clone(), Err(why.clone()));
+                        deployed.clone_into(image);
+                    }
                 }
-                Some(Err(_)) | None => {}
+                None => {}
             }
         }
         if let Some(note) = note(&unchecked) {
-            anyhow::bail!(
-                "{note}\nThe tag may have been pushed again, so nothing was changed. To go on with \
-                 the deployed image, add --resolve-image changed"
+            eprintln!(
+                "warning: {note}; the deployed image stays, even if its tag was pushed again"
             );
         }
+        lookups.retain(|tag, _| !unchecked.contains_key(tag));
         print_failures(&lookups);
         unpinned::keep(client, stack, specs, tags, &logins).await;
         for spec in &mut specs.services {
             set_platforms(spec, &stored, &lookups);
         }
-        Ok(logins)
+        Ok((logins, unchecked.is_empty()))
     }
 }
 
@@ -214,10 +222,8 @@ async fn resolve_all(
     logins: &Logins,
     running: &BTreeMap<&str, &str>,
 ) -> Lookups {
-    let mut lookups: Lookups = images
-        .iter()
-        .map(|image| (image.clone(), Err(format!("no answer in {} s", LOOKUP_TIMEOUT.as_secs()))))
-        .collect();
+    let mut lookups: Lookups =
+        images.iter().map(|image| (image.clone(), Err(timed_out()))).collect();
     let questions = images.into_iter().map(|image| async move {
         let path = format!("/distribution/{image}/json");
         let mut lookup = digest(client, &path, &image, logins.header(&image)).await;
@@ -240,6 +246,10 @@ async fn resolve_all(
     // Lookups that time out keep their initial error.
     let _ = tokio::time::timeout(LOOKUP_TIMEOUT, all).await;
     lookups
+}
+
+fn timed_out() -> String {
+    format!("no answer in {} s", LOOKUP_TIMEOUT.as_secs())
 }
 
 fn is_pinned_tag(deployed: &str, tag: &str) -> bool {

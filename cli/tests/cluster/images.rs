@@ -62,7 +62,7 @@ async fn a_tag_that_was_pushed_anew_is_rolled_out_and_one_that_was_not_changes_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_that_does_not_answer_fails_only_the_deploy_of_a_pinned_tag() {
+async fn a_registry_that_does_not_answer_fails_only_a_deploy_that_changes_nothing_else() {
     let world = TestCluster::start(1);
     world.write("compose.yml", FILE);
     push(&world, "reg.example/web:latest", 'b');
@@ -78,6 +78,13 @@ async fn a_registry_that_does_not_answer_fails_only_the_deploy_of_a_pinned_tag()
     assert!(done.code == 1 && done.err.contains("for reg.example/web:latest: "), "{done:?}");
     let out = world.ok("deploy shop --resolve-image changed --verify 0s").await;
     assert!(!out.contains("updated"), "{out}");
+    world.ok("deploy shop --plan").await;
+    world.write("compose.yml", &FILE.replace("api:1", "api:2"));
+    let done = world.run("deploy shop --verify 0s").await;
+    assert!(
+        done.code == 0 && done.err.contains("warning: no digest for reg.example/web"),
+        "{done:?}"
+    );
     assert!(image(&world, "shop_web").await.ends_with('b'));
 }
 

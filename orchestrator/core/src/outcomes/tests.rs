@@ -271,6 +271,7 @@ fn failed_migration_does_not_return_to_a_withdrawn_build() {
     deploy(&mut world, &built("bad", "three", "A=1"));
     roll_back(&mut world);
     assert_eq!((image(&world, "migrate"), image(&world, "web")), ("bad", "one"));
+    assert_eq!(crate::specs::replicas(&service(&world, "migrate").spec), Some(0));
 }
 
 #[test]

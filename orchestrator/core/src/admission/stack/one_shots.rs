@@ -16,7 +16,7 @@ use super::dry_run::DryRun;
 use super::services_of;
 use crate::command::{Command, ServiceChange};
 use crate::one_shot::{is_one_shot, is_under_way};
-use crate::{State, dependencies, outcomes};
+use crate::{State, outcomes};
 
 /// The services that a rollback to `target` neither deploys nor removes.
 pub(super) fn spared(
@@ -78,6 +78,16 @@ fn is_withdrawn(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
     withdrawn
 }
 
+/// `None` for a global one-shot, which cannot be scaled.
+fn without_tasks(spec: &ServiceSpec) -> Option<ServiceChange> {
+    let mut spec = Box::new(spec.clone());
+    match &mut spec.mode.replicated_job {
+        Some(job) => job.total_completions = Some(0),
+        None => spec.mode.replicated.as_mut()?.replicas = Some(0),
+    }
+    Some(ServiceChange::Spec(spec))
+}
+
 impl DryRun {
     /// Refuses a deploy that would run a withdrawn build again, as after the change of a secret.
     pub(super) fn refuse_withdrawn(&mut self, before: &State, stack: &str, request: &StackRequest) {
@@ -87,7 +97,9 @@ impl DryRun {
         }
         for ServiceSpec { name, .. } in &request.services {
             if let Some((old, new)) = before.service_named(name).zip(self.state.service_named(name))
-                && (old.iteration() != new.iteration() || !new.is_current(old.template))
+                && (old.spec.mode != new.spec.mode
+                    || old.iteration() != new.iteration()
+                    || !new.is_current(old.template))
                 && is_one_shot(before, old)
                 && !old.settings.is_scheduled
                 && build_of(&old.spec) == build_of(&new.spec)
@@ -109,15 +121,20 @@ impl DryRun {
             let is_unwanted = !runs(&self.state, &service, now)
                 && outcomes::of_service(&self.state, &service, now) != DeployOutcome::Served;
             let (id, version) = (service.id, service.meta.version);
-            // One that has given up does less harm than a withdrawn build.
-            let has_way_back = service.last_served_spec().is_some_and(|spec| {
-                !(is_withdrawn(&self.state, &service, spec)
-                    && dependencies::has_failed(&self.state, &service))
-            });
-            if is_unwanted && has_way_back {
-                self.try_silently(Command::update_service(&service, ServiceChange::Rollback));
+            let back = service.last_served_spec().filter(|_| is_unwanted);
+            let stops = back.is_some_and(|spec| is_withdrawn(&self.state, &service, spec));
+            let change = if stops {
+                without_tasks(&service.spec)
+            } else {
+                back.map(|_| ServiceChange::Rollback)
+            };
+            if let Some(change) = change {
+                self.try_silently(Command::update_service(&service, change));
             }
-            let what = if self.state.service(id).is_some_and(|it| it.meta.version != version) {
+            let has_changed = self.state.service(id).is_some_and(|it| it.meta.version != version);
+            let what = if has_changed && stops {
+                "is scaled to 0, because the build that last completed was rolled back too"
+            } else if has_changed {
                 "returns to the version that last completed; the rollback does not wait for it"
             } else {
                 "is left as it is; a rollback does not undo what it did"
