@@ -192,10 +192,13 @@ impl Client {
     /// A client for the first address alone. What is meant for one host must not reach another.
     #[must_use]
     pub fn first_host(&self) -> Client {
-        let first = self.managers.first().clone();
-        let host = first.url.clone();
-        let managers = Managers::new(vec![first], KnownCluster::default());
+        let (host, managers) = (self.managers.first().url.clone(), self.managers.only_first());
         Client { host, managers, token: self.token.clone() }
+    }
+
+    /// Notes that the first host has created or joined a cluster.
+    pub fn membership_changed(&self) {
+        self.managers.first_has_left();
     }
 
     /// The address as it was given.

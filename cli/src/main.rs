@@ -368,6 +368,9 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
             unreachable!("handled before")
         }
     }
+    if matches!(command, Command::Init(_) | Command::Join(_)) {
+        client.membership_changed();
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -73,16 +73,30 @@ command -v swarmctl >/dev/null || die "swarmctl is not installed on this runner"
 read -r -d '' -a hosts <<<"${DEPLOY_HOST//,/ }" || true
 with_commas() { local IFS=, && echo "$*"; }
 
+# Opens a tunnel again whenever it breaks, unless its first login has failed.
+keep_tunnel() { # host, socket, seconds between keepalives
+  local pause=1
+  trap 'kill $! 2>/dev/null; exit' TERM
+  while :; do
+    ssh -F /dev/null -o BatchMode=yes -o StrictHostKeyChecking=yes -o IdentitiesOnly=yes \
+      -o UserKnownHostsFile="$folder/known_hosts" -o GlobalKnownHostsFile=/dev/null \
+      -o ExitOnForwardFailure=yes -o ConnectTimeout=20 -o ServerAliveInterval="$3" -o StreamLocalBindUnlink=yes \
+      -i "$folder/key" -nN -L "$2:/run/swarmctl/docker.sock" "$1" &
+    wait $! || true
+    [ -e "$2" ] || return 0
+    sleep "$pause" &
+    wait $!
+    pause=$((pause < 8 ? pause * 2 : 8))
+  done
+}
+
 # Opens a tunnel to each manager, and leaves the choice to swarmctl. A dead host delays it by 2 s.
 open_tunnels() {
   local host sockets=() open grace=20 alive=15
   [ ${#hosts[@]} = 1 ] || alive=2
   for host in "${hosts[@]}"; do
     [[ $host == ssh://* ]] || die "each address of DEPLOY_HOST begins with ssh://, unlike \`$host\`"
-    ssh -F /dev/null -o BatchMode=yes -o StrictHostKeyChecking=yes -o IdentitiesOnly=yes \
-      -o UserKnownHostsFile="$folder/known_hosts" -o GlobalKnownHostsFile=/dev/null \
-      -o ExitOnForwardFailure=yes -o ConnectTimeout=20 -o ServerAliveInterval=$alive \
-      -i "$folder/key" -nN -L "$folder/${#sockets[@]}.sock:/run/swarmctl/docker.sock" "$host" &
+    keep_tunnel "$host" "$folder/${#sockets[@]}.sock" "$alive" &
     sockets+=("unix://$folder/${#sockets[@]}.sock")
   done
   # ssh creates its socket once it has logged in.

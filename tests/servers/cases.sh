@@ -133,7 +133,7 @@ case_succession() {
     dead=${living[0]} living=("${living[@]:1}" "$new")
     power_off "$dead"
     until_true 60 "$dead is down" laptop 'swarmctl node ls | grep Down'
-    expect 0 'timeout 10 swarmctl node ls; timeout 10 swarmctl --context colleague whoami'
+    expect 0 'timeout 10 swarmctl node ls; timeout 15 swarmctl --context colleague whoami'
     ship "without-$dead"
     start_servers "$new"
     expect 0 "swarmctl node rm --force $dead; swarmctl cluster up ${living[*]/#/root@}" 'Nodes ready: 3 of 3. Managers: 3.'

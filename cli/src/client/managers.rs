@@ -1,9 +1,11 @@
 //! Chooses the manager that a client talks to, and another when that one is lost.
 //!
 //! The addresses are asked for `/info`, each with a head start over the next. The first that is a
-//! manager of the right cluster and has a leader serves all requests, until it fails.
+//! manager of the right cluster and has a leader serves all requests, until it fails. The hosts that
+//! the user has named decide which cluster is right, so learned ones are tried only after them.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -37,6 +39,8 @@ pub(super) struct Managers {
     named: Vec<Address>,
     cluster: Mutex<KnownCluster>,
     choice: Mutex<Choice>,
+    /// From then on the command stays with its cluster.
+    has_sent: AtomicBool,
 }
 
 /// What a host's `/info` shows. The best comes first.
@@ -63,6 +67,7 @@ fn fitness(info: &SwarmInfo, id: &str) -> Fitness {
 enum Miss {
     /// Used if there is no better one. Its answers then tell the user what is wrong.
     LastResort(Fitness, Link),
+    Foreign(Link),
     Failed(CallError),
 }
 
@@ -72,22 +77,42 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Managers {
     pub fn new(named: Vec<Address>, cluster: KnownCluster) -> Arc<Managers> {
-        Arc::new(Managers { named, cluster: cluster.into(), choice: Mutex::default() })
+        Arc::new(Managers {
+            named,
+            cluster: cluster.into(),
+            choice: Mutex::default(),
+            has_sent: false.into(),
+        })
     }
 
     pub fn first(&self) -> &Address {
         &self.named[0]
     }
 
-    fn addresses(&self) -> Vec<Address> {
+    /// The first address alone. As one of several, it must not have gone to another cluster.
+    pub fn only_first(&self) -> Arc<Managers> {
+        let mut cluster = KnownCluster::default();
+        if self.named.len() > 1 {
+            cluster.learn(&lock(&self.cluster).id, Vec::new());
+        }
+        Managers::new(vec![self.first().clone()], cluster)
+    }
+
+    /// A context of one host follows it out of its cluster.
+    pub fn first_has_left(&self) {
+        if self.named.len() == 1 {
+            lock(&self.cluster).learn("", Vec::new());
+        }
+    }
+
+    fn learned(&self) -> Vec<Address> {
         let cluster = lock(&self.cluster);
         let learned = cluster.learned.iter().filter_map(|host| self.first().on(host));
-        let further = learned.filter(|it| self.named.iter().all(|named| named.url != it.url));
-        self.named.iter().cloned().chain(further).collect()
+        learned.filter(|it| self.named.iter().all(|named| named.url != it.url)).collect()
     }
 
     pub fn are_several(&self) -> bool {
-        self.addresses().len() > 1
+        self.named.len() > 1 || !self.learned().is_empty()
     }
 
     /// Sends a request to one manager, once.
@@ -111,7 +136,12 @@ impl Managers {
             }
         };
         let has_others = self.are_several();
-        let stream = Watched::new(stream, link.clone(), has_others);
+        self.has_sent.store(true, Relaxed);
+        // Learned addresses may be out of reach, so only what can be repeated is given up for them.
+        let only_reads =
+            request.method() == Method::GET && !request.headers().contains_key("upgrade");
+        let may_give_up = self.named.len() > 1 || has_others && only_reads;
+        let stream = Watched::new(stream, link.clone(), may_give_up);
         let error = match link.exchange(stream, request, limit).await {
             Err(error) if has_others => error,
             outcome => return outcome,
@@ -139,8 +169,11 @@ impl Managers {
 
     /// Boxed, to keep the deeply nested futures of commands small.
     fn choose<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Link, CallError>> {
-        let is_context = lock(&self.cluster).file.is_some();
-        if is_context || self.are_several() {
+        let is_known = {
+            let known = lock(&self.cluster);
+            known.file.is_some() || !known.id.is_empty()
+        };
+        if is_known || self.are_several() {
             self.race(token).boxed()
         } else {
             self.first().open(true).boxed()
@@ -148,9 +181,9 @@ impl Managers {
     }
 
     async fn race(&self, token: Option<&Token>) -> Result<Link, CallError> {
-        let (addresses, mut attempts) = (self.addresses(), Vec::new());
-        for address in &addresses {
-            attempts.push(self.attempt(address, addresses.len() == 1, token));
+        let mut attempts = Vec::new();
+        for address in &self.named {
+            attempts.push(self.attempt(address, self.named.len() == 1, token));
         }
         let mut misses = match first_success(attempts, HEAD_START).await {
             Ok(link) => return Ok(link),
@@ -167,7 +200,37 @@ impl Managers {
                 Err(miss) => misses[index] = miss,
             }
         }
+        if let Some(link) = self.in_rebuilt_cluster(&misses) {
+            eprintln!(
+                "warning: {} is in another cluster than before; the context follows it",
+                link.url
+            );
+            lock(&self.cluster).learn("", Vec::new());
+            self.probe(&link, token).await?;
+            return Ok(link);
+        }
+        let learned = self.learned();
+        let mut attempts = Vec::new();
+        for address in &learned {
+            attempts.push(self.attempt(address, false, token));
+        }
+        match first_success(attempts, HEAD_START).await {
+            Ok(link) => return Ok(link),
+            Err(further) => misses.extend(further),
+        }
         last_resort(misses)
+    }
+
+    /// The context's first host, if every named one has answered for another cluster.
+    fn in_rebuilt_cluster(&self, misses: &[Miss]) -> Option<Link> {
+        let mut first = None;
+        for miss in misses {
+            let Miss::Foreign(link) = miss else { return None };
+            if link.url == self.first().url {
+                first = Some(link.clone());
+            }
+        }
+        first.filter(|_| lock(&self.cluster).file.is_some() && !self.has_sent.load(Relaxed))
     }
 
     async fn attempt(
@@ -180,12 +243,7 @@ impl Managers {
         let found = self.probe(&link, token).await.map_err(Miss::Failed)?;
         Err(match found {
             Fitness::Ready => return Ok(link),
-            Fitness::Foreign => Miss::Failed(CallError::Untrusted {
-                host: address.url.clone(),
-                problem: "belongs to another cluster",
-                reason: format!("not to {}", lock(&self.cluster).id),
-                advice: "if the cluster was created anew, remove the context and create it again",
-            }),
+            Fitness::Foreign => Miss::Foreign(link),
             Fitness::NoManager if address.url != self.first().url => {
                 let error = io::Error::other("it is not a running manager");
                 Miss::Failed(link::unreachable(&address.url, &error))
@@ -207,11 +265,10 @@ impl Managers {
             }
             info => info?,
         };
-        let has_others = self.are_several();
         let mut known = lock(&self.cluster);
         let found = fitness(&info, &known.id);
-        if found == Fitness::Foreign && has_others {
-            eprintln!("warning: {} now belongs to another cluster, and is not used", link.url);
+        if found == Fitness::Foreign && self.named.len() > 1 {
+            eprintln!("warning: {} now belongs to another cluster", link.url);
         }
         if let (Fitness::Ready, Some(cluster)) = (found, &info.cluster) {
             let peers = info.remote_managers.iter().flatten();
@@ -243,6 +300,12 @@ fn last_resort(misses: Vec<Miss>) -> Result<Link, CallError> {
     for miss in misses {
         match miss {
             Miss::LastResort(fitness, link) => links.push((fitness, link)),
+            Miss::Foreign(link) => errors.push(CallError::Untrusted {
+                host: link.url,
+                problem: "belongs to another cluster",
+                reason: "its id differs".to_owned(),
+                advice: "if you mean that cluster, name the host with -H, or create a context for it",
+            }),
             Miss::Failed(error) => errors.push(error),
         }
     }

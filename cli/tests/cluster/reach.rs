@@ -189,7 +189,26 @@ async fn a_context_passes_over_a_silent_host_and_another_cluster() {
     let (_, request) = dying_manager(&world, "first.sock", &json!("other"));
     let done = swarmctl(&world, list).await;
     assert!(done.out == "m1\n" && done.err.contains("another cluster"), "{done:?}");
+    let done = swarmctl(&world, "--context prod volume rm data").await;
+    assert!(done.code == 1 && done.err.contains("another cluster"), "{done:?}");
     assert!(!request.is_finished());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_context_follows_its_only_host_into_a_rebuilt_cluster() {
+    let world = TestCluster::stopped(0);
+    let calls = Arc::new(AtomicU32::new(0));
+    let info = move || {
+        let id = if calls.fetch_add(1, Ordering::SeqCst) == 0 { "old" } else { "new" };
+        std::future::ready(axum::Json(json!({"Swarm": {"Cluster": {"ID": id}}})))
+    };
+    let router = Router::new().route("/info", get(info)).fallback_service(world.router());
+    let address = over_tls(&world, router).await;
+    swarmctl(&world, &format!("context create prod -H tcp://{address} --tlscacert ca.pem")).await;
+    for warns in [false, true, false] {
+        let done = swarmctl(&world, "--context prod secret ls").await;
+        assert_eq!((done.code, done.err.contains("follows it")), (0, warns), "{done:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
