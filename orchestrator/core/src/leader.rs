@@ -275,10 +275,10 @@ impl LeaderState {
             self.live.catches_up(node, now);
         }
         self.live.heard(node, now);
+        self.work_queue.note_heartbeat(state, node);
         match frame {
             FromAgent::Hello { .. } => {}
             FromAgent::Heartbeat { renew: Some(request), .. } => {
-                self.work_queue.note_heartbeat(state, node);
                 let renewal = self.live.renewals.grant(state, node, request, now);
                 let frame = FromManager::LeasesRenewed { renewal };
                 return Some(OutgoingFrame { node, session, frame });
@@ -320,7 +320,6 @@ impl LeaderState {
             }
         }
         self.inventories.note(node);
-        self.work_queue.note_heartbeat(state, node);
         None
     }
 
