@@ -265,6 +265,11 @@ impl WorkQueue {
             // Below level 3 they have no standby that waits for room; two nodes fail over sooner.
             if !state.has(Feature::Standbys) || state.nodes().len() <= 2 {
                 self.services.extend(state.unreachable_services());
+            } else {
+                // An update may have deferred a slot that has no standby yet.
+                let is_updating =
+                    |id: &ServiceId| state.service(*id).is_some_and(|it| it.has_open_rollout());
+                self.services.extend(state.unreachable_services().filter(is_updating));
             }
         }
     }

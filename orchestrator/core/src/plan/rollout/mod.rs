@@ -67,6 +67,8 @@ struct RolloutSlot<'v, 'a> {
     given_up: bool,
     /// The rollout waits for the slot, or spends budget on it.
     is_in_progress: bool,
+    /// Stranded with an outdated task. That may still serve behind a partition, so it goes last.
+    is_deferred: bool,
 }
 
 impl RolloutSlot<'_, '_> {
@@ -100,6 +102,7 @@ pub(super) fn plan<'a>(
     work.settled.extend(cases.iter().filter_map(|case| Some((case.view.slot, case.settled()?))));
     match engine.judge(work, service.rollout.as_ref()) {
         RolloutDecision::On => {}
+        RolloutDecision::Finish => engine.is_finishing = true,
         // The next plan sees the old spec as the current one.
         RolloutDecision::Back => return,
         RolloutDecision::Pause => {
@@ -185,9 +188,11 @@ struct RolloutEngine {
     /// Slots out of service for a move, and how many may be.
     away: u64,
     away_limit: u64,
-    /// Replicas that only nodes that are down have room for, and those of them that are not waited for.
+    /// Replicas that only nodes that are down have room for, less the slots found stranded.
     stranded: u64,
-    skipped: u64,
+    has_deferred: bool,
+    /// Only deferred slots are left.
+    is_finishing: bool,
     /// Outdated slots left over.
     left: u64,
     /// New tasks whose monitor time is not over.
@@ -233,7 +238,8 @@ impl RolloutEngine {
             away: 0,
             away_limit,
             stranded: if changes { state.stranded_replicas(service) } else { 0 },
-            skipped: 0,
+            has_deferred: false,
+            is_finishing: false,
             // A held update is not done even without slots: new ones get the old template.
             left: work.cache.count(Settled::Outdated) + u64::from(work.stable.is_some()),
             watched: 0,
@@ -313,8 +319,15 @@ impl RolloutEngine {
             serves,
             given_up,
             is_in_progress: false,
+            is_deferred: false,
         };
-        self.count(work, &case);
+        if self.is_stranded(work, &case) {
+            self.stranded -= 1;
+            case.is_deferred = old.is_some_and(|it| !self.is_good(it));
+            self.has_deferred |= case.is_deferred;
+        } else {
+            self.count(work, &case);
+        }
         case.is_in_progress = self.progress() != before;
         let fresh = |t: &&Task| !is_dealt_with(t) && old.is_none_or(|old| view.is_older(old, t));
         if let Some(ended) = ended.filter(fresh) {
@@ -328,15 +341,18 @@ impl RolloutEngine {
         (work.is_migration && is_under_way(task)) || (self.is_migrating && work.state.serves(task))
     }
 
-    /// The slot's new task has no node, and may get none until one returns. Members with state are
+    /// The slot is out of service, and may have no room until a node returns. Members with state are
     /// waited for, because stopping another could cost their quorum.
     fn is_stranded(&self, work: &ServicePlan<'_, '_>, case: &RolloutSlot<'_, '_>) -> bool {
-        self.runs
-            && self.stranded > 0
-            && case.old.is_some_and(|it| work.state.is_out_of_reach(it))
-            && case.new.or(case.old).is_some_and(|it| {
-                it.node.is_none() && self.is_good(it) && !has_state_or_identity(work.service, it)
-            })
+        let Some(old) = case.old.filter(|_| self.runs && self.stranded > 0) else { return false };
+        let newest = case.new.unwrap_or(old);
+        let lacks_room = match newest.node {
+            None => self.is_good(newest),
+            Some(_) => case.need == SlotNeed::Outdated && !case.evicted,
+        };
+        lacks_room
+            && work.state.is_out_of_reach(old)
+            && !has_state_or_identity(work.service, newest)
     }
 
     fn progress(&self) -> [u64; 3] {
@@ -371,13 +387,6 @@ impl RolloutEngine {
     fn count(&mut self, work: &mut ServicePlan<'_, '_>, case: &RolloutSlot<'_, '_>) {
         if case.need == SlotNeed::Outdated {
             self.left += 1;
-        }
-        if self.skipped < self.stranded
-            && self.is_stranded(work, case)
-            && case.old.is_some_and(|it| self.is_good(it))
-        {
-            self.skipped += 1;
-            return;
         }
         // Including a task that has failed before: while the old task is there, the slot is not done.
         if self.runs && case.new.is_some() {

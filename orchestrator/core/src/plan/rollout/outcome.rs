@@ -23,6 +23,8 @@ const MEASURING_TIME: Millis = Millis::from_secs(15);
 /// The rollout's progress.
 pub(super) enum RolloutDecision {
     On,
+    /// The new version has proved itself in all slots but the deferred ones.
+    Finish,
     Pause,
     Back,
 }
@@ -92,6 +94,9 @@ impl RolloutEngine {
             next.state = RolloutState::Paused;
             next.message = format!("{word} paused {why}");
         } else if self.left == 0 && self.watched == 0 && is_clear && !work.is_cut() {
+            if self.has_deferred {
+                return RolloutDecision::Finish;
+            }
             failover::stop_outdated_global(work);
             next.state = RolloutState::Completed;
             next.ended_at = Some(work.now);

@@ -20,6 +20,7 @@ impl RolloutEngine {
         let idle = case.old.is_some_and(|t| t.node.is_none());
         match case.need {
             SlotNeed::Nothing => false,
+            SlotNeed::Outdated if case.is_deferred && !self.is_finishing => false,
             SlotNeed::Outdated if idle || self.in_flight < self.parallel => {
                 self.in_flight += 1;
                 true
@@ -137,7 +138,7 @@ impl RolloutEngine {
     pub(super) fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
         match (case.old, case.new) {
             // Nothing would replace it if its node returned after the update.
-            (Some(old), Some(_)) if !self.is_good(old) && self.is_stranded(work, case) => {
+            (Some(old), Some(_)) if case.is_deferred && self.is_finishing => {
                 work.stop_within_budget(old);
             }
             (Some(old), Some(new)) if new.is_staged => {

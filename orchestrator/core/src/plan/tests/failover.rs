@@ -272,3 +272,26 @@ fn standby_claims_no_volume() {
         .expect("released");
     assert_eq!(world.state.volumes_on(standby).count(), 1);
 }
+
+#[test]
+fn update_stops_stranded_replicas_only_after_the_others_are_done() {
+    // Before they have standbys, and after.
+    for silence in [Millis(3_000), MINUTE] {
+        let mut world = TestCluster::with_workers(2);
+        let limit = r#""Placement":{"MaxReplicas":1},"ContainerSpec""#;
+        world.create(&web(3).replace("\"ContainerSpec\"", limit));
+        world.advance(MINUTE);
+        world.silence("w2");
+        silence_for(&mut world, silence);
+        let kept = |world: &TestCluster| {
+            let silent = world.state.tasks().filter(|it| world.state.is_unreachable(it));
+            silent.filter(|it| it.desired == Desired::Running).count()
+        };
+        world.update("web", |spec| spec.task_template.force_update += 1);
+        world.advance(SECOND);
+        assert_eq!(kept(&world), 2);
+        world.advance(MINUTE);
+        assert_eq!(kept(&world), 0);
+        assert!(!world.state.service_named("web").expect("there").has_open_rollout());
+    }
+}
