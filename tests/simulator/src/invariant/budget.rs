@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use model::lifecycle::Desired;
 use model::object::{NodeState, Rollout, RolloutKind, RolloutState, Service, Slot, Task};
-use model::spec::{Availability, UpdateConfig};
-use model::{Millis, TaskId, TaskState, Timestamp};
+use model::spec::{Availability, ModeKind, UpdateConfig};
+use model::{FeatureLevel, Millis, TaskId, TaskState, Timestamp};
+use orchestrator_core::stateful::has_state_or_identity;
 use orchestrator_core::{Entry, State};
 
 use super::super::exclusive;
@@ -48,8 +49,8 @@ pub(super) fn check(
         if config.parallelism > 0 {
             reached!();
         }
-        let most = config.parallelism + stranded(state, service).len() as u64;
-        if config.parallelism > 0 && away.len() as u64 > most {
+        let away = &away - &stranded(state, service, |it| away.contains(&it.slot));
+        if config.parallelism > 0 && away.len() as u64 > config.parallelism {
             return Err(format!(
                 "{} replaces {} slots at a time, not {}: {away:?}",
                 service.spec.name,
@@ -61,14 +62,35 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Slots without a node, as many as the limit per node gives to nodes that the plan may have seen down.
-pub(super) fn stranded(state: &State, service: &Service) -> BTreeSet<Slot> {
-    let limit = service.task().placement.as_ref().map_or(0, |it| it.max_replicas);
-    let down = state.nodes().filter(|it| {
-        it.status.state != NodeState::Ready || state.clock().since(it.status.since) < RECENT
-    });
-    let unplaced = state.wanted_tasks(service.id).filter(|it| it.node.is_none());
-    unplaced.map(|it| it.slot).take(down.count() * limit as usize).collect()
+/// The slots without a node, among those that count, that an update need not wait for: stateless ones
+/// that exceed the limit per node only because of nodes that the plan may have seen down.
+pub(super) fn stranded(
+    state: &State,
+    service: &Service,
+    counts: impl Fn(&Task) -> bool,
+) -> BTreeSet<Slot> {
+    let placement = service.task().placement.as_ref().filter(|_| state.level() >= FeatureLevel::V4);
+    let (Some(placement), ModeKind::Replicated { replicas }) =
+        (placement, service.spec.mode.kind())
+    else {
+        return BTreeSet::new();
+    };
+    let (mut lost, mut room) = (0, 0);
+    for node in state.nodes() {
+        if node.status.state != NodeState::Ready || state.clock().since(node.status.since) < RECENT
+        {
+            lost += placement.max_replicas;
+        } else if state.clock().since(node.meta.updated_at) >= RECENT
+            && node.spec.availability != Availability::Drain
+            && violated(placement, node).is_none()
+        {
+            room += placement.max_replicas;
+        }
+    }
+    let unplaced = state
+        .wanted_tasks(service.id)
+        .filter(|it| it.node.is_none() && !has_state_or_identity(service, it) && counts(it));
+    unplaced.map(|it| it.slot).take(replicas.saturating_sub(room).min(lost) as usize).collect()
 }
 
 /// Remembers the tasks that were stopped for their node's sake, because the node may suit them again.

@@ -40,7 +40,8 @@ pub(super) fn check(
                 let judged = match rollout.state {
                     RolloutState::Completed => {
                         let tasks = state.tasks_of(service.id);
-                        let stranded = super::budget::stranded(state, service);
+                        let stranded =
+                            super::budget::stranded(state, service, |it| it.restarts.in_a_row == 0);
                         // The plan could not know of later changes.
                         let known = tasks.filter(|t| {
                             let seen = world.watch.tasks.get(&t.id);
@@ -205,12 +206,6 @@ fn paused(state: &State, service: &Service, rollout: &Rollout) -> Result<(), Str
         && service.previous_spec.is_none()
     {
         return Err("paused, and there is nothing to roll back to".to_owned());
-    }
-    // Only the tasks of a bad version answer with errors.
-    if service.answers().is_some_and(|it| it.are_worse())
-        && super::is_bad(service, service.template)
-    {
-        return Ok(());
     }
     let held = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
     let slots: std::collections::BTreeSet<_> = held.map(|t| t.slot).collect();
