@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::object::{Node, NodeState, RolloutState, Service, Slot};
 use model::reason::Reason;
 use model::spec::{
-    Availability, ConfigSpec, ModeKind, NetworkSpec, NodeSpec, Role, SecretSpec, ServiceMode,
-    ServiceSpec,
+    Availability, ConfigSpec, LOCAL_VOLUMES_LABEL, ModeKind, NetworkSpec, NodeSpec, Role,
+    SecretSpec, ServiceMode, ServiceSpec,
 };
 use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
 use orchestrator_core::State;
@@ -277,6 +277,13 @@ impl SimCluster {
                     optional: true,
                     ..Default::default()
                 }];
+                commands.push(update(service, ServiceChange::Spec(Box::new(spec))));
+                continue;
+            }
+            if self.awaits_choice_of_copy(state, service) {
+                // Choosing one would take the others from the global service that has written them.
+                let mut spec = (*service.spec).clone();
+                spec.labels.insert(LOCAL_VOLUMES_LABEL.to_owned(), "move".to_owned());
                 commands.push(update(service, ServiceChange::Spec(Box::new(spec))));
                 continue;
             }

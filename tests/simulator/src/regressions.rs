@@ -150,3 +150,21 @@ fn move_in_two_entries_does_not_follow_a_rejected_standby() {
     set_availability(&mut world, &[worker], Availability::Drain);
     assert_eq!(pass(&mut world, 1), Ok(()));
 }
+
+#[test]
+fn replica_among_the_copies_of_a_global_service_waits_for_its_user() {
+    let mut world = calm(3);
+    let mounts = json!([{"Type": "volume", "Source": "data", "Target": "/data"}]);
+    let task = json!({"ContainerSpec": {"Image": "app:0", "Mounts": mounts}});
+    for (name, mode) in
+        [("all", json!({"Global": {}})), ("web", json!({"Replicated": {"Replicas": 1}}))]
+    {
+        let spec = json!({"Name": name, "Mode": mode, "TaskTemplate": task});
+        let spec = serde_json::from_value(spec).expect("a spec");
+        world.ask(Command::CreateService { spec, registry_auth: None });
+        pass(&mut world, 10).expect("the service is created");
+    }
+    assert!(world.awaits_choice_of_copy(world.managers.newest(), service(&world)));
+    world.make_peace();
+    assert_eq!(world.settle(invariant::settled), Ok(()));
+}

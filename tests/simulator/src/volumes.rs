@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use agent_core::generations::{FoundCopy, Stamp};
 use model::object::{
-    Operation, OperationKind, OperationOutcome, OperationStep, SnapshotState, VolumeContent,
+    Operation, OperationKind, OperationOutcome, OperationStep, Service, SnapshotState,
+    VolumeContent,
 };
+use model::reason::Reason;
 use model::storage::VolumeName;
 use model::wire::volumes::{JobError, JobStatus, SnapshotContent, VolumeJob};
 use model::{Millis, NodeId, Timestamp};
@@ -53,6 +55,23 @@ struct SimJob {
 }
 
 impl SimCluster {
+    /// Whether the service waits, and several disks have its volume with nothing to tell the newest by.
+    pub(super) fn awaits_choice_of_copy(&self, state: &State, service: &Service) -> bool {
+        let waits = state.wanted_tasks(service.id).any(|task| match &task.waiting {
+            Some(Reason::NoSuitableNode { objections, volumes_on: Some(_) }) => {
+                objections.is_empty()
+            }
+            _ => false,
+        });
+        let is_ambiguous = |name: &String| {
+            let engines = || self.hosts.iter().map(|it| &it.engine);
+            engines().all(|it| !it.stamps.contains_key(name))
+                && engines().filter(|it| it.volumes.get(name) == Some(&VolumeContent::Data)).count()
+                    > 1
+        };
+        waits && service.task().mounts().any(|it| is_ambiguous(&it.source))
+    }
+
     /// The host of a node, if the leader's calls reach it.
     fn reachable(&self, node: NodeId) -> Result<usize, JobError> {
         let has_session =

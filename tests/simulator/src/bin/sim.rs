@@ -119,7 +119,8 @@ fn main() -> anyhow::Result<ExitCode> {
     let mut sum = Sum::default();
     match (&arguments.file, arguments.hours) {
         (Some(file), _) => {
-            for line in lines(file)? {
+            for mut line in lines(file)? {
+                line.no_shrink |= arguments.no_shrink;
                 seeds(&line, &mut sum)?;
             }
         }
