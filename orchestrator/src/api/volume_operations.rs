@@ -71,19 +71,21 @@ pub(super) async fn back_up(api: Api, params: Params) -> ApiResult {
     Err(ApiError::conflict(problem))
 }
 
-/// The snapshots that `name` stands for, each with its repository: the service's own, or any if it
-/// is gone. Only admins find those. With `needs_all`, every repository has to answer.
+/// The snapshots that `name` stands for, each with its repository.
+/// Only admins find those. With `needs_all`, every repository has to answer.
 async fn snapshots_named(
     api: &Api,
     state: &State,
     name: &str,
+    scope: Scope,
     needs_all: bool,
 ) -> ApiResult<Vec<(String, BackupSnapshot)>> {
     let (mut found, mut failure) = (Vec::new(), None);
     let (is_admin, targets) =
         (caller::current().permissions.is_admin(), requests::targets(state, name));
     let is_asked = |name: &String| {
-        is_admin && targets.iter().all(|all| all.iter().any(|it| it.policy.repository == *name))
+        let is_own = targets.iter().all(|all| all.iter().any(|it| it.policy.repository == *name));
+        is_admin && is_own == (scope == Scope::Own)
     };
     for it in Vec::from_iter(state.repositories().filter(|it| is_asked(&it.spec.name))) {
         let all = repositories::snapshots_in(api, &it.spec.access).await;
@@ -94,10 +96,17 @@ async fn snapshots_named(
     failure.filter(|_| needs_all || found.is_empty()).map_or(Ok(found), Err)
 }
 
+/// Which repositories are asked. Without an `x-backup`, all count as a name's own.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope {
+    Own,
+    Others,
+}
+
 pub(super) async fn snapshots(api: Api, params: Params) -> ApiResult {
     let (state, name) = (api.read().await?, params.text("name"));
     if let Err(refusal) = requests::targets(&state, name) {
-        let found = snapshots_named(&api, &state, name, false).await?;
+        let found = snapshots_named(&api, &state, name, Scope::Own, false).await?;
         let found = Vec::from_iter(found.into_iter().map(|(_, it)| it));
         if found.is_empty() {
             return Err(refusal.into());
@@ -135,26 +144,39 @@ pub(super) async fn restore(api: Api, JsonBody(wish): JsonBody<VolumeRestoreRequ
         Err(refusal) if !wish.from.is_empty() => return Err(refusal.clone().into()),
         Err(_) => None,
     };
-    let (all, subject) = match target.filter(|_| wish.from.is_empty()) {
+    let own_target = target.filter(|_| wish.from.is_empty());
+    let name = if wish.from.is_empty() { &wish.name } else { &wish.from };
+    let name = own_target.map_or(name.clone(), |it| it.replica.to_string());
+    let mut all = match own_target {
         Some(target) => {
             let repository = &target.policy.repository;
             let access = repositories::access(&state, repository)?;
             let all = repositories::snapshots_in(&api, &access).await?;
-            let all = all.into_iter().map(|it| (repository.clone(), it));
-            (Vec::from_iter(all), target.replica.to_string())
+            Vec::from_iter(all.into_iter().map(|it| (repository.clone(), it)))
         }
         None => {
-            let name = if wish.from.is_empty() { &wish.name } else { &wish.from };
             // A silent repository may have a newer one.
             let needs_all = wish.rehearsal.is_none() && wish.snapshot.is_empty();
-            let all = snapshots_named(&api, &state, name, needs_all).await?;
-            if let (true, Err(refusal)) = (all.is_empty(), &targets) {
-                return Err(refusal.clone().into());
-            }
-            let subject = restores::subject_named(all.iter().map(|(_, it)| it), name)?.to_owned();
-            (all, subject)
+            snapshots_named(&api, &state, &name, Scope::Own, needs_all).await?
         }
     };
+    // Other services' hosts can write to the other repositories, so only an id chooses from those.
+    let is_meant =
+        |it: &BackupSnapshot| !wish.snapshot.is_empty() && it.id.starts_with(&wish.snapshot);
+    let mut elsewhere = Vec::new();
+    if !all.iter().any(|(_, it)| is_meant(it)) {
+        elsewhere =
+            snapshots_named(&api, &state, &name, Scope::Others, false).await.unwrap_or_default();
+        all.extend(elsewhere.iter().find(|(_, it)| is_meant(it)).cloned());
+    }
+    let subject = match (own_target, &targets) {
+        (Some(_), _) => name,
+        (None, Err(refusal)) if all.is_empty() => return Err(refusal.clone().into()),
+        (None, _) => restores::subject_named(all.iter().map(|(_, it)| it), &name)?.to_owned(),
+    };
+    if wish.rehearsal.is_none() && ["", "latest"].contains(&&*wish.snapshot) {
+        restores::check_newest(&all, &elsewhere, &subject)?;
+    }
     let own = state.cluster().map(|it| it.id.to_string()).unwrap_or_default();
     let cluster = if wish.cluster_id.is_empty() { &own } else { &wish.cluster_id };
     let snapshot =

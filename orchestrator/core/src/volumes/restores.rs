@@ -66,6 +66,33 @@ pub fn choose_snapshot<'a>(
     choose(all, subject, id, cluster, "")
 }
 
+/// Keeps a restore of "the newest" from passing over a repository that the service has used before.
+/// Each snapshot comes with its repository's name.
+///
+/// # Errors
+/// If the newest good one is among the `others`.
+pub fn check_newest(
+    own: &[(String, BackupSnapshot)],
+    others: &[(String, BackupSnapshot)],
+    subject: &str,
+) -> Result<(), Refusal> {
+    let [own, other] = [own, others].map(|all| {
+        all.iter()
+            .filter(|(_, it)| it.subject == subject && it.state.is_good())
+            .max_by_key(|it| it.1.time.0)
+    });
+    if other.map(|it| it.1.time.0) <= own.map(|it| it.1.time.0) {
+        return Ok(());
+    }
+    let choices = other.into_iter().chain(own).map(|(repository, it)| {
+        format!(". For that of {} in {repository}: `--snapshot {:.8}`", it.time.for_people(), it.id)
+    });
+    Err(Refusal::Conflict(format!(
+        "the newest snapshot of {subject} is in another repository, so choose one{}",
+        String::from_iter(choices)
+    )))
+}
+
 /// The newest for a recovery, whose own `--snapshot` means that of the cluster.
 pub(crate) fn newest_snapshot<'a>(
     all: &'a [BackupSnapshot],

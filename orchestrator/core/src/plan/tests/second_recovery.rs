@@ -490,3 +490,19 @@ fn older_snapshot_is_not_restored_while_a_later_cluster_has_a_newer_one() {
     });
     assert!(disaster.recover().is_err_and(|it| it.contains("--snapshot newer")));
 }
+
+#[test]
+fn restored_copy_does_not_hide_a_newer_snapshot_in_another_repository() {
+    let copies = [("w1", Some(restored(first(5))))];
+    let (disaster, old) = (Disaster::recovered(&copies), snapshot());
+    let generations = [(name().0, first(7).of_snapshot())].into();
+    let volumes = [(name().0, String::new())].into();
+    let new = BackupSnapshot { time: Moment(LAST_WRITE), volumes, generations, ..snapshot() };
+    let all = Snapshots { all: vec![&old, &new], planned: vec![&old], ..Snapshots::default() };
+    assert_eq!(disaster.strays(all), 1);
+    let [old, new] = [old, new].map(|it| [("offsite".to_owned(), it)]);
+    let check = |own: &[_], others: &[_]| {
+        crate::volumes::restores::check_newest(own, others, "db.1").is_ok()
+    };
+    assert_eq!([check(&old, &new), check(&new, &old), check(&new, &new)], [false, true, true]);
+}

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, BackupSnapshot};
 use model::object::generation::Generation;
-use model::object::{OperationKind, OperationPhase, Replica, Slot};
+use model::object::{OperationKind, OperationPhase, Replica, Slot, Volume};
 use model::storage::VolumeName;
 
-use super::{is_lost, restores};
+use super::{is_lost, restores, saved_generations};
 use crate::State;
 use crate::volumes::restores::replica_of;
 use crate::volumes::slots;
@@ -33,24 +33,26 @@ pub(crate) struct Stray {
 
 impl Snapshots<'_> {
     pub(crate) fn problems(mut self, state: &State, backup: &Backup) -> Vec<Stray> {
-        let own = state.cluster().map(|it| it.id.to_string());
-        self.all.retain(|it| it.state.is_good() && Some(&it.cluster_id) != own.as_ref());
+        self.all.retain(|it| it.state.is_good());
         self.all.sort_by_key(|it| it.time.0);
         let newest =
             BTreeMap::from_iter(self.all.iter().map(|it| ((&it.subject, &it.cluster_id), it)));
-        newest.values().filter_map(|it| self.problem(state, backup, it)).collect()
+        let mut newest = Vec::from_iter(newest.into_values());
+        newest.sort_by_key(|it| it.time.0);
+        newest.into_iter().filter_map(|it| self.problem(state, backup, it)).collect()
     }
 
     fn problem(&self, state: &State, backup: &Backup, snapshot: &BackupSnapshot) -> Option<Stray> {
         let saved = replica_of(snapshot)?;
+        let is_own = state.cluster().is_some_and(|it| it.id.to_string() == snapshot.cluster_id);
         let is_foreign = snapshot.cluster_id != backup.cluster_id;
         let is_later = snapshot.time.0 > backup.created_at.0;
-        let is_declined = self.declined.contains(&*snapshot.cluster_id);
+        let is_declined = !is_own && self.declined.contains(&*snapshot.cluster_id);
         let Some(replica) = successor(state, &saved, snapshot) else {
             let problem = format!(
                 "{saved} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
             );
-            return (is_later && !is_declined).then_some(Stray { problem, holds: None });
+            return (is_later && !is_declined && !is_own).then_some(Stray { problem, holds: None });
         };
         let planned = self.planned.iter().find(|it| it.subject == replica.to_string());
         let is_covered = planned.is_some_and(|it| {
@@ -65,17 +67,30 @@ impl Snapshots<'_> {
         let has_chosen = restores(state, &replica).any(|(it, _)| {
             it.step.phase == OperationPhase::Done
                 && !it.is_recovery_restore()
-                && named.is_some_and(|by| by.number < it.number)
+                && (named.is_some_and(|by| by.number < it.number)
+                    || (is_own && it.created_at > snapshot.time.0))
         });
         let copies = state.claims_of(&replica.service, replica.slot).into_iter().map(|it| it.0);
         let (lost, there): (Vec<_>, Vec<_>) = copies.partition(|it| is_lost(state, it));
-        // The cluster's backup knows better than its earlier snapshots what a surviving copy should be.
-        let is_settled =
-            if is_foreign { is_later && is_declined } else { !is_later && lost.is_empty() };
         let coming =
             planned.iter().filter(|_| !lost.is_empty()).flat_map(|it| it.generations.values());
         let present =
             Vec::from_iter(there.iter().filter_map(|it| it.generation.as_ref()).chain(coming));
+        let is_settled = if is_own {
+            // That of a false start has other data.
+            snapshot
+                .generations
+                .values()
+                .all(|saved| present.iter().all(|it| it.data != saved.data))
+        } else if is_foreign {
+            is_later && is_declined
+        } else {
+            // The cluster's backup knows better than its earlier snapshots what the data should be.
+            let went_back =
+                backup.restored.get(&replica.to_string()).is_some_and(|it| it.at > snapshot.time.0);
+            went_back
+                || (!is_later && lost.is_empty() && there.iter().all(|it| is_as_saved(backup, it)))
+        };
         let has = |saved: &Generation| {
             // A drill has branched off from the same data.
             let is_sibling =
@@ -99,10 +114,20 @@ impl Snapshots<'_> {
                 format!("For the older one of {}: {restore} {:.8}", it.time.for_people(), it.id)
             });
         let problem = format!(
-            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot, with an x-backup to {repository}: {restore} {id:.8} --from {saved}. {otherwise}"
+            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot, in {repository}: {restore} {id:.8} --from {saved}. {otherwise}"
         );
         Some(Stray { problem, holds: older.and(Some(replica)) })
     }
+}
+
+/// Whether the copy has all that the backup knows of. A backup of 0.2.0 knows only its engine.
+fn is_as_saved(backup: &Backup, copy: &Volume) -> bool {
+    let has = |saved| copy.generation.as_ref().is_some_and(|it| it.includes(saved));
+    let is_there = |it: &Volume| it.name == copy.name && it.engine_id == copy.engine_id;
+    saved_generations(backup, copy)
+        .map(has)
+        .max()
+        .unwrap_or_else(|| backup.volumes.iter().any(is_there))
 }
 
 /// The saved replica, or after a renaming the one in its slot that writes to its volumes.
