@@ -100,6 +100,10 @@ test-deb: ## the Debian package on three clean roots: install, cluster, upgrade,
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
 	@scripts/test-deb.sh
 
+.PHONY: test-postgres-ha
+test-postgres-ha: ## an app on specs/postgres-ha.yml, whose hosts die and are replaced in turn (as root)
+	@$(MAKE) --no-print-directory test-servers CASES=postgres
+
 .PHONY: test-servers
 test-servers: ## getting started, `cluster up` and `cluster upgrade` on blank Debian hosts (as root; CASES=guide,upgrade DIST=dist VM=1)
 	@scripts/install-deps.sh tests

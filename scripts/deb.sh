@@ -78,7 +78,7 @@ put 644 packaging/systemd/swarmctl-agent.service usr/lib/systemd/system/swarmctl
   put 644 "$file" "usr/share/swarmctl/prometheus/$(basename "$file")"
 done
 # Not below /usr/share/doc, which small systems leave out.
-find specs/*.yml specs/notes -type f ! -name '*.pyc' ! -name shop.yml | while read -r file; do
+find specs/*.yml specs/notes specs/postgres-ha -type f ! -name '*.pyc' ! -name shop.yml | while read -r file; do
   put 644 "$file" "usr/share/swarmctl/$file"
 done
 mkdir -p "$tree/usr/share/doc/swarmctl"

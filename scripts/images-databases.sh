@@ -34,6 +34,7 @@ pack "$root" swarm-demo/redis:1 '{
 
 new_root etcd /var/lib/etcd
 add etcd etcdctl
+install -m 755 specs/postgres-ha/bin/{join-etcd,blank-member.sh} "$root/usr/local/bin"
 pack "$root" swarm-demo/etcd:1 '{
   "Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["etcd"], "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}},
   "Env": ["'"$path"'", "ETCD_DATA_DIR=/var/lib/etcd"]}'

@@ -9,8 +9,8 @@
 #           replace   after the guide: the host with the data dies, and a new one takes its place
 #           recover   after the guide: every host dies, and a blank one recovers from the repository
 #           upgrade   from release 11aa27a under load, first to a broken package
-#           succession  alone: each host dies and is replaced, while an unchanged pipeline deploys
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
+#           postgres  alone: each host of an app on specs/postgres-ha.yml dies and is replaced
 #   BINS    the programs [default: the development build]
 #   DIST    what `make dist` has built, instead of BINS
 #   VM      1: the servers are virtual machines (scripts/qemu.sh); kvm or tcg: the same, with that as ACCEL
@@ -38,6 +38,7 @@ trap 'exit 130' INT TERM
 . tests/servers/hosts.sh
 . tests/servers/machines.sh
 . tests/servers/cases.sh
+. tests/servers/postgres.sh
 
 make_root
 make_switch

@@ -37,13 +37,11 @@ services:
   etcd:
     image: swarm-demo/etcd:1
     hostname: "etcd{{.Task.Slot}}"
+    # With postgres-ha/bin/join-etcd, a member that has lost its volume joins again.
+    entrypoint: [join-etcd, docker-entrypoint.sh]
+    command: etcd
     environment:
-      ETCD_NAME: "etcd{{.Task.Slot}}"
-      ETCD_INITIAL_CLUSTER: etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
-      ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd{{.Task.Slot}}:2380"
-      ETCD_ADVERTISE_CLIENT_URLS: "http://etcd{{.Task.Slot}}:2379"
-      ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
-      ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
+      MEMBERS: etcd1 etcd2 etcd3
     ports:
       # etcd's clients choose a member themselves.
       - {target: 2379, published: 2379, mode: host}

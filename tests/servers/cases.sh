@@ -120,29 +120,6 @@ case_upgrade() {
   ok "11aa27a is upgraded, and none of $(laptop 'cat codes-* | wc -l') requests failed"
 }
 
-case_succession() {
-  local dead new living=(a b c)
-  ship() { expect 0 "cd site; echo $1 >version; $(block 2)"; }
-  start_servers a b c
-  expect 0 "sh dist/install.sh; $(block 1)"
-  laptop 'mkdir site; printf "FROM python:3-slim\nCOPY version /\n" >site/Dockerfile
-    echo "services: {web: {build: ., init: true, command: busybox sleep 9999}}" >site/compose.yml
-    swarmctl context create colleague -H tcp://a:2376 --tlscacert cluster-api.pem --token-file ci.token
-    swarmctl --context colleague whoami'
-  for new in d e f; do
-    dead=${living[0]} living=("${living[@]:1}" "$new")
-    power_off "$dead"
-    until_true 60 "$dead is down" laptop 'swarmctl node ls | grep Down'
-    expect 0 'timeout 10 swarmctl node ls; timeout 15 swarmctl --context colleague whoami'
-    ship "without-$dead"
-    start_servers "$new"
-    expect 0 "swarmctl node rm --force $dead; swarmctl cluster up ${living[*]/#/root@}" 'Nodes ready: 3 of 3. Managers: 3.'
-    laptop "sed -i 's/^${address[$dead]} /${address[$new]} /' /etc/hosts"
-  done
-  ship last
-  ok "each host is replaced in turn, and the contexts and the pipeline stay as they are"
-}
-
 case_wait() {
   start_servers "${hosts[@]}"
   say "the laptop, which reaches ${hosts[*]:1} by ssh: nsenter --target ${pid[laptop]} --all --root --wd su -"

@@ -39,6 +39,8 @@ fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
         .chain(DATABASES.map(str::to_owned))
         // Made by scripts/images-shop.sh, and by `deploy --build`.
         .chain(SHOP.map(str::to_owned))
+        // Made by `deploy --build`.
+        .chain(["postgres-ha:latest".to_owned()])
         // Made by scripts/images-backups.sh.
         .chain(BACKUPS.map(|it| format!("swarm-demo/{it}")))
         .collect();

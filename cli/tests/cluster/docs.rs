@@ -31,7 +31,9 @@ async fn specs_deploy_beside_the_demo_and_each_other() {
     let names =
         files.filter_map(|it| Some(it.file_name().to_str()?.strip_suffix(".yml")?.to_owned()));
     // The whole shop has its own hosts, images and secrets. Backups need a real repository.
-    let names = Vec::from_iter(names.filter(|it| it != "shop" && it != "backups"));
+    let names = Vec::from_iter(
+        names.filter(|it| !matches!(it.as_str(), "shop" | "backups" | "postgres-ha")),
+    );
     assert!(names.iter().any(|it| it == "demo"), "{names:?}");
     for name in names {
         world
