@@ -22,15 +22,25 @@ impl<'a> ServicePlan<'_, 'a> {
         }
         // A slot that gave its place up gets one before a slot that never had any: an update waits
         // for it, and would forever.
-        let (back, first): (Vec<_>, Vec<_>) =
+        let (back, mut first): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.unplaced).into_iter().partition(|it| it.had_place);
-        let (anew, fresh): (Vec<_>, Vec<_>) =
+        let (anew, mut fresh): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.starts).into_iter().partition(|start| start.had_place);
+        // A slot that can go anywhere must not take the only place of one that has data.
+        first.sort_by_cached_key(|it| !self.has_volume(it.task.slot, it.task.template));
+        fresh.sort_by_cached_key(|it| !self.has_volume(it.slot, it.template));
         self.assign(back);
         self.create_all(anew);
         self.assign(first);
         self.create_all(fresh);
         self.wake
+    }
+
+    /// Whether some node has a volume that the slot mounts.
+    fn has_volume(&self, slot: Slot, version: TemplateVersion) -> bool {
+        let Some(template) = self.service.templates.get(&version) else { return false };
+        let names = crate::volumes::names(self.service, template, slot, None);
+        names.iter().any(|name| self.state.volumes_named(name).any(|it| !it.forgotten))
     }
 
     fn assign(&mut self, unplaced: Vec<UnplacedTask<'a>>) {

@@ -142,6 +142,22 @@ fn first_deploy_of_replicas_spreads() {
 }
 
 #[test]
+fn blank_slots_leave_room_for_the_one_with_data() {
+    let mount = json!({"Type": "volume", "Source": "data{{.Task.Slot}}", "Target": "/d"});
+    let spec = json!({"Name": "db", "Mode": {"Replicated": {"Replicas": 3}}, "TaskTemplate": {
+        "ContainerSpec": {"Image": "app:1", "Mounts": [mount]},
+        "Placement": {"MaxReplicas": 1},
+    }});
+    for host in HOSTS {
+        let mut world = cluster();
+        world.create(&spec.to_string());
+        scan(&mut world, &[(host, "data3", Data)]);
+        assert_eq!(world.spread("db"), [1, 1, 1], "{host}");
+        assert!(world.running("db").ends_with(&format!("3 running {host}")));
+    }
+}
+
+#[test]
 fn promoted_node_keeps_task_waiting_until_volume_is_forgotten() {
     let mut world = database();
     world.edit_node("w1", |spec| spec.role = Role::Manager);
