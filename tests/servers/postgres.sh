@@ -61,7 +61,7 @@ pg_check_rows() {
   local missing
   missing=$(laptop 'cut -d" " -f1 acknowledged | sort >expected
     swarmctl exec ha_pg.1 sh -c "PGPASSWORD=\$(cat /run/secrets/app_password) psql -h db -U app -Atc \"SELECT text FROM notes\"" >rows
-    sort rows | comm -13 - expected')
+    sort rows | comm -13 - expected') || die "cannot read the notes: $(laptop 'head -n 3 rows')"
   [ -z "$missing" ] || die "acknowledged notes are lost: $missing"
 }
 
