@@ -119,10 +119,14 @@ fn lower_priority(pid: u32) {
     if std::env::var_os("INVOCATION_ID").is_none() || !Path::new("/run/systemd/system").exists() {
         return;
     }
+    // With cgroup v1, systemd deletes the containers' blkio groups when the last unit with an I/O
+    // weight ends. Every exec in them then fails, and so does every health check.
+    let is_v2 = Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
+    let (count, io_weight) = if is_v2 { (4, "IOWeight t 20 ") } else { (3, "") };
     let call = format!(
         "call org.freedesktop.systemd1 /org/freedesktop/systemd1 org.freedesktop.systemd1.Manager \
-        StartTransientUnit ssa(sv)a(sa(sv)) swarmctl-backup-{pid}.scope fail 4 PIDs au 1 {pid} \
-        CPUWeight t 20 IOWeight t 20 CollectMode s inactive-or-failed 0"
+        StartTransientUnit ssa(sv)a(sa(sv)) swarmctl-backup-{pid}.scope fail {count} PIDs au 1 {pid} \
+        CPUWeight t 20 {io_weight}CollectMode s inactive-or-failed 0"
     );
     let mut busctl = Command::new("busctl");
     busctl.args(call.split(' ')).stdout(Stdio::null()).stderr(Stdio::null());
