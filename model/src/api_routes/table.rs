@@ -41,7 +41,7 @@ routes! {
     ServiceProgress: Get "/services/{id}/progress", Viewer, "service progress", Dashboard;
     ServiceDiff: Get "/services/{id}/diff", Viewer, "service diff", Dashboard;
     ServiceDistribution: Get "/services/{id}/distribution",
-        Deployer, "service distribution", AuditNever;
+        Deployer, "service distribution", Dashboard, AuditNever;
     RolloutPause: Post "/services/{id}/rollout/pause", Deployer, "service rollout pause", Dashboard;
     RolloutResume: Post "/services/{id}/rollout/resume",
         Deployer, "service rollout resume", Dashboard;
