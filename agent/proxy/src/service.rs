@@ -53,6 +53,8 @@ struct ServiceState {
     pools: BTreeMap<(TaskId, u16, bool), Arc<Pool>>,
     requests: u64,
     outcomes: RequestOutcomes,
+    /// The attempts without a body that have no response yet, by their number.
+    unanswered: BTreeMap<u64, (TaskId, Instant)>,
     /// Requests that wait because there is no task.
     waiting: u32,
     /// For a port that a route has left: where it leads now, and since when.
@@ -152,11 +154,15 @@ struct Attempt<'a> {
     wait: Wait,
     is_cancelled: &'a AtomicBool,
     outcome: AttemptOutcome,
+    number: Option<u64>,
 }
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let Attempt { service, task, mut outcome, .. } = *self;
+        if let Some(number) = self.number {
+            service.state.lock().unanswered.remove(&number);
+        }
         if outcome == AttemptOutcome::Abandoned && self.wait.is_overdue() {
             let since = service.shared.now() - Millis::from(self.wait.began.elapsed()) - RECENTLY;
             if service.state.lock().balancer.has_served_since(task, since) {
@@ -201,6 +207,7 @@ impl Service {
             pools: BTreeMap::new(),
             requests: 0,
             outcomes: RequestOutcomes::default(),
+            unanswered: BTreeMap::new(),
             waiting: 0,
             moved_ports: BTreeMap::new(),
         });
@@ -246,9 +253,21 @@ impl Service {
         self.state.lock().balancer.place(task).is_some()
     }
 
+    fn note_attempt(&self, task: TaskId) -> u64 {
+        let mut state = self.state.lock();
+        let number = state.unanswered.last_key_value().map_or(0, |(last, _)| last + 1);
+        state.unanswered.insert(number, (task, Instant::now()));
+        number
+    }
+
     pub fn traffic(&self) -> ServiceTraffic {
         let state = self.state.lock();
+        let mut overdue = BTreeMap::<TaskId, u64>::new();
+        for (task, _) in state.unanswered.values().take_while(|(_, at)| at.elapsed() >= PATIENCE) {
+            *overdue.entry(*task).or_default() += 1;
+        }
         ServiceTraffic {
+            overdue,
             requests: state.requests,
             active: self.active.load(Relaxed),
             tasks: state.balancer.stats(),
@@ -396,6 +415,7 @@ impl Service {
     ) -> Result<(Response<Incoming>, Lease), AttemptError> {
         let (task, upload) = (pool.backend.task, body.upload());
         let mut attempt = Attempt {
+            number: body.upload().is_none().then(|| self.note_attempt(task)),
             service: self,
             task,
             wait: Wait::begin(body),

@@ -27,6 +27,9 @@ pub struct ServiceTraffic {
     /// Requests that wait or are in progress now, WebSockets included.
     pub active: u64,
     pub tasks: BTreeMap<TaskId, RequestStats>,
+    /// Requests without a body that each task has kept waiting for its response for a while now.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub overdue: BTreeMap<TaskId, u64>,
     /// Older data planes do not count them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcomes: Option<RequestOutcomes>,
@@ -67,6 +70,10 @@ impl ServiceTraffic {
             self.requests.saturating_add(new.requests - old.map_or(0, |old| old.requests));
         self.active = self.active.saturating_add(new.active);
         self.outcomes.get_or_insert_default().add(new.ended(), old.map(ServiceTraffic::ended));
+        for (task, count) in &new.overdue {
+            let sum = self.overdue.entry(*task).or_default();
+            *sum = sum.saturating_add(*count);
+        }
         for (task, new) in &new.tasks {
             let old =
                 old.and_then(|old| old.tasks.get(task)).filter(|old| old.requests <= new.requests);

@@ -97,6 +97,7 @@ pub struct LeaderState {
 struct InFlight {
     /// Sent if it is written.
     acks: Vec<OutgoingFrame>,
+    reporters: BTreeSet<NodeId>,
     /// Proposed again if not, because agents send a description only once.
     descriptions: BTreeMap<NodeId, NodeDescription>,
 }
@@ -274,7 +275,10 @@ impl LeaderState {
         if state.node(node).is_some_and(|it| it.description.conditions.engine_down) {
             self.live.catches_up(node, now);
         }
-        self.live.heard(node, now);
+        let has_reports = matches!(frame, FromAgent::Statuses { .. })
+            || self.reporting.contains_key(&node)
+            || self.in_flight.iter().any(|it| it.reporters.contains(&node));
+        self.live.heard_in_session(node, has_reports, now);
         self.work_queue.note_heartbeat(state, node);
         match frame {
             FromAgent::Hello { .. } => {}
@@ -407,7 +411,8 @@ impl LeaderState {
         if commands.is_empty() {
             return None;
         }
-        self.in_flight.push_back(InFlight { acks, descriptions });
+        let reporters = acks.iter().map(|it| it.node).collect();
+        self.in_flight.push_back(InFlight { acks, reporters, descriptions });
         Some(Batch { commands, base: None })
     }
 
@@ -420,7 +425,8 @@ impl LeaderState {
     /// A batch of [`LeaderState::reports`] is in the log, or perhaps not: then agents send again.
     #[must_use]
     pub fn reported(&mut self, written: bool) -> Vec<OutgoingFrame> {
-        let InFlight { mut acks, descriptions } = self.in_flight.pop_front().unwrap_or_default();
+        let InFlight { mut acks, descriptions, .. } =
+            self.in_flight.pop_front().unwrap_or_default();
         // The log keeps the order of proposals, so a written batch settles those before it.
         self.is_in_doubt = !written;
         for (node, description) in descriptions.into_iter().filter(|_| !written) {

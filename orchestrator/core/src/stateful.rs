@@ -24,6 +24,14 @@ pub fn holds_data_or_identity(service: &Service, task: &Task) -> bool {
         || has_not_ready_peers(service)
 }
 
+/// The replicas are databases, or know each other. They may need a majority.
+#[must_use]
+pub fn may_need_quorum(service: &Service) -> bool {
+    has_not_ready_peers(service)
+        || crate::exclusive::is_exclusive(service, service.template)
+        || service.task().container_spec.iter().any(names_slot)
+}
+
 pub(crate) fn is_single_replica(service: &Service) -> bool {
     matches!(service.spec.mode.kind(), ModeKind::Replicated { replicas: 1 })
 }

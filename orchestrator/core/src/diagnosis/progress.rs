@@ -3,7 +3,8 @@
 
 use model::api::{CanaryProgress, CanaryState, FailedTask, Progress, Verdict, WaitingTask};
 use model::object::{
-    AnswerVerdict, AutomationStatus, RollbackCause, Rollout, RolloutState, Service, Task, Trial,
+    AnswerVerdict, AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Service,
+    Task, Trial,
 };
 use model::{NodeId, Timestamp};
 
@@ -56,7 +57,7 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         is_job: service.job.is_some(),
         is_scheduled: service.settings.is_scheduled,
         stable_for_ms: judged.stable_for.0,
-        monitor_ms: service.spec.effective_update().effective_monitor().0,
+        monitor_ms: state.monitor_time(service, &service.spec.effective_update()).0,
         is_unrecorded: judged.verdict == Verdict::Converged
             && crate::outcomes::is_unrecorded(state, service, now),
         is_excused: crate::outcomes::is_excused(state, service, now),
@@ -79,8 +80,16 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
 }
 
 fn answers(state: &State, service: &Service) -> Option<String> {
-    let stored = service.rollout.as_ref()?.answers.as_deref().copied();
-    let answers = stored.or(state.judges_answers(service).then(Default::default))?;
+    let Some(rollout) = &service.rollout else {
+        let is_first = service.previous_spec.is_none() && state.is_routed(&service.spec);
+        return is_first.then(|| "the answers of a first deploy are not judged; `swarmctl status` reports server errors".to_owned());
+    };
+    let has_visitors = state.is_routed(&service.spec) || !service.endpoint.ports.is_empty();
+    let is_expected = state.judges_answers(service)
+        || (has_visitors
+            && rollout.kind == RolloutKind::Update
+            && service.settings.canary.is_none());
+    let answers = rollout.answers.as_deref().copied().or(is_expected.then(Default::default))?;
     (answers.verdict != AnswerVerdict::Good).then(|| answers.to_string())
 }
 

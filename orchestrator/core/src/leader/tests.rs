@@ -339,3 +339,22 @@ fn a_reset_forgets_the_members_of_networks_from_before_it() {
         assert_eq!(leader.projector.capabilities(node), capabilities);
     }
 }
+
+#[test]
+fn frame_vouches_for_no_exit_that_may_be_on_its_way() {
+    let world = running(1);
+    let (mut leader, task) = (leader_of(&world), world.newest("web", 1));
+    let session = (world.node("m1"), 1);
+    leader.sessions.insert(session.0, session.1);
+    let vouches = |leader: &mut LeaderState, frame, after| {
+        let _ = leader.heard(&world.state, session, frame, world.now + Millis(after));
+        leader.live.has_observed(&task, world.now + Millis(5_000))
+    };
+    assert!(!vouches(&mut leader, FromAgent::Resend, 5_400));
+    let report = FromAgent::Statuses { seq: 1, statuses: vec![failed(&world, &task)] };
+    assert!(!vouches(&mut leader, report, 6_000));
+    let _ = leader.reports(&world.state, &PlanLimits::default());
+    assert!(!vouches(&mut leader, FromAgent::Resend, 7_000));
+    let _ = leader.reported(true);
+    assert!(vouches(&mut leader, FromAgent::Resend, 8_000));
+}

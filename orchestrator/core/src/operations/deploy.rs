@@ -12,6 +12,9 @@ use super::{Facts, Pending, Step, await_nodes};
 use crate::diagnosis::progress::report;
 use crate::{Batch, State, outcomes};
 
+/// So many failures in a row take about ten minutes. Until then an app may be waiting for its database.
+const MAX_FAILURES: u32 = 16;
+
 /// The time between two looks, each of which visits all tasks of the stack. It grows with the
 /// deploy's `age`, because one may never converge.
 pub(super) fn interval(state: &State, deploy: &DeploySpec, age: Millis) -> Millis {
@@ -44,11 +47,9 @@ pub(super) fn step(
 ) -> Step<()> {
     let own = standing(state, deploy);
     let outcome = state.stack(&deploy.stack).and_then(|it| it.revision(deploy.revision)?.outcome);
+    let has_served = outcome == Some(DeployOutcome::Served) && !deploy.is_repeated;
     // It had served when it was replaced, perhaps by the record in that very write.
-    if (own.is_err() || !deploy.replaced.is_empty())
-        && outcome == Some(DeployOutcome::Served)
-        && !deploy.is_repeated
-    {
+    if (own.is_err() || !deploy.replaced.is_empty()) && has_served {
         return Ok(());
     }
     let own = own.map_err(JobError::permanent)?;
@@ -65,9 +66,21 @@ pub(super) fn step(
         tracker.template = is_replaced.then_some(template);
         let status = tracker.see(goal, report(state, service, Vec::new(), now), None, now);
         let progress = &status.progress;
+        // What happens after the record is no failure of the deploy.
+        if has_served {
+            continue;
+        }
+        // A repeated deploy waits for the next attempt, whose cause of failure may be gone.
+        let keeps_failing = status.state == WaitState::Waiting
+            && goal != Goal::Rest
+            && state.wanted_tasks(service.id).any(|it| {
+                it.restarts.in_a_row >= MAX_FAILURES
+                    && service.is_current(it.template)
+                    && !state.serves(it)
+            });
         if tracker.is_overtaken {
             failures.push(format!("{name}: {OVERTAKEN}"));
-        } else if status.state == WaitState::Failed {
+        } else if status.state == WaitState::Failed || keeps_failing {
             let cause = progress.failures.first().map(|it| format!("; {}", it.text));
             failures.push(headline(progress, "") + &cause.unwrap_or_default());
         } else if is_replaced && (status.is_done(true) || !went_back(progress)) {

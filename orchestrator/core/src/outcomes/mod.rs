@@ -10,7 +10,10 @@ mod terms;
 mod tests;
 
 use model::api::{StackRequest, Verdict};
-use model::object::{DeployOutcome, RollbackCause, RolloutState, Service, StackRevision};
+use model::object::{
+    DeployOutcome, OperationKind, OperationPhase, RollbackCause, RolloutState, Service,
+    StackRevision,
+};
 use model::spec::ServiceSpec;
 use model::{TaskState, Timestamp};
 
@@ -48,7 +51,7 @@ impl Health {
             judged.verdict = Verdict::Converged;
         }
         let has_ended = service.job.is_some() || judged.completed >= judged.wanted;
-        let monitor = service.spec.effective_update().effective_monitor();
+        let monitor = state.monitor_time(service, &service.spec.effective_update());
         let has_failures = || {
             state.tasks_of(service.id).any(|task| {
                 matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
@@ -154,14 +157,23 @@ pub fn of_revision(
 }
 
 /// The same for clients, to whom `served` is never taken back: it is pending until it is recorded.
+/// Until then it has failed only if its deploy has.
 pub(crate) fn shown(
     state: &State,
+    stack: &str,
     revision: &StackRevision,
     now: Timestamp,
 ) -> Option<DeployOutcome> {
-    match of_revision(state, revision, now) {
-        Some(DeployOutcome::Served) => revision.outcome,
-        other => other,
+    let deploy = state.all_operations().rfind(|it| match &it.spec.kind {
+        OperationKind::Deploy(it) => it.stack == stack && it.revision == revision.number,
+        _ => false,
+    });
+    let is_open = revision.outcome == Some(DeployOutcome::Pending);
+    match (deploy.map(|it| it.step.phase), of_revision(state, revision, now)) {
+        (Some(OperationPhase::Failed), _) if is_open => Some(DeployOutcome::Failed),
+        (Some(phase), _) if !phase.is_final() => revision.outcome,
+        (_, Some(DeployOutcome::Served)) => revision.outcome,
+        (_, other) => other,
     }
 }
 
@@ -226,7 +238,8 @@ fn is_proven(state: &State, revision: &StackRevision, service: &Service, now: Ti
     // A rollout completes only once the nodes have confirmed its tasks.
     let is_rolled_out =
         service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Completed);
-    let monitor = is_rolled_out.then(|| service.spec.effective_update().effective_monitor());
+    let monitor =
+        is_rolled_out.then(|| state.monitor_time(service, &service.spec.effective_update()));
     judged.completed >= judged.wanted
         || revision.terms.verify.or(monitor).is_some_and(|span| judged.stable_for >= span)
 }

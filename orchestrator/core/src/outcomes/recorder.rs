@@ -121,7 +121,7 @@ impl Recorder {
 
 /// Whether the nodes have seen the tasks of the service's last change outlast their monitor time.
 fn is_observed(state: &State, live: &Liveness, service: &Service) -> bool {
-    let monitor = service.spec.effective_update().effective_monitor();
+    let monitor = state.monitor_time(service, &service.spec.effective_update());
     let mut running = state.wanted_tasks(service.id).filter(|it| state.serves(it));
     is_one_shot(state, service)
         || service.settings.is_scheduled

@@ -266,6 +266,25 @@ fn withdrawn_build_runs_again_only_with_a_release() {
 }
 
 #[test]
+fn automatic_rollback_withdraws_a_build_too() {
+    let mut world = cluster();
+    for (schema, app) in [("schema:1", "one"), ("schema:2", "bad")] {
+        world.break_image(schema, 0);
+        let mut services = built(schema, app, "A=1");
+        services[1]["UpdateConfig"] = json!({"FailureAction": "rollback"});
+        deploy(&mut world, &services);
+    }
+    let request = json!({"Services": built("schema:2", "one", "A=2")});
+    let request = serde_json::from_value(request).expect("a stack");
+    for app in ["one", "two"] {
+        let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
+        stack::deploy(&world.state, "shop", &request, &options, context).expect_err("withdrawn");
+        deploy(&mut world, &built("schema:2", app, "A=1"));
+    }
+    deploy(&mut world, &built("schema:2", "two", "A=2"));
+}
+
+#[test]
 fn failed_migration_does_not_return_to_a_withdrawn_build() {
     let mut world = with_withdrawn_build();
     deploy(&mut world, &built("bad", "three", "A=1"));
@@ -307,7 +326,7 @@ fn revision_is_shown_as_served_only_once_that_is_recorded() {
     world.settle();
     let shown = |world: &TestCluster| {
         let revision = world.state.stack("shop").and_then(|it| it.newest()).expect("deployed");
-        super::shown(&world.state, revision, world.now)
+        super::shown(&world.state, "shop", revision, world.now)
     };
     assert_eq!(shown(&world), Some(DeployOutcome::Pending), "its task may still crash");
     wait(&mut world);

@@ -19,6 +19,9 @@ const LEADER_SEARCH_TIME: Millis = Millis::from_secs(8);
 /// How long an agent may take to report what has happened while it, or its engine, was away.
 const CATCH_UP_TIME: Millis = Millis::from_secs(5);
 
+/// An agent waits half a second for the engine to explain an exit, and then has to report it.
+const EXIT_NOTICE: Millis = Millis(750);
+
 /// In-memory liveness of all nodes, reset for each term.
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
@@ -125,6 +128,16 @@ impl Liveness {
         if let Some(known) = self.nodes.get_mut(&node) {
             (known.applied, known.is_deaf) = (applied, true);
         }
+    }
+
+    /// A frame of a session. It vouches for the node's tasks only up to a moment ago, and not at all
+    /// while the state may lack reports of the node.
+    pub(crate) fn heard_in_session(&mut self, node: NodeId, has_reports: bool, now: Timestamp) {
+        let before = self.nodes.entry(node).or_default().observed_at;
+        self.heard(node, now);
+        let known = self.nodes.entry(node).or_default();
+        let limit = if has_reports { before } else { before.max(now - EXIT_NOTICE) };
+        known.observed_at = known.observed_at.min(limit);
     }
 
     /// Any other frame of the node's agent.

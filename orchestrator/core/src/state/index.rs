@@ -9,7 +9,9 @@ use std::sync::Arc;
 use imbl::OrdSet;
 
 use model::lifecycle::Desired;
-use model::object::{Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion};
+use model::object::{
+    Network, Node, RolloutState, Secret, Service, Slot, Task, Template, TemplateVersion,
+};
 use model::routing::{IngressSecret, is_routed};
 use model::spec::{ModeKind, Protocol, Role, TaskSpec};
 use model::{Id, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
@@ -161,6 +163,8 @@ pub(super) struct Index {
     pub(super) ports: Map<(Protocol, u16), ServiceId>,
     /// Services with labels for the HTTP ingress, ours or Traefik's.
     pub(super) routed: Set<ServiceId>,
+    /// Services whose rollout is running.
+    pub(super) updating: Set<ServiceId>,
     pub(super) ingress_secrets: Set<SecretId>,
     /// Networks, secrets and configs to the services whose spec names them.
     pub(super) users: Set<(ObjectRef, ServiceId)>,
@@ -275,6 +279,9 @@ impl Index {
         let is_global = matches!(service.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob);
         mark(&mut self.global, service.id, up && is_global);
         mark(&mut self.autoscaled, service.id, up && service.settings.autoscale.is_some());
+        let is_updating =
+            service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running);
+        mark(&mut self.updating, service.id, up && is_updating);
         mark(&mut self.routed, service.id, up && is_routed(&service.spec.labels, true));
         if let Some(group) = BudgetGroup::of(service) {
             mark(&mut self.budget_groups, (group, service.id), up);

@@ -6,8 +6,8 @@ use model::object::{
     AnswerBaseline, Answers, DeployOutcome, OperationKind, RollbackCause, RolloutKind,
     RolloutState, Service, Version,
 };
-use model::spec::ServiceSpec;
-use model::{ServiceId, Timestamp};
+use model::spec::{DependencyCondition, ServiceSpec, UpdateConfig};
+use model::{Millis, ServiceId, Timestamp};
 
 use super::State;
 use super::transaction::Transaction;
@@ -33,12 +33,48 @@ pub(super) fn first_answers(
 }
 
 impl State {
+    /// How long the service's new tasks are watched. A deploy may ask for more than `config`.
+    pub(crate) fn monitor_time(&self, service: &Service, config: &UpdateConfig) -> Millis {
+        let asked = service.spec.stack().and_then(|it| self.stack(it)?.pending()?.terms.verify);
+        config.effective_monitor().max(asked.unwrap_or_default())
+    }
+
+    /// The services whose rollout is running.
+    pub(crate) fn updating(&self) -> impl Iterator<Item = ServiceId> {
+        self.index.updating.iter().copied()
+    }
+
+    /// The services whose requests show how an update does: its own, or else the routed ones of its
+    /// stack that have not changed with it, such as its web server.
+    pub(crate) fn witnesses(&self, service: &Service) -> Vec<ServiceId> {
+        if self.is_routed(&service.spec) {
+            return vec![service.id];
+        }
+        let began = |it: &Service| it.rollout.as_ref().map(|it| it.started_at);
+        let Some(stack) = service.spec.stack() else { return Vec::new() };
+        let own = self.routed_services().filter(|it| it.spec.stack() == Some(stack));
+        own.filter(|it| !it.has_open_rollout() && began(it) < began(service))
+            .map(|it| it.id)
+            .collect()
+    }
+
     /// Whether the service's last rollout is judged by its answers. A canary has its own trial.
     pub(crate) fn judges_answers(&self, service: &Service) -> bool {
         service.rollout.as_ref().is_some_and(|it| it.kind == RolloutKind::Update)
             && service.settings.canary.is_none()
             && self.has(Feature::Verdicts)
-            && self.is_routed(&service.spec)
+            && !service.settings.is_scheduled
+            && !self.is_awaited(service)
+            && !self.witnesses(service).is_empty()
+    }
+
+    /// Whether another service waits for it to complete. It answers no request then.
+    fn is_awaited(&self, service: &Service) -> bool {
+        let others = self.dependents(&service.spec.name).filter_map(|id| self.service(id));
+        others.flat_map(|it| &it.spec.depends_on).any(|it| {
+            it.service == service.spec.name
+                && it.condition == DependencyCondition::CompletedSuccessfully
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use model::ServiceId;
 use model::object::{NodeState, Service, Slot, Task};
+use model::reason::Reason;
 use model::spec::TaskSpec;
 
 use super::State;
@@ -45,20 +46,23 @@ impl State {
         self.index.unreachable.range(with_any_id(service)).filter_map(|key| self.tasks.get(&key.1))
     }
 
-    /// How many replicas exceed the service's limit per node only because nodes are down. None while
+    /// How many replicas have no place only because nodes are down. None while
     /// its placement changes, or if no node is left.
     pub(crate) fn stranded_replicas(&self, service: &Service) -> u64 {
         let Some(template) = service.templates.get(&service.template) else { return 0 };
         let rules = |task: &TaskSpec| {
             task.placement.as_ref().map(|it| (it.max_replicas, it.constraints.clone()))
         };
-        let limit = template.task.placement.as_ref().map_or(0, |it| it.max_replicas);
+        let has_port = template.host_ports.iter().any(|it| it.published_port != 0);
+        let most = template.task.placement.as_ref().map_or(0, |it| it.max_replicas);
+        let limit = if has_port { 1 } else { most };
         let mut used =
             self.wanted_tasks(service.id).filter_map(|it| service.templates.get(&it.template));
-        if limit == 0
-            || self.index.down_nodes.is_empty()
+        if self.index.down_nodes.is_empty()
             || !self.has(Feature::Verdicts)
-            || used.any(|it| rules(&it.task) != rules(&template.task))
+            || used.any(|it| {
+                rules(&it.task) != rules(&template.task) || it.host_ports != template.host_ports
+            })
         {
             return 0;
         }
@@ -69,8 +73,20 @@ impl State {
                 .filter(|it| is_down(it.status.state) == down && requirements.still_suits(it));
             limit.saturating_mul(nodes.count() as u64)
         });
-        let replicas = crate::specs::replicas(&service.spec).filter(|_| up > 0);
-        replicas.unwrap_or(0).saturating_sub(up).min(down)
+        // Volumes and resources set no such limit. They show in a lost slot that finds no other node.
+        let homeless = self.wanted_tasks(service.id).filter(|task| {
+            matches!(task.waiting, Some(Reason::NoSuitableNode { .. }))
+                && task.node.is_none()
+                && self
+                    .tasks_in(service.id, task.slot)
+                    .filter(|it| it.node.is_some())
+                    .max_by_key(|it| it.meta.created_at)
+                    .and_then(|it| self.node_of(it))
+                    .is_some_and(|it| is_down(it.status.state))
+        });
+        let replicas = crate::specs::replicas(&service.spec).unwrap_or(0);
+        let stranded = replicas.saturating_sub(up).min(down).max(homeless.count() as u64);
+        if stranded < replicas && (limit == 0 || up > 0) { stranded } else { 0 }
     }
 
     /// The service of each unreachable task.

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use model::lifecycle::Desired;
-use model::object::{NodeState, Rollout, RolloutKind, RolloutState, Service, Slot, Task};
+use model::object::{Node, NodeState, Rollout, RolloutKind, RolloutState, Service, Slot, Task};
 use model::spec::{Availability, ModeKind, UpdateConfig};
 use model::{FeatureLevel, Millis, TaskId, TaskState, Timestamp};
-use orchestrator_core::stateful::has_state_or_identity;
+use orchestrator_core::stateful::may_need_quorum;
 use orchestrator_core::{Entry, State};
 
 use super::super::exclusive;
@@ -62,35 +62,48 @@ pub(super) fn check(
     Ok(())
 }
 
-/// The slots without a node, among those that count, that an update need not wait for: stateless ones
-/// that exceed the limit per node only because of nodes that the plan may have seen down.
+/// The slots without a node, among those that count, that an update need not wait for: those that
+/// risk no quorum, and have no place only because of nodes that the plan may have seen down.
 pub(super) fn stranded(
     state: &State,
     service: &Service,
     counts: impl Fn(&Task) -> bool,
 ) -> BTreeSet<Slot> {
-    let placement = service.task().placement.as_ref().filter(|_| state.level() >= FeatureLevel::V4);
-    let (Some(placement), ModeKind::Replicated { replicas }) =
-        (placement, service.spec.mode.kind())
-    else {
+    let ModeKind::Replicated { replicas } = service.spec.mode.kind() else {
         return BTreeSet::new();
+    };
+    if state.level() < FeatureLevel::V4
+        || (may_need_quorum(service) && state.disruption_budget(service).is_none())
+    {
+        return BTreeSet::new();
+    }
+    let placement = service.task().placement.as_ref();
+    let has_port =
+        service.endpoint.ports.iter().any(|it| it.publish_mode.is_host() && it.published_port != 0);
+    let limit = if has_port { 1 } else { placement.map_or(0, |it| it.max_replicas) };
+    let is_lost = |node: &Node| {
+        node.status.state != NodeState::Ready || state.clock().since(node.status.since) < RECENT
     };
     let (mut lost, mut room) = (0, 0);
     for node in state.nodes() {
-        if node.status.state != NodeState::Ready || state.clock().since(node.status.since) < RECENT
-        {
-            lost += placement.max_replicas;
+        if is_lost(node) {
+            lost += limit;
         } else if state.clock().since(node.meta.updated_at) >= RECENT
             && node.spec.availability != Availability::Drain
-            && violated(placement, node).is_none()
+            && placement.is_none_or(|it| violated(it, node).is_none())
         {
-            room += placement.max_replicas;
+            room += limit;
         }
     }
-    let unplaced = state
-        .wanted_tasks(service.id)
-        .filter(|it| it.node.is_none() && !has_state_or_identity(service, it) && counts(it));
-    unplaced.map(|it| it.slot).take(replicas.saturating_sub(room).min(lost) as usize).collect()
+    let unplaced = || state.wanted_tasks(service.id).filter(|it| it.node.is_none());
+    let homeless = unplaced().filter(|task| {
+        state
+            .tasks_in(service.id, task.slot)
+            .filter_map(|it| state.node(it.node?))
+            .any(|it| is_lost(it))
+    });
+    let most = homeless.count().max(replicas.saturating_sub(room).min(lost) as usize);
+    unplaced().filter(|it| counts(it)).map(|it| it.slot).take(most).collect()
 }
 
 /// Remembers the tasks that were stopped for their node's sake, because the node may suit them again.

@@ -66,11 +66,27 @@ fn is_withdrawn(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
     let history = spec.stack().and_then(|it| state.stack(it));
     let Some((history, build)) = history.zip(build_of(spec)) else { return false };
     let (mut was_deployed, mut withdrawn) = (false, false);
+    // The last revision before `new` that was not undone.
+    let mut base = None;
     for (old, new) in history.revisions.iter().zip(history.revisions.iter().skip(1)) {
         was_deployed |= build_in(&old.request, &spec.name) == Some(build);
         let has_build = build_in(&new.request, &spec.name) == Some(build);
+        let [was_undone, is_undone] =
+            [old, new].map(|it| it.outcome == Some(DeployOutcome::RolledBack));
+        base = if was_undone { base } else { Some(&old.request) };
+        let in_base = |name: &str| build_in(base?, name);
         if new.rollback_to.is_some() {
             withdrawn = was_deployed && !has_build && service.meta.created_at <= new.at;
+        } else if is_undone {
+            withdrawn |= has_build && in_base(&spec.name) != Some(build);
+        } else if was_undone {
+            // A server that keeps the build to which it has returned makes no release.
+            let stays_back = new.request.services.iter().any(|it| {
+                build_of(it) == in_base(&it.name)
+                    && build_of(it) != build_in(&old.request, &it.name)
+            });
+            let has_new_build = base.is_none_or(|it| is_release(state, it, &new.request));
+            withdrawn &= !has_build || stays_back || !has_new_build;
         } else if has_build && is_release(state, &old.request, &new.request) {
             withdrawn = false;
         }
@@ -91,8 +107,9 @@ fn without_tasks(spec: &ServiceSpec) -> Option<ServiceChange> {
 impl DryRun {
     /// Refuses a deploy that would run a withdrawn build again, as after the change of a secret.
     pub(super) fn refuse_withdrawn(&mut self, before: &State, stack: &str, request: &StackRequest) {
-        let newest = before.stack(stack).and_then(|it| it.newest());
-        if newest.is_none_or(|it| is_release(before, &it.request, request)) {
+        // Not by the newest revision: an automatic rollback records none.
+        let services = services_of(before, stack).iter().map(|it| (*it.spec).clone()).collect();
+        if is_release(before, &StackRequest { services, ..StackRequest::default() }, request) {
             return;
         }
         for ServiceSpec { name, .. } in &request.services {

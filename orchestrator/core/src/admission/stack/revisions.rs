@@ -107,7 +107,7 @@ pub fn summaries(
             rollback_to: revision.rollback_to,
             newest: newest == Some(revision.number),
             author: revision.author.clone(),
-            outcome: outcomes::shown(state, revision, now),
+            outcome: outcomes::shown(state, &history.name, revision, now),
             rollback_target: target == Some(revision.number),
             services: revision.request.services.len() as u64,
             ..StackRevisionSummary::default()

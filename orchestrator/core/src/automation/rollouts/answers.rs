@@ -2,10 +2,10 @@
 //!
 //! The old tasks may be gone before the first round, so the nodes' history stands in for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Service};
-use model::wire::traffic::{RequestStats, TrafficSteps};
+use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Service, Task};
+use model::wire::traffic::{RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
 use super::analysis::{Finding, error_rate, test};
@@ -16,7 +16,9 @@ use crate::command::{Batch, Command};
 /// What may be added to the old error rate. Wider than a canary's, because nobody has chosen it.
 const MARGIN: f64 = 0.05;
 /// A younger task may still be starting, so its errors only raise a doubt.
-const WARM_UP: Millis = Millis::from_secs(5);
+const WARM_UP: Millis = Millis::from_secs(20);
+/// If one in a hundred old responses took so many milliseconds, open requests may be long polls.
+const LONG_POLL: f64 = 10_000.0;
 /// How long a doubt may hold an update after the start of its newest task.
 const MAX_DOUBT: Millis = Millis::from_secs(30);
 /// So many requests describe a version.
@@ -39,11 +41,13 @@ struct Window {
     new: RequestStats,
     /// The part of `new` that came after the warm-up.
     warm: RequestStats,
+    /// The part of `new` since the last round with too many errors.
+    streak: RequestStats,
 }
 
 /// The updates that are being judged, each with its start.
 pub(super) fn updates(state: &State) -> impl Iterator<Item = (&Service, Timestamp)> {
-    state.routable().filter_map(move |id| {
+    state.updating().filter_map(move |id| {
         let service: &Service = state.live_service(id)?;
         let rollout = service.rollout.as_ref().filter(|it| it.state == RolloutState::Running)?;
         let has_failed = service.answers().is_some_and(Answers::are_worse);
@@ -54,9 +58,10 @@ pub(super) fn updates(state: &State) -> impl Iterator<Item = (&Service, Timestam
 impl Updates {
     /// The services whose history is still needed.
     pub(super) fn unknown(&self, state: &State) -> Vec<ServiceId> {
-        let keys = updates(state).map(|(service, started_at)| (service.id, started_at));
-        let unknown = keys.filter(|key| self.0.get(key).is_none_or(|it| it.past.is_none()));
-        unknown.map(|(id, _)| id).collect()
+        let unknown = updates(state).filter(|(service, at)| {
+            self.0.get(&(service.id, *at)).is_none_or(|it| it.past.is_none())
+        });
+        Vec::from_iter(BTreeSet::from_iter(unknown.flat_map(|(it, _)| state.witnesses(it))))
     }
 
     /// Records the verdicts that this round has changed.
@@ -73,8 +78,11 @@ impl Updates {
             let mut window =
                 before.remove(&key).unwrap_or(Window { began: now, ..Window::default() });
             let stored = service.answers().copied().unwrap_or_default();
-            if let Some(nodes) = past.get(&service.id).filter(|it| !it.is_empty()) {
-                window.past = Some(last_requests(nodes, stored.baseline, started_at));
+            let witnesses = state.witnesses(service);
+            let nodes = witnesses.iter().filter_map(|it| past.get(it)).flatten();
+            let nodes = Vec::from_iter(nodes.map(|(_, steps)| steps));
+            if window.past.is_none() && !nodes.is_empty() {
+                window.past = Some(last_requests(&nodes, stored.baseline, started_at));
             }
             window.measure(state, service, traffic, now);
             let answers = window.judge(state, service, traffic, now);
@@ -93,12 +101,12 @@ impl Updates {
 
 /// No more steps than make a sample: a good hour must not hide the outage that the update is to end.
 fn last_requests(
-    nodes: &[(NodeId, TrafficSteps)],
+    nodes: &[&TrafficSteps],
     baseline: AnswerBaseline,
     until: Timestamp,
 ) -> RequestStats {
     let (mut steps, mut sum) = (TrafficSteps::new(), RequestStats::default());
-    for (start, stats) in nodes.iter().flat_map(|(_, it)| it.range(..=until.0 / 1_000)) {
+    for (start, stats) in nodes.iter().flat_map(|it| it.range(..=until.0 / 1_000)) {
         steps.entry(*start).or_default().add(stats, None);
     }
     if let AnswerBaseline::Since(since) = baseline {
@@ -122,18 +130,49 @@ fn allowed(old: &RequestStats) -> f64 {
     rate + 2.0 * (errors * (1.0 - rate).max(0.0)).sqrt() / requests + MARGIN
 }
 
+/// Since when each new task runs.
+fn starts(state: &State, service: &Service) -> impl Iterator<Item = Option<Timestamp>> {
+    let tasks = state
+        .wanted_tasks(service.id)
+        .filter(move |it| service.is_current(it.template) && !state.is_out_of_reach(it));
+    tasks.map(|it| it.status.running_since)
+}
+
+/// The requests that the new version keeps waiting now.
+fn overdue(state: &State, service: &Service, counted: &[&ServiceTraffic]) -> u64 {
+    let is_new = |task: &Task| task.service != service.id || service.is_current(task.template);
+    let open = counted.iter().flat_map(|it| &it.overdue);
+    open.filter(|(id, _)| state.task(**id).is_some_and(|it| state.serves(it) && is_new(it)))
+        .map(|(_, count)| *count)
+        .sum()
+}
+
 impl Window {
     fn measure(&mut self, state: &State, service: &Service, traffic: &Traffic, now: Timestamp) {
-        let mut old = RequestStats::default();
-        for (task, stats) in traffic.of_tasks(state, service.id) {
-            if !service.is_current(task.template) {
+        let (mut old, mut new) = (RequestStats::default(), RequestStats::default());
+        let starts = Vec::from_iter(starts(state, service));
+        // Which task was behind the answer of another service is unknown, so all have to be warm.
+        let last_start = starts.iter().copied().max().flatten();
+        let all_since = last_start.filter(|_| !starts.contains(&None));
+        for (task, stats) in
+            state.witnesses(service).into_iter().flat_map(|it| traffic.of_tasks(state, it))
+        {
+            let is_own = task.service == service.id;
+            if is_own && !service.is_current(task.template) {
                 old.add(stats, None);
-                continue;
+            } else if is_own || last_start.is_some() {
+                new.add(stats, None);
+                let since = if is_own { task.status.running_since } else { all_since };
+                if since.is_some_and(|it| it + WARM_UP + traffic.span <= now) {
+                    self.warm.add(stats, None);
+                }
             }
-            self.new.add(stats, None);
-            if task.status.running_since.is_some_and(|it| it + WARM_UP + traffic.span <= now) {
-                self.warm.add(stats, None);
-            }
+        }
+        self.new.add(&new, None);
+        self.streak.add(&new, None);
+        let stored = service.answers().copied().unwrap_or_default();
+        if error_rate(&new) > allowed(&self.baseline(stored)) {
+            self.streak = RequestStats::default();
         }
         self.old.add(&old, None);
         if error_rate(&old) >= 0.5 {
@@ -168,16 +207,29 @@ impl Window {
         let old = &self.baseline(stored);
         let [all, warm] =
             [&self.new, &self.warm].map(|it| test(it, it.errors as f64, allowed(old)));
-        let tasks = state.wanted_tasks(service.id).filter(|it| service.is_current(it.template));
-        let newest = tasks.filter_map(|it| it.status.running_since).max();
+        let newest = starts(state, service).max().flatten();
         let has_time = newest.is_some_and(|it| now < it.max(self.began) + MAX_DOUBT);
-        let may_hang = self.new.requests == 0
-            && traffic.services.get(&service.id).is_some_and(|it| it.active > 0);
-        let is_suspect =
-            all.max(warm) != Finding::Fine || may_hang || stored.verdict == AnswerVerdict::Doubtful;
-        let is_cleared = warm == Finding::Fine && self.warm.requests >= SAMPLE;
-        let has_recovered = self.warm.requests > self.warm.errors;
-        let new = if has_recovered { &self.warm } else { &self.new };
+        let witnesses = state.witnesses(service);
+        let counted = Vec::from_iter(witnesses.iter().filter_map(|it| traffic.services.get(it)));
+        let is_prompt = old.exceeded_by(old.requests / 100) < LONG_POLL;
+        let open =
+            if is_prompt && newest.is_some() { overdue(state, service, &counted) } else { 0 };
+        let begun = RequestStats {
+            requests: self.new.requests + open,
+            errors: self.new.errors + open,
+            ..RequestStats::default()
+        };
+        let hanging = test(&begun, open as f64, allowed(old));
+        let is_silent = self.new.requests == 0 && counted.iter().any(|it| it.active > 0);
+        let is_suspect = all.max(warm).max(hanging) != Finding::Fine
+            || is_silent
+            || stored.verdict == AnswerVerdict::Doubtful;
+        let is_cleared = warm.max(hanging) == Finding::Fine && self.streak.requests >= SAMPLE;
+        let new = match hanging {
+            Finding::Fine if is_cleared => &self.streak,
+            Finding::Fine if self.warm.requests > self.warm.errors => &self.warm,
+            _ => &begun,
+        };
         let answers = Answers {
             requests: new.requests,
             errors: new.errors,
@@ -185,13 +237,13 @@ impl Window {
             old_errors: old.errors,
             ..stored
         };
-        // Tasks that hang end too few requests for the test.
+        // A quiet site has too few requests for the test.
         let never_answers =
-            answers.has_only_errors() && self.warm.errors > 0 && error_rate(old) < 0.5;
+            answers.has_only_errors() && self.warm.errors + open > 0 && error_rate(old) < 0.5;
         let verdict = match warm {
             Finding::Worse => AnswerVerdict::Worse,
             _ if is_suspect && !is_cleared && has_time => AnswerVerdict::Doubtful,
-            _ if never_answers => AnswerVerdict::Worse,
+            _ if never_answers || hanging == Finding::Worse => AnswerVerdict::Worse,
             _ if new.requests == 0 => AnswerVerdict::Unobserved,
             _ if error_rate(new) <= MARGIN => AnswerVerdict::Good,
             _ => AnswerVerdict::Poor,

@@ -56,7 +56,8 @@ impl Controller for Trials {
 
     fn inquire(&mut self, state: &State, _: Timestamp) -> Inquiry {
         let services = cases(state).map(|case| case.service.id);
-        let services = services.chain(updates(state).map(|(it, _)| it.id)).collect();
+        let services =
+            services.chain(updates(state).flat_map(|(it, _)| state.witnesses(it))).collect();
         Inquiry {
             traffic: TrafficQuery::new(state, services),
             past_traffic: self.updates.unknown(state),

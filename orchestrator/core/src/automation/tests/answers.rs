@@ -60,7 +60,7 @@ fn new_errors_bring_the_failure_action() {
         [("pause", "paused"), ("rollback", "rollback_completed"), ("continue", "completed")]
     {
         let mut world = updated(action);
-        serve(&mut world, 0, &[30; 12]);
+        serve(&mut world, 0, &[30; 18]);
         expect(&world, state, Some("the old ones 0 of 100"));
     }
 }
@@ -68,11 +68,11 @@ fn new_errors_bring_the_failure_action() {
 #[test]
 fn rare_errors_a_warm_up_and_earlier_errors_fail_no_update() {
     for (before, rounds, note) in [
-        (0, [2; 6], None),
-        (0, [100, 100, 100, 0, 0, 0], None),
-        (100, [0; 6], None),
-        (100, [60; 6], Some("the old ones 100 of 100")),
-        (30, [35; 6], Some("the old ones 30 of 100")),
+        (0, [2; 9], None),
+        (0, [100, 100, 100, 100, 100, 100, 100, 0, 0], None),
+        (100, [0; 9], None),
+        (100, [60; 9], Some("the old ones 100 of 100")),
+        (30, [35; 9], Some("the old ones 30 of 100")),
     ] {
         let mut world = updated("rollback");
         serve(&mut world, before, &rounds);
@@ -129,12 +129,12 @@ fn outage_that_the_old_tasks_share_fails_no_update() {
 fn bad_version_does_not_excuse_the_next() {
     for (action, state) in [("pause", "paused"), ("rollback", "rollback_completed")] {
         let mut world = updated(action);
-        serve(&mut world, 0, &[100; 12]);
+        serve(&mut world, 0, &[100; 18]);
         edit(&mut world, |spec| {
             spec.task_template.force_update += 1;
             spec.update_config.get_or_insert_default().failure_action = action.to_owned();
         });
-        serve(&mut world, 100, &[100; 12]);
+        serve(&mut world, 100, &[100; 18]);
         expect(&world, state, Some("the new tasks failed"));
     }
 }
@@ -145,6 +145,45 @@ fn new_leader_measures_before_it_completes_an_update() {
     pass(&mut world, 1);
     world.change_leader();
     pass(&mut world, 8);
-    serve(&mut world, 0, &[100; 2]);
-    expect(&world, "paused", Some("failed 100 of 100"));
+    serve(&mut world, 0, &[100; 10]);
+    expect(&world, "paused", Some("the new tasks failed"));
+}
+
+#[test]
+fn requests_that_stay_open_fail_an_update_unless_they_always_did() {
+    for (old_latency, state) in [(20.0, "paused"), (50_000.0, "completed")] {
+        let (mut world, mut trials) = (updated("pause"), Trials::default());
+        let (id, node, task) = (service(&world).id, world.node("m1"), world.newest("web", 1).id);
+        let (mut counted, mut past) = (NodeTraffic::default(), RequestStats::default());
+        (0..50).for_each(|_| past.record(old_latency, false));
+        for round in 0..18 {
+            let own = counted.services.entry(id).or_default();
+            own.tasks.entry(task).or_default().record(20.0, false);
+            own.overdue.insert(task, 3 * round);
+            let findings = Findings {
+                traffic: vec![(node, counted.clone())],
+                past_traffic: [(id, vec![(node, TrafficSteps::from([(0, past.clone())]))])].into(),
+                ..Findings::default()
+            };
+            control(&mut world, &mut trials, findings);
+            pass(&mut world, 2);
+        }
+        expect(&world, state, (state == "paused").then_some("the new tasks failed"));
+    }
+}
+
+#[test]
+fn app_without_a_route_is_judged_by_its_web_server() {
+    for (errors, state) in [(0, "completed"), (100, "paused")] {
+        let mut world = routed(1, model::spec::STACK_LABEL, "=shop");
+        let mut app = labelled(&crate::test_kit::web(1), model::spec::STACK_LABEL, "=shop");
+        app.name = "app".to_owned();
+        world.create(&serde_json::to_string(&app).expect("JSON"));
+        pass(&mut world, 10);
+        world.update("app", new_image);
+        world.settle();
+        serve(&mut world, 0, &[errors; 18]);
+        let rollout = world.state.service_named("app").and_then(|it| it.rollout.as_ref());
+        assert_eq!(rollout.expect("an update").docker_state(), state);
+    }
 }

@@ -232,6 +232,58 @@ fn deploy_fails_if_a_degraded_service_gets_worse() {
 }
 
 #[test]
+fn survivors_are_updated_whatever_holds_the_lost_replica() {
+    let stack = |image, obstacle| {
+        let mut app = app(image);
+        app["Mode"] = json!({"Replicated": {"Replicas": 3}});
+        match obstacle {
+            "port" => app["EndpointSpec"]["Ports"][0]["PublishMode"] = json!("host"),
+            "memory" => {
+                app["TaskTemplate"]["Resources"] =
+                    json!({"Reservations": {"MemoryBytes": 6_000_000_000_i64}})
+            }
+            _ => {
+                app["TaskTemplate"]["Placement"] = json!({"MaxReplicas": 1});
+                app["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+                    json!([{"Type": "volume", "Source": "d", "Target": "/d"}]);
+            }
+        }
+        [app]
+    };
+    for obstacle in ["port", "memory", "volume"] {
+        let mut rig = Rig::of(TestCluster::with_workers(2)).deploy(&stack("one", obstacle)).done();
+        rig.world.silence("w2");
+        rig.world.advance(Millis::from_secs(60));
+        assert_eq!(
+            rig.deploy(&stack("two", obstacle)).done().outcome(2),
+            Some(DeployOutcome::Served)
+        );
+    }
+}
+
+#[test]
+fn managers_watch_for_as_long_as_the_client() {
+    let rig = with_database().deploy(&[app("one")]).done();
+    let mut rig = rig.deploy_verified(&[app("two")], Some(Millis::from_secs(30)));
+    (0..80).for_each(|_| rig.tick());
+    rig.world.kill("app", 1, 1);
+    rig.assert_fails(2, "paused");
+}
+
+#[test]
+fn crashing_first_deploy_is_pending_until_its_operation_fails() {
+    let shown = |rig: &Rig| {
+        let history = rig.world.state.stack("shop").expect("deployed");
+        stack::revisions::summaries(&rig.world.state, history, rig.world.now)[0].outcome
+    };
+    let mut rig = with_database().deploy(&[app("bad")]);
+    (0..240).for_each(|_| rig.tick());
+    assert_eq!(shown(&rig), Some(DeployOutcome::Pending));
+    rig.assert_fails(1, "not converged");
+    assert_eq!(shown(&rig), Some(DeployOutcome::Failed));
+}
+
+#[test]
 fn deploy_that_keeps_the_template_fails_when_it_is_rolled_back() {
     let mut scaled = app("one");
     scaled["Labels"] = json!({"size": "large"});

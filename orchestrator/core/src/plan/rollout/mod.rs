@@ -33,7 +33,7 @@ use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost, is_released};
 use crate::dependencies::migration_using;
 use crate::node_filter::TaskRequirements;
 use crate::one_shot::is_under_way;
-use crate::stateful::has_state_or_identity;
+use crate::stateful::may_need_quorum;
 use outcome::RolloutDecision;
 
 /// Without an update config, at most one in this many slots is out of service at once for a drain.
@@ -173,6 +173,7 @@ struct RolloutEngine {
     /// A running migration depends on the service.
     is_migrating: bool,
     config: UpdateConfig,
+    monitor: Millis,
     current: TemplateVersion,
     /// Templates whose tasks are as the current one wants them.
     good: BTreeSet<TemplateVersion>,
@@ -227,6 +228,7 @@ impl RolloutEngine {
             is_held: work.stable.is_some(),
             is_migrating: migration_using(state, service).is_some(),
             parallel: limit(config.parallelism),
+            monitor: state.monitor_time(service, &config),
             config,
             current: service.template,
             good,
@@ -341,8 +343,8 @@ impl RolloutEngine {
         (work.is_migration && is_under_way(task)) || (self.is_migrating && work.state.serves(task))
     }
 
-    /// The slot is out of service, and may have no room until a node returns. Members with state are
-    /// waited for, because stopping another could cost their quorum.
+    /// The slot is out of service, and may have no room until a node returns. A member of a quorum
+    /// is waited for, unless a budget says how many others may stop.
     fn is_stranded(&self, work: &ServicePlan<'_, '_>, case: &RolloutSlot<'_, '_>) -> bool {
         let Some(old) = case.old.filter(|_| self.runs && self.stranded > 0) else { return false };
         let newest = case.new.unwrap_or(old);
@@ -352,7 +354,7 @@ impl RolloutEngine {
         };
         lacks_room
             && work.state.is_out_of_reach(old)
-            && !has_state_or_identity(work.service, newest)
+            && (work.has_budget || !may_need_quorum(work.service))
     }
 
     fn progress(&self) -> [u64; 3] {
@@ -444,7 +446,7 @@ impl RolloutEngine {
                     && began.is_some_and(|it| newest.meta.created_at >= it)
                 {
                     self.watched += 1;
-                    let safe_at = since + self.config.effective_monitor();
+                    let safe_at = since + self.monitor;
                     if safe_at > now {
                         work.wake_at(safe_at);
                     } else {
@@ -457,7 +459,7 @@ impl RolloutEngine {
 
     /// Whether the task's node has yet to see it outlast its monitor time.
     fn is_watched(&self, work: &ServicePlan<'_, '_>, task: &Task) -> bool {
-        let safe_at = task.status.running_since.map(|it| it + self.config.effective_monitor());
+        let safe_at = task.status.running_since.map(|it| it + self.monitor);
         safe_at.is_none_or(|it| it > work.now || !work.live.has_observed(task, it))
     }
 

@@ -33,7 +33,7 @@ impl RolloutEngine {
     /// Counts a new task that failed within its monitor time.
     pub(super) fn note_failure(&mut self, work: &ServicePlan<'_, '_>, task: &Task) {
         let Some(rollout) = &work.service.rollout else { return };
-        let safe_at = task.status.running_since.map(|it| it + self.config.effective_monitor());
+        let safe_at = task.status.running_since.map(|it| it + self.monitor);
         let has_ended_early =
             safe_at.is_some_and(|it| task.status.since <= it && work.now <= it + MAX_REPORT_DELAY);
         // A migration that rolled back would complete as its old version. Its restarts decide.
