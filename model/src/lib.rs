@@ -35,6 +35,7 @@ pub mod object;
 pub mod probe;
 pub mod reason;
 pub mod registry;
+mod requests;
 pub mod routing;
 pub mod spec;
 pub mod storage;

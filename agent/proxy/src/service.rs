@@ -34,6 +34,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(400);
 const MAX_ROUND: usize = 8;
 /// A client that leaves after this long without a response has given up, and not changed its mind.
 const PATIENCE: Duration = Duration::from_millis(1_500);
+/// After this long its request has failed even if the task serves others, though not the task.
+const LONG_WAIT: Duration = Duration::from_secs(4);
 /// A task that has served others during a client's wait, or this long before it, does not hang.
 const RECENTLY: Millis = Millis::from_secs(5);
 
@@ -55,6 +57,9 @@ struct ServiceState {
     outcomes: RequestOutcomes,
     /// The attempts without a body that have no response yet, by their number.
     unanswered: BTreeMap<u64, (TaskId, Instant)>,
+    /// Requests without a response so far.
+    pending: u32,
+    last_timed_out: bool,
     /// Requests that wait because there is no task.
     waiting: u32,
     /// For a port that a route has left: where it leads now, and since when.
@@ -130,10 +135,12 @@ impl PendingRequest<'_> {
     fn finish(mut self, result: &Result<(Response<Incoming>, InFlight), Reply>) {
         self.wait = None;
         let mut state = self.service.state.lock();
+        state.last_timed_out =
+            matches!(result, Err(own) if own.status() == StatusCode::GATEWAY_TIMEOUT);
         match result {
             Ok((response, _)) if is_failure(response) => state.outcomes.errors += 1,
             Ok(_) => state.outcomes.served += 1,
-            Err(own) if own.status() == StatusCode::GATEWAY_TIMEOUT => state.outcomes.timeouts += 1,
+            Err(_) if state.last_timed_out => state.outcomes.timeouts += 1,
             Err(own) => state.outcomes.errors += u64::from(own.status().is_server_error()),
         }
     }
@@ -141,8 +148,12 @@ impl PendingRequest<'_> {
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
-        if self.wait.as_ref().is_some_and(Wait::is_overdue) && !self.is_cancelled.load(Relaxed) {
-            self.service.state.lock().outcomes.timeouts += 1;
+        let mut state = self.service.state.lock();
+        state.pending -= 1;
+        if let Some(wait) = self.wait.as_ref().filter(|it| it.is_overdue())
+            && (!self.is_cancelled.load(Relaxed) || wait.began.elapsed() >= LONG_WAIT)
+        {
+            state.outcomes.timeouts += 1;
         }
     }
 }
@@ -208,6 +219,8 @@ impl Service {
             requests: 0,
             outcomes: RequestOutcomes::default(),
             unanswered: BTreeMap::new(),
+            pending: 0,
+            last_timed_out: false,
             waiting: 0,
             moved_ports: BTreeMap::new(),
         });
@@ -272,6 +285,7 @@ impl Service {
             active: self.active.load(Relaxed),
             tasks: state.balancer.stats(),
             outcomes: Some(state.outcomes),
+            is_stalled: state.last_timed_out && state.pending > 0,
         }
     }
 
@@ -282,6 +296,7 @@ impl Service {
         body: RequestBody,
         options: SendOptions,
     ) -> Result<(Response<Incoming>, InFlight), Reply> {
+        self.state.lock().pending += 1;
         let pending = PendingRequest {
             service: self,
             wait: Some(Wait::begin(&body)),

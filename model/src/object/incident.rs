@@ -1,8 +1,10 @@
 //! Problems that only show over time. The leader records them, so that all reports agree.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use crate::wire::traffic::RequestOutcomes;
+use crate::requests::RequestOutcomes;
 use crate::{Id, Millis, NodeId, Timestamp};
 
 /// The service or node, and what is wrong with it.
@@ -14,6 +16,9 @@ pub struct Incident {
     pub since: Timestamp,
     /// The service's last deploy before it began.
     pub deploy: Option<PriorDeploy>,
+    /// The nodes that had trouble when it began. Only they can be its cause.
+    #[serde(default)]
+    pub suspects: BTreeSet<NodeId>,
     pub evidence: IncidentEvidence,
 }
 

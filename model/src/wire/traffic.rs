@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::requests::RequestOutcomes;
+use crate::requests::rise;
 use crate::{ServiceId, TaskId};
 
 /// Buckets per doubling of the latency: a percentile is at most 19% too high.
@@ -33,18 +35,9 @@ pub struct ServiceTraffic {
     /// Older data planes do not count them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcomes: Option<RequestOutcomes>,
-}
-
-/// How requests ended for their clients, after all retries.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RequestOutcomes {
-    /// Any response but a server error.
-    pub served: u64,
-    /// Server errors, of a task or of the proxy.
-    pub errors: u64,
-    /// The route's timeout passed, or the client gave up waiting.
-    pub timeouts: u64,
+    /// The last request to end ran into its route's timeout, and another waits for its response.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_stalled: bool,
 }
 
 /// By the start of each step, in seconds since 1970.
@@ -69,6 +62,7 @@ impl ServiceTraffic {
         self.requests =
             self.requests.saturating_add(new.requests - old.map_or(0, |old| old.requests));
         self.active = self.active.saturating_add(new.active);
+        self.is_stalled |= new.is_stalled;
         self.outcomes.get_or_insert_default().add(new.ended(), old.map(ServiceTraffic::ended));
         for (task, count) in &new.overdue {
             let sum = self.overdue.entry(*task).or_default();
@@ -92,35 +86,6 @@ impl ServiceTraffic {
             sum
         })
     }
-}
-
-impl RequestOutcomes {
-    /// Adds `new`, less what `old` had counted already.
-    pub fn add(&mut self, new: RequestOutcomes, old: Option<RequestOutcomes>) {
-        rise(&mut self.served, new.served, old.map(|old| old.served));
-        rise(&mut self.errors, new.errors, old.map(|old| old.errors));
-        rise(&mut self.timeouts, new.timeouts, old.map(|old| old.timeouts));
-    }
-
-    #[must_use]
-    pub fn failed(self) -> u64 {
-        self.errors.saturating_add(self.timeouts)
-    }
-
-    #[must_use]
-    pub fn total(self) -> u64 {
-        self.served.saturating_add(self.failed())
-    }
-
-    /// From 0 to 1; 0 without requests.
-    #[must_use]
-    pub fn failure_rate(self) -> f64 {
-        self.failed() as f64 / self.total().max(1) as f64
-    }
-}
-
-fn rise(sum: &mut u64, new: u64, old: Option<u64>) {
-    *sum = sum.saturating_add(new.saturating_sub(old.unwrap_or(0)));
 }
 
 impl RequestStats {

@@ -84,9 +84,9 @@ async fn requests_beyond_the_limit_are_refused_at_once() {
 }
 
 #[tokio::test]
-async fn a_client_that_gives_up_is_a_timeout_unless_it_leaves_early_or_the_task_serves_others() {
+async fn a_client_that_gives_up_is_a_timeout_and_an_error_only_of_a_silent_task() {
     let harness = Harness::new(&[], &[1]);
-    for (is_serving, patience) in [(false, 10), (false, 2_000), (true, 2_000)] {
+    for (is_serving, patience) in [(false, 10), (false, 2_000), (true, 2_000), (true, 4_500)] {
         if is_serving {
             harness.expect("GET /", 200, &[]).await;
         }
@@ -97,7 +97,7 @@ async fn a_client_that_gives_up_is_a_timeout_unless_it_leaves_early_or_the_task_
         }
     }
     let traffic = &harness.proxy.traffic().services[&SERVICE];
-    assert_eq!(traffic.outcomes.map(|it| (it.timeouts, it.total())), Some((1, 2)));
+    assert_eq!(traffic.outcomes.map(|it| (it.timeouts, it.total())), Some((2, 4)));
     assert_eq!(traffic.tasks.values().map(|it| it.errors).sum::<u64>(), 1);
 }
 

@@ -68,7 +68,7 @@ pub fn service(
     } else {
         sentences.push(running_of(running, desired));
     }
-    sentences.extend(sentences_of(incidents::of_service(state, service)));
+    sentences.extend(health_over_time(state, service, now));
     sentences.extend(sentences_of(super::dependencies::problem(state, service)));
     sentences.extend(summary(&waiting));
     sentences.extend(super::exclusive::remedy(state, &judged.waiting));
@@ -105,6 +105,21 @@ pub fn service(
         sentences,
         waiting,
     }
+}
+
+/// The service's incidents as `status` has them, with their causes; or what cannot be known.
+fn health_over_time(state: &State, service: &Service, now: Timestamp) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if state.incidents_of(service.id.0).next().is_some() {
+        let all = super::status::assess(state, &Members::default(), &[], None, now).problems;
+        let id = service.id.to_string();
+        sentences
+            .extend(sentences_of(all.into_iter().filter(|it| it.id == id && it.since.is_some())));
+    }
+    if !service.endpoint.ports.is_empty() && !state.is_routed(&service.spec) {
+        sentences.push("Its answers are not observed, because it has no HTTP route.".to_owned());
+    }
+    sentences
 }
 
 /// How many of the desired tasks are running.

@@ -218,6 +218,12 @@ impl State {
         self.tasks_of(service).map(Arc::as_ref).filter(|task| task.desired <= Desired::Running)
     }
 
+    /// The service's task that has ended last without being told to, also with exit code 0.
+    pub(crate) fn last_exit(&self, service: ServiceId) -> Option<&Arc<Task>> {
+        let completed = self.tasks_of(service).filter(|it| it.status.state == TaskState::Complete);
+        completed.chain(self.last_failure(service)).max_by_key(|it| it.status.since)
+    }
+
     /// The service's task that has failed or was rejected last.
     pub(crate) fn last_failure(&self, service: ServiceId) -> Option<&Arc<Task>> {
         let has_failed = |state| matches!(state, TaskState::Failed | TaskState::Rejected);

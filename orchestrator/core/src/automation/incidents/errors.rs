@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use model::automation::AlertLimits;
 use model::object::{Incident, IncidentEvidence, Service};
-use model::wire::traffic::RequestOutcomes;
+use model::wire::traffic::{RequestOutcomes, ServiceTraffic};
 use model::{Millis, Timestamp};
 
 use super::Observation;
@@ -30,6 +30,8 @@ const REFRESH: Millis = Millis::from_secs(60);
 pub(super) struct ErrorHistory {
     /// Newest first.
     samples: VecDeque<Sample>,
+    /// Since when requests have been waiting behind one that timed out.
+    stalled_since: Option<Timestamp>,
 }
 
 /// The requests that ended in one round.
@@ -41,7 +43,10 @@ struct Sample {
 }
 
 impl ErrorHistory {
-    pub(super) fn add(&mut self, outcomes: RequestOutcomes, span: Millis, at: Timestamp) {
+    pub(super) fn add(&mut self, traffic: &ServiceTraffic, span: Millis, at: Timestamp) {
+        let outcomes = traffic.outcomes.unwrap_or_default();
+        let is_stalled = traffic.is_stalled && outcomes.served == 0;
+        self.stalled_since = is_stalled.then_some(self.stalled_since.unwrap_or(at));
         if outcomes.total() > 0 {
             self.samples.push_front(Sample { outcomes, span, at });
         }
@@ -75,7 +80,8 @@ impl ErrorHistory {
             return None;
         }
         let Some((open, recorded)) = open.zip(recorded) else {
-            let since = self.failing_since(limit, error_duration)?;
+            let hangs = self.stalled_since.is_some_and(|it| now.since(it) >= error_duration);
+            let since = self.failing_since(limit, error_duration).or(hangs.then_some(newest))?;
             return Some((since, self.figures(since, limit)?));
         };
         if sum(self.samples.iter().filter(|it| it.at >= open.since)).failure_rate() < limit {

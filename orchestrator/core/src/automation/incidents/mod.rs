@@ -6,10 +6,12 @@
 mod errors;
 mod recurrence;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::automation::AlertLimits;
-use model::object::{Incident, IncidentEvidence, IncidentKey, IncidentKind, PriorDeploy, Service};
+use model::object::{
+    Incident, IncidentEvidence, IncidentKey, IncidentKind, Node, PriorDeploy, Service,
+};
 use model::{Millis, ServiceId, Timestamp};
 
 use super::traffic::Meter;
@@ -25,6 +27,9 @@ const INTERVAL: Millis = Millis::from_secs(5);
 const MILLIS_PER_NODE: usize = 20;
 const TASKS_PER_MILLI: usize = 20;
 const MAX_PAUSE: Millis = Millis::from_secs(30);
+/// A node's trouble is noticed at most this long after its first effect.
+const ONSET: Millis = Millis::from_secs(60);
+const MAX_SUSPECTS: usize = 32;
 
 /// When a problem began, and its figures.
 type Observation = (Timestamp, IncidentEvidence);
@@ -79,13 +84,13 @@ impl Controller for Incidents {
         for service in watched(state) {
             let key = (service.id.0, IncidentKind::Errors);
             let mut history = before.remove(&service.id).unwrap_or_default();
-            if let Some(outcomes) = traffic.services.get(&service.id).and_then(|it| it.outcomes) {
-                history.add(outcomes, traffic.span, now);
+            if let Some(counted) = traffic.services.get(&service.id) {
+                history.add(counted, traffic.span, now);
             }
             observed.extend(history.judge(service, state.incident(key), now).map(|it| (key, it)));
             self.errors.insert(service.id, history);
         }
-        let commands = changes(state, observed);
+        let commands = changes(state, observed, now);
         Vec::from_iter((!commands.is_empty()).then_some(Batch { commands, base: None }))
     }
 }
@@ -100,20 +105,41 @@ fn watched(state: &State) -> impl Iterator<Item = &Service> {
 }
 
 /// The commands after which exactly the observed incidents are open.
-fn changes(state: &State, observed: BTreeMap<IncidentKey, Observation>) -> Vec<Command> {
+fn changes(
+    state: &State,
+    observed: BTreeMap<IncidentKey, Observation>,
+    now: Timestamp,
+) -> Vec<Command> {
     let ended = state.incidents().map(|(key, _)| *key).filter(|key| !observed.contains_key(key));
     let mut commands =
         Vec::from_iter(ended.map(|key| Command::RecordIncident { key, incident: None }));
     for (key, (since, evidence)) in observed {
-        let (since, deploy) = match state.incident(key) {
-            Some(open) if open.evidence == evidence => continue,
-            Some(open) => (open.since, open.deploy),
-            None => (since, deploy_before(state, ServiceId(key.0), since)),
+        let open = state.incident(key);
+        let mut new = match open {
+            Some(open) => Incident { evidence, ..open.clone() },
+            None => {
+                let deploy = deploy_before(state, ServiceId(key.0), since);
+                Incident { since, deploy, suspects: BTreeSet::new(), evidence }
+            }
         };
-        let incident = Some(Box::new(Incident { since, deploy, evidence }));
-        commands.push(Command::RecordIncident { key, incident });
+        if open.is_none() || now.since(new.since) <= ONSET {
+            let troubled = state.nodes().filter(|it| has_trouble(state, it));
+            new.suspects.extend(troubled.map(|it| it.id).take(MAX_SUSPECTS));
+        }
+        if open != Some(&new) {
+            commands.push(Command::RecordIncident { key, incident: Some(Box::new(new)) });
+        }
     }
     commands
+}
+
+fn has_trouble(state: &State, node: &Node) -> bool {
+    let reported = &node.description;
+    !node.status.takes_orders()
+        || reported.alerts.iter().any(|it| it.critical)
+        || reported.unreached_peers().next().is_some()
+        || reported.mesh.as_ref().is_some_and(|it| it.error.is_some())
+        || state.incidents_of(node.id.0).next().is_some()
 }
 
 /// A deploy of its stack counts even if it changed only another service, such as its database.

@@ -81,12 +81,14 @@ impl Recurrences {
         let is_steady = |node: &Node| {
             node.status.state == NodeState::Ready && now.since(node.status.since) > STALE_REPORTS
         };
+        // A change of the encryption probes paths that carry no traffic yet.
+        let is_in_use = state.mesh().is_none_or(|it| it.is_settled);
         let before = std::mem::take(&mut self.cut_links);
         for node in state.nodes() {
             for peer in node.description.unreached_peers().filter_map(|id| state.node(id)) {
                 let key = (node.id.min(peer.id).0, IncidentKind::Link(node.id.max(peer.id)));
                 self.cut_links.insert(key);
-                if !before.contains(&key) && is_steady(node) && is_steady(peer) {
+                if is_in_use && !before.contains(&key) && is_steady(node) && is_steady(peer) {
                     self.note(key, now);
                 }
             }
@@ -96,9 +98,12 @@ impl Recurrences {
 
 /// When crashed tasks of the current version were replaced. Their own times are by their hosts' clocks.
 fn crashes(state: &State, service: &Service) -> BTreeSet<Timestamp> {
+    // A worker may exit with 0 in order to be restarted.
+    let is_server = !service.endpoint.ports.is_empty() || state.is_routed(&service.spec);
     let pairs = state.tasks_of(service.id).zip(state.tasks_of(service.id).skip(1));
     let crashed = pairs.filter(|(task, next)| {
-        task.status.state == TaskState::Failed
+        (task.status.state == TaskState::Failed
+            || (is_server && task.status.state == TaskState::Complete))
             && task.status.running_since.is_some()
             && task.slot == next.slot
             && next.restarts.in_a_row > 0

@@ -185,7 +185,14 @@ pub(crate) fn last_error<'a>(
     state: &State,
     services: impl IntoIterator<Item = &'a Arc<Service>>,
 ) -> String {
-    let failed = services.into_iter().filter_map(|service| state.last_failure(service.id));
+    let failed = services.into_iter().filter_map(|service| {
+        // An exit with 0 outdates earlier errors, unless the tasks are meant to complete.
+        let last = state.last_failure(service.id);
+        last.filter(|it| {
+            service.job.is_some()
+                || state.last_exit(service.id).is_some_and(|exit| exit.id == it.id)
+        })
+    });
     let last = failed.max_by_key(|it| it.status.since);
     last.map(|it| format!(" Last error: {}.", it.status.error.trim())).unwrap_or_default()
 }

@@ -22,6 +22,7 @@ struct Site {
     world: TestCluster,
     controllers: Controllers,
     counted: RequestOutcomes,
+    is_stalled: bool,
     messages: Vec<String>,
 }
 
@@ -39,7 +40,7 @@ impl Site {
         let change = Box::new(NotificationChange::SetChannel(channel));
         world.client(Command::Notifications(change)).expect("accepted");
         let (controllers, counted, messages) = Default::default();
-        let mut site = Site { world, controllers, counted, messages };
+        let mut site = Site { world, controllers, counted, is_stalled: false, messages };
         site.run(70, GOOD);
         site
     }
@@ -58,6 +59,7 @@ impl Site {
             let mut traffic = NodeTraffic::default();
             let counters = traffic.services.entry(service(&self.world).id).or_default();
             counters.outcomes = Some(self.counted);
+            counters.is_stalled = self.is_stalled;
             let traffic = vec![(self.world.node("m1"), traffic)];
             let findings = Findings { traffic, ..Findings::default() };
             control(&mut self.world, &mut self.controllers.incidents, findings);
@@ -229,9 +231,47 @@ fn errors_that_outlast_a_closed_relay_get_their_own_notice() {
     site.world.propose(Command::DescribeNode { node, description: closed }).expect("accepted");
     site.run(90, BROKEN);
     site.expect_notice("CRITICAL: On m1");
+    let told = explain::service(
+        &site.world.state,
+        &service(&site.world),
+        &Default::default(),
+        site.world.now,
+    );
+    assert!(told.sentences.concat().contains("problem of node m1"), "{:?}", told.sentences);
     site.world.propose(Command::DescribeNode { node, description }).expect("accepted");
     site.run(75, BROKEN);
     site.expect_notice("CRITICAL: web");
     site.run(45, BROKEN);
     site.expect_notice("RESOLVED: On m1");
+}
+
+#[test]
+fn hang_with_one_patient_client_is_announced_during_its_second_request() {
+    let mut site = Site::new("");
+    (site.counted.timeouts, site.is_stalled) = (1, true);
+    site.run(45, IDLE);
+    site.expect_notice("1 timeout");
+}
+
+#[test]
+fn older_errors_are_no_effect_of_a_new_cut() {
+    let mut site = Site::new("");
+    site.run(90, BROKEN);
+    let [node, peer] = ["w1", "w2"].map(|name| site.world.node(name));
+    let mut description = Box::new(site.world.state.node(node).expect("there").description.clone());
+    description.silent_peers.insert(peer);
+    site.world.propose(Command::DescribeNode { node, description }).expect("accepted");
+    site.run(10, BROKEN);
+    assert_eq!(site.status().problems.iter().filter(|it| it.cause.is_empty()).count(), 2);
+}
+
+#[test]
+fn server_that_keeps_exiting_with_0_is_announced() {
+    let mut site = Site::new("");
+    for _ in 0..3 {
+        let task = site.world.newest("web", 1);
+        site.world.say(&task, model::TaskState::Complete, Some(0));
+        site.run(80, IDLE);
+    }
+    site.expect_notice("last with exit code 0");
 }

@@ -29,10 +29,12 @@ struct NodeCause<'a> {
     nodes: BTreeSet<NodeId>,
 }
 
-/// Sets each effect's `cause`, and clears those that name no problem. Nodes must come before
-/// services in `problems`, and an object's incidents after its other problems.
+/// Sets each effect's `cause`, and clears those that name no problem. A service's incidents must
+/// come after its other problems.
 pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
     let (mut known, mut of_nodes) = (BTreeMap::<String, usize>::new(), Vec::<NodeCause>::new());
+    // A present outage explains more than flapping does.
+    problems.sort_by_key(|it| (it.kind != "node", it.kind == "node" && it.since.is_some()));
     for index in 0..problems.len() {
         let named = std::mem::take(&mut problems[index].cause);
         let problem = &problems[index];
@@ -62,6 +64,12 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
         if let Some(cause) = cause {
             let root = known.get(&problems[cause].cause).copied().unwrap_or(cause);
             problems[index].cause = problems[root].key.clone();
+            if problems[index].since.is_some() && problems[index].kind != problems[root].kind {
+                problems[index].remedy = format!(
+                    "The likely cause is the problem of node {} in `swarmctl status`.",
+                    problems[root].name
+                );
+            }
             problems[root].severity = problems[root].severity.max(problems[index].severity);
         }
     }
@@ -87,6 +95,8 @@ impl NodeCause<'_> {
     /// The other is of the same node, or the same broken path as another node sees it.
     fn includes(&self, other: &NodeCause<'_>, problems: &[ClusterProblem]) -> bool {
         self.node.id == other.node.id
+            || (problems[other.index].since.is_some()
+                && self.nodes.intersection(&other.nodes).count() > 1)
             || (problems[self.index].remedy == problems[other.index].remedy
                 && !self.nodes.is_disjoint(&other.nodes))
     }
@@ -97,6 +107,10 @@ impl NodeCause<'_> {
         let is_flapping = state.incident((self.node.id.0, IncidentKind::Flapping)).is_some();
         let is_lost = status.state != NodeState::Ready && !is_flapping;
         if is_lost && status.since.0.abs_diff(since.0) > COINCIDENCE.0 {
+            return false;
+        }
+        let mut incidents = state.incidents_of(service.id.0);
+        if !incidents.any(|(_, it)| it.since == since && !it.suspects.is_disjoint(&self.nodes)) {
             return false;
         }
         let tasks = self.nodes.iter().flat_map(|id| state.tasks_on(*id));

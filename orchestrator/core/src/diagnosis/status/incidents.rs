@@ -24,7 +24,7 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<ClusterProblem
             );
             return worded(kind, incident, &format!("{name}: {figures}"), remedy);
         }
-        let failed = state.last_failure(service.id).map(|it| &**it);
+        let failed = state.last_exit(service.id).map(|it| &**it);
         let why = failed.map(|it| format!(", last with {}", describe::failure(it)));
         let what = format!("{name} has crashed {figures}{}", why.unwrap_or_default());
         with_log(worded(kind, incident, &what, remedy::for_failure(service, failed)), failed)

@@ -55,7 +55,14 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
             Some(_) => (progress.done, "completed"),
             None => {
                 let is_probed = tasks().any(|task| task.status.not_ready().is_some());
-                let verb = if is_probed { "ready" } else { "running" };
+                let is_between_crashes = tasks().any(|it| state.serves(it) && is_failing(it, now));
+                let verb = if is_probed {
+                    "ready"
+                } else if is_between_crashes {
+                    "stable"
+                } else {
+                    "running"
+                };
                 (tasks().filter(|task| is_serving(task)).count() as u64, verb)
             }
         };
