@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_SOCK_DIAG;
 
+use super::conntrack::Conntrack;
 use super::nfnetlink::{self, AF_INET, DUMP, REQUEST};
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
@@ -22,6 +23,9 @@ const PEER_OFFSET: usize = 20;
 /// An open connection over IPv4, perhaps of a dual-stack socket.
 #[derive(Debug)]
 pub struct TcpConnection {
+    /// The other end as the program knows it.
+    pub address: Ipv4Addr,
+    /// The same, or the task behind a virtual address while neither end has closed.
     pub peer: Ipv4Addr,
     family: u8,
     id: SocketId,
@@ -33,10 +37,16 @@ impl TcpConnection {
     /// # Errors
     /// The kernel has no `tcp_diag`.
     pub fn list() -> io::Result<Vec<TcpConnection>> {
-        let (socket, mut all) = (Socket::new(NETLINK_SOCK_DIAG)?, Vec::new());
+        let (socket, mut all) = (Socket::new(NETLINK_SOCK_DIAG)?, Vec::<TcpConnection>::new());
         for family in [AF_INET, AF_INET6] {
             let request = message(SOCK_DIAG_BY_FAMILY, DUMP, family, &[0; 48]);
             all.extend(nfnetlink::dump(&socket, &request, |body| Self::read(family, body))?);
+        }
+        // A kernel without conntrack translates nothing.
+        let backends = Conntrack::open().and_then(|it| it.backends()).unwrap_or_default();
+        for TcpConnection { peer, id, .. } in &mut all {
+            let ports = [[id[0], id[1]], [id[2], id[3]]].map(u16::from_be_bytes);
+            *peer = backends.get(&(*peer, ports)).copied().unwrap_or(*peer);
         }
         Ok(all)
     }
@@ -47,7 +57,7 @@ impl TcpConnection {
             AF_INET => Ipv4Addr::from(*id[PEER_OFFSET..].first_chunk::<4>()?),
             _ => Ipv6Addr::from(*id[PEER_OFFSET..].first_chunk::<16>()?).to_ipv4_mapped()?,
         };
-        Some(TcpConnection { peer, family, id })
+        Some(TcpConnection { address: peer, peer, family, id })
     }
 
     /// Its program gets `ECONNABORTED`, even while it only reads. Call it in the same namespace.

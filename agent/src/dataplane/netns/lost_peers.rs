@@ -2,11 +2,12 @@
 //!
 //! TCP alone gives up after a quarter of an hour, and never if the program only waits for an answer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use agent_core::net::vip::{Forget, Removed};
 use futures_util::future::join_all;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
@@ -43,6 +44,19 @@ pub async fn run(threads: Threads, netns: Netns, mut suspects: watch::Receiver<A
             return;
         }
     }
+}
+
+/// Aborts the connections in the calling thread's namespace that are about to lose their translation.
+/// They cannot go on without it, and no sweep could tell afterwards where they led.
+pub(super) fn abort_forgotten(what: &BTreeMap<Removed, Forget>) -> io::Result<()> {
+    if what.values().all(|it| *it != Forget::All) {
+        return Ok(());
+    }
+    let mut connections = TcpConnection::list()?;
+    connections.retain(|it| {
+        what.get(&Removed { vip: it.address, backend: it.peer }) == Some(&Forget::All)
+    });
+    connections.iter().try_for_each(TcpConnection::abort)
 }
 
 /// Probes the suspects that the namespace is connected with, and returns the silent ones. Those that
@@ -87,6 +101,31 @@ mod tests {
 
     use super::*;
     use crate::dataplane::kernel::test_namespace::{self, nft};
+
+    #[test]
+    fn connection_through_a_virtual_address_ends_with_its_backend_unless_that_has_closed_it() {
+        test_namespace::run(|| {
+            let listener = TcpListener::bind("0.0.0.0:80").expect("listens");
+            nft("table ip test {
+                  chain output {
+                    type nat hook output priority -100;
+                    ip daddr 127.0.0.5 dnat to 127.0.0.2
+                  }
+                }");
+            let [vip, backend] = [5, 2].map(|last| Ipv4Addr::new(127, 0, 0, last));
+            let streams =
+                [vip, vip, backend].map(|to| TcpStream::connect((to, 80)).expect("connects"));
+            drop(listener.accept().expect("the first"));
+            for (forget, expected) in
+                [(Forget::Idle, [false; 3]), (Forget::All, [false, true, false])]
+            {
+                abort_forgotten(&[(Removed { vip, backend }, forget)].into()).expect("aborts");
+                let is_reset =
+                    streams.each_ref().map(|it| it.take_error().expect("read").is_some());
+                assert_eq!(is_reset, expected);
+            }
+        });
+    }
 
     #[test]
     fn only_a_suspect_that_is_silent_twice_loses_its_connections() {

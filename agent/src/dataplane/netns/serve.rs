@@ -219,7 +219,13 @@ impl NamespaceWork<'_> {
             return Ok(());
         }
         let what = due.clone();
-        let count = self.threads.inside(self.netns, move || conntrack::forget(&what)).await?;
+        let flush = move || {
+            if let Err(error) = lost_peers::abort_forgotten(&what) {
+                debug!(%error, "connections to removed backends could not be reset");
+            }
+            conntrack::forget(&what)
+        };
+        let count = self.threads.inside(self.netns, flush).await?;
         debug!(count, "flushed connections to removed backends");
         served.lingering.extend(due.into_iter().map(|(gone, done)| (gone, Some(done))));
         served.lingering.retain(|_, done| *done != Some(Forget::All));

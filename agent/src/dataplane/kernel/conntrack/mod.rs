@@ -34,11 +34,14 @@ const TUPLE_PROTO: u16 = 2;
 const IP_SOURCE: u16 = 1;
 const IP_DESTINATION: u16 = 2;
 const PROTO_NUMBER: u16 = 1;
+const SOURCE_PORT: u16 = 2;
+const DESTINATION_PORT: u16 = 3;
 const INFO_TCP: u16 = 1;
 const TCP_STATE: u16 = 1;
 
 const PROTOCOL_TCP: u8 = 6;
 const SYN_SENT: u8 = 1;
+const ESTABLISHED: u8 = 3;
 const TIME_WAIT: u8 = 7;
 const CLOSE: u8 = 8;
 /// Nothing flows, but the next SYN would be sent to the old backend.
@@ -67,6 +70,19 @@ impl Conntrack {
         let mut socket = Socket::new(NETLINK_NETFILTER)?;
         socket.bind_auto()?;
         Ok(Conntrack(socket))
+    }
+
+    /// Where established TCP connections were translated to, by the address that was dialled and
+    /// their source and destination ports.
+    pub(super) fn backends(&self) -> io::Result<BTreeMap<(Ipv4Addr, [u16; 2]), Ipv4Addr>> {
+        let translated = self.list(None, |entry| {
+            let ports = find(entry.original, TUPLE_PROTO)?;
+            let port = |kind| Some(u16::from_be_bytes(*find(ports, kind)?.first_chunk()?));
+            let key = (entry.wanted, [port(SOURCE_PORT)?, port(DESTINATION_PORT)?]);
+            (entry.tcp_state == Some(ESTABLISHED) && entry.backend != entry.wanted)
+                .then_some((key, entry.backend))
+        })?;
+        Ok(BTreeMap::from_iter(translated))
     }
 
     /// What `select` makes of all entries, or of those that have the bits of `mark`.

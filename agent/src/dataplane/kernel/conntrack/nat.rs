@@ -9,15 +9,13 @@ use agent_core::net::offload::Flow;
 
 use super::super::nfnetlink::{CREATE, EXCLUSIVE, attribute, find, nested};
 use super::{
-    Conntrack, Entry, INFO_TCP, IP_DESTINATION, IP_SOURCE, MARK, NEW, ORIGINAL, PROTO_INFO,
-    PROTO_NUMBER, PROTOCOL_TCP, REPLY, TUPLE_IP, TUPLE_PROTO,
+    Conntrack, DESTINATION_PORT, Entry, INFO_TCP, IP_DESTINATION, IP_SOURCE, MARK, NEW, ORIGINAL,
+    PROTO_INFO, PROTO_NUMBER, PROTOCOL_TCP, REPLY, SOURCE_PORT, TUPLE_IP, TUPLE_PROTO,
 };
 
 const SOURCE_NAT: u16 = 6;
 const TIMEOUT: u16 = 7;
 const DESTINATION_NAT: u16 = 13;
-const SOURCE_PORT: u16 = 2;
-const DESTINATION_PORT: u16 = 3;
 const NAT_ADDRESS: u16 = 1;
 const NAT_PORTS: u16 = 3;
 const MIN_PORT: u16 = 1;
