@@ -187,8 +187,9 @@ async fn follow(client: &Client, operation: Option<u64>, wait: &WaitArgs) -> any
             fine_at = Instant::now();
         }
         if fine_at.elapsed() >= PROBLEM_TIMEOUT || waiter.is_late() {
-            let text = format!("gave up waiting for {}\n{problems}", names(&nodes, is_pending));
-            bail!("{}", text.trim_end());
+            // The node that waits need not be the one at fault.
+            ensure!(problems.is_empty(), "not all nodes can encrypt\n{problems}");
+            bail!("gave up waiting for {}", names(&nodes, is_pending));
         }
         Ok(false)
     };
