@@ -24,10 +24,12 @@ pub fn holds_data_or_identity(service: &Service, task: &Task) -> bool {
         || has_not_ready_peers(service)
 }
 
-/// The replicas are databases, or know each other. They may need a majority.
+/// The replicas are databases, know each other, or are several with data. They may need a majority.
 #[must_use]
 pub fn may_need_quorum(service: &Service) -> bool {
     has_not_ready_peers(service)
+        || (crate::specs::replicas(&service.spec) > Some(2)
+            && service.task().mounts().any(Mount::is_writable_data))
         || crate::exclusive::is_exclusive(service, service.template)
         || service.task().container_spec.iter().any(names_slot)
 }

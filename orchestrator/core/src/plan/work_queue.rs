@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use model::object::{NodeState, Revision, Service, Slot};
-use model::{FeatureLevel, NodeId, ServiceId, Timestamp};
+use model::{FeatureLevel, Millis, NodeId, ServiceId, Timestamp};
 
 use super::slot_cache::SlotCache;
 use crate::State;
@@ -47,6 +47,8 @@ pub struct WorkQueue {
     pub(super) leases_at: Option<Timestamp>,
     /// The level last seen. It decides what dependencies hold back.
     level: Option<FeatureLevel>,
+    /// For each running rollout, as last seen: the least monitor time, and whether answers count.
+    rollout_terms: BTreeMap<ServiceId, (Millis, bool)>,
 }
 
 /// One wake-up time for each service.
@@ -82,6 +84,7 @@ impl WorkQueue {
     pub fn everything(&mut self, state: &State) {
         self.services.extend(state.services().map(|s| s.id));
         self.slots.clear();
+        self.note_rollout_terms(state);
         self.level = Some(state.level());
         self.all_but_services(state);
     }
@@ -115,6 +118,9 @@ impl WorkQueue {
         }
         if self.level.replace(state.level()).is_some_and(|level| level != state.level()) {
             self.services.extend(state.services().map(|s| s.id));
+        }
+        if applied.changes.is_empty() || applied.changes.iter().any(|it| it.task.is_none()) {
+            self.note_rollout_terms(state);
         }
         self.room |= applied.volumes_changed;
         let mut last_service = None;
@@ -170,6 +176,19 @@ impl WorkQueue {
                 }
                 _ => {}
             }
+        }
+    }
+
+    /// A rollout's terms also change with its stack's revision and other services.
+    fn note_rollout_terms(&mut self, state: &State) {
+        let before = std::mem::take(&mut self.rollout_terms);
+        for service in state.updating().filter_map(|id| state.service(id)) {
+            let terms = (state.verify_time(service), state.judges_answers(service));
+            if before.get(&service.id) != Some(&terms) {
+                self.services.insert(service.id);
+                self.slots.remove(&service.id);
+            }
+            self.rollout_terms.insert(service.id, terms);
         }
     }
 

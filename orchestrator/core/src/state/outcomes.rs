@@ -6,7 +6,7 @@ use model::object::{
     AnswerBaseline, Answers, DeployOutcome, OperationKind, RollbackCause, RolloutKind,
     RolloutState, Service, Version,
 };
-use model::spec::{DependencyCondition, ServiceSpec, UpdateConfig};
+use model::spec::{DependencyCondition, Mount, ServiceSpec, UpdateConfig};
 use model::{Millis, ServiceId, Timestamp};
 
 use super::State;
@@ -35,8 +35,13 @@ pub(super) fn first_answers(
 impl State {
     /// How long the service's new tasks are watched. A deploy may ask for more than `config`.
     pub(crate) fn monitor_time(&self, service: &Service, config: &UpdateConfig) -> Millis {
+        config.effective_monitor().max(self.verify_time(service))
+    }
+
+    /// What the pending deploy of the service's stack asks for, or zero.
+    pub(crate) fn verify_time(&self, service: &Service) -> Millis {
         let asked = service.spec.stack().and_then(|it| self.stack(it)?.pending()?.terms.verify);
-        config.effective_monitor().max(asked.unwrap_or_default())
+        asked.unwrap_or_default()
     }
 
     /// The services whose rollout is running.
@@ -45,15 +50,27 @@ impl State {
     }
 
     /// The services whose requests show how an update does: its own, or else the routed ones of its
-    /// stack that have not changed with it, such as its web server.
+    /// stack that have not changed with it, such as its web server. An old version may not read
+    /// what a new one has written, so a database has none, and other data only its dependents.
     pub(crate) fn witnesses(&self, service: &Service) -> Vec<ServiceId> {
         if self.is_routed(&service.spec) {
             return vec![service.id];
         }
         let began = |it: &Service| it.rollout.as_ref().map(|it| it.started_at);
         let Some(stack) = service.spec.stack() else { return Vec::new() };
+        let mut containers =
+            self.tasks_of(service.id).filter_map(|it| it.status.container.as_ref());
+        let has_data = service.task().mounts().any(Mount::is_writable_data)
+            || containers.any(|it| it.has_writable_volume);
+        if model::exclusive::exclusive_mounts(service.task()).next().is_some() {
+            return Vec::new();
+        }
         let own = self.routed_services().filter(|it| it.spec.stack() == Some(stack));
         own.filter(|it| !it.has_open_rollout() && began(it) < began(service))
+            .filter(|it| Some(it.meta.created_at) < began(service))
+            .filter(|it| {
+                !has_data || it.spec.depends_on.iter().any(|it| it.service == service.spec.name)
+            })
             .map(|it| it.id)
             .collect()
     }

@@ -299,7 +299,7 @@ fn controllers_without_work_need_no_round() {
         ControllerKind::ALL
             .map(|kind| Controllers::default().get(kind).due_at(&world.state, world.now).is_some())
     };
-    assert_eq!(due(&world), [true, false, false, false, false, false]);
+    assert_eq!(due(&world), [true, false, false, false, true, false]);
     world.propose(scale(&world, 0)).expect("accepted");
     assert_eq!(due(&world), [false; 6]);
 }

@@ -243,7 +243,9 @@ fn survivors_are_updated_whatever_holds_the_lost_replica() {
                     json!({"Reservations": {"MemoryBytes": 6_000_000_000_i64}})
             }
             _ => {
-                app["TaskTemplate"]["Placement"] = json!({"MaxReplicas": 1});
+                app["Mode"] = json!({"Replicated": {"Replicas": 2}});
+                app["TaskTemplate"]["Placement"] =
+                    json!({"MaxReplicas": 1, "Constraints": ["node.role==worker"]});
                 app["TaskTemplate"]["ContainerSpec"]["Mounts"] =
                     json!([{"Type": "volume", "Source": "d", "Target": "/d"}]);
             }

@@ -310,7 +310,7 @@ fn plan_on_blank_hosts_names_the_snapshot_or_what_stays_lost() {
     disaster.saved.services[0].spec.labels.clear();
     let plan = disaster.plan();
     assert_eq!((&*plan.data[0].snapshot, &*plan.data[0].node), ("", ""));
-    assert!(plan.problems[0].contains("data has no backup"), "{plan:?}");
+    assert!(plan.problems.iter().any(|it| it.contains("data has no backup")), "{plan:?}");
 }
 
 #[test]
