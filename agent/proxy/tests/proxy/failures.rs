@@ -85,7 +85,9 @@ async fn requests_beyond_the_limit_are_refused_at_once() {
 
 #[tokio::test]
 async fn a_client_that_gives_up_is_a_timeout_and_an_error_only_of_a_silent_task() {
-    let harness = Harness::new(&[], &[1]);
+    let mut harness = Harness::new(&[], &[1]);
+    harness.has_canary = false;
+    harness.route_to(&[1]);
     for (is_serving, patience) in [(false, 10), (false, 2_000), (true, 2_000), (true, 4_500)] {
         if is_serving {
             harness.expect("GET /", 200, &[]).await;

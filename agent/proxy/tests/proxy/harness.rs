@@ -45,6 +45,7 @@ pub struct Harness {
     pub secrets: BTreeMap<SecretId, FileOrder>,
     pub is_updating: bool,
     pub is_draining: bool,
+    pub has_canary: bool,
     pub labels: Labels,
 }
 
@@ -89,6 +90,7 @@ impl Harness {
             secrets: BTreeMap::new(),
             is_updating: false,
             is_draining: false,
+            has_canary: true,
             labels: labels.collect(),
         };
         harness.route_to(backends);
@@ -103,7 +105,7 @@ impl Harness {
             extends_hold: self.is_updating,
             ends_event_streams: self.is_updating,
             stable: backends.iter().map(|task| (TaskId(Id(*task)), place)).collect(),
-            canary: vec![(TaskId(Id(9)), place)],
+            canary: Vec::from_iter(self.has_canary.then_some((TaskId(Id(9)), place))),
             canary_percent: 0,
             canary_header: Some(("X-Canary".to_owned(), "1".to_owned())),
         };
