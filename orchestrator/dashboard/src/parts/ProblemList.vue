@@ -28,7 +28,7 @@ const problems = computed(() => grouped(props.report.problems.filter(({ Severity
         </span>
         <details v-if="effects.length > 0">
           <summary>{{ plural(effects.length, "effect") }}: {{ [...new Set(effects.map(({ Name }) => Name))].join(", ") }}</summary>
-          <p v-for="(effect, at) in effects" :key="at"><b><WithCommands :text="effect.Summary" /></b> <WithCommands :text="effect.Remedy ?? ''" /></p>
+          <p v-for="(effect, at) in effects" :key="at"><WithCommands :text="effect.Summary" /> <WithCommands v-if="effect.Remedy !== problem.Remedy" :text="effect.Remedy ?? ''" /></p>
         </details>
       </li>
     </ul>
