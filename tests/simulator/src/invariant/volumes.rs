@@ -96,7 +96,7 @@ pub(super) fn check(
             && state.node(*home).is_some_and(|home| {
                 now.since(home.meta.updated_at) > RECENT && must_return(state, task, home)
             })
-            && (!may_move(&service.spec) || could_return(state, entry, task, *home))
+            && (!may_move(&service.spec) || could_return(world, state, entry, task, *home))
         {
             reached!();
             // A host that has joined again is another node.
@@ -108,7 +108,11 @@ pub(super) fn check(
         if !task.is_standby
             && (task.status.running_since.is_some() || task.status.container.is_some())
         {
-            let (created, leaves) = (task.meta.created_at, task.leaves);
+            // A successor that is only prepared does not end the move.
+            let mut slot = state.tasks_in(task.service, task.slot);
+            let is_moving = task.status.running_since.is_none()
+                && slot.any(|it| it.leaves && !it.status.state.is_terminal());
+            let (created, leaves) = (task.meta.created_at, task.leaves || is_moving);
             let copies = BTreeSet::new();
             found.push((
                 key,
@@ -163,7 +167,13 @@ fn must_return(state: &State, task: &Task, home: &Node) -> bool {
 }
 
 /// The plan knew that the data was on `home`, and that there was room for the task.
-fn could_return(state: &State, entry: &Entry, task: &Task, home: NodeId) -> bool {
+fn could_return(
+    world: &SimCluster,
+    state: &State,
+    entry: &Entry,
+    task: &Task,
+    home: NodeId,
+) -> bool {
     let is_current = entry.batch.base.is_some_and(|base| base.0 + 1 == state.revision().0);
     // The room may have come with this entry, after the task was placed.
     let commands = || entry.batch.commands.iter();
@@ -174,11 +184,13 @@ fn could_return(state: &State, entry: &Entry, task: &Task, home: NodeId) -> bool
     });
     let slot = state.tasks_in(task.service, task.slot);
     let last = slot.filter(|t| t.status.container.is_some()).last();
+    // A host that has joined again takes tasks as its new node, even while the old one counts as ready.
+    let successor = world.by_node.get(&home).map_or(home, |host| world.hosts[*host].node);
     is_current
         && !deletes
         && !stops_another
         && last.is_some_and(|last| last.node == Some(home))
-        && takers(state, task).contains(&home)
+        && [home, successor].iter().all(|it| takers(state, task).contains(it))
 }
 
 /// The service prefers new volumes to waiting for their node.
