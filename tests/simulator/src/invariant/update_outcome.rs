@@ -40,19 +40,17 @@ pub(super) fn check(
                 let judged = match rollout.state {
                     RolloutState::Completed => {
                         let tasks = state.tasks_of(service.id);
-                        // The plan could not know of later changes.
-                        let is_known = |task: &Task| {
-                            world.watch.tasks.get(&task.id).is_some_and(|it| it.version <= base.0)
-                        };
                         let stranded = super::budget::stranded(state, service, |it| {
-                            it.restarts.in_a_row == 0 && is_known(it)
+                            it.restarts.in_a_row == 0 && it.meta.version.0 <= base.0
                         });
+                        // The plan could not know of later changes.
                         let known = tasks.filter(|t| {
+                            let seen = world.watch.tasks.get(&t.id);
                             // Nor does it wait for an updated global task on a silent node, or a stranded one.
                             let is_skipped = (state.is_unreachable_global(t)
                                 || stranded.contains(&t.slot))
                                 && is_as_wanted(service, t);
-                            !is_skipped && is_known(t)
+                            !is_skipped && seen.is_some_and(|s| s.version <= base.0)
                         });
                         known.map(|t| &**t).try_for_each(|t| {
                             let slot: Vec<_> =
