@@ -282,15 +282,22 @@ fn check_restored(
         ));
     }
     let later = own_snapshots(state, snapshots, snapshot, replica, None);
+    // A newer one may have come from another repository.
+    let has_its_writes = target.volumes.iter().all(|name| {
+        let found = target.node.and_then(|it| state.volume(name, it)?.generation.as_ref());
+        let saved = snapshot.generations.get(&name.0).filter(|_| snapshot.state.is_good());
+        found.zip(saved).is_some_and(|(it, saved)| it.includes(saved))
+    });
     let was_restored = restores(state, replica).any(|(operation, id)| {
         let was_preferred =
             !operation.is_recovery_restore() && operation.created_at > snapshot.time.0;
         operation.step.phase == OperationPhase::Done
             && (id == snapshot.id || was_preferred)
-            && former
-                .iter()
-                .chain(later.iter().copied())
-                .any(|it| it.id == id && is_still_there(state, target, operation, it))
+            && (has_its_writes
+                || former
+                    .iter()
+                    .chain(later.iter().copied())
+                    .any(|it| it.id == id && is_still_there(state, target, operation, it)))
     });
     // A suspect snapshot may be of the very data that has started afresh.
     let good = Vec::from_iter(former.iter().filter(|it| it.state.is_good()).cloned());

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, BackupSnapshot};
 use model::object::generation::Generation;
-use model::object::{OperationKind, OperationPhase, Replica, Slot, Volume};
+use model::object::{Replica, Slot, Volume};
 use model::storage::VolumeName;
 
-use super::{is_lost, restores, saved_generations};
+use super::{is_lost, saved_generations};
 use crate::State;
 use crate::volumes::restores::replica_of;
 use crate::volumes::slots;
@@ -59,17 +59,6 @@ impl Snapshots<'_> {
             it.time.0 >= snapshot.time.0
                 && (it.cluster_id == snapshot.cluster_id || snapshot.generations.is_empty())
         });
-        // Only a restore after a recovery has named the snapshot is a choice against it.
-        let named = state.operations().find(|it| {
-            matches!(it.spec.kind, OperationKind::Recovery(_))
-                && it.error.as_ref().is_some_and(|it| it.contains(&format!("{:.8}", snapshot.id)))
-        });
-        let has_chosen = restores(state, &replica).any(|(it, _)| {
-            it.step.phase == OperationPhase::Done
-                && !it.is_recovery_restore()
-                && (named.is_some_and(|by| by.number < it.number)
-                    || (is_own && it.created_at > snapshot.time.0))
-        });
         let copies = state.claims_of(&replica.service, replica.slot).into_iter().map(|it| it.0);
         let (lost, there): (Vec<_>, Vec<_>) = copies.partition(|it| is_lost(state, it));
         let coming =
@@ -77,11 +66,13 @@ impl Snapshots<'_> {
         let present =
             Vec::from_iter(there.iter().filter_map(|it| it.generation.as_ref()).chain(coming));
         let is_settled = if is_own {
-            // That of a false start has other data.
-            snapshot
-                .generations
-                .values()
-                .all(|saved| present.iter().all(|it| it.data != saved.data))
+            // The plan has compared those in the replica's repository. A false start has other data.
+            let policy =
+                state.service_named(&replica.service).and_then(|it| it.settings.backup.as_ref());
+            let mut known =
+                present.iter().copied().chain(backup.volumes.iter().filter_map(Volume::expected));
+            policy.is_some_and(|it| it.repository == snapshot.repository)
+                || known.all(|it| snapshot.generations.values().all(|saved| it.data != saved.data))
         } else if is_foreign {
             is_later && is_declined
         } else {
@@ -102,7 +93,7 @@ impl Snapshots<'_> {
         let is_back = snapshot.volumes.keys().all(|name| {
             snapshot.sizes.get(name) == Some(&0) || snapshot.generations.get(name).is_some_and(has)
         });
-        if is_covered || has_chosen || is_settled || is_back {
+        if is_covered || is_settled || is_back {
             return None;
         }
         let BackupSnapshot { id, cluster_id, repository, time, .. } = snapshot;
