@@ -197,7 +197,10 @@ async fn watch(
         }
         let done: u64 = statuses.iter().map(|status| status.progress.done).sum();
         if args.timeout.is_default && done > most_done {
-            (waiter.timeout, most_done) = (Some(waiter.elapsed() + args.timeout.span), done);
+            let monitors = statuses.iter().map(|it| Duration::from_millis(it.progress.monitor_ms));
+            let watch = monitors.chain(args.verify).max().unwrap_or_default();
+            (waiter.timeout, most_done) =
+                (Some(waiter.elapsed() + watch + args.timeout.span), done);
         }
         let is_late = waiter.is_late();
         let is_done = match phase {

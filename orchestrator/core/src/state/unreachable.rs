@@ -1,5 +1,6 @@
 //! Tasks on nodes that are down: their status is the last that was heard, and may be out of date.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::ServiceId;
@@ -84,8 +85,14 @@ impl State {
                     .and_then(|it| self.node_of(it))
                     .is_some_and(|it| is_down(it.status.state))
         });
+        let mut homeless = BTreeSet::from_iter(homeless.map(|it| it.slot));
+        // The other cut-off replicas fare no better, and must not be stopped one by one to find out.
+        if !homeless.is_empty() {
+            let cut_off = self.wanted_tasks(service.id).filter(|it| self.is_unreachable(it));
+            homeless.extend(cut_off.map(|it| it.slot));
+        }
         let replicas = crate::specs::replicas(&service.spec).unwrap_or(0);
-        let stranded = replicas.saturating_sub(up).min(down).max(homeless.count() as u64);
+        let stranded = replicas.saturating_sub(up).min(down).max(homeless.len() as u64);
         if stranded < replicas && (limit == 0 || up > 0) { stranded } else { 0 }
     }
 

@@ -295,3 +295,17 @@ fn update_stops_stranded_replicas_only_after_the_others_are_done() {
         assert!(!world.state.service_named("web").expect("there").has_open_rollout());
     }
 }
+
+#[test]
+fn update_does_not_stop_all_cut_off_replicas_that_lack_resources_elsewhere() {
+    let mut world = TestCluster::with_workers(2);
+    let needs = r#""Resources":{"Reservations":{"MemoryBytes":6000000000}},"ContainerSpec""#;
+    world.create(&web(3).replace("\"ContainerSpec\"", needs));
+    world.advance(MINUTE);
+    world.silence("w2");
+    silence_for(&mut world, Millis(3_000));
+    world.update("web", |spec| spec.task_template.force_update += 1);
+    world.advance(SECOND);
+    let mut silent = world.state.tasks().filter(|it| world.state.is_unreachable(it));
+    assert!(silent.any(|it| it.desired == Desired::Running));
+}
