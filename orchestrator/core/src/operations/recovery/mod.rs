@@ -344,13 +344,19 @@ fn add_strays(found: &mut Survey, state: &State, source: Source<'_>) -> Step<()>
     });
     let declined = others.map(|it| &*it.cluster_id).collect();
     let mut snapshots = Snapshots { all: listed.iter().collect(), planned: Vec::new(), declined };
-    for RepositorySpec { name, access, .. } in state.repositories().map(|it| &it.spec) {
+    // A cluster whose services were deployed first has not got the backup's repositories.
+    let saved = backup
+        .repositories
+        .iter()
+        .filter(|it| it.name != chosen.repository && state.repository(&it.name).is_none());
+    for RepositorySpec { name, access, .. } in state.repositories().map(|it| &it.spec).chain(saved)
+    {
         match facts.snapshots(reader, access)? {
             Ok(all) => snapshots.all.extend(all),
             Err(JobError { message, is_transient }) => {
                 found.is_transient |= is_transient;
                 found.problems.push(format!(
-                    "repository {name} may have newer data: {message}. If it is gone for good: swarmctl repository rm {name}"
+                    "repository {name} may have newer data: {message}. If it is gone for good, there is no more to recover"
                 ));
             }
         }

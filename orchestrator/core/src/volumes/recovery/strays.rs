@@ -35,8 +35,9 @@ impl Snapshots<'_> {
     pub(crate) fn problems(mut self, state: &State, backup: &Backup) -> Vec<Stray> {
         self.all.retain(|it| it.state.is_good());
         self.all.sort_by_key(|it| it.time.0);
-        let newest =
-            BTreeMap::from_iter(self.all.iter().map(|it| ((&it.subject, &it.cluster_id), it)));
+        let newest = BTreeMap::from_iter(
+            self.all.iter().map(|it| ((&it.subject, &it.cluster_id, &it.repository), it)),
+        );
         let mut newest = Vec::from_iter(newest.into_values());
         newest.sort_by_key(|it| it.time.0);
         newest.into_iter().filter_map(|it| self.problem(state, backup, it)).collect()
@@ -104,8 +105,13 @@ impl Snapshots<'_> {
             .map_or("If it has the data that you want, leave it".to_owned(), |it| {
                 format!("For the older one of {}: {restore} {:.8}", it.time.for_people(), it.id)
             });
+        let first = if state.repository(repository).is_some() {
+            ""
+        } else {
+            ", once you have added that repository"
+        };
         let problem = format!(
-            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot, in {repository}: {restore} {id:.8} --from {saved}. {otherwise}"
+            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot, in {repository}{first}: {restore} {id:.8} --from {saved}. {otherwise}"
         );
         Some(Stray { problem, holds: older.and(Some(replica)) })
     }
