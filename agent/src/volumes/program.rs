@@ -220,8 +220,9 @@ mod tests {
         let script = "mkfifo started; (trap - INT; exec cat started) & \
             trap 'echo unlocking; echo >started; wait $! && touch unlocked; exit' INT; \
             echo ready; wait";
-        let mut program = Program::new("bash", Signal::SIGINT).expect("installed");
-        program.command.args(["-c", script]).current_dir(&home);
+        // A background job ignores SIGINT, and Bash cannot trap what it has inherited so.
+        let mut program = Program::new("env", Signal::SIGINT).expect("installed");
+        program.command.args(["--default-signal=INT", "bash", "-c", script]).current_dir(&home);
         let (ready, mut is_ready) = tokio::sync::watch::channel(());
         let finished = program.spawn().expect("started").finish(|_| ready.send_replace(()));
         tokio::select! {

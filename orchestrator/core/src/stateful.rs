@@ -30,7 +30,7 @@ pub fn may_need_quorum(service: &Service) -> bool {
     has_not_ready_peers(service)
         || (crate::specs::replicas(&service.spec) > Some(2)
             && service.task().mounts().any(Mount::is_writable_data))
-        || crate::exclusive::is_exclusive(service, service.template)
+        || model::exclusive::exclusive_mounts(service.task()).next().is_some()
         || service.task().container_spec.iter().any(names_slot)
 }
 
