@@ -247,7 +247,7 @@ fn survivors_are_updated_whatever_holds_the_lost_replica() {
                 app["TaskTemplate"]["Placement"] =
                     json!({"MaxReplicas": 1, "Constraints": ["node.role==worker"]});
                 app["TaskTemplate"]["ContainerSpec"]["Mounts"] =
-                    json!([{"Type": "volume", "Source": "d", "Target": "/d"}]);
+                    json!([{"Type": "volume", "Source": "d{{.Node.Hostname}}", "Target": "/d"}]);
             }
         }
         [app]
