@@ -59,10 +59,13 @@ pub(super) async fn drain(api: Api, JsonBody(request): JsonBody<DrainRequest>) -
 
 pub(super) async fn recover(api: Api, JsonBody(request): JsonBody<RecoveryRequest>) -> ApiResult {
     repositories::check_access(&request.access)?;
-    let (cluster, state) = (api.cluster(), api.read().await?);
-    let plan = |facts: &_| recovery::plan(&state, &request, cluster.node(), facts, context());
+    let cluster = api.cluster();
+    api.read().await?;
+    // A running recovery may end while the repository is being read.
+    let plan =
+        |facts: &_| recovery::plan(&cluster.state(), &request, cluster.node(), facts, context());
     let (spec, plan) = queries::resolve(cluster, plan).await?;
-    let operation = begin(&api, &state, spec, request.dry_run).await?;
+    let operation = begin(&api, &cluster.state(), spec, request.dry_run).await?;
     ok(&OperationPlan { operation, ..plan })
 }
 

@@ -12,8 +12,7 @@ use std::sync::Arc;
 use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
 use model::built_image::is_built;
 use model::object::{
-    Operation, OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica, RepositorySpec,
-    Volume,
+    Operation, OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica, Volume,
 };
 use model::reason::Objection;
 use model::spec::ServiceSpec;
@@ -116,7 +115,7 @@ pub fn plan(
         if spec.creates_objects {
             let prepared = prepared(source)?;
             let objects = restore(state, &prepared, RestoreMode::Refuse, jobs(&spec), context);
-            let RestorePlan { changes, warnings, batches: admitted, .. } = match objects {
+            let RestorePlan { changes, mut warnings, batches: admitted, .. } = match objects {
                 Ok(objects) => objects,
                 Err(refusal) => {
                     let problems = survey(state, source, None)?.problems;
@@ -124,6 +123,11 @@ pub fn plan(
                     return Err(JobError::permanent(lines.join("\n")).into());
                 }
             };
+            let original = backup.repositories.iter().find(|it| it.name == snapshot.repository);
+            let original = original.map(|it| &it.access.url).filter(|it| **it != spec.access.url);
+            warnings.extend(original.map(|url| {
+                format!("the lost cluster saved to {url}. If this repository is a copy, that one may have newer snapshots")
+            }));
             plan.objects = Some(RestoreReply { dry_run: request.dry_run, changes, warnings });
             batches.extend(admitted.into_iter().map(Admitted::into_batch));
         }
@@ -343,20 +347,26 @@ fn add_strays(found: &mut Survey, state: &State, source: Source<'_>) -> Step<()>
             && (it.cluster_id != chosen.cluster_id || it.time.0 > chosen.time.0)
     });
     let declined = others.map(|it| &*it.cluster_id).collect();
-    let mut snapshots = Snapshots { all: listed.iter().collect(), planned: Vec::new(), declined };
+    let mut snapshots = Snapshots { declined, ..Snapshots::default() };
+    let added = || state.repositories().map(|it| &it.spec.access);
     // A cluster whose services were deployed first has not got the backup's repositories.
-    let saved = backup
-        .repositories
-        .iter()
-        .filter(|it| it.name != chosen.repository && state.repository(&it.name).is_none());
-    for RepositorySpec { name, access, .. } in state.repositories().map(|it| &it.spec).chain(saved)
-    {
+    let saved =
+        backup.repositories.iter().filter(|it| it.name != chosen.repository).map(|it| &it.access);
+    let (mut urls, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    for access in added().chain([&spec.access]).chain(saved).filter(|it| urls.insert(&it.url)) {
+        let url = &access.url;
         match facts.snapshots(reader, access)? {
-            Ok(all) => snapshots.all.extend(all),
+            Ok(all) => {
+                let new = Vec::from_iter(all.iter().filter(|it| ids.insert(&it.id)));
+                if added().all(|it| it.url != *url) {
+                    snapshots.elsewhere.extend(new.iter().map(|it| (&*it.id, &**url)));
+                }
+                snapshots.all.extend(new);
+            }
             Err(JobError { message, is_transient }) => {
                 found.is_transient |= is_transient;
                 found.problems.push(format!(
-                    "repository {name} may have newer data: {message}. If it is gone for good, there is no more to recover"
+                    "repository {url} may have newer data: {message}. If it is gone for good, there is no more to recover"
                 ));
             }
         }
@@ -365,7 +375,7 @@ fn add_strays(found: &mut Survey, state: &State, source: Source<'_>) -> Step<()>
         let all = snapshots_of(state, &target, source)?.unwrap_or_default();
         snapshots.planned.extend(restores::last_snapshot(all, &target.replica, &backup.cluster_id));
     }
-    for Stray { problem, holds } in snapshots.problems(state, backup) {
+    for Stray { problem, holds } in snapshots.problems(state, backup).into_iter().rev() {
         found.restores.retain(|spec| holds.as_ref().is_none_or(|it| !restores(spec, it)));
         found.problems.insert(0, problem);
     }

@@ -473,7 +473,12 @@ fn snapshot_of_another_cluster_is_named_unless_it_is_back_or_was_declined() {
             ..snapshot()
         };
         let declined = is_declined.then_some("other").into_iter().collect();
-        let all = Snapshots { all: vec![&own, &other], planned: vec![&own], declined };
+        let all = Snapshots {
+            all: vec![&own, &other],
+            planned: vec![&own],
+            declined,
+            ..Snapshots::default()
+        };
         assert_eq!(disaster.strays(all), named, "{other:?} {is_declined}");
     }
 }
@@ -505,4 +510,34 @@ fn restored_copy_does_not_hide_a_newer_snapshot_in_another_repository() {
         crate::volumes::restores::check_newest(own, others, "db.1").is_ok()
     };
     assert_eq!([check(&old, &new), check(&new, &old), check(&new, &new)], [false, true, true]);
+}
+
+fn saved_in(repository: &str, time: u64, generation: Generation) -> BackupSnapshot {
+    BackupSnapshot {
+        id: repository.into(),
+        repository: repository.into(),
+        time: Moment(Timestamp(time)),
+        volumes: [(name().0, String::new())].into(),
+        generations: [(name().0, generation)].into(),
+        ..snapshot()
+    }
+}
+
+#[test]
+fn later_snapshot_in_another_repository_covers_only_its_ancestors() {
+    let copies = [("w1", Some(restored(first(5))))];
+    let disaster = Disaster::recovered(&copies);
+    let planned = saved_in("c", 3, first(5).of_snapshot());
+    for (marks, named) in [([3, 4], None), ([6, 7], Some("--snapshot b"))] {
+        let a = saved_in("a", 1, first(marks[0]).of_snapshot());
+        let b = saved_in("b", 2, first(marks[1]).of_snapshot());
+        let all = Snapshots {
+            all: vec![&a, &b, &planned],
+            planned: vec![&planned],
+            ..Snapshots::default()
+        };
+        let found = all.problems(&disaster.world.state, &disaster.saved);
+        assert_eq!(found.len(), usize::from(named.is_some()));
+        assert!(named.is_none_or(|it| found[0].problem.contains(it)));
+    }
 }

@@ -297,8 +297,14 @@ fn next_backup_after_a_restore_is_compared_with_the_restored_snapshot() {
 }
 
 #[test]
-fn cluster_is_backed_up_after_a_service_has_switched_to_other_data() {
-    let switches: [fn(&mut TestCluster); 2] = [
+fn cluster_is_backed_up_after_a_new_repository_or_a_switch_to_other_data() {
+    let switches: [fn(&mut TestCluster); 3] = [
+        |world| {
+            world.advance(Millis::from_secs(1));
+            let mut spec = world.state.repositories().next().expect("one").spec.clone();
+            (spec.name, spec.access.url) = ("second".into(), "/second".into());
+            world.client(VolumeChange::SetRepository(spec).into()).expect("added");
+        },
         |world| {
             begin(world, |it| restore(it, &["data", "wal"]));
             run_until(world, Done);

@@ -55,7 +55,8 @@ pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<T
         let at = claims.chain(it.restored.as_ref().map(|it| it.at)).max();
         Some(at.filter(|at| *at > saved)? + AFTER_SWITCH)
     });
-    let news = news.chain(switches.filter(|at| last < *at));
+    let added = state.repositories().map(|it| it.created_at).filter(|_| record.is_some());
+    let news = news.chain(switches.chain(added).filter(|at| last < *at));
     or_retry(news.chain(repository.spec.timetable().ok()?.next_after(last)).min(), record)
 }
 

@@ -1,6 +1,7 @@
 //! The last check of a recovery: the newest good snapshot that any cluster has made of any replica,
 //! in any repository, is either in the data that comes back, or is named.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, BackupSnapshot};
@@ -22,6 +23,8 @@ pub(crate) struct Snapshots<'a> {
     /// The clusters with a backup that the user has passed over. Of the chosen cluster, only a newer
     /// one counts.
     pub(crate) declined: BTreeSet<&'a str>,
+    /// The address of each snapshot, by id, that is in none of this cluster's repositories.
+    pub(crate) elsewhere: BTreeMap<&'a str, &'a str>,
 }
 
 /// A snapshot whose writes do not come back.
@@ -32,15 +35,19 @@ pub(crate) struct Stray {
 }
 
 impl Snapshots<'_> {
+    /// By replica, the newest first.
     pub(crate) fn problems(mut self, state: &State, backup: &Backup) -> Vec<Stray> {
         self.all.retain(|it| it.state.is_good());
         self.all.sort_by_key(|it| it.time.0);
         let newest = BTreeMap::from_iter(
             self.all.iter().map(|it| ((&it.subject, &it.cluster_id, &it.repository), it)),
         );
-        let mut newest = Vec::from_iter(newest.into_values());
-        newest.sort_by_key(|it| it.time.0);
-        newest.into_iter().filter_map(|it| self.problem(state, backup, it)).collect()
+        let found =
+            newest.into_values().filter_map(|it| Some((*it, self.problem(state, backup, it)?)));
+        let mut found = Vec::from_iter(found);
+        found.sort_by_key(|(it, _)| (&it.subject, Reverse(it.time.0)));
+        found.dedup_by(|(older, _), (newer, _)| has_writes_of(newer, older));
+        found.into_iter().map(|it| it.1).collect()
     }
 
     fn problem(&self, state: &State, backup: &Backup, snapshot: &BackupSnapshot) -> Option<Stray> {
@@ -57,8 +64,10 @@ impl Snapshots<'_> {
         };
         let planned = self.planned.iter().find(|it| it.subject == replica.to_string());
         let is_covered = planned.is_some_and(|it| {
-            it.time.0 >= snapshot.time.0
-                && (it.cluster_id == snapshot.cluster_id || snapshot.generations.is_empty())
+            // A backup is compared with the one before it, but only within its repository.
+            let follows =
+                (&it.cluster_id, &it.repository) == (&snapshot.cluster_id, &snapshot.repository);
+            it.time.0 >= snapshot.time.0 && (follows || snapshot.generations.is_empty())
         });
         let copies = state.claims_of(&replica.service, replica.slot).into_iter().map(|it| it.0);
         let (lost, there): (Vec<_>, Vec<_>) = copies.partition(|it| is_lost(state, it));
@@ -97,7 +106,7 @@ impl Snapshots<'_> {
         if is_covered || is_settled || is_back {
             return None;
         }
-        let BackupSnapshot { id, cluster_id, repository, time, .. } = snapshot;
+        let BackupSnapshot { id, cluster_id, time, .. } = snapshot;
         let older = planned.filter(|it| !lost.is_empty() && it.time.0 < time.0);
         let (when, restore) =
             (time.for_people(), format!("swarmctl volume restore {replica} --snapshot"));
@@ -105,16 +114,22 @@ impl Snapshots<'_> {
             .map_or("If it has the data that you want, leave it".to_owned(), |it| {
                 format!("For the older one of {}: {restore} {:.8}", it.time.for_people(), it.id)
             });
-        let first = if state.repository(repository).is_some() {
-            ""
-        } else {
-            ", once you have added that repository"
-        };
+        let first =
+            self.elsewhere.get(id.as_str()).map(|url| format!(", add {url} as a repository first"));
+        let first = first.unwrap_or_default();
         let problem = format!(
-            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot, in {repository}{first}: {restore} {id:.8} --from {saved}. {otherwise}"
+            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot{first}: {restore} {id:.8} --from {saved}. {otherwise}"
         );
         Some(Stray { problem, holds: older.and(Some(replica)) })
     }
+}
+
+fn has_writes_of(newer: &BackupSnapshot, older: &BackupSnapshot) -> bool {
+    newer.subject == older.subject
+        && older.volumes.keys().all(|name| {
+            let both = newer.generations.get(name).zip(older.generations.get(name));
+            both.is_some_and(|(newer, older)| newer.includes(older))
+        })
 }
 
 /// Whether the copy has all that the backup knows of. A backup of 0.2.0 knows only its engine.
