@@ -18,7 +18,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use model::api::{OperationStatus, Progress, StackAction, StackChange};
 use model::object::{Goal, OperationPhase};
-use model::wait::{OVERTAKEN, ServiceStatus, Tracker, WaitState};
+use model::wait::{OVERTAKEN, ServiceStatus, Tracker, WaitState, went_back};
 use model::{Millis, Timestamp};
 
 pub(crate) use self::failure::{NotConverged, last_lines, log_tail};
@@ -42,7 +42,8 @@ pub struct WaitArgs {
     /// resets whenever a task is done
     #[arg(long, value_name = "SPAN", value_parser = TimeoutParser, default_value = "5m")]
     timeout: Timeout,
-    /// Time that every task must stay up to count as successful [default: the service's
+    /// Time that every task must stay up for this command to succeed. Only a stack's deploy or
+    /// rollback also extends the time in which a crash fails the update [default: the service's
     /// --update-monitor, 5s]
     #[arg(long, value_name = "SPAN", value_parser = span)]
     verify: Option<Duration>,
@@ -71,9 +72,9 @@ impl WaitArgs {
         self.verify.map_or("&monitor=1".to_owned(), |it| format!("&verify={}", Millis::from(it).0))
     }
 
-    /// Whether success waits for the managers' record, which `--verify` replaces.
-    pub(crate) fn awaits_record(&self) -> bool {
-        self.verify.is_none()
+    /// Whether success waits for the managers' record, which comes after the monitor time.
+    fn awaits_record(&self, status: &ServiceStatus) -> bool {
+        self.verify.is_none_or(|span| span.as_millis() >= status.progress.monitor_ms.into())
     }
 }
 
@@ -113,16 +114,16 @@ pub async fn converged(
     services: &[WaitTarget],
     args: &WaitArgs,
 ) -> anyhow::Result<()> {
-    follow(client, services, Tracker::default(), None, args).await
+    follow(client, services, Tracker::default(), None, args).await.map(drop)
 }
 
-/// The same for the services of a deploy, which may have an operation.
+/// The same for the services of a deploy, which may have an operation. Returns whether that is done.
 pub(crate) async fn deployed(
     client: &Client,
     services: &[WaitTarget],
     operation: Option<u64>,
     args: &WaitArgs,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     follow(client, services, Tracker::of_deploy(), operation, args).await
 }
 
@@ -132,9 +133,9 @@ async fn follow(
     tracker: Tracker,
     operation: Option<u64>,
     args: &WaitArgs,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     if args.detach || services.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     tokio::select! {
         outcome = watch(client, services, tracker, operation, args) => outcome,
@@ -157,10 +158,11 @@ async fn watch(
     tracker: Tracker,
     operation: Option<u64>,
     args: &WaitArgs,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     let mut display = ProgressDisplay::new(args.quiet);
     let mut trackers = vec![tracker; services.len()];
     let (mut statuses, mut most_done) = (Vec::<ServiceStatus>::new(), 0);
+    let (mut first, mut phase) = (None::<Vec<ServiceStatus>>, None::<OperationPhase>);
     let in_time = until(Some(args.timeout.span), async |waiter| {
         // First, so that the services show what has led to it. Only so many are kept after their end.
         let verdict: Option<OperationStatus> = match operation {
@@ -171,8 +173,6 @@ async fn watch(
         if verdict.as_ref().is_some_and(|it| it.phase != OperationPhase::Done) {
             trackers.iter_mut().for_each(|it| it.template = None);
         }
-        // `--verify` sets another time for success.
-        let verdict = verdict.filter(|it| args.awaits_record() || it.phase > OperationPhase::Done);
         let mut seen = Vec::with_capacity(services.len());
         for ((id, goal), tracker) in services.iter().zip(&mut trackers) {
             let query = tracker.revision.map(|it| format!("?revision={it}")).unwrap_or_default();
@@ -187,7 +187,12 @@ async fn watch(
             seen.push(tracker.see(*goal, progress, args.verify, now));
         }
         statuses = seen;
-        let phase = verdict.as_ref().map(|it| it.phase);
+        if first.is_none() {
+            first = Some(statuses.clone());
+        }
+        let awaits_record = statuses.iter().all(|it| args.awaits_record(it));
+        let verdict = verdict.filter(|it| awaits_record || it.phase.is_final());
+        phase = verdict.as_ref().map(|it| it.phase);
         if phase == Some(OperationPhase::Done) {
             statuses.iter_mut().for_each(|it| it.state = WaitState::Converged);
         }
@@ -205,26 +210,26 @@ async fn watch(
         let is_late = waiter.is_late();
         let is_done = match phase {
             Some(phase) => phase == OperationPhase::Done,
-            // Only the record shows that the nodes were watching, and it comes after the monitor time.
-            None => statuses.iter().all(|it| {
-                it.is_done(
-                    args.verify
-                        .is_none_or(|span| span.as_millis() >= it.progress.monitor_ms.into()),
-                )
-            }),
+            None => statuses.iter().all(|it| it.is_done(args.awaits_record(it))),
         };
         Ok((is_done || is_late).then_some(is_done))
     });
     let trouble = match in_time.await {
         Ok(true) => {
-            for (status, (_, goal)) in statuses.iter().zip(services) {
-                let Progress { name, warnings, answers, .. } = &status.progress;
-                warnings.iter().for_each(|warning| eprintln!("warning: {name}: {warning}"));
-                if let (Some(answers), Goal::Spec) = (answers, goal) {
-                    eprintln!("note: {name}: {answers}");
-                }
+            for ((status, first), (_, goal)) in
+                statuses.iter().zip(first.iter().flatten()).zip(services)
+            {
+                remarks(&first.progress, &status.progress, *goal)
+                    .iter()
+                    .for_each(|it| eprintln!("{it}"));
             }
-            return Ok(());
+            if let (Some(id), None) = (operation, phase) {
+                eprintln!(
+                    "note: --verify is shorter than the monitor time, so the revision may still \
+                     fail (see it with: swarmctl operation wait {id})"
+                );
+            }
+            return Ok(phase.is_some());
         }
         Ok(false) if statuses.iter().all(|it| it.state == WaitState::Converged) => {
             anyhow::bail!("the managers have no verdict yet; {}", interrupted(operation))
@@ -237,6 +242,20 @@ async fn watch(
     let mut error = explained(client, late, &format!(" after {}", humane(args.timeout.span))).await;
     error.text += &trouble;
     Err(error.into())
+}
+
+/// What is said of a service that has converged, by the first and the last poll.
+fn remarks(first: &Progress, last: &Progress, goal: Goal) -> Vec<String> {
+    let Progress { name, warnings, answers, failures, .. } = last;
+    let mut lines = Vec::from_iter(warnings.iter().map(|it| format!("warning: {name}: {it}")));
+    let new = failures.iter().find(|it| first.failures.iter().all(|old| old.task_id != it.task_id));
+    if let Some(task) = new.filter(|_| !went_back(last)) {
+        lines.push(format!("warning: {name}: task {} failed meanwhile: {}", task.name, task.text));
+    }
+    if let (Some(answers), Goal::Spec) = (answers, goal) {
+        lines.push(format!("note: {name}: {answers}"));
+    }
+    lines
 }
 
 /// Fails with the most specific cause, if there is one.
@@ -269,6 +288,22 @@ fn humane(span: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn success_warns_only_of_failures_during_the_wait() {
+        let task = model::api::FailedTask {
+            task_id: "t1".into(),
+            name: "web.1".into(),
+            node: String::new(),
+            state: "failed".into(),
+            at: Timestamp(0).into(),
+            text: "exit 1".into(),
+            exit_code: 1,
+        };
+        let crashed = Progress { failures: vec![task], ..Progress::default() };
+        assert!(remarks(&Progress::default(), &crashed, Goal::Spec)[0].contains("web.1 failed"));
+        assert!(remarks(&crashed, &crashed, Goal::Spec).is_empty());
+    }
 
     #[test]
     fn a_bare_number_means_seconds() {

@@ -1,7 +1,7 @@
 //! The one rule for whether a change of a service has succeeded.
 //!
 //! The leader applies it to a deploy's operation. A client applies it where there is none: to single
-//! services, with `--verify`, and below feature level 4.
+//! services, with a short `--verify`, and below feature level 4.
 
 use std::time::Duration;
 
@@ -182,6 +182,11 @@ pub fn headline(progress: &Progress, after: &str) -> String {
             let why = progress.answers.as_deref().unwrap_or(update_message);
             format!("{name}: was rolled back, {count}: {why}")
         }
+        Verdict::Waiting if update.is_some_and(|u| u.state == "rollback_started") => {
+            format!(
+                "{name}: not converged{after}, and is being rolled back, {count}: {update_message}"
+            )
+        }
         Verdict::Waiting => format!("{name}: not converged{after}, {count}"),
     }
 }
@@ -228,6 +233,8 @@ mod tests {
             progress.update.as_mut().expect("an update").message = state.to_owned();
             assert_eq!(headline(&progress, "").contains("was rolled back"), is_back);
         }
+        let going_back = progress(Verdict::Waiting, "rollback_started");
+        assert!(headline(&going_back, "").contains("is being rolled back"));
     }
 
     #[test]

@@ -222,11 +222,14 @@ pub async fn finish(
     if let Some(revision) = reply.revision {
         println!("stack {stack} is at revision {revision}");
     }
-    if let Err(error) = wait::deployed(client, &services, reply.operation, wait).await {
-        return Err(super::deployed::with_way_back(client, stack, &reply, error).await);
-    }
+    let has_verdict = match wait::deployed(client, &services, reply.operation, wait).await {
+        Ok(has_verdict) => has_verdict,
+        Err(error) => {
+            return Err(super::deployed::with_way_back(client, stack, &reply, error).await);
+        }
+    };
     if !wait.is_detached() {
-        if reply.operation.is_none() || !wait.awaits_record() {
+        if !has_verdict {
             super::deployed::ensure_current(client, stack, &reply).await?;
         }
         super::deployed::print_urls(client, &reply).await;

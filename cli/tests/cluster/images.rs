@@ -68,7 +68,7 @@ async fn a_registry_that_does_not_answer_fails_only_a_deploy_that_changes_nothin
     push(&world, "reg.example/web:latest", 'b');
     let done = world.run("deploy shop --verify 0s").await;
     assert_eq!(done.code, 0, "{}", done.err);
-    assert_eq!(done.err.matches("note: ").count(), 1, "{}", done.err);
+    assert_eq!(done.err.replace("note: --verify", "").matches("note: ").count(), 1, "{}", done.err);
     assert!(done.err.contains("no digest for reg.example/api:1: "), "{}", done.err);
     assert_eq!(image(&world, "shop_api").await, "reg.example/api:1");
     world.ok("deploy shop --verify 0s").await;

@@ -10,7 +10,7 @@ use serde_with::apply;
 use super::{BackupSubject, Replica, RepositoryAccess, SnapshotState};
 use crate::spec::{EncryptionScope, is_zero};
 use crate::storage::VolumeName;
-use crate::{NodeId, Timestamp};
+use crate::{Millis, NodeId, Timestamp};
 
 /// What is to be done.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +98,9 @@ pub struct DeploySpec {
     /// The services to which a later change has given another spec.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub replaced: BTreeSet<String>,
+    /// For how long its client watches the tasks, if not for their monitor time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<Millis>,
 }
 
 /// What a service is expected to converge to.

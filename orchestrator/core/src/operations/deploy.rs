@@ -32,9 +32,12 @@ pub fn is_settled(state: &State, deploy: &DeploySpec, now: Timestamp) -> bool {
     last.is_none_or(|it| it.step.phase != OperationPhase::Failed)
         && deploy.services.iter().all(|(name, (goal, _))| {
             *goal == Goal::Rest
-                && state
-                    .service_named(name)
-                    .is_some_and(|it| it.outcomes.has_served && outcomes::is_stable(state, it, now))
+                && state.service_named(name).is_some_and(|it| {
+                    it.outcomes.has_served
+                        && outcomes::is_stable(state, it, now)
+                        && deploy.verify
+                            <= Some(state.monitor_time(it, &it.spec.effective_update()))
+                })
         })
 }
 

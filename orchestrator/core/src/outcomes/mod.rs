@@ -11,8 +11,8 @@ mod tests;
 
 use model::api::{StackRequest, Verdict};
 use model::object::{
-    DeployOutcome, OperationKind, OperationPhase, RollbackCause, RolloutState, Service,
-    StackRevision,
+    AnswerVerdict, DeployOutcome, OperationKind, OperationPhase, RollbackCause, RolloutKind,
+    RolloutState, Service, StackRevision, Trial,
 };
 use model::spec::ServiceSpec;
 use model::{TaskState, Timestamp};
@@ -24,6 +24,7 @@ use crate::State;
 use crate::command::{Command, ServiceChange};
 use crate::one_shot::is_one_shot;
 use crate::progress::judge;
+use crate::specs::is_same_version;
 use crate::upgrade::Feature;
 
 /// How a service is doing, worst first. A revision does as its worst service.
@@ -196,7 +197,34 @@ pub(crate) fn judged(
         }
         (other, _) => return other,
     };
-    ServiceChange::Judged { spec, status, replaced: of_service(state, old, now), rollback }
+    let replaced = if *old.spec != *spec && terms::has_spec_only_failed(state, old, now) {
+        DeployOutcome::Failed
+    } else if lacks_only_confirmation(state, old, now) && !is_same_version(&old.spec, &spec) {
+        // Scaling is left out: the update goes on, and needs its way back.
+        DeployOutcome::Served
+    } else {
+        of_service(state, old, now)
+    };
+    ServiceChange::Judged { spec, status, replaced, rollback }
+}
+
+/// Whether the update only waits for the nodes to confirm its tasks. Docker's client counts the
+/// monitor time by itself, so it has reported success already.
+fn lacks_only_confirmation(state: &State, service: &Service, now: Timestamp) -> bool {
+    let goes_well = service.rollout.as_ref().is_some_and(|it| {
+        (it.kind, it.state, it.failures) == (RolloutKind::Update, RolloutState::Running, 0)
+    });
+    let is_suspect =
+        service.answers().is_some_and(|it| it.are_worse() || it.verdict == AnswerVerdict::Doubtful);
+    if !goes_well || is_suspect || Trial::of(service).is_some() {
+        return false;
+    }
+    let judged = judge(state, service, now);
+    let monitor = state.monitor_time(service, &service.spec.effective_update());
+    let newest = state.wanted_tasks(service.id).filter_map(|it| it.status.running_since).max();
+    judged.done >= judged.wanted
+        && judged.outdated == 0
+        && newest.is_some_and(|it| now.since(it) >= monitor)
 }
 
 /// Adds the outcome of the stack's pending revision to the commands that may replace it.
@@ -207,7 +235,7 @@ pub(crate) fn add_verdict(state: &State, stack: &str, commands: &mut Vec<Command
     let next = commands.iter().position(|it| matches!(it, Command::RecordStack { .. }));
     let only_scales = |command: &Command| match command {
         Command::UpdateService { id, change: ServiceChange::Judged { spec, .. }, .. } => {
-            state.service(*id).is_some_and(|old| crate::specs::is_same_version(&old.spec, spec))
+            state.service(*id).is_some_and(|old| is_same_version(&old.spec, spec))
         }
         _ => false,
     };
@@ -219,7 +247,7 @@ pub(crate) fn add_verdict(state: &State, stack: &str, commands: &mut Vec<Command
         revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
     let is_early = outcome == DeployOutcome::Served
         && state.has(Feature::Verdicts)
-        && !services.all(|it| is_proven(state, revision, it, now));
+        && !services.all(|it| is_proven(state, it, now));
     if outcome == DeployOutcome::Pending || is_watched || is_early {
         return;
     }
@@ -230,7 +258,7 @@ pub(crate) fn add_verdict(state: &State, stack: &str, commands: &mut Vec<Command
 }
 
 /// Whether the state alone shows that a converged service was watched for as long as its deploy asked.
-fn is_proven(state: &State, revision: &StackRevision, service: &Service, now: Timestamp) -> bool {
+fn is_proven(state: &State, service: &Service, now: Timestamp) -> bool {
     if service.outcomes.has_served || service.settings.is_scheduled || is_one_shot(state, service) {
         return true;
     }
@@ -241,7 +269,7 @@ fn is_proven(state: &State, revision: &StackRevision, service: &Service, now: Ti
     let monitor =
         is_rolled_out.then(|| state.monitor_time(service, &service.spec.effective_update()));
     judged.completed >= judged.wanted
-        || revision.terms.verify.or(monitor).is_some_and(|span| judged.stable_for >= span)
+        || state.verify_time(service).or(monitor).is_some_and(|span| judged.stable_for >= span)
 }
 
 fn pending<'a>(state: &'a State, stack: &str) -> Option<&'a StackRevision> {

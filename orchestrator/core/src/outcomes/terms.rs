@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::object::{DeployTerms, Service, StackRevision, Task};
+use model::object::{DeployTerms, RolloutKind, Service, StackRevision, Task};
 use model::{Millis, Timestamp};
 
 use super::Health;
@@ -100,20 +100,36 @@ fn keeps_crashing(task: &Task, now: Timestamp) -> bool {
     task.restarts.in_a_row >= 2 && !has_lasted
 }
 
-/// Whether a service that the revision has changed has done nothing but crash or answer with errors.
+/// Whether a service that the revision has changed has only failed.
 fn has_only_failed(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
+    let mut services =
+        revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
+    services.any(|it| it.meta.updated_at == revision.at && fails_since(state, it, revision.at, now))
+}
+
+/// Whether the service has only failed since a client's update, or else since its creation.
+pub(super) fn has_spec_only_failed(state: &State, service: &Service, now: Timestamp) -> bool {
+    let since = match &service.rollout {
+        None => service.meta.created_at,
+        Some(it) if it.kind == RolloutKind::Update => it.started_at,
+        Some(_) => return false,
+    };
+    // After a controller's step, the spec may be much older than the rollout.
+    state.has(Feature::Verdicts)
+        && service.automation.superseded.is_empty()
+        && fails_since(state, service, since, now)
+}
+
+/// Whether a spec that is recorded as served has done nothing but crash or answer with errors.
+fn fails_since(state: &State, service: &Service, since: Timestamp, now: Timestamp) -> bool {
     let has_only_crashed = |task: &Task| {
         keeps_crashing(task, now)
             && u64::from(task.restarts.in_a_row) >= task.restarts.in_window
-            && task.restarts.window_began.is_some_and(|it| it.since(revision.at) < EARLY)
+            && task.restarts.window_began.is_some_and(|it| it.since(since) < EARLY)
     };
-    let services = revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
-    let mut changed =
-        services.filter(|it| it.meta.updated_at == revision.at && is_established(state, it));
-    changed.any(|service| {
-        let answers = service.answers().filter(|_| now.since(revision.at) < ANSWERS_EXPIRE);
-        let mut tasks = state.wanted_tasks(service.id).peekable();
-        answers.is_some_and(|it| it.are_worse() && it.has_only_errors())
-            || (tasks.peek().is_some() && tasks.all(has_only_crashed))
-    })
+    let answers = service.answers().filter(|_| now.since(since) < ANSWERS_EXPIRE);
+    let mut tasks = state.wanted_tasks(service.id).peekable();
+    is_established(state, service)
+        && (answers.is_some_and(|it| it.are_worse() && it.has_only_errors())
+            || (tasks.peek().is_some() && tasks.all(has_only_crashed)))
 }

@@ -3,7 +3,7 @@
 use model::FeatureLevel;
 use model::Millis;
 use model::object::DeployOutcome::{Failed, RolledBack, Served, Superseded};
-use model::object::{Revision, RolloutKind, Trial};
+use model::object::Revision;
 use serde_json::{Value, json};
 
 use super::*;
@@ -353,5 +353,49 @@ fn revision_that_only_crashed_stays_served_but_is_no_target() {
         }
         deploy(&mut world, &[web("three")]);
         assert_eq!((outcomes(&world)[1], roll_back(&mut world)), (Served, target));
+    }
+}
+
+#[test]
+fn spec_that_only_crashed_is_no_target_of_a_service_or_automatic_rollback() {
+    for (good_for, action, target) in
+        [(1, "pause", "one"), (1, "rollback", "one"), (400, "pause", "two")]
+    {
+        let mut world = cluster();
+        deploy(&mut world, &[web("one")]);
+        deploy(&mut world, &[web("two")]);
+        world.advance(Millis::from_secs(good_for));
+        for _ in 0..3 {
+            world.kill("web", 1, 1);
+            wait(&mut world);
+        }
+        let mut bad = web("bad");
+        bad["UpdateConfig"] = json!({"FailureAction": action});
+        deploy(&mut world, &[bad]);
+        if action == "pause" {
+            world.change("web", ServiceChange::Rollback).expect("accepted");
+        }
+        assert_eq!(image(&world, "web"), target);
+    }
+}
+
+#[test]
+fn unconfirmed_update_has_served_if_another_spec_follows_its_monitor_time() {
+    for (seconds, scales, target) in [(60, false, "two"), (1, false, "one"), (60, true, "one")] {
+        let (mut world, mut two) = (cluster(), web("two"));
+        two["UpdateConfig"] = json!({"Monitor": 60_000_000_000_u64});
+        deploy(&mut world, &[web("one")]);
+        deploy(&mut world, &[two]);
+        world.now = world.now + Millis::from_secs(seconds);
+        assert!(service(&world, "web").has_open_rollout());
+        world.update("web", |spec| {
+            if scales {
+                spec.mode = model::spec::ServiceMode::replicated(2);
+            } else {
+                spec.labels.insert("team".into(), "shop".into());
+            }
+        });
+        world.change("web", ServiceChange::Rollback).expect("accepted");
+        assert_eq!(image(&world, "web"), target);
     }
 }

@@ -183,7 +183,8 @@ impl WorkQueue {
     fn note_rollout_terms(&mut self, state: &State) {
         let before = std::mem::take(&mut self.rollout_terms);
         for service in state.updating().filter_map(|id| state.service(id)) {
-            let terms = (state.verify_time(service), state.judges_answers(service));
+            let terms =
+                (state.verify_time(service).unwrap_or_default(), state.judges_answers(service));
             if before.get(&service.id) != Some(&terms) {
                 self.services.insert(service.id);
                 self.slots.remove(&service.id);

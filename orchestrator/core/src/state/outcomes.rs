@@ -35,13 +35,26 @@ pub(super) fn first_answers(
 impl State {
     /// How long the service's new tasks are watched. A deploy may ask for more than `config`.
     pub(crate) fn monitor_time(&self, service: &Service, config: &UpdateConfig) -> Millis {
-        config.effective_monitor().max(self.verify_time(service))
+        config.effective_monitor().max(self.verify_time(service).unwrap_or_default())
     }
 
-    /// What the pending deploy of the service's stack asks for, or zero.
-    pub(crate) fn verify_time(&self, service: &Service) -> Millis {
-        let asked = service.spec.stack().and_then(|it| self.stack(it)?.pending()?.terms.verify);
-        asked.unwrap_or_default()
+    /// The longest time that a deploy of the service's spec asks for, while that deploy or its
+    /// revision has no outcome.
+    pub(crate) fn verify_time(&self, service: &Service) -> Option<Millis> {
+        let (name, pending) = (&service.spec.name, self.stack(service.spec.stack()?)?.pending());
+        let open = self.all_operations().filter(|it| {
+            !it.step.phase.is_final()
+                || pending.is_some_and(|revision| revision.at <= it.created_at)
+        });
+        let asked = open.filter_map(|it| match &it.spec.kind {
+            OperationKind::Deploy(it)
+                if it.services.contains_key(name) && !it.replaced.contains(name) =>
+            {
+                it.verify
+            }
+            _ => None,
+        });
+        asked.max()
     }
 
     /// The services whose rollout is running.

@@ -93,6 +93,10 @@ impl Transaction<'_> {
         let (spec, change): (&ServiceSpec, _) = match change {
             ServiceChange::Judged { spec, status, replaced, rollback } => {
                 outcome = *replaced;
+                // A spec that has only failed since its record must not displace the one before it.
+                if outcome == DeployOutcome::Failed && self.has(Feature::Verdicts) {
+                    service.outcomes.has_served = false;
+                }
                 let status = status.as_deref().cloned();
                 match rollback {
                     Some(cause) => (spec, SpecChange::Rollback(*cause, MANUAL_ROLLBACK, status)),

@@ -62,6 +62,7 @@ impl State {
             spares_one_shots: newest.rollback_to.is_some(),
             is_repeated: newest.may_have_served(),
             replaced: Default::default(),
+            verify: newest.terms.verify,
         })
     }
 

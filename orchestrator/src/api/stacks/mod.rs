@@ -158,7 +158,7 @@ async fn run(
             return ok(&reply);
         }
         let Some(batch) = batch else {
-            reply.operation = operation(api, &reply, None).await?;
+            reply.operation = operation(api, &reply, verify, None).await?;
             return ok(&reply);
         };
         let applied = api.commit(batch).await?;
@@ -167,7 +167,7 @@ async fn run(
             None if !is_final => {}
             None => {
                 stack::write_ids(&mut reply.changes, &applied.responses);
-                reply.operation = operation(api, &reply, Some(&applied)).await?;
+                reply.operation = operation(api, &reply, verify, Some(&applied)).await?;
                 return ok(&reply);
             }
             Some(refusal) => refused = Some(refusal.clone()),
@@ -182,6 +182,7 @@ async fn run(
 async fn operation(
     api: &Api,
     reply: &StackReply,
+    verify: Option<Millis>,
     applied: Option<&AppliedEntry>,
 ) -> ApiResult<Option<u64>> {
     for change in applied.iter().flat_map(|it| &it.keyed) {
@@ -194,6 +195,7 @@ async fn operation(
     let Some(mut deploy) = deploy.filter(|it| reply.revision == Some(it.revision)) else {
         return Ok(None);
     };
+    deploy.verify = verify;
     // The reply says what this request has spared, whatever the revision once did.
     deploy.spares_one_shots = false;
     deploy

@@ -57,8 +57,13 @@ impl Rig {
     }
 
     /// Deploys the newest revision again.
-    fn repeat(mut self) -> Rig {
-        let deploy = self.world.state.deploy_of("shop", None).expect("deployed");
+    fn repeat(self) -> Rig {
+        self.repeat_verified(None)
+    }
+
+    fn repeat_verified(mut self, verify: Option<Millis>) -> Rig {
+        let mut deploy = self.world.state.deploy_of("shop", None).expect("deployed");
+        deploy.verify = verify;
         let begin = VolumeChange::Begin(OperationKind::Deploy(deploy).into());
         self.world.propose(begin.into()).expect("begun");
         self
@@ -264,12 +269,21 @@ fn survivors_are_updated_whatever_holds_the_lost_replica() {
 }
 
 #[test]
-fn managers_watch_for_as_long_as_the_client() {
-    let rig = with_database().deploy(&[app("one")]).done();
-    let mut rig = rig.deploy_verified(&[app("two")], Some(Millis::from_secs(30)));
-    (0..80).for_each(|_| rig.tick());
-    rig.world.kill("app", 1, 1);
-    rig.assert_fails(2, "paused");
+fn managers_watch_for_as_long_as_any_client() {
+    let worker = json!({"Name": "worker", "TaskTemplate": {"ContainerSpec": {"Image": "one"}}});
+    let (two, verify) = ([app("two")], Some(Millis::from_secs(30)));
+    let served = || with_database().deploy(&[app("one")]).done();
+    for mut rig in [
+        served().deploy_verified(&two, verify),
+        served().deploy(&two).repeat_verified(verify),
+        served().deploy_verified(&two, verify).deploy(&[app("two"), worker]),
+    ] {
+        (0..80).for_each(|_| rig.tick());
+        rig.world.kill("app", 1, 1);
+        rig.assert_fails(2, "paused");
+        assert_eq!(rig.root().step.phase, Failed);
+        assert_ne!(rig.outcome(2), Some(DeployOutcome::Served));
+    }
 }
 
 #[test]
