@@ -46,6 +46,7 @@ mod load;
 pub mod merge;
 pub mod nearest;
 pub mod path;
+pub mod pin;
 pub mod problem;
 pub mod quantity;
 pub mod schema;

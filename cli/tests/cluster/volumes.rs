@@ -170,6 +170,8 @@ async fn drain_with_data_goes_on_without_its_client() {
     assert!(world.ok("volume wait 1").await.contains("swarmctl volume rm --node w1 data"));
     let all = world.get("/operations").await;
     assert_eq!((&all[0]["Kind"], &all[1]["Parent"]), (&json!("drain"), &json!(1)));
+    world.ok("volume wait 2").await;
+    assert_eq!(world.get("/operations/2").await["ServicesVerdict"], "converged");
     let of_released_clients = world.get("/cluster-volumes/operations").await;
     assert_eq!(of_released_clients, json!([all[1]]));
 }

@@ -31,7 +31,7 @@ pub struct HistoryRecord {
 }
 
 /// The kinds of objects that have a history.
-pub const HISTORY_KINDS: [&str; 17] = [
+pub const HISTORY_KINDS: [&str; 18] = [
     "task",
     "service",
     "stack",
@@ -44,6 +44,7 @@ pub const HISTORY_KINDS: [&str; 17] = [
     "operation",
     "stack_data",
     "lease",
+    "incident",
     "grants",
     "repository",
     "token",

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Backup, Moment, RestoreReply, VolumeUser};
+use super::{Backup, Moment, RestoreReply, Verdict, VolumeUser};
 use crate::object::{OperationOutcome, OperationPhase, RepositoryAccess};
 
 /// Asks to move a volume, and those that must stay with it.
@@ -133,6 +133,10 @@ pub struct OperationStatus {
     pub volumes: Vec<String>,
     /// The services that it stops and starts again.
     pub services: Vec<VolumeUser>,
+    /// Of a move, backup or restore that is done: whether those services run again, which the
+    /// `volume` commands wait for. Only when a single operation is requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub services_verdict: Option<Verdict>,
     /// Host names.
     pub node: String,
     pub source: String,

@@ -1,6 +1,7 @@
 //! The tables of object kinds, and the types that name a kind or an object.
 
 use model::NodeId;
+use model::object::{IncidentKey, IncidentKind};
 use model::storage::VolumeName;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +41,7 @@ macro_rules! keyed_kinds {
             Stack(String): stack, stacks, |name, _| name.clone();
             StackData(String): stack_data, stack_data, |name, _| name.clone();
             Lease(String): lease, leases, |service, _| service.clone();
+            Incident(IncidentKey): incident, incidents, |key, _| *key;
             Token(String): token, access.tokens, |_, token| token.name.clone();
             Provider(String): provider, access.providers, |name, _| name.clone();
             Grants(String): grants, access.grants, |stack, _| stack.clone();
@@ -154,6 +156,8 @@ impl std::fmt::Display for ObjectKey {
         match self {
             Self::Volume((name, node)) => write!(f, "{node}:{}", name.0),
             Self::Operation(number) => write!(f, "{number}"),
+            Self::Incident((id, IncidentKind::Link(peer))) => write!(f, "{id}:link:{peer}"),
+            Self::Incident((id, kind)) => write!(f, "{id}:{}", kind.name()),
             Self::Repository(name)
             | Self::Stack(name)
             | Self::StackData(name)

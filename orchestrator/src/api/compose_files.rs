@@ -1,6 +1,7 @@
 //! `/compose`: converts uploaded Compose files to a stack request, for the dashboard. It changes nothing, and
 //! reads no file and no variable of this host.
 
+use axum::http::HeaderMap;
 use compose::path::absolute;
 use compose::quantity::image::is_same_tag;
 use compose::{Colour, Deployed, Input, InputFile, MemoryReader};
@@ -12,9 +13,9 @@ use model::spec::{CopyPolicy, ServiceSpec, StackSource};
 use orchestrator_core::State;
 use tokio::sync::Semaphore;
 
-use super::request::JsonBody;
+use super::request::{JsonBody, Params};
 use super::response::{ApiError, ApiResult, ok};
-use super::{Api, caller};
+use super::{Api, caller, digests};
 
 /// Where the uploaded files appear to be. Deep, so that `../` still leads below `UPLOAD_ROOT`.
 const PROJECT_DIR: &str = "/.upload/-/-/-/-/-/-/-";
@@ -23,7 +24,12 @@ const UPLOAD_ROOT: &str = "/.upload";
 /// A large file takes up to 200 MiB to read, so projects are read one at a time.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-pub(super) async fn convert(api: Api, JsonBody(project): JsonBody<ComposeProject>) -> ApiResult {
+pub(super) async fn convert(
+    api: Api,
+    params: Params,
+    headers: HeaderMap,
+    JsonBody(project): JsonBody<ComposeProject>,
+) -> ApiResult {
     caller::current().require_role(AccessRole::Deployer, &project.stack)?;
     let turn = TURN.acquire().await;
     let state = api.read().await?;
@@ -33,7 +39,13 @@ pub(super) async fn convert(api: Api, JsonBody(project): JsonBody<ComposeProject
         let deployed = edited.as_ref().map(|(source, services)| Deployed { source, services });
         load(&state, project, deployed)
     });
-    ok(&loaded.await.map_err(ApiError::internal)?.map_err(ApiError::bad_request)?)
+    let mut reply = loaded.await.map_err(ApiError::internal)?.map_err(ApiError::bad_request)?;
+    if params.text("resolveImage").is_empty() {
+        keep_digests(&api.cluster().state(), &mut reply.request);
+    }
+    let unpinned = digests::pin(&api, &params, &headers, &mut reply.request.services).await?;
+    reply.warnings.extend(unpinned.iter().map(|it| format!("warning: {it}\n")));
+    ok(&reply)
 }
 
 /// The source and the services of the revision that the project is an edit of.
@@ -100,7 +112,6 @@ fn load(
     let mut request = StackRequest::from(specs);
     request.source = loaded.source.map(Box::new);
     request.kept = loaded.kept;
-    keep_digests(state, &mut request);
     for used in request.bind_sources.iter_mut().flat_map(|source| &mut source.mounts) {
         if used.copy == CopyPolicy::Auto && dir == PROJECT_DIR {
             used.copy = CopyPolicy::Upload;
@@ -137,7 +148,7 @@ fn refuse_relative_mounts(request: &StackRequest) -> Result<(), String> {
            with `swarmctl deploy`. A read-only mount works if its files are uploaded too.")
 }
 
-/// No registry is asked here, so an unchanged tag keeps the digest that it was pinned to.
+/// Where no registry is asked, an unchanged tag keeps the digest that it was pinned to.
 fn keep_digests(state: &State, request: &mut StackRequest) {
     for spec in &mut request.services {
         let Some(deployed) = state.service_named(&spec.name) else { continue };

@@ -161,7 +161,9 @@ impl HistoryQuery {
                 permissions.is_admin() && self.params.text("view") != "brief"
             }
             "grants" => ownership::sees_grants_of(permissions, stack),
-            "volume" | "operation" | "lease" if stack.is_empty() => permissions.views_all(),
+            "volume" | "operation" | "lease" | "incident" if stack.is_empty() => {
+                permissions.views_all()
+            }
             _ => self.caller.sees_stack(Some(stack)),
         }
     }

@@ -24,6 +24,7 @@ mod container_access;
 pub(crate) mod containers;
 mod dashboard;
 pub(crate) mod diagnosis;
+mod digests;
 mod encode;
 mod event_buffer;
 mod events;

@@ -6,12 +6,12 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
 use model::api::{DrainRequest, OperationPlan, OperationStatus, RecoveryRequest};
-use model::object::{Operation, OperationKind, OperationSpec};
+use model::object::{Operation, OperationKind, OperationPhase, OperationSpec};
 use model::wire::volumes::VolumeCall;
 use orchestrator_core::State;
 use orchestrator_core::access::ownership;
 use orchestrator_core::command::{StepResult, VolumeChange};
-use orchestrator_core::operations::{drain, recovery};
+use orchestrator_core::operations::{drain, recovery, restart};
 use orchestrator_core::volumes::operations::describe;
 use orchestrator_core::volumes::requests;
 use tokio::time::timeout;
@@ -112,7 +112,16 @@ pub(super) async fn inspect(api: Api, Path(id): Path<String>) -> ApiResult {
     let operation = find(&state, &id)?;
     let children = state.child_operations(operation.number);
     let children = join_all(children.map(|it| with_progress(&api, &state, it))).await;
-    let status = OperationStatus { children, ..with_progress(&api, &state, operation).await };
+    let mut status = OperationStatus { children, ..with_progress(&api, &state, operation).await };
+    let spec = &operation.spec;
+    if status.phase == OperationPhase::Done
+        && spec.kind.concerns_data()
+        && !spec.kind.is_composite()
+    {
+        let verdict = |facts: &_| restart::verdict(&state, spec, facts, crate::host::clock());
+        status.services_verdict =
+            Some(queries::resolve(api.cluster(), verdict).await.unwrap_or_default());
+    }
     ok(&status)
 }
 

@@ -1,5 +1,7 @@
 //! `/services`.
 
+use std::slice;
+
 use axum::extract::{FromRequest as _, Path, Request};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
@@ -13,8 +15,8 @@ use super::filter::Filters;
 use super::request::{JsonBody, Params, registry_auth};
 use super::response::{ApiError, ApiResult, json, ok};
 use super::write::Written;
-use super::{Api, caller, lookup, page, render};
-use crate::backend::node_call::{self, NodeCall};
+use super::{Api, caller, digests, lookup, page, render};
+use crate::backend::node_call;
 
 const FILTERS: &[&str] = &["id", "label", "mode", "name", "runtime"];
 const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"];
@@ -70,11 +72,15 @@ pub(super) async fn inspect(api: Api, Path(id): Path<String>, params: Params) ->
 
 pub(super) async fn create(
     api: Api,
+    params: Params,
     headers: HeaderMap,
-    JsonBody(spec): JsonBody<ServiceSpec>,
+    JsonBody(mut spec): JsonBody<ServiceSpec>,
 ) -> ApiResult {
+    let unpinned = digests::pin(&api, &params, &headers, slice::from_mut(&mut spec)).await?;
     let (spec, registry_auth) = (without_client_options(spec), registry_auth(&headers));
-    created(api.propose(Command::CreateService { spec, registry_auth }).await?)
+    let mut written = api.propose(Command::CreateService { spec, registry_auth }).await?;
+    written.warnings.extend(unpinned);
+    created(written)
 }
 
 /// dockerode repeats a request's parameters in its body, the registry's password among them.
@@ -95,17 +101,8 @@ pub(super) fn created(written: Written) -> ApiResult {
 pub(super) async fn distribution(api: Api, Path(id): Path<String>) -> ApiResult {
     let state = api.read().await?;
     let (tag, login) = admission::tag_with_login(lookup::deployed_service(&state, &id)?);
-    // It becomes a part of the path.
-    compose::quantity::image::check(tag).map_err(|it| ApiError::bad_request(it.to_string()))?;
-    let mut call = NodeCall::get(&format!("/distribution/{tag}/json"));
-    if let Some(login) = login {
-        call = call.header("x-registry-auth", &login);
-    }
-    let answer = call.json::<serde_json::Value>(api.cluster(), api.cluster().node());
-    let answer = tokio::time::timeout(node_call::TIMEOUT, answer).await;
-    let answer = answer.map_err(|_| ApiError::unavailable("the registry did not answer"))?;
-    // The registry's 401 is not about the caller's token.
-    ok(&answer.map_err(|it| ApiError::new(StatusCode::BAD_GATEWAY, it.text()))?)
+    let answer = tokio::time::timeout(node_call::TIMEOUT, digests::inspect(&api, tag, login)).await;
+    ok(&answer.map_err(|_| ApiError::unavailable("the registry did not answer"))??)
 }
 
 pub(super) async fn update(
@@ -116,9 +113,11 @@ pub(super) async fn update(
     body: Request,
 ) -> ApiResult {
     let version = params.version("service")?;
+    let mut warnings = Vec::new();
     let change = match params.text("rollback") {
         "" | "none" => {
-            let JsonBody(spec) = JsonBody::from_request(body, &()).await?;
+            let JsonBody(mut spec) = JsonBody::from_request(body, &()).await?;
+            warnings = digests::pin(&api, &params, &headers, slice::from_mut(&mut spec)).await?;
             ServiceChange::Spec(without_client_options(spec))
         }
         // The request body is ignored.
@@ -150,7 +149,7 @@ pub(super) async fn update(
     let options =
         UpdateOptions { auth_from, host_ip_from, accepts_data_loss: params.flag("acceptDataLoss") };
     let request = admission::Request::Write(command, options);
-    let warnings = api.write(state, request).await?.warnings;
+    warnings.extend(api.write(state, request).await?.warnings);
     let warnings = (!warnings.is_empty()).then_some(warnings);
     ok(&ServiceUpdated { warnings })
 }

@@ -1,5 +1,7 @@
 //! The objects of keyed kinds in `/watch`, each as its list route shows it to the caller.
 
+use model::ServiceId;
+use model::api::Moment;
 use orchestrator_core::State;
 use orchestrator_core::access::{ownership, views};
 use orchestrator_core::admission::stack::revisions::summaries;
@@ -39,6 +41,13 @@ pub(super) fn show(state: &State, catalog: &Catalog<'_>, key: &ObjectKey) -> Opt
         ObjectKey::Lease(service) => {
             let lease = state.lease(service).filter(|_| caller.sees_service(state, service))?;
             json!({"Service": service, "TaskID": lease.holder.to_string()})
+        }
+        ObjectKey::Incident((id, kind)) => {
+            let stack = state.service(ServiceId(*id)).and_then(|it| ownership::of_service(it));
+            let is_visible =
+                permissions.views_all() || (stack.is_some() && caller.sees_stack(stack));
+            let since = Moment(state.incident((*id, *kind)).filter(|_| is_visible)?.since);
+            json!({"SubjectID": id.to_string(), "Kind": kind.name(), "Since": since})
         }
         ObjectKey::Token(name) => json!(access::listed_tokens(state).find(|it| it.name == *name)?),
         ObjectKey::Provider(name) => json!(access::without_secret(state.provider(name)?)),

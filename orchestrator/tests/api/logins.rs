@@ -109,3 +109,45 @@ async fn each_service_of_a_stack_keeps_the_login_of_its_registry() {
     let shown = client.get("/services").await;
     assert!(!shown.text.contains("eve") && !shown.text.contains(&encoded(&one)[..8]));
 }
+
+/// The registry of these tests shows digests only to those with a login.
+#[tokio::test]
+async fn tags_are_pinned_only_on_request() {
+    let client = Client::new(1);
+    let (ann, pinned) = (json!({"username": "ann"}), format!("web:1@sha256:{}", "f".repeat(64)));
+    let (login, stack) = ([("x-registry-auth", &ann)], json!({"Services": [web("web:1")]}));
+    let image = async || {
+        let found = client.get("/services/web").await.ok();
+        found["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].clone()
+    };
+    let always = "/stacks/demo?resolveImage=always";
+    assert_eq!(client.post("/stacks/demo?resolveImage=1", &stack).await.status, 400);
+    let local = post(&client, always, &[], &stack).await;
+    assert!(local["Warnings"].to_string().contains("no digest for web:1"), "{local}");
+
+    post(&client, always, &[], &json!({"Services": [web(&pinned)]})).await;
+    assert_eq!(client.post(always, &stack).await.status, 502, "it may have been pushed again");
+    post(&client, "/stacks/demo?resolveImage=changed", &[], &stack).await;
+    assert_eq!(image().await, pinned);
+
+    post(&client, "/stacks/demo", &login, &stack).await;
+    assert_eq!(image().await, "web:1");
+    post(&client, always, &login, &stack).await;
+    assert_eq!(image().await, pinned);
+    let again = post(&client, always, &[], &stack).await;
+    assert_eq!(again["Changes"][0]["Action"], "keep", "checked with the stored login");
+}
+
+#[tokio::test]
+async fn services_and_compose_files_are_pinned_too() {
+    let (client, ann) = (Client::new(1), json!({"username": "ann"}));
+    let login = [("x-registry-auth", &ann)];
+    post(&client, "/services/create?resolveImage=always", &login, &web("web:1")).await;
+    update(&client, "&resolveImage=changed", Some(&ann), &web("web:2")).await;
+    let both = client.get("/services/web").await.text;
+    assert!(both.contains("web:1@sha256:f") && both.contains("web:2@sha256:f"), "{both}");
+    let file = data_encoding::BASE64.encode(b"services: {web: {image: 'web:1'}}");
+    let project = json!({"Stack": "demo", "ComposeFiles": ["a.yml"], "Files": {"a.yml": file}});
+    let reply = post(&client, "/compose?resolveImage=always", &login, &project).await;
+    assert!(reply["Request"].to_string().contains("web:1@sha256:f"), "{reply}");
+}

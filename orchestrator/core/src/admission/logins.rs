@@ -51,7 +51,9 @@ impl Logins {
         write(self.stored.get(registry_of(image_of(spec)))?)
     }
 
-    pub(super) fn for_image(&self, image: &str) -> Option<String> {
+    /// The `X-Registry-Auth` that was sent for the image's registry.
+    #[must_use]
+    pub fn for_image(&self, image: &str) -> Option<String> {
         if let Some(login) = self.several.get(registry_of(image)) {
             return write(login);
         }

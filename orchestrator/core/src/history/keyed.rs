@@ -6,8 +6,11 @@ use std::sync::Arc;
 use model::access::StackGrants;
 use model::api::HistoryLevel::{Error, Info, Warning};
 use model::api::HistoryRecord;
-use model::object::{Operation, OperationKind, OperationPhase, Volume, VolumeContent};
+use model::object::{
+    IncidentKey, IncidentKind, Operation, OperationKind, OperationPhase, Volume, VolumeContent,
+};
 use model::storage::VolumeName;
+use model::{NodeId, ServiceId};
 
 use super::RecordWriter;
 use crate::State;
@@ -55,6 +58,7 @@ impl<'a> RecordWriter<'a> {
                 self.written(records.map(|it| it.map(|it| (&it.directories, &it.volumes))));
             }
             ObjectKey::Lease(service) => self.lease(service, states),
+            ObjectKey::Incident(key) => self.incident(*key, states),
             ObjectKey::Repository(name) => {
                 self.written(states.map(|it| it.repository(name).map(|it| &it.spec)));
             }
@@ -124,6 +128,29 @@ impl<'a> RecordWriter<'a> {
                 self.observed("acquired", Info, &format!("was acquired by task {holder}"));
             }
             [_, None] => self.observed("released", Info, "was released"),
+        }
+    }
+
+    fn incident(&mut self, key: IncidentKey, states: [&State; 2]) {
+        let host = |id| states[1].node(id).map(|it| it.description.hostname.clone());
+        if let Some(service) = states[1].service(ServiceId(key.0)) {
+            self.belongs_to(states[1], &service.spec.name);
+            self.subject.name.clone_from(&service.spec.name);
+        } else if let Some(host) = host(NodeId(key.0)) {
+            (self.subject.name, self.subject.node) = (host.clone(), host);
+        }
+        let what = match key.1 {
+            IncidentKind::Errors => "failed requests".to_owned(),
+            IncidentKind::Crashes => "repeated crashes".to_owned(),
+            IncidentKind::Flapping => "flapping".to_owned(),
+            IncidentKind::Link(peer) => {
+                format!("a flapping link to {}", host(peer).unwrap_or_else(|| peer.to_string()))
+            }
+        };
+        match states.map(|it| it.incident(key).is_some()) {
+            [false, true] => self.observed("began", Warning, &format!("began: {what}")),
+            [true, false] => self.observed("ended", Info, &format!("ended: {what}")),
+            _ => {}
         }
     }
 

@@ -8,12 +8,14 @@
 //! [`Runner`] adds what all kinds share: retries with growing pauses, and the record of each step.
 //! The kinds are [`drain`], [`recovery`], [`image_copy`] and, in `transfer`, moves, backups and
 //! restores. [`deploy`] and `settings` only report on work that is done elsewhere.
+//! [`restart`] judges the services after a move, backup or restore.
 
 pub mod deploy;
 pub mod drain;
 mod facts;
 pub mod image_copy;
 pub mod recovery;
+pub mod restart;
 mod runner;
 mod settings;
 #[cfg(test)]

@@ -34,14 +34,13 @@ macro_rules! digest {
             let State {
                 revision, clock, level, cluster, $($all,)+ pools, stacks: _, leases: _, volumes: _,
                 operations: _, repositories: _, access, audit, cursors, index: _, stack_data: _,
-                incidents,
+                incidents: _,
             } = state;
             let last = std::mem::replace(&mut self.last, state.clone());
             $(self.map(stringify!($one), &last.$all, $all);)+
             self.keyed(&last, state);
             let AccessState { tokens: _, providers: _, grants: _, removed_nodes } = access;
             self.map("removed node", &last.access.removed_nodes, removed_nodes);
-            self.map("incident", &last.incidents, incidents);
             self.map("audit", &last.audit.records, &audit.records);
             for (id, old, new) in changes(&last.pools, pools) {
                 self.pool(&id.to_string(), old.map(AsRef::as_ref), new.map(AsRef::as_ref));

@@ -13,7 +13,9 @@ impl State {
         self.incidents.iter()
     }
 
-    pub(crate) fn incident(&self, key: IncidentKey) -> Option<&Incident> {
+    /// One that is open.
+    #[must_use]
+    pub fn incident(&self, key: IncidentKey) -> Option<&Incident> {
         self.incidents.get(&key)
     }
 

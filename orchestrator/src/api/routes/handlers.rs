@@ -32,6 +32,7 @@ const LOGS: &[Parameter] = &[
 ];
 /// The version of the object that the client has read.
 const VERSION: Parameter = number("version", 0).required();
+const RESOLVE_IMAGE: Parameter = one_of("resolveImage", &["always", "changed", "never"]);
 
 const FRAMES: &[&str] =
     &["application/vnd.docker.multiplexed-stream", "application/vnd.docker.raw-stream"];
@@ -56,6 +57,7 @@ fn operation(name: RouteName) -> Option<Operation> {
             ])
             .returns::<Vec<api::Service>>(),
         ServiceCreate => serve(services::create, "Create a service")
+            .query(&[RESOLVE_IMAGE])
             .takes::<ServiceSpec>()
             .creates::<api::Created>(),
         ServiceInspect => serve(services::inspect, "Inspect a service")
@@ -68,6 +70,7 @@ fn operation(name: RouteName) -> Option<Operation> {
                 one_of("rollback", &["previous"]),
                 one_of("registryAuthFrom", &["spec", "previous-spec"]),
                 one_of("hostIPFrom", &["spec"]),
+                RESOLVE_IMAGE,
                 flag("acceptDataLoss"),
             ])
             .takes::<ServiceSpec>()
@@ -194,6 +197,7 @@ fn operation(name: RouteName) -> Option<Operation> {
 
         // Stacks
         ComposeConvert => serve(compose_files::convert, "Convert Compose files to a stack request")
+            .query(&[RESOLVE_IMAGE])
             .takes::<api::ComposeProject>()
             .returns::<api::ComposeReply>(),
         StackList => serve(stacks::list, "List stacks").returns::<Vec<api::StackSummary>>(),
@@ -202,6 +206,7 @@ fn operation(name: RouteName) -> Option<Operation> {
                 flag("dryRun"),
                 text("prune"),
                 one_of("changedFiles", &["version", "refuse"]),
+                RESOLVE_IMAGE,
                 number("verify", 0),
                 flag("monitor"),
                 flag("acceptDataLoss"),

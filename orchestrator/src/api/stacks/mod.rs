@@ -24,7 +24,7 @@ pub(super) use self::revisions::{diff, history, revision, rollback};
 use super::request::{JsonBody, Params, logins};
 use super::response::{ApiError, ApiResult, ok};
 use super::write::context;
-use super::{Api, caller, impact, render};
+use super::{Api, caller, digests, impact, render};
 use crate::backend::node_call::{self, NodeCall};
 
 /// How often a deploy is replanned after concurrent writes.
@@ -65,8 +65,9 @@ pub(super) async fn deploy(
     Path(name): Path<String>,
     params: Params,
     headers: HeaderMap,
-    JsonBody(request): JsonBody<StackRequest>,
+    JsonBody(mut request): JsonBody<StackRequest>,
 ) -> ApiResult {
+    let unpinned = digests::pin(&api, &params, &headers, &mut request.services).await?;
     let options = DeployOptions {
         logins: logins(&headers),
         accepts_data_loss: params.flag("acceptDataLoss"),
@@ -85,9 +86,11 @@ pub(super) async fn deploy(
             }
         },
     };
-    let plan = |state: &State| {
+    let plan = |state: &State| -> Result<StackPlan, Refusal> {
         caller::current().authorizer(state).deploy(&name, &request)?;
-        stack::deploy(state, &name, &request, &options, context())
+        let mut plan = stack::deploy(state, &name, &request, &options, context())?;
+        plan.warnings.extend_from_slice(&unpinned);
+        Ok(plan)
     };
     run(&api, &name, &params, plan).await
 }

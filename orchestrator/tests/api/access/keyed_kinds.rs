@@ -5,7 +5,8 @@ use http_body_util::BodyExt as _;
 use model::access::ProviderSpec;
 use model::api::{HISTORY_KINDS, HistoryRecord, WatchChange, WatchLine};
 use model::object::{
-    OperationKind, OperationSpec, OperationStep, Replica, RepositoryAccess, RepositorySpec,
+    Incident, IncidentEvidence, IncidentKind, OperationKind, OperationSpec, OperationStep, Replica,
+    RepositoryAccess, RepositorySpec,
 };
 use orchestrator::api::ClusterApi as _;
 use orchestrator_core::command::{AccessChange, KeyedKind, ObjectKind, StepResult, VolumeChange};
@@ -42,7 +43,18 @@ async fn cluster() -> Client {
         volumes: ["bank_web".to_owned()].into(),
         ..Default::default()
     };
+    let crashing = client.cluster.state().service_named("bank_web").expect("a service").id;
+    let incident = Incident {
+        since: client.cluster.state().clock(),
+        deploy: None,
+        suspects: Default::default(),
+        evidence: IncidentEvidence::Occurrences(Vec::new()),
+    };
     client.cluster.apply(vec![
+        orchestrator_core::command::Command::RecordIncident {
+            key: (crashing.0, IncidentKind::Crashes),
+            incident: Some(Box::new(incident)),
+        },
         orchestrator_core::command::Command::RecordStackData {
             data: data.into(),
             taken: Vec::new(),
@@ -122,12 +134,15 @@ async fn viewers_see_only_the_keyed_objects_that_their_lists_show() {
         assert_eq!(get(&client, CLUSTER_VIEWER, &format!("/history?kinds={kind}")).await, "");
         assert_eq!(get(&client, ADMIN, &format!("/history?kinds={kind}&view=brief")).await, "");
     }
-    let kinds = "kinds=volume,operation,lease,grants,stack,stack_data";
+    let kinds = "kinds=volume,operation,lease,grants,stack,stack_data,incident";
     let mut body = watch(&client, VIEWER, kinds).await;
     let watched = json!(next(&mut body).await).to_string();
     for seen in [watched, get(&client, VIEWER, &format!("/history?{kinds}")).await] {
         assert!(seen.contains("shop_web") && seen.contains(r#""Kind":"grants""#), "{seen}");
-        assert!(["bank", "vault", "only"].iter().all(|it| !seen.contains(it)), "{seen}");
+        assert!(
+            ["bank", "vault", "only", "incident"].iter().all(|it| !seen.contains(it)),
+            "{seen}"
+        );
     }
     for stack in ["bank", "shop"] {
         let grants = json!({"Stack": stack, "Remove": [{"Kind": "port", "Value": "25"}]});

@@ -340,6 +340,23 @@ fn recovery_survives_every_fault_or_can_be_repeated() {
 }
 
 #[test]
+fn services_of_a_move_converge_after_it_is_done() {
+    use model::api::Verdict;
+    let mut rig = with_database();
+    rig.drain("w1");
+    let verdict = |rig: &Rig| {
+        let state = &rig.world.state;
+        let done = state
+            .all_operations()
+            .find(|it| it.parent.is_some() && it.step.phase == OperationPhase::Done)?;
+        super::restart::verdict(state, &done.spec, &super::Facts::default(), rig.world.now).ok()
+    };
+    rig.run_until(|it| verdict(it).is_some());
+    assert_eq!(verdict(&rig), Some(Verdict::Waiting));
+    rig.run_until(|it| verdict(it) == Some(Verdict::Converged));
+}
+
+#[test]
 fn drain_takes_along_data_that_arrives_meanwhile() {
     let mut rig = with_database();
     rig.drain("w1");
