@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use model::object::{DeployOutcome, Node, Revision, Service};
 use model::spec::ServiceSpec;
-use model::{NetworkId, NodeId, ServiceId};
+use model::{FeatureLevel, NetworkId, NodeId, ServiceId};
 use orchestrator_core::command::{AppliedEntry, Command, ObjectRef, ServiceChange};
 use orchestrator_core::{Entry, State};
 
@@ -87,6 +87,11 @@ impl WrittenSpecs {
                 if before.meta.version != *version {
                     return Err(format!("an update of {name} overwrote one that it had not seen"));
                 }
+                // A spec that has only crashed since its record is no target of a rollback.
+                let has_failed =
+                    matches!(change, ServiceChange::Judged { replaced: DeployOutcome::Failed, .. });
+                let before = &mut Service::clone(before);
+                before.outcomes.has_served &= !has_failed || state.level() < FeatureLevel::V4;
                 match change {
                     ServiceChange::Spec(spec) | ServiceChange::SpecAndStatus { spec, .. } => {
                         same(spec, &after.spec)?
