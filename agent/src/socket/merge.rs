@@ -25,7 +25,7 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the engine's API versions are cached.
 const VERSIONS_TTL: Duration = Duration::from_secs(30);
 
-type Range = (Option<(u32, u32)>, Option<(u32, u32)>);
+pub(super) type Range = (Option<(u32, u32)>, Option<(u32, u32)>);
 
 /// A cache of the engine's supported API versions.
 #[derive(Default)]

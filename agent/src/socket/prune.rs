@@ -12,6 +12,7 @@ use model::TaskId;
 use serde_json::{Value, json};
 
 use super::filters::{self, PruneFilter};
+use super::merge::Range;
 use super::reply::{self, Handled, message};
 use super::route::{self, VersionedPath};
 use super::{Socket, proxy};
@@ -35,8 +36,9 @@ impl Socket {
             ["networks", _] => prune_networks(&self.engine, &filter().map_err(invalid)?).await,
             ["volumes", _] => {
                 let path = self.path_for_engine(versioned).await;
-                match of_named_volumes(&path).map_err(invalid)? {
-                    Some(filter) => prune_volumes(&self.engine, &filter).await,
+                let versions = self.versions.of(&self.engine).await;
+                match VolumePrune::of(versioned, versions).map_err(invalid)? {
+                    Some(prune) => prune_volumes(&self.engine, &prune).await,
                     None => self.engine.json(Method::POST, &path, None, TIMEOUT).await,
                 }
             }
@@ -99,28 +101,46 @@ fn unneeded<'a>(
 
 fn named_volumes(container: &Value) -> impl Iterator<Item = &str> {
     let names = items(&container["Mounts"]).filter_map(|it| it["Name"].as_str());
-    names.filter(|name| name.len() != 64 || !name.bytes().all(|it| it.is_ascii_hexdigit()))
+    names.filter(|name| !is_anonymous(name))
 }
 
-/// The filter of a prune that includes named volumes, as all do before API 1.42. `path` is the engine's.
-fn of_named_volumes(path: &str) -> Result<Option<PruneFilter>, String> {
-    let version = route::words(path).first().and_then(|it| route::numbers(it.strip_prefix('v')?));
-    let mut filters = filters::parse(path)?;
-    let mut all = filters.remove("all").into_iter().flatten();
-    let is_all = all.any(|it| matches!(&*it, "1" | "t" | "T" | "true" | "True" | "TRUE"));
-    if !is_all && version.is_none_or(|it| it >= (1, 42)) {
-        return Ok(None);
+fn is_anonymous(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+/// A prune of volumes that cannot be left to the engine.
+struct VolumePrune {
+    filter: PruneFilter,
+    includes_named: bool,
+}
+
+impl VolumePrune {
+    /// Before API 1.42 every prune includes named volumes. The client's version says what the user
+    /// has agreed to, and the engine's newest says what the engine would delete.
+    fn of(request: &VersionedPath, (oldest, newest): Range) -> Result<Option<VolumePrune>, String> {
+        const SPARES_NAMED: (u32, u32) = (1, 42);
+        let client = request.version.as_deref().and_then(route::numbers);
+        let mut filters = filters::parse(&request.path)?;
+        let mut all = filters.remove("all").into_iter().flatten();
+        let includes_named = all
+            .any(|it| matches!(&*it, "1" | "t" | "T" | "true" | "True" | "TRUE"))
+            || client.zip(oldest).is_some_and(|(client, oldest)| client.max(oldest) < SPARES_NAMED);
+        if !includes_named && newest >= Some(SPARES_NAMED) {
+            return Ok(None);
+        }
+        let filter = PruneFilter::of(filters, &jiff::Zoned::now())?;
+        Ok(Some(VolumePrune { filter, includes_named }))
     }
-    PruneFilter::of(filters, &jiff::Zoned::now()).map(Some)
 }
 
-async fn prune_volumes(engine: &UnixEndpoint, filter: &PruneFilter) -> EngineResult<Value> {
+async fn prune_volumes(engine: &UnixEndpoint, prune: &VolumePrune) -> EngineResult<Value> {
     let usage = engine.get("/system/df?type=volume", TIMEOUT).await?;
     let (mut deleted, mut reclaimed) = (Vec::new(), 0);
     for volume in items(&usage["Volumes"]) {
         let name = volume["Name"].as_str().unwrap_or("");
         if is_prunable(volume)
-            && filter.matches(volume)
+            && (prune.includes_named || is_anonymous(name))
+            && prune.filter.matches(volume)
             && remove(engine, &format!("/volumes/{name}")).await?
         {
             deleted.push(name);
@@ -216,14 +236,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prune_of_named_volumes_spares_that_of_a_database() {
+    fn prune_includes_named_volumes_only_if_the_client_means_them() {
         let all = "filters=%7B%22all%22%3A%5B%22true%22%5D%7D";
-        for (version, query, is_ours) in
-            [("1.41", "", true), ("1.42", "", false), ("1.45", all, true)]
-        {
-            let filter = of_named_volumes(&format!("/v{version}/volumes/prune?{query}"));
-            assert_eq!(filter.map(|it| it.is_some()), Ok(is_ours), "{version}");
+        for (client, engine, query, includes_named) in [
+            (Some("1.41"), 45, "", Some(true)),
+            (Some("1.42"), 45, "", None),
+            (Some("1.45"), 45, all, Some(true)),
+            (Some("1.45"), 41, "", Some(false)),
+            (None, 41, "", Some(false)),
+        ] {
+            let (version, path) = (client.map(str::to_owned), format!("/volumes/prune?{query}"));
+            let versions = (Some((1, 24)), Some((1, engine)));
+            let prune = VolumePrune::of(&VersionedPath { version, path }, versions).expect("valid");
+            assert_eq!(prune.map(|it| it.includes_named), includes_named, "{client:?}, {engine}");
         }
+    }
+
+    #[test]
+    fn prune_of_named_volumes_spares_that_of_a_database() {
         for (name, users, expected) in
             [("a", 0, true), ("a", 1, false), ("db.1.anonymous.data", 0, false)]
         {
