@@ -162,7 +162,8 @@ fn shadowed_mount(document: &Value) -> Option<String> {
         (target != Path::new(path) && mount["ReadOnly"] != true).then(|| {
             format!(
                 "data in {path} goes to an anonymous volume, because the image's VOLUME there hides \
-                 {source}: save the data, then mount a volume at {path}"
+                 {source}: save the data, mount a volume at {path} with --accept-data-loss, and \
+                 put the data back"
             )
         })
     })

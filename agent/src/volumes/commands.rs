@@ -208,7 +208,8 @@ pub(super) async fn load(
     match elsewhere.iter().find(|path| !is_filled || Path::new(path).starts_with(target)) {
         Some(path) => Err(permanent(format!(
             "the restore command wrote to {path}, an anonymous volume of the image, and not to the \
-             volume at {target}; mount that volume at {path}, deploy, and restore again"
+             volume at {target}; mount that volume at {path}, deploy with --accept-data-loss, \
+             which starts the service empty and deletes no file, and restore again"
         ))),
         None if is_filled => Ok(()),
         None => Err(permanent(format!("the restore command wrote nothing to {target}"))),

@@ -53,7 +53,8 @@ pub(super) fn find(
         return Vec::new();
     };
     let mut will_be = Template::of(new, None);
-    for mount in was.named_mounts().filter(|_| new.name == old.spec.name) {
+    let is_renamed = new.name != old.spec.name;
+    for mount in was.named_mounts().filter(|_| !is_renamed) {
         will_be.name_volume(&new.name, mounts::replicas(old).is_none(), &mount.target);
     }
     if is_running_with(state, old, &will_be.task) {
@@ -62,7 +63,8 @@ pub(super) fn find(
     let accepted = new.labels.get(ACCEPT_DATA_LOSS_LABEL).map_or("", String::as_str);
     let mut losses = Vec::new();
     for mount in was.task.mounts().filter(|it| it.is_writable_data()) {
-        let change = MountChange { state, old, mount, was, will_be: &will_be.task, follows };
+        let change =
+            MountChange { state, old, mount, was, will_be: &will_be.task, is_renamed, follows };
         let Some(instead) = change.displacement(&str::to_owned) else { continue };
         let mut copies = change.lost_copies();
         copies.retain(|name, _| accepted.split(',').all(|it| it.trim() != name.0));
@@ -146,11 +148,14 @@ impl Loss {
         };
         let way = if *source == self.mount.source && self.is_database {
             format!(
-                "leave the mount at {target} and the data directory as they are; a new major \
-                 version needs the database's own upgrade, or a dump"
+                "leave the mount at {target}, the data directory and the image's major version as \
+                 they are; a new major version needs the database's own upgrade, or a dump"
             )
         } else if *source == self.mount.source {
             format!("leave the mount at {target}")
+        } else if model::anonymous::parse(name).is_some_and(|(owner, _)| owner == service) {
+            "leave the mounts and the data directory as they were: that volume is permanent"
+                .to_owned()
         } else if self.mount.r#type == "volume" {
             format!(
                 "mount that volume at {target}; in a Compose file, declare it with `name: {name}` \
@@ -179,6 +184,8 @@ struct MountChange<'a> {
     mount: &'a Mount,
     was: &'a Template,
     will_be: &'a TaskSpec,
+    /// The new template is of a service with another name, which may be an unrelated one.
+    is_renamed: bool,
     follows: Follows<'a>,
 }
 
@@ -222,18 +229,24 @@ impl MountChange<'_> {
             && database_directories(&self.was.task, self.mount, self.will_be).is_none()
     }
 
-    /// Whether the program will look for a mount that is dropped, or moves to another path. It does
-    /// unless something that may tell it otherwise changes too, or a tmpfs takes the place.
+    /// Whether the program may look for a mount that is dropped, or moves to another path, while no
+    /// tmpfs takes its place. It follows a moved one if something that may tell it so changes too.
     fn is_still_needed(&self) -> bool {
+        let moved = self.will_be.mounts().find(|it| it.source == self.mount.source);
+        let paths =
+            || moved.into_iter().chain([self.mount]).map(|it| it.target.trim_end_matches('/'));
         let program = |task: &TaskSpec| {
-            let it = task.container_spec.clone()?;
+            let mut it = task.container_spec.clone()?;
+            // Others, such as a release's number, may change with every deploy.
+            it.env.retain(|line| paths().any(|path| line.contains(path)));
             let image = model::exclusive::image_name(&it).to_owned();
             Some((image, it.command, it.args, it.env, it.configs, it.dir))
         };
         let cover = innermost_mount(self.will_be, Path::new(&self.mount.target));
         mounts::directory(&self.mount.target).is_some()
             && cover.is_none_or(Mount::is_writable_data)
-            && program(&self.was.task) == program(self.will_be)
+            && (moved.is_none() && !self.is_renamed
+                || program(&self.was.task) == program(self.will_be))
     }
 
     /// A new volume or empty directory inside of the mount, which hides what the service has written there.

@@ -278,11 +278,15 @@ fn directory_whose_files_have_changed_or_moved_is_no_configuration() {
 }
 
 #[test]
-fn deploy_drops_no_mount_with_content_that_the_program_still_expects() {
+fn deploy_drops_no_mount_with_content_that_the_program_may_expect() {
     use VolumeContent::{Data, Empty};
     for (content, new, passes) in [
         (Data, "app", false),
-        (Data, "app STORAGE=s3", true),
+        (Data, "app RELEASE=2", false),
+        (Data, "fork", false),
+        (Data, "app a:/typo RELEASE=2", false),
+        (Data, "app a:/e DATA=/e/files", true),
+        (Empty, "app STORAGE=s3", true),
         (Empty, "app", true),
         (Empty, "app a:/typo", false),
     ] {
@@ -301,4 +305,16 @@ fn volume_does_not_become_one_of_a_file_server_unasked() {
         json!({"DriverConfig": {"Options": options}});
     let refusal = update(&running(FeatureLevel::LATEST, "app a:/d"), new, false);
     assert!(refusal.is_err_and(|it| it.contains("volume a on m1")));
+}
+
+#[test]
+fn advice_for_a_mount_above_the_data_directory_is_not_refused() {
+    let mut world = running(FeatureLevel::LATEST, "postgres:17 a:PG");
+    world.describe(&world.newest("db", 1), |it| it.anonymous_volumes = vec![format!("{PG}/data")]);
+    let corrected = spec("db", "postgres:17 a:PG/data");
+    let refusal = update(&world, corrected.clone(), false).expect_err("a has no database");
+    assert!(refusal.contains("leave the mounts and the data directory"), "{refusal}");
+    assert!(!refusal.contains("mount that volume"), "{refusal}");
+    update(&world, spec("db", "postgres:17.1 a:PG"), false).expect("the same mounts");
+    update(&world, corrected, true).expect("accepted");
 }
