@@ -10,7 +10,7 @@ use model::wire::inventory::{CopyOrder, Inventory};
 use model::{ClusterId, Id, Millis};
 use serde_json::json;
 
-use super::inventory::{cluster, volume, why};
+use super::inventory::{cluster, directory, scan, volume, why};
 use super::recovery::{deploy, finish_operation, new_cluster, restored, snapshot};
 use crate::admission::Context;
 use crate::command::{Command, Force};
@@ -473,4 +473,34 @@ fn level_3_stores_and_orders_no_generation() {
     assert_eq!(world.running("db"), "1 running w1");
     assert!(world.state.volumes().all(|it| it.expected().is_none()));
     assert_eq!(order(&world, "w1"), None);
+}
+
+#[test]
+fn different_copies_still_need_a_choice_after_a_removal() {
+    let mut world = database(|_| begun(1, 3));
+    let copies = [("w1", Some(begun(1, 3))), ("w2", Some(begun(2, 1)))];
+    list(&mut world, &copies);
+    world.remove("db");
+    world.advance(Millis::from_secs(60));
+    deploy(&mut world, &[volume(false)], &[("w1", "data", Data), ("w2", "data", Data)]);
+    list(&mut world, &copies);
+    assert!(why(&world).contains("has different copies"), "{}", why(&world));
+}
+
+#[test]
+fn other_directory_does_not_pass_for_moved_data_after_a_removal() {
+    let (mut world, found) = (cluster(), [("w1", "/shop", Data), ("w2", "/shop", Data)]);
+    deploy(&mut world, &[directory()], &found[..1]);
+    scan(&mut world, &found);
+    world.remove("db");
+    world.advance(Millis::from_secs(60));
+    // Nodes look only for directories that a service mounts.
+    scan(&mut world, &[]);
+    let task = json!({
+        "ContainerSpec": {"Image": "app:1", "Mounts": [directory()]},
+        "Placement": {"Constraints": ["node.hostname==w2"]},
+    });
+    world.create(&json!({"Name": "db", "TaskTemplate": task}).to_string());
+    scan(&mut world, &found);
+    assert_eq!(world.running("db"), "");
 }

@@ -59,7 +59,7 @@ impl State {
         let gone = self.volumes_on(node).filter(|it| {
             let was_looked_for = if it.name.is_directory() {
                 inventory.scan == self.volume_scan().number
-                    && (self.is_scanned(&it.name) || (it.last_written.is_none() && !it.forgotten))
+                    && (self.is_scanned(&it.name) || !self.is_remembered(it))
             } else {
                 inventory.engine_id.is_some()
             };
@@ -78,6 +78,16 @@ impl State {
         let (scan, engine_id) = (inventory.scan, inventory.engine_id.clone());
         let changes = Box::new(Inventory { scan, engine_id, volumes, generations });
         (!is_known).then_some(Command::ReportVolumes { node, changes, is_complete })
+    }
+
+    /// Whether a directory's record stays while no service mounts it. Content that was found anew
+    /// beside a service's own copy would pass for that data, moved there by hand.
+    fn is_remembered(&self, copy: &Volume) -> bool {
+        copy.last_written.is_some()
+            || copy.forgotten
+            || (self.has(Feature::Generations)
+                && copy.content == VolumeContent::Data
+                && self.volumes_named(&copy.name).any(|it| it.writers().next().is_some()))
     }
 
     /// A spool directory may run empty. That of a database has then lost its disk.
