@@ -71,16 +71,28 @@ pub(super) async fn back_up(api: Api, params: Params) -> ApiResult {
     Err(ApiError::conflict(problem))
 }
 
-/// The snapshots that `name` stands for, each with its repository.
-/// Only admins find those. With `needs_all`, every repository has to answer.
+/// The snapshots that `name` stands for in its own repositories. With `needs_all`, each has to answer.
 async fn snapshots_named(
     api: &Api,
     state: &State,
     name: &str,
-    scope: Scope,
     needs_all: bool,
 ) -> ApiResult<Vec<(String, BackupSnapshot)>> {
-    let (mut found, mut failure) = (Vec::new(), None);
+    let Search { found, mut unreadable } = search(api, state, name, Scope::Own).await;
+    let failure = unreadable.pop().map(|(_, error)| error);
+    failure.filter(|_| needs_all || found.is_empty()).map_or(Ok(found), Err)
+}
+
+/// The answers of repositories, each with the repository's name.
+#[derive(Default)]
+struct Search {
+    found: Vec<(String, BackupSnapshot)>,
+    unreadable: Vec<(String, ApiError)>,
+}
+
+/// Looks for the snapshots that `name` stands for. Only admins find any.
+async fn search(api: &Api, state: &State, name: &str, scope: Scope) -> Search {
+    let (mut found, mut unreadable) = (Vec::new(), Vec::new());
     let (is_admin, targets) =
         (caller::current().permissions.is_admin(), requests::targets(state, name));
     let is_asked = |name: &String| {
@@ -89,11 +101,12 @@ async fn snapshots_named(
     };
     for it in Vec::from_iter(state.repositories().filter(|it| is_asked(&it.spec.name))) {
         let all = repositories::snapshots_in(api, &it.spec.access).await;
-        let all = all.map_err(|error| failure = Some(error)).unwrap_or_default();
+        let all =
+            all.map_err(|error| unreadable.push((it.spec.name.clone(), error))).unwrap_or_default();
         let named = all.into_iter().filter(|it| restores::is_named(it, name));
         found.extend(named.map(|snapshot| (it.spec.name.clone(), snapshot)));
     }
-    failure.filter(|_| needs_all || found.is_empty()).map_or(Ok(found), Err)
+    Search { found, unreadable }
 }
 
 /// Which repositories are asked. Without an `x-backup`, all count as a name's own.
@@ -106,7 +119,7 @@ enum Scope {
 pub(super) async fn snapshots(api: Api, params: Params) -> ApiResult {
     let (state, name) = (api.read().await?, params.text("name"));
     if let Err(refusal) = requests::targets(&state, name) {
-        let found = snapshots_named(&api, &state, name, Scope::Own, false).await?;
+        let found = snapshots_named(&api, &state, name, false).await?;
         let found = Vec::from_iter(found.into_iter().map(|(_, it)| it));
         if found.is_empty() {
             return Err(refusal.into());
@@ -157,30 +170,33 @@ pub(super) async fn restore(api: Api, JsonBody(wish): JsonBody<VolumeRestoreRequ
         None => {
             // A silent repository may have a newer one.
             let needs_all = wish.rehearsal.is_none() && wish.snapshot.is_empty();
-            snapshots_named(&api, &state, &name, Scope::Own, needs_all).await?
+            snapshots_named(&api, &state, &name, needs_all).await?
         }
     };
     // Other services' hosts can write to the other repositories, so only an id chooses from those.
     let is_meant =
         |it: &BackupSnapshot| !wish.snapshot.is_empty() && it.id.starts_with(&wish.snapshot);
-    let mut elsewhere = Vec::new();
+    let mut elsewhere = Search::default();
     if !all.iter().any(|(_, it)| is_meant(it)) {
-        elsewhere =
-            snapshots_named(&api, &state, &name, Scope::Others, false).await.unwrap_or_default();
-        all.extend(elsewhere.iter().find(|(_, it)| is_meant(it)).cloned());
+        elsewhere = search(&api, &state, &name, Scope::Others).await;
+        all.extend(elsewhere.found.iter().find(|(_, it)| is_meant(it)).cloned());
     }
     let subject = match (own_target, &targets) {
         (Some(_), _) => name,
         (None, Err(refusal)) if all.is_empty() => return Err(refusal.clone().into()),
         (None, _) => restores::subject_named(all.iter().map(|(_, it)| it), &name)?.to_owned(),
     };
-    if wish.rehearsal.is_none() && ["", "latest"].contains(&&*wish.snapshot) {
-        restores::check_newest(&all, &elsewhere, &subject)?;
+    let needs_newest = wish.rehearsal.is_none() && ["", "latest"].contains(&&*wish.snapshot);
+    if needs_newest {
+        restores::check_newest(&all, &elsewhere.found, &subject)?;
     }
     let own = state.cluster().map(|it| it.id.to_string()).unwrap_or_default();
     let cluster = if wish.cluster_id.is_empty() { &own } else { &wish.cluster_id };
     let snapshot =
         restores::choose_snapshot(all.iter().map(|(_, it)| it), &subject, &wish.snapshot, cluster)?;
+    for (repository, _) in elsewhere.unreadable.iter().filter(|_| needs_newest) {
+        restores::check_unreadable(&state, repository, snapshot)?;
+    }
     let (repository, _) = all.iter().find(|(_, it)| it == snapshot).expect("it is one of them");
     let spec = restores::to_restore(&state, target, repository, snapshot, &wish)?;
     let own = target.iter().filter(|_| wish.rehearsal.is_none()).flat_map(|it| &it.volumes);

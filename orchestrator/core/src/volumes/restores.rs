@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
-use model::object::{Node, OperationKind, OperationSpec, Replica, Service};
+use model::object::{BackupSubject, Node, OperationKind, OperationSpec, Replica, Service};
 use model::storage::VolumeName;
 
 use crate::State;
@@ -90,6 +90,29 @@ pub fn check_newest(
     Err(Refusal::Conflict(format!(
         "the newest snapshot of {subject} is in another repository, so choose one{}",
         String::from_iter(choices)
+    )))
+}
+
+/// Keeps a restore of "the newest" from passing over a repository that cannot be read.
+///
+/// # Errors
+/// Unless the cluster's records reach back to `chosen`, and show no later backup there.
+pub fn check_unreadable(state: &State, name: &str, chosen: &BackupSnapshot) -> Result<(), Refusal> {
+    let is_ruled_out =
+        replica_of(chosen).zip(state.repository(name)).is_some_and(|(of, repository)| {
+            let since = state.service_named(&of.service).map(|it| it.meta.created_at);
+            let saved =
+                repository.record(&BackupSubject::Replica(of)).and_then(|it| it.last_success);
+            since.is_some_and(|at| at.max(saved.unwrap_or(repository.created_at)) <= chosen.time.0)
+        });
+    if is_ruled_out {
+        return Ok(());
+    }
+    Err(Refusal::Conflict(format!(
+        "repository {name} cannot be read, and may have a newer snapshot of {}; `swarmctl repository check {name}` says why. To go on with that of {}: `--snapshot {:.8}`",
+        chosen.subject,
+        chosen.time.for_people(),
+        chosen.id
     )))
 }
 

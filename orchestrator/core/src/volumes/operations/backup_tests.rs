@@ -470,3 +470,20 @@ fn loss_of_a_node_names_only_a_good_backup() {
         assert_eq!(loss.data[0].last_backup.is_some(), counts, "{loss:?}");
     }
 }
+
+#[test]
+fn unreadable_repository_holds_a_restore_up_only_if_it_may_have_a_newer_snapshot() {
+    let check = |world: &TestCluster, at: Timestamp| {
+        let (id, subject) = ("abc".to_owned(), "db.1".to_owned());
+        let chosen = BackupSnapshot { id, subject, time: Moment(at), ..Default::default() };
+        restores::check_unreadable(&world.state, "vault", &chosen).map_err(|it| it.to_string())
+    };
+    let mut world = cluster();
+    let start = world.now;
+    check(&world, start).expect("it was never used");
+    check(&world, Timestamp(0)).expect_err("a lost cluster may have used it");
+    world.advance(SECOND);
+    back_up(&mut world, SnapshotState::Verified);
+    assert!(check(&world, start).is_err_and(|it| it.contains("`--snapshot abc`")));
+    check(&world, world.now + SECOND).expect("its last backup is older");
+}
