@@ -7,7 +7,8 @@ use model::api::{Backup, BackupSnapshot};
 use model::object::generation::Generation;
 use model::object::{Volume, VolumeContent};
 
-use super::{check_gone, has_survived, is_behind, is_lost};
+use super::present::is_behind;
+use super::{check_gone, has_survived, is_lost};
 use crate::State;
 use crate::volumes::generations::{check_choice, leaves_data, rivals};
 

@@ -10,10 +10,8 @@ use model::object::{
 use model::spec::ServiceSpec;
 use model::storage::VolumeName;
 
-use super::{
-    check_gone, continues, describe_put_back, forget_command, has_survived, is_alias, is_free,
-    is_from, is_lost, passed_over, was_put_back,
-};
+use super::present::{continues, describe_put_back, is_from, passed_over, was_put_back};
+use super::{check_gone, forget_command, has_survived, is_alias, is_free, is_lost};
 use crate::State;
 use crate::volumes::backups::targets;
 use crate::volumes::{catalog, generations};

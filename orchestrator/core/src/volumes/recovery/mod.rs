@@ -7,6 +7,7 @@
 
 pub(crate) mod heirs;
 mod missing;
+mod present;
 pub(crate) mod strays;
 
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use model::api::{Backup, BackupSnapshot, VolumeRestoreRequest};
 use model::object::generation::Generation;
 use model::object::{
     Node, NodeState, Operation, OperationKind, OperationPhase, OperationSpec, Replica, Volume,
-    VolumeClaim, VolumeContent,
+    VolumeContent,
 };
 use model::storage::VolumeName;
 
@@ -58,7 +59,8 @@ pub fn plan(
     let claimed = state.claims_of(&replica.service, replica.slot).into_iter().map(|(it, _)| it);
     let mut claimed = Vec::from_iter(claimed.filter(|it| target.volumes.contains(&it.name)));
     if claimed.iter().all(|it| !is_lost(state, it)) {
-        return check_restored(state, backup, target, snapshots).map(|()| DataPlan::Nothing);
+        return present::check_restored(state, backup, target, snapshots)
+            .map(|()| DataPlan::Nothing);
     }
     claimed.retain(|it| !is_left_to_another(state, backup, target, it, snapshots));
     let Some(&lost) = claimed.iter().find(|it| is_lost(state, it)) else {
@@ -249,186 +251,6 @@ pub(crate) fn is_alias(backup: &Backup, name: &VolumeName) -> bool {
         .any(|device| backup.volumes.iter().any(|it| it.name == device))
 }
 
-/// A replica that was deployed before the recovery has data of its own, and not that of the backup.
-fn check_restored(
-    state: &State,
-    backup: &Backup,
-    target: &BackupTarget<'_>,
-    snapshots: &[BackupSnapshot],
-) -> Result<(), String> {
-    let (replica, own) = (&target.replica, state.cluster().map(|it| it.id.to_string()));
-    let mut copies = target.volumes.iter().filter_map(|it| state.volume(it, target.node?));
-    if let Some((text, remedy)) = copies.find_map(|it| generations::doubt(state, it)) {
-        return Err(format!("{replica}: {text}. {remedy}"));
-    }
-    let former = snapshots.iter().filter(|it| Some(&it.cluster_id) != own.as_ref());
-    let former = Vec::from_iter(former.cloned());
-    let restored = restored_snapshot(backup, &former, replica).and_then(Result::ok);
-    let Some(snapshot) = restored.or_else(|| last_snapshot(&former, replica, &backup.cluster_id))
-    else {
-        let all =
-            snapshots.iter().filter(|it| it.subject == replica.to_string() && it.state.is_good());
-        return check_current(state, target, snapshots, all.max_by_key(|it| it.time.0));
-    };
-    let is_mounted = |saved: &&String| target.volumes.iter().any(|it| it.0 == **saved);
-    if restored.is_none()
-        && snapshot.cluster_id == backup.cluster_id
-        && snapshot.time.0 > backup.created_at.0
-        && let Some(name) = snapshot.volumes.keys().find(|it| !is_mounted(it))
-    {
-        return Err(format!(
-            "{replica} was changed after the cluster's backup: its snapshot of {} has {name}, which it does not mount now. Deploy its current file with --accept-data-loss, and recover again",
-            snapshot.time.for_people()
-        ));
-    }
-    let later = own_snapshots(state, snapshots, snapshot, replica, None);
-    // A newer one may have come from another repository.
-    let has_its_writes = target.volumes.iter().all(|name| {
-        let found = target.node.and_then(|it| state.volume(name, it)?.generation.as_ref());
-        let saved = snapshot.generations.get(&name.0).filter(|_| snapshot.state.is_good());
-        found.zip(saved).is_some_and(|(it, saved)| it.includes(saved))
-    });
-    let was_restored = restores(state, replica).any(|(operation, id)| {
-        let was_preferred =
-            !operation.is_recovery_restore() && operation.created_at > snapshot.time.0;
-        operation.step.phase == OperationPhase::Done
-            && (id == snapshot.id || was_preferred)
-            && (has_its_writes
-                || former
-                    .iter()
-                    .chain(later.iter().copied())
-                    .any(|it| it.id == id && is_still_there(state, target, operation, it)))
-    });
-    // A suspect snapshot may be of the very data that has started afresh.
-    let good = Vec::from_iter(former.iter().filter(|it| it.state.is_good()).cloned());
-    let good = restored.or_else(|| last_snapshot(&good, replica, &backup.cluster_id));
-    let doubt = |name: &VolumeName| {
-        let mut copies = state.volumes_named(name);
-        let copy =
-            copies.find(|it| target.node.is_none_or(|node| node == it.node) && is_from(backup, it));
-        match copy {
-            None if target.node.is_none() => Some(format!(
-                "no node of this cluster has {name}; if its host still exists, let that join"
-            )),
-            None => Some(format!("{name} has started afresh in this cluster")),
-            Some(copy) if restored.is_none() && good.is_some_and(|it| is_other_data(copy, it)) => {
-                Some(format!("{name} on {} has other data than its snapshot", copy.hostname))
-            }
-            Some(copy)
-                if good.into_iter().chain([snapshot]).any(|it| is_behind(backup, copy, it)) =>
-            {
-                Some(format!("{name} on {} lacks writes that its snapshot has", copy.hostname))
-            }
-            Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
-        }
-    };
-    let mut names = Vec::from_iter(target.volumes.iter().filter(|it| includes(snapshot, it)));
-    if names.is_empty() {
-        names.extend(&target.volumes);
-    }
-    let doubts = Vec::from_iter(names.into_iter().filter_map(doubt));
-    let mut own = target.volumes.iter().filter_map(|it| state.volume(it, target.node?));
-    if (was_restored || !doubts.is_empty())
-        && let Some(problem) = own.find_map(|it| passed_over(state, it))
-    {
-        return Err(format!("{replica}: {problem}"));
-    }
-    if was_restored || doubts.is_empty() {
-        return check_current(state, target, snapshots, later.last().copied());
-    }
-    let way_back =
-        match restored.map_or_else(|| newest_snapshot(&former, replica, &backup.cluster_id), Ok) {
-            Ok(it) if let Some(own) = later.last() => offer_both(target, own, it),
-            Ok(it) => {
-                let (time, command) = (it.time.for_people(), restore_command(target, it));
-                format!("To go back to its snapshot of {time}: {command}")
-            }
-            Err(choice) => format!("Otherwise: {choice}"),
-        };
-    Err(format!(
-        "{replica} was not restored: {}. If it has the data that you want, leave it. {way_back}",
-        doubts.join("; ")
-    ))
-}
-
-/// Fails if the replica lacks writes of this cluster's `newest` snapshot, unless it has gone back
-/// to another since.
-fn check_current(
-    state: &State,
-    target: &BackupTarget<'_>,
-    all: &[BackupSnapshot],
-    newest: Option<&BackupSnapshot>,
-) -> Result<(), String> {
-    let Some(newest) = newest else { return Ok(()) };
-    let went_back = restores(state, &target.replica).any(|(operation, id)| {
-        operation.step.phase == OperationPhase::Done
-            && operation.since > newest.time.0
-            && all.iter().any(|it| it.id == id && is_still_there(state, target, operation, it))
-    });
-    let is_older = |name: &&VolumeName| {
-        let found = target.node.and_then(|it| state.volume(name, it)?.generation.as_ref());
-        let saved =
-            newest.generations.get(&name.0).filter(|_| newest.sizes.get(&name.0) != Some(&0));
-        saved.is_some_and(|saved| found.is_none_or(|it| !it.includes(saved)))
-            || !target.volumes.iter().any(|it| includes(newest, it))
-    };
-    target.volumes.iter().find(is_older).filter(|_| !went_back).map_or(Ok(()), |name| {
-        let (replica, time) = (&target.replica, newest.time.for_people());
-        Err(format!(
-            "{replica}: {name} lacks writes that its snapshot of {time} has. If it has the data that you want, back it up with --accept-data-loss. To go back to that snapshot: {}",
-            restore_command(target, newest)
-        ))
-    })
-}
-
-/// Whether the replica still has what a restore has given it.
-fn is_still_there(
-    state: &State,
-    target: &BackupTarget<'_>,
-    restore: &Operation,
-    snapshot: &BackupSnapshot,
-) -> bool {
-    destinations(&restore.spec).iter().all(|(saved, name)| {
-        state.volume(name, target.node.unwrap_or(restore.spec.node)).is_some_and(|copy| match copy
-            .generation
-            .as_ref()
-            .zip(snapshot.generations.get(&saved.0))
-        {
-            Some((found, saved)) => found.data == saved.data,
-            None => copy.claims.iter().all(|it| {
-                (!it.began_empty && copy.node == restore.spec.node)
-                    || !it.writes
-                    || it.since.is_some_and(|at| at <= restore.since)
-            }),
-        })
-    })
-}
-
-/// Whether the copy descends from nothing in the snapshot, under whatever name.
-fn is_other_data(copy: &Volume, snapshot: &BackupSnapshot) -> bool {
-    let is_comparable = snapshot.generations.len() >= snapshot.volumes.len()
-        && snapshot.sizes.get(&copy.name.0) != Some(&0)
-        && snapshot
-            .volumes
-            .keys()
-            .all(|it| *it == copy.name.0 || !VolumeName(it.clone()).contains(&copy.name));
-    let found = copy.generation.as_ref().filter(|_| is_comparable);
-    found.is_some_and(|found| snapshot.generations.values().all(|it| it.data != found.data))
-}
-
-/// Whether the snapshot has writes that the copy lacks. The lost cluster may have given up one of
-/// its own before its backup, by going back to an older state of the same data.
-fn is_behind(backup: &Backup, copy: &Volume, snapshot: &BackupSnapshot) -> bool {
-    let known = copy.generation.as_ref().zip(snapshot.generations.get(&copy.name.0));
-    known.is_some_and(|(found, newest)| {
-        let is_as_saved = snapshot.time.0 < backup.created_at.0
-            && snapshot.cluster_id == backup.cluster_id
-            && found.data == newest.data
-            && saved_generations(backup, copy).any(|it| found.includes(it));
-        !found.includes(newest) && !is_as_saved && snapshot.sizes.get(&copy.name.0) != Some(&0)
-    })
-}
-
 /// Lets the backup's records expect what the lost cluster has saved since, so that no service
 /// starts on a surviving copy which lacks that.
 pub fn expect_snapshots(backup: &mut Backup, snapshots: &[BackupSnapshot]) {
@@ -458,69 +280,6 @@ fn saved_generations<'a>(
 fn is_same_data(backup: &Backup, copy: &Volume) -> Option<bool> {
     let found = copy.generation.as_ref()?;
     saved_generations(backup, copy).map(|it| it.data == found.data).max()
-}
-
-/// Names a copy that has survived beside one that has started afresh or was restored.
-fn passed_over(state: &State, used: &Volume) -> Option<String> {
-    let mut others = state.volumes_named(&used.name).filter(|it| it.node != used.node);
-    let is_older = |it: &Volume| {
-        used.generation
-            .as_ref()
-            .zip(it.generation.as_ref())
-            .is_some_and(|(a, b)| a.has_writes_of(b))
-    };
-    let kept = others.find(|it| has_survived(state, it) && is_free(it) && !is_older(it))?;
-    Some(format!(
-        "{} on {} is in use, but {} has a copy that may have newer data. To use that copy, scale its services to 0, run `{}`, and scale them up again. To give it up: {}",
-        used.name,
-        used.hostname,
-        kept.hostname,
-        forget_command(used),
-        forget_command(kept)
-    ))
-}
-
-fn describe_put_back(copy: &Volume) -> String {
-    let Volume { hostname, name, .. } = copy;
-    format!(
-        "{hostname} has a new Docker Engine, and {name} has files there that may not be its data"
-    )
-}
-
-/// If the backup has no generation, as those of 0.2.0, a reinstalled host takes a volume over as soon
-/// as it has any file there, such as a checkout's README.
-fn was_put_back(state: &State, backup: &Backup, copy: &Volume) -> bool {
-    let mut saved = backup.volumes.iter().filter(|it| it.name == copy.name);
-    let was_moved_here = state.operations().any(|it| {
-        it.spec.source.is_some()
-            && it.spec.node == copy.node
-            && it.spec.volumes.contains(&copy.name)
-    });
-    copy.content != VolumeContent::Shared
-        && !was_moved_here
-        && saved_generations(backup, copy).next().is_none()
-        && saved.all(|it| !it.engine_id.is_empty() && it.engine_id != copy.engine_id)
-}
-
-/// Whether the copy goes on from any data that the backup lists.
-fn is_from(backup: &Backup, copy: &Volume) -> bool {
-    copy.content == VolumeContent::Shared
-        || backup.volumes.iter().any(|it| it.name == copy.name && continues(it, copy))
-}
-
-/// A claim keeps its time through restores and moves; a deploy onto a surviving engine finds the
-/// content there.
-fn continues(saved: &Volume, copy: &Volume) -> bool {
-    let is_on_same_engine = !saved.engine_id.is_empty() && saved.engine_id == copy.engine_id;
-    let generations = saved.expected().zip(copy.generation.as_ref());
-    let has_survived = generations.map_or(is_on_same_engine, |(old, new)| old.data == new.data)
-        && copy.content == VolumeContent::Data
-        && copy.claims.iter().all(|it| !it.began_empty);
-    let has_claim = |old: &VolumeClaim| {
-        copy.claim(&old.service, old.slot).is_some_and(|it| it.since == old.since)
-    };
-    copy.content == VolumeContent::Shared
-        || saved.writers().any(|old| has_survived || has_claim(old))
 }
 
 /// Those that replace the replica's data, each with its snapshot.
