@@ -124,7 +124,9 @@ pub fn plan(
                 }
             };
             let original = backup.repositories.iter().find(|it| it.name == snapshot.repository);
-            let original = original.map(|it| &it.access.url).filter(|it| **it != spec.access.url);
+            let original = original
+                .map(|it| &it.access.url)
+                .filter(|it| it.trim_end_matches('/') != spec.access.url.trim_end_matches('/'));
             warnings.extend(original.map(|url| {
                 format!("the lost cluster saved to {url}. If this repository is a copy, that one may have newer snapshots")
             }));
@@ -267,9 +269,9 @@ fn restore_data(
         found.problems.extend(recovery::unfilled(state, source.backup));
     }
     // One at a time, so that each finds a node with the others in mind.
-    match found.restores.into_iter().next() {
+    match recovery::next_restore(state, &found.restores).cloned() {
         Some(next) if found.under_way < MAX_CHILDREN => Err(begin_child(operation, next)),
-        _ if found.under_way > 0 => Err(Pending::Wait(None)),
+        _ if found.under_way > 0 || !found.restores.is_empty() => Err(Pending::Wait(None)),
         _ if found.problems.is_empty() => Ok(()),
         _ => {
             let message = format!("some data is not recovered\n{}", found.problems.join("\n"));

@@ -469,3 +469,73 @@ fn restore_with_volumes_reports_the_ids_of_its_services() {
     let db = world.state.service_named("db").expect("restored");
     assert!(plan.changes.iter().any(|it| it.name == "db" && it.id == db.id.to_string()));
 }
+
+#[test]
+fn inner_directory_follows_the_outer_one_and_does_not_pass_with_its_older_snapshot() {
+    let (mut lost, found) = (cluster(), [SHOP, ("w1", "/shop/part", Data)]);
+    deploy(&mut lost, &[directory()], &found[..1]);
+    let mut worker = json!(lost.state.service_named("db").expect("db").spec);
+    worker["Name"] = json!("worker");
+    worker["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["Source"] = json!("/shop/part");
+    lost.create(&worker.to_string());
+    scan(&mut lost, &found);
+    let inner = |world: &TestCluster, saved: &Backup, time| {
+        let own = BackupSnapshot {
+            id: "inner".into(),
+            subject: "worker.1".into(),
+            time: model::api::Moment(model::Timestamp(time)),
+            volumes: [("/shop/part".to_owned(), String::new())].into(),
+            ..snapshot()
+        };
+        let targets = requests::targets(&world.state, "worker").expect("a target");
+        recovery::plan(&world.state, saved, &targets[0], &[snapshot(), own])
+    };
+    let spec_of = |plan: Result<DataPlan, String>| match plan {
+        Ok(DataPlan::Restore(spec)) => spec,
+        other => panic!("{other:?}"),
+    };
+    for host in ["gone", "w1"] {
+        let mut saved = Backup { cluster_id: "lost".into(), ..backup::take(&lost.state) };
+        saved.volumes.iter_mut().for_each(|it| it.hostname = host.into());
+        let mut world = restored(&saved, &[]);
+        scan(&mut world, &[]);
+        let both = [inner(&world, &saved, 1), plan(&world, &saved)].map(spec_of);
+        assert_eq!(recovery::next_restore(&world.state, &both), Some(&both[1]));
+        world.client(VolumeChange::Begin(both[1].clone()).into()).expect("begun");
+        assert_eq!(recovery::next_restore(&world.state, &both[..1]), None);
+        assert_eq!(spec_of(inner(&world, &saved, 1)).node, both[1].node);
+        if host == "w1" {
+            finish_operation(&mut world);
+            scan(&mut world, &found);
+            assert_eq!(inner(&world, &saved, 0), Ok(DataPlan::Nothing));
+            assert!(inner(&world, &saved, 1).is_err_and(|it| it.ends_with("--snapshot inner")));
+        }
+    }
+}
+
+#[test]
+fn service_that_was_deployed_first_without_its_directory_is_advised_a_node_that_suits() {
+    let mounts = [json!({"Type": "bind", "Source": "/shop", "Target": "/d"})];
+    let (saved, mut world) = (lost_cluster(&mounts, &[SHOP]), new_cluster(&[]));
+    deploy(&mut world, &mounts, &[]);
+    let advises = |world: &TestCluster, host: &str| {
+        plan(world, &saved).is_err_and(|it| it.ends_with(&format!("--node {}", world.node(host))))
+    };
+    assert!(advises(&world, "w1"));
+    world.update("db", |spec| {
+        let placement = spec.task_template.placement.get_or_insert_default();
+        placement.constraints = vec!["node.hostname==w2".into()];
+    });
+    assert!(advises(&world, "w2"));
+}
+
+#[test]
+fn volume_without_a_snapshot_is_said_to_have_been_empty() {
+    let mut saved = lost_cluster(&[volume(false)], &[DATA]);
+    saved.volumes[0].content = Empty;
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[]);
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let why = recovery::plan(&world.state, &saved, &targets[0], &[]).expect_err("it waits");
+    assert!(why.contains("knows of no file in"), "{why}");
+}

@@ -390,6 +390,14 @@ fn volume_that_is_only_read_is_named_if_it_is_empty() {
     let filled = reading(&[("w1", "data", Data)]);
     let saved = backup::take(&filled);
     assert_eq!((unfilled(&filled, &saved).len(), unfilled(&reading(&[]), &saved).len()), (0, 1));
+
+    let (mut world, mode) = (new_cluster(&[]), serde_json::json!({"Replicated": {"Replicas": 0}}));
+    world.create(
+        &serde_json::json!({"Name": "site", "Mode": mode, "TaskTemplate": task}).to_string(),
+    );
+    assert_eq!(unfilled(&world.state, &saved).len(), 1, "also while its reader is stopped");
+    scan(&mut world, &[("w1", "data", Data)]);
+    assert_eq!(unfilled(&world.state, &saved), [""; 0]);
 }
 
 #[test]
@@ -540,4 +548,45 @@ fn later_snapshot_in_another_repository_covers_only_its_ancestors() {
         assert_eq!(found.len(), usize::from(named.is_some()));
         assert!(named.is_none_or(|it| found[0].problem.contains(it)));
     }
+}
+
+#[test]
+fn equal_generations_do_not_hide_the_later_snapshot() {
+    let copies = [("w1", Some(restored(first(5))))];
+    let disaster = Disaster::recovered(&copies);
+    // With 7 marks the copy lacks both, and the plan names the later one.
+    for (marks, time, named) in [(5, 1, 0), (5, 3, 1), (7, 1, 0)] {
+        let saved = || first(marks).of_snapshot();
+        let planned = BackupSnapshot { id: snapshot().id, ..saved_in("a", 2, saved()) };
+        let other = saved_in("b", time, saved());
+        let all = Snapshots {
+            all: vec![&planned, &other],
+            planned: vec![&planned],
+            ..Snapshots::default()
+        };
+        assert_eq!(disaster.strays(all), named, "{marks} {time}");
+    }
+}
+
+#[test]
+fn false_start_is_not_offered_after_a_restore_from_another_repository() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    disaster.plan();
+    assert_eq!(disaster.finish().1, None);
+    let state = disaster.world.state.clone();
+    let cluster_id = state.cluster().expect("a cluster").id.to_string();
+    let own = [BackupSnapshot { cluster_id, ..saved_in("vault", 1, begun(2, 1)) }];
+    assert!(disaster.data_plan(&own).is_err());
+    let targets = crate::volumes::requests::targets(&state, "db").expect("a target");
+    let spec = crate::volumes::restores::to_restore(
+        &state,
+        targets.first(),
+        "vault",
+        &snapshot(),
+        &Default::default(),
+    );
+    disaster.world.client(VolumeChange::Begin(spec.expect("a restore")).into()).expect("begun");
+    super::recovery::finish_operation(&mut disaster.world);
+    assert_eq!(disaster.data_plan(&own), Ok(DataPlan::Nothing));
 }

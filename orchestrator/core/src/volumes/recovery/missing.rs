@@ -14,7 +14,7 @@ use super::present::{continues, describe_put_back, is_from, passed_over, was_put
 use super::{check_gone, forget_command, has_survived, is_alias, is_free, is_lost};
 use crate::State;
 use crate::volumes::backups::targets;
-use crate::volumes::{catalog, generations};
+use crate::volumes::{catalog, generations, mounts};
 
 /// The problems of data that no `x-backup` of this cluster covers.
 #[must_use]
@@ -114,6 +114,16 @@ pub(crate) fn unfilled(state: &State, backup: &Backup) -> Vec<String> {
         let used = state.volumes_named(name).filter(|it| it.claims.iter().any(|it| it.in_use));
         let (filled, empty): (Vec<_>, Vec<_>) =
             used.partition(|it| matches!(it.content, VolumeContent::Data | VolumeContent::Shared));
+        if filled.is_empty() && empty.is_empty() {
+            // Its readers are stopped, or run on a schedule.
+            let is_needed = state.services_mounting(name).into_iter().any(|(service, _)| {
+                mounts::of_service(service).get(name).is_some_and(|it| it.device.is_none())
+            });
+            let is_kept = state
+                .volumes_named(name)
+                .any(|it| it.holds_data() || it.content == VolumeContent::Shared);
+            return is_kept || !is_needed || name.is_directory();
+        }
         empty.is_empty()
             || filled.len() >= backup.volumes.iter().filter(|it| it.name == *name).count()
     };

@@ -73,7 +73,20 @@ pub fn plan(
     let target = &BackupTarget { volumes, node, replica: replica.clone(), ..*target };
     let snapshot = restored_snapshot(backup, snapshots, replica)
         .unwrap_or_else(|| newest_snapshot(snapshots, replica, &backup.cluster_id))
-        .map_err(|it| format!("{replica}: {it}. To start empty: {}", forget_command(lost)))?;
+        .map_err(|why| {
+            let is_saved_empty = |it: &Volume| {
+                it.name == lost.name
+                    && it.is_owned_by(replica)
+                    && it.content == VolumeContent::Empty
+            };
+            // It may have got its first file since, so only a person can give it up.
+            let note = if backup.volumes.iter().any(is_saved_empty) {
+                format!(". The cluster's backup knows of no file in {}", lost.name)
+            } else {
+                String::new()
+            };
+            format!("{replica}: {why}{note}. To start empty: {}", forget_command(lost))
+        })?;
     if let Some(own) = own_snapshots(state, snapshots, snapshot, replica, lost.expected()).pop() {
         return Err(format!("{replica} was not restored. {}", offer_both(target, own, snapshot)));
     }
@@ -94,10 +107,12 @@ pub fn plan(
     }) {
         return Err(format!("{replica} was not restored: {text}. {remedy}"));
     }
+    let beside = node_of_other_part(state, &claimed, lost);
     if let Some(kept) = copies().find(|it| has_survived(state, it) && (is_own(it) || is_free(it))) {
+        let place = node_flag(beside.and_then(|it| state.node(it)));
         let mut ways = [
             format!("To go on with what is there: {}", forget_command(lost)),
-            format!("To use the backup: {}", restore_command(target, snapshot)),
+            format!("To use the backup: {}{place}", restore_command(target, snapshot)),
         ];
         // The data may have begun anew between the cluster's backup and the snapshot.
         let saved = kept.generation.as_ref().zip(snapshot.generations.get(&kept.name.0));
@@ -115,7 +130,6 @@ pub fn plan(
             ways.join(". ")
         ));
     }
-    let beside = node_of_other_part(state, &claimed, lost);
     let is_blank = |node: &Node| {
         beside.is_none_or(|it| it == node.id)
             && copies().all(|it| it.node != node.id || it.content != VolumeContent::Data)
@@ -190,7 +204,7 @@ pub(crate) fn check_still_lost(state: &State, spec: &OperationSpec) -> Result<()
     Ok(())
 }
 
-/// Where another restore puts other data of the copies' writers.
+/// Where another restore puts other data of the copies' writers, or a directory around them.
 fn node_of_other_part(state: &State, copies: &[&Volume], lost: &Volume) -> Option<NodeId> {
     let writers = copies.iter().flat_map(|it| it.writers());
     let all = writers.flat_map(|it| state.claims_of(&it.service, it.slot)).map(|it| &it.0.name);
@@ -198,9 +212,33 @@ fn node_of_other_part(state: &State, copies: &[&Volume], lost: &Volume) -> Optio
     let mut restores =
         state.operations().filter(|it| it.step.phase <= OperationPhase::Done).map(|it| &it.spec);
     let found = restores.find(|it| {
-        it.source == Some(lost.node) && others.iter().any(|name| it.volumes.contains(name))
+        it.source == Some(lost.node)
+            && (others.iter().any(|name| it.volumes.contains(name))
+                || copies.iter().any(|copy| surrounds(it, &copy.name)))
     });
     found.map(|it| it.node)
+}
+
+/// Whether the operation fills the directory only as a part of another.
+fn surrounds(spec: &OperationSpec, name: &VolumeName) -> bool {
+    !spec.volumes.contains(name) && spec.volumes.iter().any(|it| it.contains(name))
+}
+
+/// The restore that may begin now. That of a directory ends before any inside of it begins, because
+/// it needs an empty place.
+pub(crate) fn next_restore<'a>(
+    state: &State,
+    planned: &'a [OperationSpec],
+) -> Option<&'a OperationSpec> {
+    let precedes = |outer: &OperationSpec, inner: &OperationSpec| {
+        outer.kind.relocates()
+            && outer.origin() == inner.origin()
+            && inner.volumes.iter().any(|it| surrounds(outer, it))
+    };
+    let free = planned
+        .iter()
+        .filter(|it| state.active_operations().all(|other| !precedes(&other.spec, it)));
+    free.min_by_key(|it| planned.iter().filter(|other| precedes(other, it)).count())
 }
 
 /// Whether another service that backs the same copy up has saved or restored it later.
@@ -347,6 +385,10 @@ fn restore_command(target: &BackupTarget<'_>, snapshot: &BackupSnapshot) -> Stri
     } else {
         format!("{command} --from {}", snapshot.subject)
     }
+}
+
+fn node_flag(node: Option<&Arc<Node>>) -> String {
+    node.map(|it| format!(" --node {}", it.id)).unwrap_or_default()
 }
 
 fn forget_command(copy: &Volume) -> String {

@@ -1,18 +1,23 @@
 //! Checks that the data which a replica has is the data that a recovery should bring back.
 
+use std::sync::Arc;
+
 use model::api::{Backup, BackupSnapshot};
-use model::object::{Operation, OperationPhase, Volume, VolumeClaim, VolumeContent};
+use model::object::{
+    Node, Operation, OperationKind, OperationPhase, Volume, VolumeClaim, VolumeContent,
+};
 use model::storage::VolumeName;
 
 use super::{
-    forget_command, has_survived, includes, is_free, offer_both, own_snapshots, restore_command,
-    restored_snapshot, restores, saved_generations,
+    forget_command, has_survived, includes, is_free, node_flag, offer_both, own_snapshots,
+    restore_command, restored_snapshot, restores, saved_generations, surrounds,
 };
 use crate::State;
 use crate::volumes::backups::BackupTarget;
-use crate::volumes::generations;
+use crate::volumes::operations::is_ready;
 use crate::volumes::operations::jobs::destinations;
 use crate::volumes::restores::{last_snapshot, newest_snapshot};
+use crate::volumes::{generations, location};
 
 /// A replica that was deployed before the recovery has data of its own, and not that of the backup.
 pub(super) fn check_restored(
@@ -53,6 +58,10 @@ pub(super) fn check_restored(
         let saved = snapshot.generations.get(&name.0).filter(|_| snapshot.state.is_good());
         found.zip(saved).is_some_and(|(it, saved)| it.includes(saved))
     });
+    let is_overwritten = |name: &VolumeName| {
+        outer_snapshot(state, target, name)
+            .is_some_and(|id| snapshots.iter().all(|it| it.id != id || it.time.0 < snapshot.time.0))
+    };
     let was_restored = restores(state, replica).any(|(operation, id)| {
         let was_preferred =
             !operation.is_recovery_restore() && operation.created_at > snapshot.time.0;
@@ -62,8 +71,9 @@ pub(super) fn check_restored(
                 || former
                     .iter()
                     .chain(later.iter().copied())
-                    .any(|it| it.id == id && is_still_there(state, target, operation, it)))
+                    .any(|it| it.id == id && is_still_there(state, target, operation, Some(it))))
     });
+    let was_restored = was_restored && !target.volumes.iter().any(is_overwritten);
     // A suspect snapshot may be of the very data that has started afresh.
     let good = Vec::from_iter(former.iter().filter(|it| it.state.is_good()).cloned());
     let good = restored.or_else(|| last_snapshot(&good, replica, &backup.cluster_id));
@@ -72,6 +82,9 @@ pub(super) fn check_restored(
         let copy =
             copies.find(|it| target.node.is_none_or(|node| node == it.node) && is_from(backup, it));
         match copy {
+            _ if is_overwritten(name) => Some(format!(
+                "{name} is from the snapshot of a directory around it, which may be older than its own"
+            )),
             None if target.node.is_none() => Some(format!(
                 "no node of this cluster has {name}; if its host still exists, let that join"
             )),
@@ -106,7 +119,8 @@ pub(super) fn check_restored(
             Ok(it) if let Some(own) = later.last() => offer_both(target, own, it),
             Ok(it) => {
                 let (time, command) = (it.time.for_people(), restore_command(target, it));
-                format!("To go back to its snapshot of {time}: {command}")
+                let place = node_flag(first_home(state, backup, target));
+                format!("To go back to its snapshot of {time}: {command}{place}")
             }
             Err(choice) => format!("Otherwise: {choice}"),
         };
@@ -114,6 +128,40 @@ pub(super) fn check_restored(
         "{replica} was not restored: {}. If it has the data that you want, leave it. {way_back}",
         doubts.join("; ")
     ))
+}
+
+/// The snapshot that has last filled the directory, if it is that of one around it.
+fn outer_snapshot<'a>(
+    state: &'a State,
+    target: &BackupTarget<'_>,
+    name: &VolumeName,
+) -> Option<&'a str> {
+    let fills = state.operations().filter(|it| {
+        it.step.phase == OperationPhase::Done
+            && it.spec.kind.relocates()
+            && Some(it.spec.node) == target.node
+            && it.spec.volumes.iter().any(|outer| outer.contains(name))
+    });
+    let last = &fills.max_by_key(|it| it.since)?.spec;
+    let OperationKind::Restore { snapshot, .. } = &last.kind else { return None };
+    surrounds(last, name).then_some(snapshot.as_str())
+}
+
+/// A node for a replica that has never started, as for want of its directory. No claim ties its
+/// restore to one on which it can run. Its former host comes first, unless that has content.
+fn first_home<'a>(
+    state: &'a State,
+    backup: &Backup,
+    target: &BackupTarget<'_>,
+) -> Option<&'a Arc<Node>> {
+    let wanted =
+        location::requirements_of(state, target.service).filter(|_| target.node.is_none())?;
+    let nodes = state.nodes().filter(|it| is_ready(state, it.id) && wanted.unsuited(it).is_none());
+    nodes.min_by_key(|node| {
+        let mut copies = target.volumes.iter().filter_map(|it| state.volume(it, node.id));
+        let mut saved = backup.volumes.iter().filter(|it| it.is_owned_by(&target.replica));
+        (copies.any(|it| it.holds_data()), saved.all(|it| it.hostname != node.description.hostname))
+    })
 }
 
 /// Fails if the replica lacks writes of this cluster's `newest` snapshot, unless it has gone back
@@ -126,9 +174,12 @@ fn check_current(
 ) -> Result<(), String> {
     let Some(newest) = newest else { return Ok(()) };
     let went_back = restores(state, &target.replica).any(|(operation, id)| {
+        // A user may have taken it from another repository.
+        let listed = all.iter().find(|it| it.id == id);
         operation.step.phase == OperationPhase::Done
             && operation.since > newest.time.0
-            && all.iter().any(|it| it.id == id && is_still_there(state, target, operation, it))
+            && (listed.is_some() || !operation.is_recovery_restore())
+            && is_still_there(state, target, operation, listed)
     });
     let is_older = |name: &&VolumeName| {
         let found = target.node.and_then(|it| state.volume(name, it)?.generation.as_ref());
@@ -151,13 +202,13 @@ fn is_still_there(
     state: &State,
     target: &BackupTarget<'_>,
     restore: &Operation,
-    snapshot: &BackupSnapshot,
+    snapshot: Option<&BackupSnapshot>,
 ) -> bool {
     destinations(&restore.spec).iter().all(|(saved, name)| {
         state.volume(name, target.node.unwrap_or(restore.spec.node)).is_some_and(|copy| match copy
             .generation
             .as_ref()
-            .zip(snapshot.generations.get(&saved.0))
+            .zip(snapshot.and_then(|it| it.generations.get(&saved.0)))
         {
             Some((found, saved)) => found.data == saved.data,
             None => copy.claims.iter().all(|it| {

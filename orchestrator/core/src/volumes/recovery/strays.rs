@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, BackupSnapshot};
 use model::object::generation::Generation;
-use model::object::{Replica, Slot, Volume};
+use model::object::{OperationPhase, Replica, Slot, Volume};
 use model::storage::VolumeName;
 
-use super::{is_lost, saved_generations};
+use super::{is_lost, restores, saved_generations};
 use crate::State;
 use crate::volumes::restores::replica_of;
 use crate::volumes::slots;
@@ -67,7 +67,8 @@ impl Snapshots<'_> {
             // A backup is compared with the one before it, but only within its repository.
             let follows =
                 (&it.cluster_id, &it.repository) == (&snapshot.cluster_id, &snapshot.repository);
-            it.time.0 >= snapshot.time.0 && (follows || snapshot.generations.is_empty())
+            let descends = it.state.is_good() && has_writes_of(it, snapshot);
+            it.time.0 >= snapshot.time.0 && (follows || descends || snapshot.generations.is_empty())
         });
         let copies = state.claims_of(&replica.service, replica.slot).into_iter().map(|it| it.0);
         let (lost, there): (Vec<_>, Vec<_>) = copies.partition(|it| is_lost(state, it));
@@ -103,7 +104,15 @@ impl Snapshots<'_> {
         let is_back = snapshot.volumes.keys().all(|name| {
             snapshot.sizes.get(name) == Some(&0) || snapshot.generations.get(name).is_some_and(has)
         });
-        if is_covered || is_settled || is_back {
+        // Hosts count writes only once a minute, so an earlier snapshot may have equal generations.
+        let gets_earlier_twin = planned.is_some_and(|it| {
+            let done =
+                restores(state, &replica).filter(|it| it.0.step.phase == OperationPhase::Done);
+            it.time.0 < snapshot.time.0
+                && it.generations == snapshot.generations
+                && (!lost.is_empty() || done.last().is_some_and(|(_, id)| id == it.id))
+        });
+        if is_covered || is_settled || (is_back && !gets_earlier_twin) {
             return None;
         }
         let BackupSnapshot { id, cluster_id, time, .. } = snapshot;
