@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RequestOutcomes {
-    /// Any response but a server error.
+    /// Any response that is not among the errors.
     pub served: u64,
-    /// Server errors, of a task or of the proxy.
+    /// Server errors, of a task or of the proxy, and responses that broke off.
     pub errors: u64,
     /// The route's timeout passed, or the client gave up waiting.
     pub timeouts: u64,

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{Response, StatusCode};
 use http_body_util::BodyExt as _;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use tokio::runtime::Handle;
 use tokio::time::{Sleep, sleep, timeout};
 use transport::client::{BoxError, HttpBody, response};
@@ -181,13 +181,4 @@ impl Drop for RequestBody {
             }));
         }
     }
-}
-
-/// A body that keeps `guard` alive until it has been sent or dropped.
-pub(crate) fn guarded(body: Incoming, guard: impl Send + Sync + 'static) -> HttpBody {
-    let keep = move |error: hyper::Error| {
-        let _guard = &guard;
-        error.into()
-    };
-    body.map_err(keep).boxed()
 }

@@ -9,7 +9,7 @@ use model::Millis;
 use model::routing::ErrorPages;
 use transport::client::encoded;
 
-use crate::body::{Reply, RequestBody, guarded};
+use crate::body::{Reply, RequestBody};
 use crate::exchange::Exchange;
 use crate::headers::remove_hop_by_hop;
 use crate::service::{SendOptions, Services};
@@ -54,5 +54,5 @@ pub(crate) async fn replace(
     for name in [WWW_AUTHENTICATE, RETRY_AFTER] {
         page.headers_mut().extend(error.headers().get(&name).cloned().map(|it| (name, it)));
     }
-    page.map(|body| guarded(body, in_flight))
+    page.map(|body| in_flight.pass_on(body, ()))
 }

@@ -22,6 +22,7 @@ mod headers;
 mod http2;
 mod interim;
 mod limits;
+mod long_polls;
 mod middleware;
 mod pool;
 mod proxy_protocol;

@@ -17,7 +17,7 @@ use model::spec::Labels;
 use transport::client::{BoxError, full};
 
 use crate::access_log::AccessRecord;
-use crate::body::{Reply, RequestBody, guarded, reply, unavailable};
+use crate::body::{Reply, RequestBody, reply, unavailable};
 use crate::event_stream;
 use crate::exchange::Exchange;
 use crate::forwarding::{Downstream, REQUEST_ID, name_of};
@@ -259,10 +259,11 @@ impl Router {
         remove_hop_by_hop(response.headers_mut());
         if event_stream::can_reconnect(&exchange.head.method, response.headers()) {
             let end = in_flight.lease.pool.replaced.child_token();
-            let guard = (in_flight, downstream);
-            return Ok(response.map(|body| event_stream::until(end, guarded(body, guard))));
+            return Ok(
+                response.map(|body| event_stream::until(end, in_flight.pass_on(body, downstream)))
+            );
         }
-        Ok(response.map(|body| guarded(body, (in_flight, downstream))))
+        Ok(response.map(|body| in_flight.pass_on(body, downstream)))
     }
 }
 

@@ -10,20 +10,23 @@ use std::time::Duration;
 use agent_core::http::{AttemptOutcome, Balancer, Choice, HttpService, Preference};
 use agent_core::net::hold::Hold;
 use agent_core::net::routes::{BackendLocation, IngressBackend};
-use http::header::HOST;
+use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use model::wire::traffic::{RequestOutcomes, ServiceTraffic};
 use model::{Millis, ServiceId, TaskId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
+use transport::client::{BoxError, HttpBody};
 
 use crate::body::{Reply, RequestBody, Upload, reply, unavailable};
 use crate::continuation::Continuation;
 use crate::event_stream;
 use crate::headers::value;
+use crate::long_polls::LongPolls;
 use crate::pool::{Lease, Pool};
 use crate::shared::Shared;
 
@@ -55,6 +58,7 @@ struct ServiceState {
     pools: BTreeMap<(TaskId, u16, bool), Arc<Pool>>,
     requests: u64,
     outcomes: RequestOutcomes,
+    long_polls: LongPolls,
     /// The attempts without a body that have no response yet, by their number.
     unanswered: BTreeMap<u64, (TaskId, Instant)>,
     /// Requests without a response so far.
@@ -86,13 +90,37 @@ impl SendOptions {
 /// What a response occupies until its end.
 pub(crate) struct InFlight {
     pub lease: Lease,
-    _slot: Slot,
+    slot: Slot,
     continuation: Option<Arc<Continuation>>,
+    /// The end of the body decides whether the request was served.
+    is_undecided: bool,
+}
+
+impl InFlight {
+    /// The response's body, which keeps this and `guard` alive until it has been sent or dropped.
+    pub fn pass_on(mut self, body: Incoming, guard: impl Send + Sync + 'static) -> HttpBody {
+        let on_error = move |error: hyper::Error| -> BoxError {
+            let _guard = &guard;
+            self.note_break();
+            error.into()
+        };
+        body.map_err(on_error).boxed()
+    }
+
+    /// A task that has left the routing is expected to cut its endless responses.
+    fn note_break(&mut self) {
+        let service = &self.slot.0;
+        if self.is_undecided && service.has_task(self.lease.pool.backend.task) {
+            self.is_undecided = false;
+            service.state.lock().outcomes.errors += 1;
+        }
+    }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
         self.continuation.iter().for_each(|it| it.close());
+        self.slot.0.state.lock().outcomes.served += u64::from(self.is_undecided);
     }
 }
 
@@ -106,19 +134,22 @@ impl Drop for Slot {
 }
 
 /// A client's wait for a response.
-struct Wait {
+struct Wait<'a> {
+    head: &'a Parts,
     began: Instant,
     upload: Option<Arc<Upload>>,
 }
 
-impl Wait {
-    fn begin(body: &RequestBody) -> Wait {
-        Wait { began: Instant::now(), upload: body.upload() }
+impl<'a> Wait<'a> {
+    fn begin(head: &'a Parts, body: &RequestBody) -> Wait<'a> {
+        Wait { head, began: Instant::now(), upload: body.upload() }
     }
 
     /// Whether the service is to blame if the client leaves now.
-    fn is_overdue(&self) -> bool {
-        self.began.elapsed() >= PATIENCE
+    fn is_overdue(&self, service: &Service) -> bool {
+        let waited = self.began.elapsed();
+        waited >= PATIENCE
+            && !service.state.lock().long_polls.explains(self.head, waited, service.shared.now())
             && self.upload.as_ref().is_none_or(|it| it.client_error(true).is_none())
     }
 }
@@ -126,20 +157,25 @@ impl Wait {
 /// Counts a timeout if it is dropped during the wait, which happens when the client leaves.
 struct PendingRequest<'a> {
     service: &'a Service,
-    wait: Option<Wait>,
-    /// The client has left a task that serves others, as it does with a long poll.
+    wait: Option<Wait<'a>>,
+    /// The client has left a task that serves others.
     is_cancelled: AtomicBool,
 }
 
 impl PendingRequest<'_> {
     fn finish(mut self, result: &Result<(Response<Incoming>, InFlight), Reply>) {
-        self.wait = None;
+        let wait = self.wait.take();
         let mut state = self.service.state.lock();
         state.last_timed_out =
             matches!(result, Err(own) if own.status() == StatusCode::GATEWAY_TIMEOUT);
         match result {
             Ok((response, _)) if is_failure(response) => state.outcomes.errors += 1,
-            Ok(_) => state.outcomes.served += 1,
+            Ok((_, in_flight)) => {
+                state.outcomes.served += u64::from(!in_flight.is_undecided);
+                if let Some(Wait { head, began, .. }) = wait {
+                    state.long_polls.learn(head, began.elapsed(), self.service.shared.now());
+                }
+            }
             Err(_) if state.last_timed_out => state.outcomes.timeouts += 1,
             Err(own) => state.outcomes.errors += u64::from(own.status().is_server_error()),
         }
@@ -148,9 +184,10 @@ impl PendingRequest<'_> {
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
+        let overdue = self.wait.as_ref().filter(|it| it.is_overdue(self.service));
         let mut state = self.service.state.lock();
         state.pending -= 1;
-        if let Some(wait) = self.wait.as_ref().filter(|it| it.is_overdue())
+        if let Some(wait) = overdue
             && (!self.is_cancelled.load(Relaxed) || wait.began.elapsed() >= LONG_WAIT)
         {
             state.outcomes.timeouts += 1;
@@ -162,7 +199,7 @@ impl Drop for PendingRequest<'_> {
 struct Attempt<'a> {
     service: &'a Service,
     task: TaskId,
-    wait: Wait,
+    wait: Wait<'a>,
     is_cancelled: &'a AtomicBool,
     outcome: AttemptOutcome,
     number: Option<u64>,
@@ -174,7 +211,7 @@ impl Drop for Attempt<'_> {
         if let Some(number) = self.number {
             service.state.lock().unanswered.remove(&number);
         }
-        if outcome == AttemptOutcome::Abandoned && self.wait.is_overdue() {
+        if outcome == AttemptOutcome::Abandoned && self.wait.is_overdue(service) {
             let since = service.shared.now() - Millis::from(self.wait.began.elapsed()) - RECENTLY;
             if service.state.lock().balancer.has_served_since(task, since) {
                 self.is_cancelled.store(true, Relaxed);
@@ -218,6 +255,7 @@ impl Service {
             pools: BTreeMap::new(),
             requests: 0,
             outcomes: RequestOutcomes::default(),
+            long_polls: LongPolls::default(),
             unanswered: BTreeMap::new(),
             pending: 0,
             last_timed_out: false,
@@ -299,7 +337,7 @@ impl Service {
         self.state.lock().pending += 1;
         let pending = PendingRequest {
             service: self,
-            wait: Some(Wait::begin(&body)),
+            wait: Some(Wait::begin(head, &body)),
             is_cancelled: AtomicBool::new(false),
         };
         let result = self.try_tasks(head, body, options, &pending.is_cancelled).await;
@@ -316,7 +354,7 @@ impl Service {
         mut options: SendOptions,
         is_cancelled: &AtomicBool,
     ) -> Result<(Response<Incoming>, InFlight), Reply> {
-        let (_slot, preference, mut hold) = self.admit(head, options.sticky)?;
+        let (slot, preference, mut hold) = self.admit(head, options.sticky)?;
         let began = Instant::now();
         let mut routed_at = began;
         let continuation = body.upload().and_then(|upload| upload.continuation.clone());
@@ -356,7 +394,8 @@ impl Service {
                     if matches!(response.status().as_u16(), 502..=504) && take_retry(true) => {}
                 Ok((response, lease)) => {
                     continuation.iter().for_each(|it| it.answered(response.status()));
-                    return Ok((response, InFlight { lease, _slot, continuation }));
+                    let is_undecided = !is_failure(&response) && !is_stream(&response);
+                    return Ok((response, InFlight { lease, slot, continuation, is_undecided }));
                 }
                 Err(AttemptError::Unsent) => {}
                 Err(AttemptError::Broken) if take_retry(false) => {}
@@ -433,7 +472,7 @@ impl Service {
             number: body.upload().is_none().then(|| self.note_attempt(task)),
             service: self,
             task,
-            wait: Wait::begin(body),
+            wait: Wait::begin(head, body),
             is_cancelled,
             outcome: AttemptOutcome::Abandoned,
         };
@@ -505,4 +544,12 @@ fn is_failure(response: &Response<Incoming>) -> bool {
     let grpc = response.headers().get("grpc-status");
     response.status().is_server_error()
         || grpc.is_some_and(|code| matches!(code.as_bytes(), b"2" | b"13" | b"14"))
+}
+
+/// A stream has served its client when it begins, however it ends.
+fn is_stream(response: &Response<Incoming>) -> bool {
+    let kind = response.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok()).unwrap_or("");
+    response.status() == StatusCode::SWITCHING_PROTOCOLS
+        || kind.starts_with("text/event-stream")
+        || kind.starts_with("application/grpc")
 }

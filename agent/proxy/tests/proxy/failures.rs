@@ -148,3 +148,12 @@ async fn a_held_request_follows_its_route_to_another_port() {
     harness.route_to(&[1]);
     assert!(held.await.expect("a response").contains("task 1 post"));
 }
+
+#[tokio::test]
+async fn a_response_that_breaks_off_is_one_failed_request() {
+    let harness = Harness::new(&[], &[1]);
+    harness.send("GET /broken").await;
+    harness.expect("GET /", 200, &[]).await;
+    let outcomes = harness.proxy.traffic().services[&SERVICE].outcomes.expect("counted");
+    assert_eq!((outcomes.served, outcomes.errors), (1, 1));
+}

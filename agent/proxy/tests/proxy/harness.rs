@@ -229,6 +229,15 @@ async fn respond(
                 .header("content-type", "text/event-stream")
                 .body(BodyExt::boxed(events))?);
         }
+        (_, "/broken") => {
+            let first = futures_util::stream::iter([Ok(Frame::data(Bytes::from("half")))]);
+            let rest = futures_util::stream::once(async {
+                // Lets the server send the beginning.
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+                Err(BoxError::from("crash"))
+            });
+            return Ok(response.body(BodyExt::boxed(StreamBody::new(first.chain(rest))))?);
+        }
         (_, "/messages") => {
             let message = || Ok(Frame::data(Bytes::from_static(&[7; 100])));
             let messages = futures_util::stream::repeat_with(message).take(MESSAGES);
