@@ -151,7 +151,7 @@ pub(crate) fn has_failed(state: &State, service: &Service) -> bool {
 }
 
 /// The service's dependencies and theirs, nearest first: an unchanged service passes the order on.
-fn transitive<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Dependency> {
+pub(crate) fn transitive<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Dependency> {
     let mut all: Vec<&Dependency> = service.spec.depends_on.iter().collect();
     let (mut seen, mut next) = (BTreeSet::new(), 0);
     while let Some(dependency) = all.get(next).copied() {

@@ -18,7 +18,7 @@ const RECENT: Millis = Millis::from_secs(86_400);
 const RECOVERY: Millis = Millis::from_secs(60);
 /// An effect that begins this long after its cause was announced gets a notice of its own.
 const LATE_EFFECT: Millis = Millis::from_secs(120);
-/// So does a service's incident that outlasts the node's problem by this long.
+/// So does a service's incident that outlasts its cause by this long.
 const AFTERMATH: Millis = Millis::from_secs(60);
 /// Characters of a summary, and of a remedy.
 const MAX_TEXT: usize = 600;
@@ -54,12 +54,14 @@ pub(super) fn current(
     let mut current = Current { notices, ..Current::default() };
     let groups = ClusterProblem::grouped(problems).into_iter();
     for (cause, effects) in groups.filter(|(it, _)| it.severity >= ClusterHealth::Warning) {
+        let is_of_cause =
+            |it: &Notice| it.kind == cause.kind && (it.kind != "service" || it.name == cause.name);
         // An incident stays with the notice that told of it, unless it has become worse.
         let telling = |problem: &ClusterProblem| {
             let last = told.get(&problem.key)?;
             let notice = open
                 .get(&last.key)
-                .filter(|it| it.kind == cause.kind || now.since(last.seen_at) < AFTERMATH);
+                .filter(|it| is_of_cause(it) || now.since(last.seen_at) < AFTERMATH);
             notice.filter(|it| it.critical || problem.severity < ClusterHealth::Critical)
         };
         let of_cause = telling(cause).or_else(|| open.get(&key_of(cause)));
@@ -74,7 +76,7 @@ pub(super) fn current(
                 (None, None) => current.add(cause, problem, now),
             };
             if problem.since.is_some() {
-                let is_left_over = open.get(&key).is_some_and(|it| it.kind != cause.kind);
+                let is_left_over = open.get(&key).is_some_and(|it| !is_of_cause(it));
                 let last = told.get(&problem.key).filter(|_| is_left_over);
                 let seen_at = last.map_or(now, |it| it.seen_at);
                 current.incidents.insert(problem.key.clone(), Told { key: key.clone(), seen_at });

@@ -3,6 +3,7 @@
 use model::access::{AccessRole, Permissions, RoleBinding};
 use model::api::{ClusterHealth, ClusterStatus};
 use model::object::{ChannelKind, ChannelSpec, HostAlert};
+use model::spec::{Dependency, DependencyCondition};
 use model::wire::traffic::{NodeTraffic, RequestOutcomes};
 
 use super::*;
@@ -71,6 +72,16 @@ impl Site {
             let findings = Findings { problems, deliveries, ..Findings::default() };
             control(&mut self.world, &mut self.controllers.notifier, findings);
         }
+    }
+
+    /// `status` has a problem of this service, one effect of it, and nothing else.
+    #[track_caller]
+    fn expect_cause(&self, name: &str) {
+        let all = self.status().problems;
+        assert!(
+            matches!(&all[..], [cause, effect] if cause.name == name && !cause.key.is_empty() && effect.cause == cause.key),
+            "{all:?}"
+        );
     }
 
     /// Exactly one notice has arrived since the last call, and it has this text.
@@ -274,4 +285,48 @@ fn server_that_keeps_exiting_with_0_is_announced() {
         site.run(80, IDLE);
     }
     site.expect_notice("last with exit code 0");
+}
+
+#[test]
+fn closed_port_is_one_problem_with_its_failed_requests() {
+    let mut site = Site::new("");
+    let task = site.world.newest("web", 1);
+    site.world.describe(&task, |container| {
+        let status = container.port_status.as_mut().expect("checked");
+        status.closed.insert(80);
+        status.timed_out = true;
+    });
+    site.run(90, BROKEN);
+    site.expect_cause("web");
+    site.expect_notice("port 80 accepts no connections");
+}
+
+#[test]
+fn paused_update_is_an_effect_of_its_crashes() {
+    let mut site = Site::new("crashes=off");
+    site.world.break_image("web:2", 1);
+    edit(&mut site.world, new_image);
+    site.run(60, IDLE);
+    site.expect_cause("web");
+}
+
+#[test]
+fn errors_are_an_effect_of_a_dependency_only_while_that_is_down() {
+    let mut site = Site::new("");
+    site.world.create(&crate::test_kit::web(1).replace("web", "db"));
+    let (service, condition) = ("db".to_owned(), DependencyCondition::Started);
+    let dependency = Dependency { service, condition, ..Dependency::default() };
+    edit(&mut site.world, |spec| spec.depends_on.push(dependency));
+    site.world.update("db", |spec| {
+        spec.labels.insert("swarmctl.alerts.crashes".to_owned(), "off".to_owned());
+    });
+    site.run(70, GOOD);
+    site.world.break_image("db:1", 1);
+    site.world.kill("db", 1, 1);
+    site.run(90, BROKEN);
+    site.expect_cause("db");
+    site.expect_notice("CRITICAL: db");
+    site.world.update("db", new_image);
+    site.run(240, BROKEN);
+    assert!(site.messages.concat().contains("CRITICAL: web"), "{:?}", site.messages);
 }

@@ -178,3 +178,25 @@ fn time_limit_below_level_3_is_refused() {
     let refused = world.client(Command::CreateService { spec, registry_auth: None });
     assert!(refused.expect_err("too new").to_string().contains("time limits"));
 }
+
+#[test]
+fn run_whose_exit_code_is_still_to_come_is_no_problem() {
+    let mut world = every_minute("");
+    pass(&mut world, 21);
+    let task = world.newest("web", 0);
+    let why = model::legacy_status::PROCESS_ENDED;
+    let report = model::wire::session::TaskReport {
+        task: task.id,
+        state: task.status.state,
+        at: world.now,
+        message: model::legacy_status::not_ready_message(why),
+        not_ready: Some(why.to_owned()),
+        error: String::new(),
+        container: task.status.container.clone(),
+        ports: Vec::new(),
+    };
+    let node = task.node.expect("placed");
+    world.client(Command::Report { node, statuses: vec![report] }).expect("accepted");
+    assert!(world.newest("web", 0).status.is_unready());
+    expect_problem(&world, None);
+}

@@ -9,8 +9,10 @@ use model::{Millis, NodeId, Timestamp};
 
 use super::incidents;
 use crate::State;
+use crate::dependencies::transitive;
+use crate::one_shot::is_one_shot;
 
-/// The last parts of two keys: a node's first critical problem, and a service's missing tasks.
+/// The last parts of two keys: a node's first critical problem, and a service's tasks that do not serve.
 pub(super) const OUTAGE: &str = "outage";
 pub(super) const TASKS: &str = "tasks";
 
@@ -29,12 +31,12 @@ struct NodeCause<'a> {
     nodes: BTreeSet<NodeId>,
 }
 
-/// Sets each effect's `cause`, and clears those that name no problem. A service's incidents must
-/// come after its other problems.
+/// Sets each effect's `cause`, and clears those that name no problem. A cause must come before an
+/// effect that names it.
 pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
     let (mut known, mut of_nodes) = (BTreeMap::<String, usize>::new(), Vec::<NodeCause>::new());
     // A present outage explains more than flapping does.
-    problems.sort_by_key(|it| (it.kind != "node", it.kind == "node" && it.since.is_some()));
+    problems.sort_by_key(|it| (it.kind != "node", it.since.is_some()));
     for index in 0..problems.len() {
         let named = std::mem::take(&mut problems[index].cause);
         let problem = &problems[index];
@@ -50,10 +52,16 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             && let Some(service) = problem.id.parse().ok().and_then(|id| state.service(id))
         {
             let own = [TASKS, IncidentKind::Crashes.name()].into_iter();
-            let mut own = own.filter_map(|it| known.get(&key("service", service.id, it)).copied());
+            let own = own.filter_map(|it| known.get(&key("service", service.id, it)).copied());
+            let needed = transitive(state, service).into_iter().filter_map(|dependency| {
+                let other = state.service_named(&dependency.service)?;
+                let found = *known.get(&key("service", other.id, TASKS))?;
+                (problems[found].severity == Critical && !is_one_shot(state, other))
+                    .then_some(found)
+            });
             let of_node = of_nodes.iter().find(|it| it.harms(state, service, since.0));
             cause = of_node.map(|it| it.index).or_else(|| {
-                own.find(|it| {
+                own.chain(needed).find(|it| {
                     problems[*it].cause.is_empty() && problems[*it].severity >= problem.severity
                 })
             });
@@ -64,10 +72,12 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
         if let Some(cause) = cause {
             let root = known.get(&problems[cause].cause).copied().unwrap_or(cause);
             problems[index].cause = problems[root].key.clone();
-            if problems[index].since.is_some() && problems[index].kind != problems[root].kind {
+            let effect = &problems[index];
+            if effect.since.is_some() && effect.kind == "service" && effect.id != problems[root].id
+            {
                 problems[index].remedy = format!(
-                    "The likely cause is the problem of node {} in `swarmctl status`.",
-                    problems[root].name
+                    "The likely cause is the problem of {} {} in `swarmctl status`.",
+                    problems[root].kind, problems[root].name
                 );
             }
             problems[root].severity = problems[root].severity.max(problems[index].severity);

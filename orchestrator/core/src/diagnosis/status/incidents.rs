@@ -20,7 +20,7 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<ClusterProblem
                 None => format!("events --service {name} --since 1h"),
             };
             let remedy = format!(
-                "Read its log: `swarmctl logs {name}`. If a deploy is the cause, roll it back; `swarmctl {back}` lists them."
+                "Read its log: `swarmctl logs {name}`. If a deploy is the cause, roll it back; `swarmctl {back}` lists them. Several successful requests over 30 s clear this."
             );
             return worded(kind, incident, &format!("{name}: {figures}"), remedy);
         }

@@ -17,8 +17,8 @@ use model::object::{Channel, NodeState, Task};
 use model::spec::Role;
 use model::{Millis, ServiceId, TaskState, Timestamp};
 
-use super::describe;
 use super::managers::Members;
+use super::{describe, ports};
 use crate::State;
 
 /// Problems that one response lists.
@@ -64,9 +64,15 @@ pub fn assess(
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
     let shared = crate::stack_data::shared_unknowingly(state);
+    // What is listed with a service is not repeated for its routes.
+    let mut closed_ports = BTreeSet::new();
     for service in state.live_services().filter(|it| it.one_off.is_none()) {
         let tasks = describe::service_status(state, service);
         let mut found = service::problems(state, service, now);
+        if found.iter().any(|it| it.remedy == ports::REMEDY) {
+            let first = ports::closed(state, service).into_values().next();
+            closed_ports.extend(first.map(|why| (service.id.to_string(), why)));
+        }
         // What has run to completion is not missing.
         let desired = if found.is_empty() { tasks.running_tasks } else { tasks.desired_tasks };
         status.tasks.good += tasks.running_tasks.min(desired);
@@ -81,7 +87,11 @@ pub fn assess(
     let listed =
         state.incidents().filter_map(|(key, _)| incidents::of_route(state, ServiceId(key.0)));
     let (listed, mut routes) = (BTreeSet::from_iter(listed), routes.to_vec());
-    routes.iter_mut().for_each(|route| route.problems.retain(|it| !listed.contains(it)));
+    for IngressRoute { service_id, problems, .. } in &mut routes {
+        problems.retain(|it| {
+            !listed.contains(it) && !closed_ports.contains(&(service_id.clone(), it.clone()))
+        });
+    }
     // A router has a route for each port, and for each service that it leads to.
     let mut seen = BTreeSet::new();
     let troubled = routes.iter().filter(|route| !route.problems.is_empty());

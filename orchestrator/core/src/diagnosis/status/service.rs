@@ -2,6 +2,7 @@
 
 use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::{ClusterProblem, Verdict};
+use model::legacy_status::PROCESS_ENDED;
 use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Task, Trial};
 use model::reason::{Objection, Reason};
@@ -37,7 +38,8 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let name = &service.spec.name;
     let progress = judge(state, service, now);
     let tasks = || state.wanted_tasks(service.id);
-    let mut found = Vec::from_iter(failed_update(state, service, &progress, now));
+    let mut update = failed_update(state, service, &progress, now);
+    let mut found = Vec::new();
     if let Some(of_runs) = crate::diagnosis::runs::problem(state, service) {
         if service.current_run().is_none() {
             // Its tasks would tell the same again.
@@ -71,6 +73,10 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let severity = if count == 0 { Critical } else { Warning };
         let summary = format!("{name}: {count} of {} {verb}. {text}.", counted(wanted, "task"));
         let lost = lost_node(state, service, &progress, now);
+        let is_paused = service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Paused);
+        if let Some(update) = update.as_mut().filter(|_| is_paused && failed.is_some()) {
+            update.cause = causes::key("service", service.id, causes::TASKS);
+        }
         found.push(ClusterProblem {
             key: causes::TASKS.to_owned(),
             cause: lost.map(|id| causes::key("node", id, causes::OUTAGE)).unwrap_or_default(),
@@ -78,7 +84,10 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         });
     } else if let Some(why) = ports::closed(state, service).into_values().next() {
         let severity = if ports::reaches_nothing(state, service) { Critical } else { Warning };
-        found.push(problem(severity, format!("{name}: {why}."), ports::REMEDY));
+        found.push(ClusterProblem {
+            key: causes::TASKS.to_owned(),
+            ..problem(severity, format!("{name}: {why}."), ports::REMEDY)
+        });
     } else if matches!(progress.verdict, Verdict::Waiting | Verdict::GaveUp) {
         let rollout =
             service.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running);
@@ -95,11 +104,12 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let probe = tasks().find_map(|task| task.status.not_ready());
         let mut containers = progress.waiting.iter().filter_map(|it| it.status.container.as_ref());
         let port = containers.find_map(|it| it.port_status.as_ref()?.problem());
-        let probe = probe.or(port.as_deref());
+        let probe = probe.filter(|why| *why != PROCESS_ENDED).or(port.as_deref());
         let probe = probe.map(|why| format!(" Not ready yet: {why}.")).unwrap_or_default();
         let summary = format!("{name} is {doing}: {done} of {wanted} done.{probe}");
         found.push(problem(Changing, summary, ""));
     }
+    found.extend(update);
     found.extend(crate::diagnosis::dependencies::problem(state, service));
     found.extend(disruption::problem(state, &progress.waiting));
     let conflicts = volumes::conflicts(state, service).into_iter();
@@ -295,6 +305,10 @@ fn not_ready<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<
     state.wanted_tasks(service.id).find_map(|task| {
         let is_slow = now.since(task.status.since) > SLOW_START;
         let why = task.status.not_ready().filter(|_| task.status.is_unready() || is_slow)?;
+        // A run is meant to end, and its exit code follows.
+        if why == PROCESS_ENDED && (service.settings.is_scheduled || is_one_shot(state, service)) {
+            return None;
+        }
         // A closed port has a remedy of its own.
         let ports = task.status.container.as_ref().and_then(|it| it.port_status.as_deref());
         if ports.is_some_and(|ports| ports.timed_out) && !task.status.is_unready() {
