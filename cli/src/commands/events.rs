@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 
+use anyhow::Context as _;
 use clap::Args;
 use http::Method;
 use http_body_util::BodyExt as _;
@@ -108,7 +109,10 @@ async fn docker_events(client: &Client, args: &EventsArgs, format: &Format) -> a
     let mut body = answer.into_body();
     let mut buffer = Vec::new();
     while let Some(frame) = body.frame().await {
-        buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        let frame = frame.context(
+            "the connection to the host broke (`swarmctl events --follow` outlasts that)",
+        )?;
+        buffer.extend_from_slice(&frame.into_data().unwrap_or_default());
         for event in take_complete(&mut buffer)? {
             print(&(shown(&event, format)? + "\n"))?;
         }

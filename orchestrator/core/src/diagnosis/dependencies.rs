@@ -1,4 +1,4 @@
-//! Words for a rollout that waits for another service.
+//! Words for a rollout that waits for another service, or for lost replicas of its own.
 
 use model::Timestamp;
 use model::api::{ClusterHealth, ClusterProblem};
@@ -6,11 +6,17 @@ use model::object::{Service, Task};
 
 use crate::State;
 use crate::dependencies::{Blocked, BlockedBy, blocked};
+use crate::plan::awaited_members;
 use crate::progress::judge;
 
 /// What the service's rollout waits for, and the way out.
 pub(super) fn problem(state: &State, service: &Service) -> Option<ClusterProblem> {
-    let blocked = blocked(state, service)?;
+    let Some(blocked) = blocked(state, service) else {
+        let (why, remedy) = quorum(state, service)?;
+        let summary = format!("{} keeps its old tasks: {why}.", service.spec.name);
+        let severity = ClusterHealth::Warning;
+        return Some(ClusterProblem { severity, summary, remedy, ..ClusterProblem::default() });
+    };
     let (name, other) = (&service.spec.name, &blocked.service);
     let remedy = match blocked.cause {
         BlockedBy::Condition(_) => format!("Details: `swarmctl explain {other}`."),
@@ -26,6 +32,17 @@ pub(super) fn problem(state: &State, service: &Service) -> Option<ClusterProblem
         if blocked.has_failed() { ClusterHealth::Warning } else { ClusterHealth::Changing };
     let summary = format!("{name} keeps its old tasks: {blocked}.");
     Some(ClusterProblem { severity, summary, remedy, ..ClusterProblem::default() })
+}
+
+/// Why the rollout waits for a node that is down, if it does, and the way out.
+pub(super) fn quorum(state: &State, service: &Service) -> Option<(&'static str, String)> {
+    let (name, limit) = (&service.spec.name, awaited_members(state, service)? + 1);
+    let remedy = format!(
+        "If another replica may stop: `swarmctl service update --label-add \
+         swarmctl.disruption-budget.max_unavailable={limit} {name}`, or \
+         `x-disruption-budget: {{max_unavailable: {limit}}}` below `deploy` in its file."
+    );
+    Some(("a node is down, and the remaining replicas may be needed for a quorum", remedy))
 }
 
 /// The failed tasks of the awaited service, newest first.

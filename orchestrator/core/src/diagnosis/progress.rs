@@ -64,7 +64,10 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         answers: answers(state, service),
         update: own_rollout(service).map(describe::update_status),
         canary: canary(service, notes),
-        blocked: blocked.map(|blocked| blocked.to_string()),
+        blocked: blocked.map(|blocked| blocked.to_string()).or_else(|| {
+            let (why, remedy) = super::dependencies::quorum(state, service)?;
+            Some(format!("{why}. {remedy}"))
+        }),
         waiting: judged.waiting.iter().copied().map(with_port).collect(),
         failures: failed.map(|task| failure(state, task)).collect(),
         warnings: [

@@ -56,6 +56,7 @@ pub use liveness::Liveness;
 pub(crate) use nodes::ready;
 pub use nodes::{heartbeat, heartbeat_timeout};
 pub use rebalance::{Left, PlannedMove, Rebalance, rebalance};
+pub(crate) use rollout::awaited_members;
 pub use scheduled::awaits_run;
 pub(crate) use trial::has_failed;
 pub(crate) use work_queue::Timers;

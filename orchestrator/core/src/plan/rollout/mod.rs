@@ -21,7 +21,7 @@ mod replace;
 use std::collections::BTreeSet;
 
 use model::lifecycle::Desired;
-use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion};
+use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion, Trial};
 use model::reason::Reason;
 use model::spec::{Availability, UpdateConfig};
 use model::{Millis, TaskId, TaskState};
@@ -30,6 +30,7 @@ use super::restart::was_interrupted;
 use super::service_plan::ServicePlan;
 use super::slot_cache::Settled;
 use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost, is_released};
+use crate::State;
 use crate::dependencies::migration_using;
 use crate::node_filter::TaskRequirements;
 use crate::one_shot::is_under_way;
@@ -145,6 +146,28 @@ pub(super) fn parallelism(service: &Service) -> u64 {
     limit(config_of(service).parallelism)
 }
 
+/// How many lost replicas keep the rollout from replacing any other, if they do.
+pub(crate) fn awaited_members(state: &State, service: &Service) -> Option<u64> {
+    service.rollout.as_ref().filter(|it| it.state == RolloutState::Running)?;
+    let lost = state.stranded_replicas(service);
+    (lost >= parallelism(service) && Trial::of(service).is_none() && risks_quorum(state, service))
+        .then_some(lost)
+}
+
+/// The rollout has yet to stop what may be a member of a quorum, and no budget says how many may stop.
+fn risks_quorum(state: &State, service: &Service) -> bool {
+    let Some(template) = service.templates.get(&service.template) else { return false };
+    let requirements = TaskRequirements::of(state, template);
+    let must_stop = |task: &Task| {
+        state.node_of(task).is_some_and(|node| {
+            !service.is_current(task.template) || !requirements.still_suits(node)
+        })
+    };
+    may_need_quorum(service)
+        && state.disruption_budget(service).is_none()
+        && state.wanted_tasks(service.id).any(must_stop)
+}
+
 fn config_of(service: &Service) -> UpdateConfig {
     match service.rollout.as_ref().map_or(RolloutKind::Update, |r| r.kind) {
         RolloutKind::Update => service.spec.effective_update(),
@@ -190,6 +213,7 @@ struct RolloutEngine {
     away: u64,
     away_limit: u64,
     /// Replicas that only nodes that are down have room for, less the slots found stranded.
+    /// None while a quorum is at risk: its members are waited for.
     stranded: u64,
     has_deferred: bool,
     /// Only deferred slots are left.
@@ -221,6 +245,7 @@ impl RolloutEngine {
         let misplaced =
             misplaced.map(|r| misplaced_tasks(work, views, r, &good)).unwrap_or_default();
         let state = work.state;
+        let stranded = if changes { state.stranded_replicas(service) } else { 0 };
         let incomplete = service.templates.iter().filter(|(_, t)| !state.has_files_of(t));
         RolloutEngine {
             runs: rollout.is_some_and(|r| r.state == RolloutState::Running),
@@ -239,7 +264,7 @@ impl RolloutEngine {
             in_flight: 0,
             away: 0,
             away_limit,
-            stranded: if changes { state.stranded_replicas(service) } else { 0 },
+            stranded: if stranded > 0 && risks_quorum(state, service) { 0 } else { stranded },
             has_deferred: false,
             is_finishing: false,
             // A held update is not done even without slots: new ones get the old template.
@@ -343,8 +368,7 @@ impl RolloutEngine {
         (work.is_migration && is_under_way(task)) || (self.is_migrating && work.state.serves(task))
     }
 
-    /// The slot is out of service, and may have no room until a node returns. A member of a quorum
-    /// is waited for, unless a budget says how many others may stop.
+    /// The slot is out of service, and may have no room until a node returns.
     fn is_stranded(&self, work: &ServicePlan<'_, '_>, case: &RolloutSlot<'_, '_>) -> bool {
         let Some(old) = case.old.filter(|_| self.runs && self.stranded > 0) else { return false };
         let newest = case.new.unwrap_or(old);
@@ -352,9 +376,7 @@ impl RolloutEngine {
             None => self.is_good(newest),
             Some(_) => case.need == SlotNeed::Outdated && !case.evicted,
         };
-        lacks_room
-            && work.state.is_out_of_reach(old)
-            && (work.has_budget || !may_need_quorum(work.service))
+        lacks_room && work.state.is_out_of_reach(old)
     }
 
     fn progress(&self) -> [u64; 3] {

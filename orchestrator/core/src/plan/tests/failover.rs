@@ -215,6 +215,36 @@ fn update_with_a_silent_member_stops_no_other() {
 }
 
 #[test]
+fn update_that_spares_a_quorum_says_so_and_ends_by_a_budget_or_when_undone() {
+    const BUDGET: &str = "swarmctl.disruption-budget.max_unavailable";
+    let blocked = |world: &TestCluster| {
+        let service = world.state.service_named("web").expect("there");
+        crate::diagnosis::progress::report(&world.state, service, Vec::new(), world.now).blocked
+    };
+    for is_undone in [false, true] {
+        let mut world = TestCluster::with_workers(2);
+        let member =
+            r#""Placement":{"MaxReplicas":1},"ContainerSpec":{"Env":["N={{.Task.Slot}}"],"#;
+        world.create(&web(3).replace(r#""ContainerSpec":{"#, member));
+        world.advance(MINUTE);
+        silence_for(&mut world, Millis(3_000));
+        world.update("web", image("web:2"));
+        world.advance(MINUTE);
+        assert!(blocked(&world).expect("a reason").contains(&format!("{BUDGET}=2 web")));
+        if is_undone {
+            world.update("web", image("web:1"));
+        } else {
+            world.update("web", |spec| {
+                spec.labels.insert(BUDGET.to_owned(), "2".to_owned());
+            });
+        }
+        world.advance(MINUTE);
+        assert_eq!(state_of(&world, "web"), RolloutState::Completed, "{}", world.show("web"));
+        assert_eq!(blocked(&world), None);
+    }
+}
+
+#[test]
 fn isolated_leader_waits_for_the_last_node_to_reconnect() {
     let mut world = TestCluster::with_workers(2);
     world.create(&web(3));
