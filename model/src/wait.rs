@@ -83,6 +83,12 @@ impl Tracker {
         if self.listened_late {
             progress.stable_for_ms = 0;
         }
+        if progress.is_short_of_nodes && !self.is_deploy && goal != Goal::Rest {
+            let count = format!("{} of {} tasks run", progress.done, progress.wanted);
+            progress.warnings.push(format!("degraded while a node is down: {count}"));
+            // The rollout has watched its tasks for that long.
+            (progress.verdict, progress.stable_for_ms) = (Verdict::Converged, progress.monitor_ms);
+        }
         let is_good = progress.verdict == Verdict::Converged;
         self.good_since = is_good.then(|| self.good_since.unwrap_or(now));
         let good_for = self.good_since.map(|it| now.since(it).into());
@@ -235,6 +241,17 @@ mod tests {
         }
         let going_back = progress(Verdict::Waiting, "rollback_started");
         assert!(headline(&going_back, "").contains("is being rolled back"));
+    }
+
+    #[test]
+    fn update_that_lacks_only_nodes_succeeds_unless_it_went_back() {
+        for (update, expected) in
+            [("completed", WaitState::Converged), ("rollback_completed", WaitState::Failed)]
+        {
+            let short = Progress { is_short_of_nodes: true, ..progress(Verdict::Waiting, update) };
+            let status = Tracker::default().see(Goal::Spec, short, None, Timestamp(0));
+            assert_eq!((status.state, status.progress.warnings.len()), (expected, 1));
+        }
     }
 
     #[test]

@@ -160,6 +160,7 @@ fn phase(status: &ServiceStatus) -> &'static str {
         WaitState::Converged if status.progress.is_scheduled => "scheduled",
         WaitState::Converged if has_completed(&status.progress) => "completed",
         WaitState::Converged if status.progress.is_excused => "degraded",
+        WaitState::Converged if status.progress.is_short_of_nodes => "degraded",
         WaitState::Converged => "converged",
         WaitState::Verifying => "running, watched for a moment",
         WaitState::Failed => "failed",

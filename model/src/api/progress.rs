@@ -51,6 +51,9 @@ pub struct Progress {
     pub is_unrecorded: bool,
     /// It is degraded, but not by the last deploy of its stack, which does not wait for it.
     pub is_excused: bool,
+    /// Its last change was an update or rollback, which has succeeded in all replicas but those that
+    /// only nodes that are down have room for.
+    pub is_short_of_nodes: bool,
     /// How the new tasks of the last update have answered HTTP requests, unless all was well.
     pub answers: Option<String>,
     pub update: Option<UpdateStatus>,

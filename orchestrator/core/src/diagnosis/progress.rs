@@ -61,6 +61,13 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         is_unrecorded: judged.verdict == Verdict::Converged
             && crate::outcomes::is_unrecorded(state, service, now),
         is_excused: crate::outcomes::is_excused(state, service, now),
+        is_short_of_nodes: judged.verdict == Verdict::Waiting
+            && service.outcomes.has_served
+            && service
+                .rollout
+                .as_ref()
+                .is_some_and(|it| it.ended_at.is_some_and(|end| end >= service.meta.updated_at))
+            && crate::outcomes::is_short_of_nodes(state, service),
         answers: answers(state, service),
         update: own_rollout(service).map(describe::update_status),
         canary: canary(service, notes),

@@ -69,7 +69,7 @@ pub(super) fn excuses(
 }
 
 /// Whether all replicas serve, but for those that only nodes that are down have room for.
-pub(super) fn is_short_of_nodes(state: &State, service: &Service) -> bool {
+pub(crate) fn is_short_of_nodes(state: &State, service: &Service) -> bool {
     let stranded = state.stranded_replicas(service);
     let serving = state
         .wanted_tasks(service.id)

@@ -74,7 +74,9 @@ pub(super) fn stranded(
         return BTreeSet::new();
     };
     if state.level() < FeatureLevel::V4
-        || (may_need_quorum(service) && state.disruption_budget(service).is_none())
+        || (service.has_open_rollout()
+            && may_need_quorum(service)
+            && state.disruption_budget(service).is_none())
     {
         return BTreeSet::new();
     }
