@@ -29,9 +29,7 @@ pub fn verdict(
     let mut verdict = Verdict::Converged;
     for service in describe::stopped_services(state, spec) {
         let mut report = progress::report(state, service, Vec::new(), now);
-        // The state's own revision would keep moving in a busy cluster.
-        let changed = state.tasks_of(service.id).map(|it| it.meta.version.0).max();
-        if let Some(revision) = report.revision.min(changed) {
+        if let Some(revision) = report.revision {
             progress::add_lagging(&mut report, state, facts.lagging_nodes(Revision(revision))?);
         }
         // Without tasks there is nothing to watch.

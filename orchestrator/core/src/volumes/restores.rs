@@ -171,7 +171,7 @@ fn choose<'a>(
     }
     let foreign = found.iter().find(|it| it.cluster_id != newest.cluster_id);
     let foreign = foreign.filter(|_| id.is_empty() && newest.cluster_id != cluster);
-    let (why, first) = match foreign {
+    let (why, other) = match foreign {
         _ if !newest.state.is_good() => (
             format!("the newest snapshot of {subject} is {}", newest.state.name()),
             found.iter().find(|it| it.state.is_good()),
@@ -179,7 +179,9 @@ fn choose<'a>(
         Some(_) => (format!("several other clusters have snapshots of {subject}"), foreign),
         None => return Ok(newest),
     };
-    let choices = first.into_iter().chain([&newest]).map(|it| {
+    let mut choices = Vec::from_iter([newest].into_iter().chain(other.copied()));
+    choices.sort_by_key(|it| !it.state.is_good());
+    let choices = choices.into_iter().map(|it| {
         let (id, time, state) = (&it.id, it.time.for_people(), it.state.name());
         format!(
             " For that of {time} ({state}, {}, cluster {:.8}): `{command}--snapshot {id:.8}`.",
