@@ -31,6 +31,13 @@ pub fn commands(message: &str) -> Vec<String> {
     commands
 }
 
+/// The command with the first snapshot that its refusal offers.
+pub fn with_choice(command: &str, refusal: &str) -> Option<String> {
+    let choice = refusal.split('`').find(|it| it.starts_with("--snapshot "))?;
+    Some(format!("{command} {choice}"))
+        .filter(|it| !command.contains("--snapshot") && is_usable(it))
+}
+
 fn is_usable(text: &str) -> bool {
     let is_placeholder =
         |word: &str| word.len() > 1 && word.chars().all(|c| c.is_ascii_uppercase());
@@ -49,4 +56,12 @@ fn first_complete_command_of_each_line_is_taken() {
         Run `swarmctl node rm NAME`, `systemctl stop docker` or `swarmctl x; reboot`\n\
         swarmctl: refused\nTo go on: swarmctl volume restore b. Or: swarmctl node rm w2\n  swarmctl volume restore a";
     assert_eq!(commands(message), ["swarmctl volume restore a", "swarmctl volume restore b"]);
+}
+
+#[test]
+fn refused_restore_is_repeated_once_with_the_first_choice() {
+    let refusal = "choose one. For this: `--snapshot a1`. For that: `--snapshot b2`";
+    let repeated = with_choice("swarmctl volume restore db", refusal).expect("a choice");
+    assert_eq!(repeated, "swarmctl volume restore db --snapshot a1");
+    assert_eq!(with_choice(&repeated, refusal), None);
 }

@@ -1,7 +1,8 @@
 """A web app that stores numbers in SQLite, its worker, and a site without data.
 
 POST /N queues a number, which the worker moves to another table. GET /rows lists both tables, and
-GET / gives the version. BEHAVIOUR makes a bad release: `errors`, `hang`, `crash` or `late-crash`.
+GET / gives the version. BEHAVIOUR makes a bad release: `errors`, `hang`, `truncate`, `crash`
+or `late-crash`.
 """
 
 import os
@@ -27,7 +28,7 @@ class Handler(BaseHTTPRequestHandler):
         if BEHAVIOUR == "hang":
             time.sleep(60)
         self.send_response(500 if BEHAVIOUR == "errors" else 200)
-        self.send_header("Content-Length", str(len(text)))
+        self.send_header("Content-Length", str(len(text) + (BEHAVIOUR == "truncate")))
         self.end_headers()
         self.wfile.write(text.encode())
 

@@ -151,5 +151,7 @@ fn etcd(address: &str, path: &str, request: &Value) -> Result<Value> {
 fn app(domain: &str, address: &str, method: &str, path: &str) -> Result<String> {
     let answer = http_to_host(domain, TIMEOUT, method, address, path, None)?;
     ensure!(answer.status == 200, "{} {}", answer.status, answer.body.trim());
+    let length = ("content-length".to_owned(), answer.body.len().to_string());
+    ensure!(answer.headers.contains(&length), "the response broke off");
     Ok(answer.body)
 }

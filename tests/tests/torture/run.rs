@@ -148,7 +148,8 @@ impl Run {
         self.is_following_advice = true;
         let outcome = self.command(advice, None);
         self.is_following_advice = false;
-        outcome
+        outcome?;
+        advice::with_choice(advice, &self.error).map_or(Ok(()), |it| self.follow(&it))
     }
 
     fn command(&mut self, text: &str, expectation: Option<Expectation>) -> Result<()> {
