@@ -237,7 +237,8 @@ fn check(operation: &OperationStatus) -> anyhow::Result<()> {
 
 fn print_kept(end: &OperationStatus) {
     let OperationStatus { node, source, outcome, .. } = end;
-    let moved = end.volumes.iter().filter(|_| !source.is_empty());
+    // A reinstalled host has the name of the lost one, and its copy is the restored one.
+    let moved = end.volumes.iter().filter(|_| !source.is_empty() && source != node);
     let old = moved.map(|name| ("The copy that was in use", name, source));
     let replaced = outcome.kept.iter().map(|name| ("The replaced data", name, node));
     for (what, name, host) in old.chain(replaced) {

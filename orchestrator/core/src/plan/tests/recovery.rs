@@ -539,3 +539,29 @@ fn volume_without_a_snapshot_is_said_to_have_been_empty() {
     let why = recovery::plan(&world.state, &saved, &targets[0], &[]).expect_err("it waits");
     assert!(why.contains("knows of no file in"), "{why}");
 }
+
+#[test]
+fn restore_gathers_a_replica_whose_records_are_on_two_nodes() {
+    let mut second = volume(false);
+    second["Target"] = json!("/second");
+    let mut saved = lost_cluster(&[directory(), second], &[SHOP, DATA]);
+    saved.volumes.iter_mut().for_each(|it| it.engine_id = "reinstalled".into());
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[DATA]);
+    let nodes = |world: &TestCluster| {
+        Vec::from_iter(world.state.claims_of("db", 1).into_iter().map(|it| it.0.node))
+    };
+    assert_ne!(nodes(&world)[0], nodes(&world)[1]);
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let request = VolumeRestoreRequest { node: "w2".into(), ..Default::default() };
+    let spec = volumes::restores::to_restore(
+        &world.state,
+        targets.first(),
+        "vault",
+        &snapshot(),
+        &request,
+    );
+    world.client(VolumeChange::Begin(spec.expect("a restore")).into()).expect("begun");
+    finish_operation(&mut world);
+    assert_eq!(nodes(&world), [world.node("w2"); 2]);
+}

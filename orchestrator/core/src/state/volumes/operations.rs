@@ -18,6 +18,7 @@ use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
 use crate::volumes::generations::rivals;
 use crate::volumes::operations::blockers::repository_user;
+use crate::volumes::recovery::is_lost;
 
 /// Operations that are kept after their clean-up. Those on data are counted apart, so that deploys
 /// push no backup out.
@@ -93,7 +94,18 @@ impl State {
             if let Some(old) = spec.source.and_then(|source| self.volume(name, source)).cloned() {
                 self.hand_over(&old, &mut new);
             }
-            if matches!(spec.kind, OperationKind::Restore { .. }) {
+            if let OperationKind::Restore { replica, .. } = &spec.kind {
+                // A host may have taken over the records of only some of the replica's volumes.
+                let apart = self.volumes_named(name).find(|it| {
+                    self.has(Feature::Generations)
+                        && it.is_owned_by(replica)
+                        && !new.is_owned_by(replica)
+                        && it.claims.iter().all(|claim| !claim.in_use)
+                        && (is_chosen || is_lost(self, it))
+                });
+                if let Some(old) = apart.cloned() {
+                    self.hand_over(&old, &mut new);
+                }
                 for rival in Vec::from_iter(rivals(self, &new).into_iter().cloned()) {
                     if is_chosen || self.node(rival.node).is_none() {
                         self.mark_superseded(&rival);
