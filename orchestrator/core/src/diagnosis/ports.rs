@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{Service, Task};
-use model::wire::orders::OnListenTimeout;
+use model::spec::Protocol;
+use model::wire::orders::{OnListenTimeout, PortCheck};
+use model::{Millis, TaskState, Timestamp};
 
 use super::explain::host;
 use crate::State;
@@ -18,6 +20,9 @@ pub(super) const QUIT: &str = "the server exited with 0, and its restart policy 
 
 /// The most warnings about hosts that do not check.
 const MAX_UNCHECKED: usize = 3;
+
+/// With the notifier's delay, an outage is announced within two minutes.
+const UNSERVED_AFTER: Millis = Millis::from_secs(75);
 
 fn live<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
     state.wanted_tasks(service.id).filter(|task| !state.is_unreachable(task))
@@ -34,14 +39,31 @@ pub(super) fn has_quit(state: &State, service: &Service, task: &Task) -> bool {
 pub(super) fn unused(state: &State, service: &Service) -> Option<String> {
     let check =
         port_check::ordered(state, service).filter(|_| port_check::of(state, service).is_none())?;
-    live(state, service).find_map(|task| match evidence(Some(&check), task) {
-        PortEvidence::Pending(Some(status)) | PortEvidence::Closed(status)
-            if status.closed == status.ports =>
-        {
-            Some(format!("{}. To wait for a slow start, add a health check", status.problem()?))
+    let why = live(state, service).find_map(|task| all_closed(&check, task))?;
+    Some(format!("{why}. To wait for a slow start, add a health check"))
+}
+
+fn all_closed(check: &PortCheck, task: &Task) -> Option<String> {
+    match evidence(Some(check), task) {
+        PortEvidence::Pending(Some(it)) | PortEvidence::Closed(it) if it.closed == it.ports => {
+            it.problem()
         }
         _ => None,
-    })
+    }
+}
+
+/// Why nothing has answered on the published ports for a while. No proxy counts their requests.
+pub(super) fn unserved(state: &State, service: &Service, now: Timestamp) -> Option<String> {
+    let is_tcp = service.endpoint.ports.iter().all(|it| it.protocol.effective() == Protocol::Tcp);
+    let check = port_check::ordered(state, service)
+        .filter(|it| it.is_passive && is_tcp && !state.is_service_held(service))?;
+    let reasons = live(state, service).map(|task| {
+        let is_restarting = task.restarts.has_run && task.status.state < TaskState::Running;
+        all_closed(&check, task)
+            .or_else(|| is_restarting.then(|| "its tasks are still starting".to_owned()))
+            .filter(|_| now.since(task.meta.created_at) >= UNSERVED_AFTER)
+    });
+    reasons.collect::<Option<Vec<_>>>()?.pop()
 }
 
 /// The problem of each routed port that has stayed closed, or that no task opens in a paused update.

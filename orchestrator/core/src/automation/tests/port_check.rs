@@ -89,3 +89,29 @@ fn routed_server_that_exits_with_0_has_not_converged() {
     assert_eq!(progress.verdict, Verdict::GaveUp);
     assert!(progress.waiting[0].text.contains("exited with 0"), "{progress:?}");
 }
+
+#[test]
+fn published_port_that_stays_closed_is_a_problem() {
+    let mut world = TestCluster::with_workers(0);
+    world.create(
+        r#"{"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
+            "EndpointSpec": {"Ports": [{"TargetPort": 80}]}}"#,
+    );
+    world.settle();
+    let is_named = |world: &TestCluster| {
+        let status = crate::diagnosis::status::assess(
+            &world.state,
+            &Default::default(),
+            &[],
+            None,
+            world.now,
+        );
+        status.problems.iter().any(|it| it.summary.contains("none of its published ports"))
+    };
+    find(&mut world, close);
+    assert!(!is_named(&world));
+    pass(&mut world, 80);
+    assert!(is_named(&world));
+    find(&mut world, |_| {});
+    assert!(!is_named(&world));
+}

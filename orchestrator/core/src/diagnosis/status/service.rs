@@ -88,6 +88,15 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
             key: causes::TASKS.to_owned(),
             ..problem(severity, format!("{name}: {why}."), ports::REMEDY)
         });
+    } else if let Some(why) = ports::unserved(state, service, now) {
+        let remedy = format!(
+            "Read its log: `swarmctl logs {name}`. If the ports are meant to be closed, set `listen_timeout: 0s` in `x-upstream`."
+        );
+        found.push(problem(
+            Warning,
+            format!("{name} answers on none of its published ports: {why}."),
+            remedy,
+        ));
     } else if matches!(progress.verdict, Verdict::Waiting | Verdict::GaveUp) {
         let rollout =
             service.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running);
