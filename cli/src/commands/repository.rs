@@ -128,13 +128,21 @@ pub async fn run(client: &Client, command: &RepositoryCommand) -> anyhow::Result
     let path = |name: &str, action: &str| format!("{PATH}/{}{action}", encoded(name));
     match command {
         RepositoryCommand::Add { name, access, schedule } => {
-            let old = all.iter().find(|it| it.name == *name).map_or("@daily", |it| &it.schedule);
+            let old = all.iter().find(|it| it.name == *name);
             let spec = RepositorySpec {
                 name: name.clone(),
                 access: access.read()?,
-                schedule: schedule.as_deref().unwrap_or(old).to_owned(),
+                schedule: schedule
+                    .as_deref()
+                    .unwrap_or(old.map_or("@daily", |it| &it.schedule))
+                    .to_owned(),
             };
             let verb = if client.post(PATH, &spec).await? { "Created" } else { "Opened" };
+            if let Some(url) = old.map(|it| &it.url).filter(|it| **it != spec.access.url) {
+                eprintln!(
+                    "warning: {url} gets no more backups, so a recovery from it would bring back old data; replace that address in your notes"
+                );
+            }
             print(&format!(
                 "{verb} {} as {name}. Keep its password and credentials outside of the cluster: nothing can be recovered without them.\n",
                 spec.access.url

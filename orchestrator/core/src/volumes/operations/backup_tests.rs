@@ -298,7 +298,15 @@ fn next_backup_after_a_restore_is_compared_with_the_restored_snapshot() {
 
 #[test]
 fn cluster_is_backed_up_after_a_new_repository_or_a_switch_to_other_data() {
-    let switches: [fn(&mut TestCluster); 3] = [
+    let switches: [fn(&mut TestCluster); 4] = [
+        |world| {
+            world.advance(SECOND);
+            world.update("reader", |spec| {
+                spec.labels.insert(model::spec::ACCEPT_DATA_LOSS_LABEL.into(), "wal".into());
+                let container = spec.task_template.container_spec.as_mut().expect("a container");
+                container.mounts[0].source = "own".into();
+            })
+        },
         |world| {
             world.advance(Millis::from_secs(1));
             let mut spec = world.state.repositories().next().expect("one").spec.clone();

@@ -55,7 +55,17 @@ pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<T
         let at = claims.chain(it.restored.as_ref().map(|it| it.at)).max();
         Some(at.filter(|at| *at > saved)? + AFTER_SWITCH)
     });
-    let added = state.repositories().map(|it| it.created_at).filter(|_| record.is_some());
+    // Nor would it know of a new repository, or of a volume that a deploy has brought without a backup.
+    let mounted = state.volumes().flat_map(|it| it.writers()).filter_map(|claim| {
+        let service = state.service_named(&claim.service)?;
+        let is_new = service.settings.backup.is_none()
+            && service.job.is_none()
+            && service.one_off.is_none()
+            && last < service.meta.updated_at;
+        claim.since.filter(|at| is_new && last < *at).map(|at| at + AFTER_SWITCH)
+    });
+    let added =
+        state.repositories().map(|it| it.created_at).chain(mounted).filter(|_| record.is_some());
     let news = news.chain(switches.chain(added).filter(|at| last < *at));
     or_retry(news.chain(repository.spec.timetable().ok()?.next_after(last)).min(), record)
 }
