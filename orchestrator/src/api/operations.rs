@@ -117,6 +117,7 @@ pub(super) async fn inspect(api: Api, Path(id): Path<String>) -> ApiResult {
     if status.phase == OperationPhase::Done
         && spec.kind.concerns_data()
         && !spec.kind.is_composite()
+        && (!status.services.is_empty() || status.leaves_service_waiting)
     {
         let verdict = |facts: &_| restart::verdict(&state, spec, facts, crate::host::clock());
         status.services_verdict =

@@ -63,10 +63,7 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         is_excused: crate::outcomes::is_excused(state, service, now),
         is_short_of_nodes: judged.verdict == Verdict::Waiting
             && service.outcomes.has_served
-            && service
-                .rollout
-                .as_ref()
-                .is_some_and(|it| it.ended_at.is_some_and(|end| end >= service.meta.updated_at))
+            && is_change_applied(service)
             && crate::outcomes::is_short_of_nodes(state, service),
         answers: answers(state, service),
         update: own_rollout(service).map(describe::update_status),
@@ -86,6 +83,14 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
             Vec::from_iter(has_timed_out.then(|| "the last run timed out".to_owned())),
         ]
         .concat(),
+    }
+}
+
+/// Whether the last change was rolled out, or needed no new task. Scaling needs all of its replicas.
+fn is_change_applied(service: &Service) -> bool {
+    match &service.rollout {
+        Some(it) => it.ended_at.is_some_and(|end| end >= service.meta.updated_at),
+        None => service.previous_spec.as_ref().is_some_and(|it| it.mode == service.spec.mode),
     }
 }
 

@@ -44,6 +44,7 @@ pub fn is_settled(state: &State, deploy: &DeploySpec, now: Timestamp) -> bool {
 pub(super) fn step(
     state: &State,
     deploy: &DeploySpec,
+    began: Timestamp,
     facts: &Facts,
     trackers: &mut Vec<Tracker>,
     now: Timestamp,
@@ -75,9 +76,9 @@ pub(super) fn step(
         }
         // A repeated deploy waits for the next attempt, whose cause of failure may be gone.
         let keeps_failing = status.state == WaitState::Waiting
-            && goal != Goal::Rest
             && state.wanted_tasks(service.id).any(|it| {
                 it.restarts.in_a_row >= MAX_FAILURES
+                    && (goal != Goal::Rest || it.meta.created_at > began)
                     && service.is_current(it.template)
                     && !state.serves(it)
             });

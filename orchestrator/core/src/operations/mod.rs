@@ -95,7 +95,9 @@ fn step(
         (Drain { nodes }, _) => drain::step(state, operation, nodes, facts, context.now)?,
         (Recovery(spec), _) => recovery::step(state, operation, spec, facts, context)?,
         (ImageCopy { .. }, _) => image_copy::step(state, &operation.spec, facts)?,
-        (Deploy(spec), _) => deploy::step(state, spec, facts, trackers, context.now)?,
+        (Deploy(spec), _) => {
+            deploy::step(state, spec, operation.created_at, facts, trackers, context.now)?
+        }
         (CaRotation { issuer }, phase) => settings::ca_rotation(state, issuer, phase)?,
         (KeyRotation { .. }, phase) => settings::mesh(state, None, phase)?,
         (Encryption { scope, .. }, phase) => settings::mesh(state, Some(*scope), phase)?,

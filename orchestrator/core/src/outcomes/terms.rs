@@ -9,6 +9,7 @@ use super::Health;
 use crate::State;
 use crate::command::Command;
 use crate::one_shot::is_one_shot;
+use crate::specs::is_same_version;
 use crate::upgrade::Feature;
 
 /// Crashes that begin this soon after a deploy are those of its version.
@@ -102,9 +103,20 @@ fn keeps_crashing(task: &Task, now: Timestamp) -> bool {
 
 /// Whether a service that the revision has changed has only failed.
 fn has_only_failed(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
-    let mut services =
-        revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
-    services.any(|it| it.meta.updated_at == revision.at && fails_since(state, it, revision.at, now))
+    revision.request.services.iter().any(|spec| {
+        let Some(service) = state.service_named(&spec.name) else { return false };
+        let written = service.meta.updated_at;
+        if written <= revision.at {
+            return written == revision.at && fails_since(state, service, written, now);
+        }
+        // A restart or scaling leaves it the revision's version.
+        let before =
+            spec.stack().and_then(|it| state.stack(it)?.revision(revision.number.checked_sub(1)?));
+        before.is_none_or(|it| !it.request.services.contains(spec))
+            && fails_since(state, service, revision.at, now)
+            && crate::check::logged::service(state, None, spec, Some(service.as_ref()))
+                .is_ok_and(|it| is_same_version(&it, &service.spec))
+    })
 }
 
 /// Whether the service has only failed since a client's update, or else since its creation.

@@ -357,6 +357,29 @@ fn revision_that_only_crashed_stays_served_but_is_no_target() {
 }
 
 #[test]
+fn revision_answers_for_crashes_after_a_restart_or_scaling_but_not_after_an_update() {
+    for (change, slots, target) in [("restart", 1, 1), ("scale", 2, 1), ("update", 1, 2)] {
+        let mut world = cluster();
+        deploy(&mut world, &[web("one")]);
+        deploy(&mut world, &[web("two")]);
+        world.update("web", |spec| match change {
+            "restart" => spec.task_template.force_update += 1,
+            "scale" => spec.mode = model::spec::ServiceMode::replicated(2),
+            _ => spec.task_template.container_spec.as_mut().expect("one").image = "fix".into(),
+        });
+        wait(&mut world);
+        for _ in 0..3 {
+            for slot in 1..=slots {
+                world.kill("web", slot, 1);
+            }
+            wait(&mut world);
+        }
+        deploy(&mut world, &[web("three")]);
+        assert_eq!(roll_back(&mut world), target, "{change}");
+    }
+}
+
+#[test]
 fn spec_that_only_crashed_is_no_target_of_a_service_or_automatic_rollback() {
     for (good_for, action, target) in
         [(1, "pause", "one"), (1, "rollback", "one"), (400, "pause", "two")]

@@ -225,6 +225,41 @@ fn app_with_a_replica_on_each_node_is_updated_while_one_is_dead() {
 }
 
 #[test]
+fn label_and_its_rollback_need_no_dead_node_but_scaling_does() {
+    let is_accepted = |rig: &mut Rig| {
+        (0..40).for_each(|_| rig.tick());
+        let (state, now) = (&rig.world.state, rig.world.now);
+        let service = state.service_named("app").expect("deployed");
+        crate::diagnosis::progress::report(state, service, Vec::new(), now).is_short_of_nodes
+    };
+    let mut app = app("one");
+    app["Mode"] = json!({"Replicated": {"Replicas": 2}});
+    app["TaskTemplate"]["Placement"] = json!({"MaxReplicas": 1});
+    let mut rig = Rig::of(TestCluster::with_workers(2)).deploy(&[app]).done();
+    rig.world.silence("w2");
+    rig.world.advance(Millis::from_secs(60));
+    rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(3));
+    assert!(!is_accepted(&mut rig));
+    rig.world.update("app", |spec| {
+        spec.labels.insert("team".into(), "shop".into());
+    });
+    assert!(is_accepted(&mut rig));
+    rig.world.change("app", crate::command::ServiceChange::Rollback).expect("accepted");
+    assert!(is_accepted(&mut rig));
+}
+
+#[test]
+fn repeated_deploy_fails_if_its_served_service_keeps_crashing() {
+    let mut rig = with_database().deploy(&[app("one")]).done();
+    rig.world.break_image("one", 1);
+    rig.world.kill("app", 1, 1);
+    (0..40).for_each(|_| rig.tick());
+    let mut rig = rig.repeat();
+    rig.assert_fails(2, "not converged");
+    assert_eq!(rig.outcome(1), Some(DeployOutcome::Served));
+}
+
+#[test]
 fn deploy_fails_if_a_degraded_service_gets_worse() {
     let task = json!({"ContainerSpec": {"Image": "one"}, "RestartPolicy": {"Condition": "none"}});
     let mode = json!({"Replicated": {"Replicas": 2}});
