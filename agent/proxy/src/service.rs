@@ -145,11 +145,9 @@ impl<'a> Wait<'a> {
         Wait { head, began: Instant::now(), upload: body.upload() }
     }
 
-    /// Whether the service is to blame if the client leaves now.
-    fn is_overdue(&self, service: &Service) -> bool {
-        let waited = self.began.elapsed();
-        waited >= PATIENCE
-            && !service.state.lock().long_polls.explains(self.head, waited, service.shared.now())
+    /// Whether the service may be to blame if the client leaves now.
+    fn is_overdue(&self) -> bool {
+        self.began.elapsed() >= PATIENCE
             && self.upload.as_ref().is_none_or(|it| it.client_error(true).is_none())
     }
 }
@@ -184,11 +182,12 @@ impl PendingRequest<'_> {
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
-        let overdue = self.wait.as_ref().filter(|it| it.is_overdue(self.service));
+        let overdue = self.wait.as_ref().filter(|it| it.is_overdue());
         let mut state = self.service.state.lock();
         state.pending -= 1;
         if let Some(wait) = overdue
             && (!self.is_cancelled.load(Relaxed) || wait.began.elapsed() >= LONG_WAIT)
+            && !state.long_polls.excuse(wait.head, wait.began.elapsed(), self.service.shared.now())
         {
             state.outcomes.timeouts += 1;
         }
@@ -211,11 +210,12 @@ impl Drop for Attempt<'_> {
         if let Some(number) = self.number {
             service.state.lock().unanswered.remove(&number);
         }
-        if outcome == AttemptOutcome::Abandoned && self.wait.is_overdue(service) {
-            let since = service.shared.now() - Millis::from(self.wait.began.elapsed()) - RECENTLY;
+        if outcome == AttemptOutcome::Abandoned && self.wait.is_overdue() {
+            let (waited, now) = (self.wait.began.elapsed(), service.shared.now());
+            let since = now - Millis::from(waited) - RECENTLY;
             if service.state.lock().balancer.has_served_since(task, since) {
                 self.is_cancelled.store(true, Relaxed);
-            } else {
+            } else if !service.state.lock().long_polls.explains(self.wait.head, waited, now) {
                 outcome = AttemptOutcome::Unanswered;
             }
         }

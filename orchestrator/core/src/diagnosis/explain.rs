@@ -74,7 +74,11 @@ pub fn service(
     sentences.extend(super::exclusive::remedy(state, &judged.waiting));
     sentences.extend(sentences_of(super::disruption::problem(state, &judged.waiting)));
     sentences.extend(explain_automation::sentences(state, service, notes, now));
-    sentences.extend(notes.routes.iter().cloned());
+    // The incident has given the figures already.
+    let figures = incidents::of_route(state, service.id);
+    sentences.extend(notes.routes.iter().map(|route| {
+        figures.as_deref().map_or_else(|| route.clone(), |it| route.replace(it, "requests fail"))
+    }));
     sentences.extend(super::ports::sentences(state, service));
     sentences.extend(state.unplaced(service.id).find_map(|task| volumes::remedy(state, task)));
     sentences.extend(crate::volumes::operations::describe::ages(state, service, now));

@@ -10,6 +10,7 @@ use model::object::{
 use model::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::diagnosis::status::causes::is_cut;
 use crate::{State, outcomes};
 
 /// A deploy that began earlier than this is not reported.
@@ -50,7 +51,7 @@ pub(super) fn current(
     told: &BTreeMap<String, Told>,
     now: Timestamp,
 ) -> Current {
-    let notices = failures(state, now).into_iter().map(|it| (it.key.clone(), it)).collect();
+    let notices = failures(state, open, now).into_iter().map(|it| (it.key.clone(), it)).collect();
     let mut current = Current { notices, ..Current::default() };
     let groups = ClusterProblem::grouped(problems).into_iter();
     for (cause, effects) in groups.filter(|(it, _)| it.severity >= ClusterHealth::Warning) {
@@ -64,11 +65,17 @@ pub(super) fn current(
                 .filter(|it| is_of_cause(it) || now.since(last.seen_at) < AFTERMATH);
             notice.filter(|it| it.critical || problem.severity < ClusterHealth::Critical)
         };
-        let of_cause = telling(cause).or_else(|| open.get(&key_of(cause)));
-        for problem in [cause].into_iter().chain(effects) {
-            let is_news = of_cause
-                .zip(problem.since)
-                .is_some_and(|(notice, since)| since.0 > notice.at + LATE_EFFECT);
+        // Either end of a cut, and any layer, may be the first to notice it.
+        let cuts = effects.iter().filter(|it| is_cut(it) && it.severity == cause.severity);
+        let mut views = [cause].into_iter().chain(cuts.copied());
+        let of_cause = telling(cause).or_else(|| views.find_map(|it| open.get(&key_of(it))));
+        for problem in [cause].into_iter().chain(effects.iter().copied()) {
+            let is_news = of_cause.is_some_and(|notice| {
+                problem.since.is_some_and(|since| since.0 > notice.at + LATE_EFFECT)
+                    || (problem.kind == "service"
+                        && problem.id != cause.id
+                        && omits(notice, problem))
+            });
             let key = match (telling(problem), of_cause) {
                 (Some(notice), _) => notice.key.clone(),
                 _ if is_news => current.add(problem, problem, now),
@@ -85,6 +92,14 @@ pub(super) fn current(
         }
     }
     current
+}
+
+/// Whether the notice of a cause says nothing about the service of this effect.
+fn omits(notice: &Notice, effect: &ClusterProblem) -> bool {
+    // A lost node may take more services' tasks than a notice can list.
+    let may_be_cut_off = effect.since.is_none() && notice.summary.chars().count() >= MAX_TEXT;
+    let mentions = [": ", " has crashed "].map(|rest| format!(" {}{rest}", effect.name));
+    !may_be_cut_off && !mentions.iter().any(|it| notice.summary.contains(it.as_str()))
 }
 
 impl Current {
@@ -118,8 +133,9 @@ fn key_of(problem: &ClusterProblem) -> String {
     format!("{}/{}/{cause:08x}", problem.kind, problem.id)
 }
 
-/// Each is announced, even if its problem is over before anyone would be told.
-fn failures(state: &State, now: Timestamp) -> Vec<Notice> {
+/// Each is announced, even if its problem is over before anyone would be told. A failed deploy and
+/// the updates that it has left paused are one failure, and the first to be known tells of it.
+fn failures(state: &State, open: &BTreeMap<String, Notice>, now: Timestamp) -> Vec<Notice> {
     let since = state.channels().map(|it| it.created_at).min().unwrap_or(now).max(now - RECENT);
     let mut found = Vec::new();
     let mut add = |kind: &str, name: &str, event: String, summary: String| {
@@ -135,16 +151,34 @@ fn failures(state: &State, now: Timestamp) -> Vec<Notice> {
             at: now,
         });
     };
+    let (mut standing, mut covered) = (Vec::new(), BTreeSet::new());
     for stack in state.stacks() {
         for revision in stack.revisions.iter().filter(|it| it.at >= since) {
-            if let Some(summary) = failed_deploy(state, &stack.name, revision, now) {
-                add("stack", &stack.name, format!("deploy/{}", revision.at.0), summary);
+            let Some((outcome, mut summary)) = failed_deploy(state, &stack.name, revision, now)
+            else {
+                continue;
+            };
+            let names = || revision.request.services.iter().map(|it| &it.name);
+            let told =
+                names().find_map(|it| open.get(&format!("service/{it}/update/{}", revision.at.0)));
+            if let Some(told) = told.filter(|_| outcome == DeployOutcome::Failed) {
+                standing.push(told.clone());
+                continue;
             }
+            for service in names().filter_map(|it| state.service_named(it)) {
+                let rollout = service.rollout.as_ref().filter(|it| it.started_at == revision.at);
+                if rollout.is_some_and(|it| it.state == RolloutState::Paused && !it.undid_itself) {
+                    summary = format!("{summary} The update of {} is paused.", service.spec.name);
+                    covered.insert(service.id);
+                }
+            }
+            add("stack", &stack.name, format!("deploy/{}", revision.at.0), summary);
         }
     }
     for service in state.live_services() {
         let name = &service.spec.name;
         if let Some(rollout) = service.rollout.as_ref().filter(|it| it.started_at >= since)
+            && !covered.contains(&service.id)
             && (rollout.undid_itself || rollout.state == RolloutState::Paused)
         {
             let what = if rollout.undid_itself { "failed and is rolled back" } else { "is paused" };
@@ -159,6 +193,7 @@ fn failures(state: &State, now: Timestamp) -> Vec<Notice> {
             add("service", name, event, format!("A run of {name} failed: {}.", run.detail));
         }
     }
+    found.extend(standing);
     found
 }
 
@@ -167,11 +202,11 @@ fn failed_deploy(
     stack: &str,
     revision: &StackRevision,
     now: Timestamp,
-) -> Option<String> {
+) -> Option<(DeployOutcome, String)> {
     let may_recover = now.since(revision.at) < RECOVERY;
     let outcome =
-        if may_recover { revision.outcome } else { outcomes::of_revision(state, revision, now) };
-    let what = match outcome? {
+        if may_recover { revision.outcome } else { outcomes::of_revision(state, revision, now) }?;
+    let what = match outcome {
         DeployOutcome::Failed => "failed",
         DeployOutcome::RolledBack => "was rolled back",
         DeployOutcome::Pending | DeployOutcome::Served | DeployOutcome::Superseded => return None,
@@ -179,7 +214,9 @@ fn failed_deploy(
     let by = revision.author.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
     let services = revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
     let cause = last_error(state, services.filter(|it| it.meta.updated_at >= revision.at));
-    Some(format!("The deploy of {stack} (revision {}{by}) {what}.{cause}", revision.number))
+    let summary =
+        format!("The deploy of {stack} (revision {}{by}) {what}.{cause}", revision.number);
+    Some((outcome, summary))
 }
 
 /// A sentence to append, or nothing.

@@ -172,3 +172,32 @@ fn first_deploy_that_keeps_failing_is_announced_once() {
     it.world.propose(record).expect("accepted");
     assert_eq!(it.run(300).concat().matches("FAILED: The deploy of s").count(), 1);
 }
+
+#[test]
+fn failed_deploy_and_its_paused_update_are_one_failure() {
+    for head_start in [0, 30] {
+        let mut it = Watched::new(ChannelKind::Ntfy);
+        it.world.break_image("web:2", 1);
+        it.world.create(&crate::test_kit::web(1));
+        it.world.update("web", |spec| {
+            let template = json!({"ContainerSpec": {"Image": "web:2"}});
+            spec.task_template = serde_json::from_value(template).expect("a template");
+        });
+        let web = it.world.state.service_named("web").expect("there").clone();
+        let mut sent = it.run(head_start);
+        let record = Command::RecordStack {
+            terms: None,
+            name: "s".to_owned(),
+            number: 1,
+            at: web.rollout.as_ref().map(|it| it.started_at),
+            rollback_to: None,
+            author: None,
+            outcome: Some(model::object::DeployOutcome::Failed),
+            request: serde_json::from_value(json!({"Services": [{"Name": "web"}]}))
+                .expect("a request"),
+        };
+        it.world.propose(record).expect("accepted");
+        sent.extend(it.run(300));
+        assert_eq!(sent.concat().matches("FAILED").count(), 1, "{sent:?}");
+    }
+}

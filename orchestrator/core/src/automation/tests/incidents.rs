@@ -2,7 +2,7 @@
 
 use model::access::{AccessRole, Permissions, RoleBinding};
 use model::api::{ClusterHealth, ClusterStatus};
-use model::object::{ChannelKind, ChannelSpec, HostAlert};
+use model::object::{ChannelKind, ChannelSpec, HostAlert, NodeDescription};
 use model::spec::{Dependency, DependencyCondition};
 use model::wire::traffic::{NodeTraffic, RequestOutcomes};
 
@@ -72,6 +72,14 @@ impl Site {
             let findings = Findings { problems, deliveries, ..Findings::default() };
             control(&mut self.world, &mut self.controllers.notifier, findings);
         }
+    }
+
+    fn describe(&mut self, host: &str, change: impl FnOnce(&mut NodeDescription)) {
+        let node = self.world.node(host);
+        let mut description =
+            Box::new(self.world.state.node(node).expect("there").description.clone());
+        change(&mut description);
+        self.world.propose(Command::DescribeNode { node, description }).expect("accepted");
     }
 
     /// `status` has a problem of this service, one effect of it, and nothing else.
@@ -329,4 +337,29 @@ fn errors_are_an_effect_of_a_dependency_only_while_that_is_down() {
     site.world.update("db", new_image);
     site.run(240, BROKEN);
     assert!(site.messages.concat().contains("CRITICAL: web"), "{:?}", site.messages);
+}
+
+#[test]
+fn cut_is_one_notice_and_hides_neither_a_later_effect_nor_another_alert() {
+    for (first, second) in [("w1", "w2"), ("w2", "w1")] {
+        let mut site = Site::new("");
+        let alert = |summary| HostAlert { critical: true, summary, ..HostAlert::default() };
+        site.describe(first, |it| {
+            it.alerts.push(alert([HostAlert::CLOSED_RELAYS, second].concat()))
+        });
+        for (host, peer) in [(second, first), (first, second)] {
+            site.run(40, GOOD);
+            let peer = site.world.node(peer);
+            site.describe(host, |it| it.silent_peers.extend([peer]));
+        }
+        site.run(40, GOOD);
+        site.expect_notice("do not reach the tasks");
+        site.run(60, BROKEN);
+        site.expect_notice("CRITICAL: web");
+        assert_eq!(site.status().problems.iter().filter(|it| it.cause.is_empty()).count(), 1);
+        let full = HostAlert { remedy: "Prune.".into(), ..alert("the disk is full".to_owned()) };
+        site.describe(first, |it| it.alerts.push(full));
+        site.run(60, BROKEN);
+        site.expect_notice("the disk is full");
+    }
 }

@@ -12,7 +12,7 @@ use crate::State;
 use crate::dependencies::transitive;
 use crate::one_shot::is_one_shot;
 
-/// The last parts of two keys: a node's first critical problem, and a service's tasks that do not serve.
+/// The last parts of two keys: a node's own critical problem, and a service's tasks that do not serve.
 pub(super) const OUTAGE: &str = "outage";
 pub(super) const TASKS: &str = "tasks";
 
@@ -21,6 +21,20 @@ const COINCIDENCE: Millis = Millis::from_secs(120);
 
 pub(super) fn key(kind: &str, id: impl std::fmt::Display, check: &str) -> String {
     format!("{kind}/{id}/{check}")
+}
+
+/// Marks a problem as one of the path to other nodes. `layer` is unique among those of its node.
+pub(super) fn cut(layer: &str, problem: ClusterProblem) -> ClusterProblem {
+    ClusterProblem { key: format!("cut-{layer}"), ..problem }
+}
+
+pub(crate) fn is_cut(problem: &ClusterProblem) -> bool {
+    problem.key.contains("/cut-")
+}
+
+/// Traffic still flows, so it explains nothing but its like.
+fn is_harmless_cut(problem: &ClusterProblem) -> bool {
+    is_cut(problem) && problem.severity < Critical
 }
 
 /// A problem of a node that may have effects.
@@ -36,7 +50,7 @@ struct NodeCause<'a> {
 pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
     let (mut known, mut of_nodes) = (BTreeMap::<String, usize>::new(), Vec::<NodeCause>::new());
     // A present outage explains more than flapping does.
-    problems.sort_by_key(|it| (it.kind != "node", it.since.is_some()));
+    problems.sort_by_key(|it| (it.kind != "node", it.since.is_some(), is_harmless_cut(it)));
     for index in 0..problems.len() {
         let named = std::mem::take(&mut problems[index].cause);
         let problem = &problems[index];
@@ -45,7 +59,10 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             && !problem.key.is_empty()
             && let Some(node) = problem.id.parse().ok().and_then(|id| state.node(id))
         {
-            let own = NodeCause { index, node, nodes: affected_nodes(state, node) };
+            let mut own = NodeCause { index, node, nodes: affected_nodes(state, node) };
+            if is_harmless_cut(problem) {
+                own.nodes.extend(node.description.mesh.iter().flat_map(|it| &it.blocked));
+            }
             cause = of_nodes.iter().find(|it| it.includes(&own, problems)).map(|it| it.index);
             of_nodes.push(own);
         } else if let Some(since) = problem.since
@@ -59,7 +76,9 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
                 (problems[found].severity == Critical && !is_one_shot(state, other))
                     .then_some(found)
             });
-            let of_node = of_nodes.iter().find(|it| it.harms(state, service, since.0));
+            let of_node = of_nodes.iter().find(|it| {
+                !is_harmless_cut(&problems[it.index]) && it.harms(state, service, since.0)
+            });
             cause = of_node.map(|it| it.index).or_else(|| {
                 own.chain(needed).find(|it| {
                     problems[*it].cause.is_empty() && problems[*it].severity >= problem.severity
@@ -94,21 +113,24 @@ pub(crate) fn affected_nodes(state: &State, node: &Node) -> BTreeSet<NodeId> {
     peers.filter(|peer| is_ready(node.id) && is_ready(*peer)).chain([node.id]).collect()
 }
 
-/// Lets the node's first critical problem have effects.
+/// Lets the node's first critical problem have effects, besides its cuts.
 pub(super) fn mark_outage(of_node: &mut [ClusterProblem]) {
-    if let Some(first) = of_node.iter_mut().find(|it| it.severity == Critical) {
+    if let Some(first) = of_node.iter_mut().find(|it| it.severity == Critical && it.key.is_empty())
+    {
         OUTAGE.clone_into(&mut first.key);
     }
 }
 
 impl NodeCause<'_> {
-    /// The other is of the same node, or the same broken path as another node sees it.
+    /// The other is its flapping, or the same broken path as another node or layer sees it.
     fn includes(&self, other: &NodeCause<'_>, problems: &[ClusterProblem]) -> bool {
-        self.node.id == other.node.id
-            || (problems[other.index].since.is_some()
-                && self.nodes.intersection(&other.nodes).count() > 1)
-            || (problems[self.index].remedy == problems[other.index].remedy
-                && !self.nodes.is_disjoint(&other.nodes))
+        let (ours, theirs) = (&problems[self.index], &problems[other.index]);
+        let shared = self.nodes.intersection(&other.nodes).count();
+        (theirs.since.is_some()
+            && !is_harmless_cut(ours)
+            && (self.node.id == other.node.id || shared > 1))
+            || (is_cut(ours) && is_cut(theirs) && shared == 2 && self.nodes == other.nodes)
+            || (ours.remedy == theirs.remedy && shared > 0)
     }
 
     /// Whether it explains an incident: tasks of the service or of its stack were there.

@@ -6,7 +6,7 @@ use model::object::{Node, NodeState};
 use model::wire::mesh::{MeshPhase, MeshPorts};
 use model::{Millis, Timestamp};
 
-use super::problem;
+use super::{causes, problem};
 use crate::diagnosis::tunnels;
 use crate::english::few;
 use crate::state::State;
@@ -43,7 +43,8 @@ pub fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
         let summary = format!("A port of WireGuard is closed between {host} and {peers}.");
         problem(Warning, summary, MeshPorts::below(tunnels::port(state)).remedy())
     });
-    outages.map(|(summary, remedy)| problem(outage, summary, remedy)).chain(blocked).collect()
+    let cuts = outages.map(|(summary, remedy)| problem(outage, summary, remedy)).chain(blocked);
+    cuts.enumerate().map(|(index, it)| causes::cut(&format!("wireguard-{index}"), it)).collect()
 }
 
 pub(super) fn of_cluster(state: &State, now: Timestamp) -> impl Iterator<Item = ClusterProblem> {

@@ -6,7 +6,7 @@ use model::api::ClusterProblem;
 use model::object::{Node, NodeState};
 use model::spec::{Availability, Role};
 
-use super::problem;
+use super::{causes, problem};
 use crate::diagnosis::managers::{AgentRefusal, LogTrouble, Members};
 use crate::diagnosis::{impact, managers, tunnels};
 use crate::english::{counted, duration, few};
@@ -42,19 +42,22 @@ pub(super) fn problems(
     }
     for alert in &node.description.alerts {
         let severity = if alert.critical { Critical } else { Warning };
-        found.push(problem(severity, format!("On {host}, {}.", alert.summary), &alert.remedy));
+        let alerted = problem(severity, format!("On {host}, {}.", alert.summary), &alert.remedy);
+        let is_cut = alert.closed_relays().next().is_some();
+        found.push(if is_cut { causes::cut("relay", alerted) } else { alerted });
     }
     let peers: Vec<&str> =
         tunnels::closed(state, node).map(|peer| &*peer.description.hostname).collect();
     if !peers.is_empty() {
-        found.push(problem(
+        let closed = problem(
             Critical,
             format!("Containers on {host} cannot reach those on {}.", few(&peers)),
             format!(
                 "Open port {}/udp between these hosts, in both directions. If one is behind NAT: `swarmctl network encryption enable`.",
                 tunnels::port(state)
             ),
-        ));
+        );
+        found.push(causes::cut("tunnel", closed));
     }
     if let Some(wrong) = super::upgrade::wrong_version(state, node) {
         found.push(wrong);

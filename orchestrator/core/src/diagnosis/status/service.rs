@@ -327,7 +327,7 @@ fn not_ready<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<
         Some(Cause {
             text: format!("{} on {}", capital(why), explain::host(state, task)),
             remedy: format!(
-                "The task gets no traffic until the probe passes. Read its log: `swarmctl logs {name}`."
+                "The task gets no traffic while it is not ready. Read its log: `swarmctl logs {name}`."
             ),
             failed: Some(task),
         })
