@@ -200,7 +200,7 @@ fn restore_takes_the_newest_snapshot_only_if_that_is_the_plain_choice() {
         ("1B 2C", "latest", Ok("2")),
         ("1A 2A! 3A!", "", Err(["1", "3"])),
         ("1A 2A!", "latest", Err(["1", "2"])),
-        ("1B 2C", "", Err(["1", "2"])),
+        ("1B 2C", "", Err(["2", "1"])),
     ] {
         let all = snapshots(words);
         match (restores::choose_snapshot(&all, "db.1", id, "A"), expected) {
