@@ -109,13 +109,22 @@ fn has_only_failed(state: &State, revision: &StackRevision, now: Timestamp) -> b
         if written <= revision.at {
             return written == revision.at && fails_since(state, service, written, now);
         }
-        // A restart or scaling leaves it the revision's version.
+        let is_version = |asked, stored| {
+            crate::check::logged::service(state, None, asked, Some(service.as_ref()))
+                .is_ok_and(|it| is_same_version(&it, stored))
+        };
         let before =
             spec.stack().and_then(|it| state.stack(it)?.revision(revision.number.checked_sub(1)?));
-        before.is_none_or(|it| !it.request.services.contains(spec))
-            && fails_since(state, service, revision.at, now)
-            && crate::check::logged::service(state, None, spec, Some(service.as_ref()))
-                .is_ok_and(|it| is_same_version(&it, &service.spec))
+        let earlier =
+            before.and_then(|it| it.request.services.iter().find(|it| it.name == spec.name));
+        // A restart or scaling leaves it the revision's version.
+        if is_version(spec, &*service.spec) {
+            return earlier != Some(spec) && fails_since(state, service, revision.at, now);
+        }
+        // The update that replaced it found it failed, and so kept the spec before it to go back to.
+        earlier
+            .zip(service.previous_spec.as_deref())
+            .is_some_and(|(earlier, kept)| is_version(earlier, kept) && !is_version(spec, kept))
     })
 }
 

@@ -380,6 +380,23 @@ fn revision_answers_for_crashes_after_a_restart_or_scaling_but_not_after_an_upda
 }
 
 #[test]
+fn revision_that_crashed_until_an_update_is_no_target() {
+    let mut world = cluster();
+    deploy(&mut world, &[web("one")]);
+    deploy(&mut world, &[web("two")]);
+    for _ in 0..3 {
+        world.kill("web", 1, 1);
+        wait(&mut world);
+    }
+    world.update("web", |spec| {
+        spec.task_template.container_spec.as_mut().expect("one").image = "debug".into();
+    });
+    wait(&mut world);
+    deploy(&mut world, &[web("three")]);
+    assert_eq!(roll_back(&mut world), 1);
+}
+
+#[test]
 fn spec_that_only_crashed_is_no_target_of_a_service_or_automatic_rollback() {
     for (good_for, action, target) in
         [(1, "pause", "one"), (1, "rollback", "one"), (400, "pause", "two")]
