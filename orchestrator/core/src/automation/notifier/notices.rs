@@ -10,7 +10,6 @@ use model::object::{
 use model::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::diagnosis::status::causes::is_cut;
 use crate::{State, outcomes};
 
 /// A deploy that began earlier than this is not reported.
@@ -92,6 +91,11 @@ pub(super) fn current(
         }
     }
     current
+}
+
+/// Whether the problem is one of the path between nodes.
+pub(crate) fn is_cut(problem: &ClusterProblem) -> bool {
+    problem.key.contains("/cut-")
 }
 
 /// Whether the notice of a cause says nothing about the service of this effect.

@@ -9,6 +9,7 @@ use model::{Millis, NodeId, Timestamp};
 
 use super::incidents;
 use crate::State;
+use crate::automation::is_cut;
 use crate::dependencies::transitive;
 use crate::one_shot::is_one_shot;
 
@@ -26,10 +27,6 @@ pub(super) fn key(kind: &str, id: impl std::fmt::Display, check: &str) -> String
 /// Marks a problem as one of the path to other nodes. `layer` is unique among those of its node.
 pub(super) fn cut(layer: &str, problem: ClusterProblem) -> ClusterProblem {
     ClusterProblem { key: format!("cut-{layer}"), ..problem }
-}
-
-pub(crate) fn is_cut(problem: &ClusterProblem) -> bool {
-    problem.key.contains("/cut-")
 }
 
 /// Traffic still flows, so it explains nothing but its like.
