@@ -504,3 +504,25 @@ fn other_directory_does_not_pass_for_moved_data_after_a_removal() {
     scan(&mut world, &found);
     assert_eq!(world.running("db"), "");
 }
+
+#[test]
+fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
+    for (data, later, is_named) in [(2, 1, true), (2, 0, false), (1, 1, false)] {
+        let mut world = database(|_| begun(1, 2));
+        let mut found = begun(data, 1);
+        let saved =
+            Backup { cluster_id: found.writer.cluster.to_string(), ..backup::take(&world.state) };
+        found.writer.since = saved.created_at.0 + Millis(later);
+        let other = VolumeName("other".to_owned());
+        let inventory = Inventory {
+            scan: world.state.volume_scan().number,
+            engine_id: Some("w2".to_owned()),
+            volumes: [(other.clone(), Data.into())].into(),
+            generations: [(other, Some(found))].into(),
+        };
+        let command = world.state.inventory_changes(world.node("w2"), &inventory);
+        world.propose(command.expect("a change")).expect("written");
+        let problems = recovery::uncovered(&world.state, &saved);
+        assert_eq!(problems.iter().any(|it| it.contains("other on w2")), is_named, "{problems:?}");
+    }
+}

@@ -1,7 +1,8 @@
 //! When backups and checks are due.
 
 use model::object::{
-    BackupOptions, BackupRecord, BackupSubject, OperationKind, OperationSpec, Repository,
+    BackupOptions, BackupRecord, BackupSubject, OperationKind, OperationPhase, OperationSpec,
+    Repository,
 };
 use model::{Millis, NodeId, Timestamp};
 
@@ -38,7 +39,13 @@ pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<T
     // The snapshot of an empty cluster would hide the one that is about to be recovered.
     state.services().next()?;
     let record = repository.record(&BackupSubject::Cluster);
-    let last = record.map_or(repository.created_at, |it| it.last_attempt);
+    let ended = record.map_or(repository.created_at, |it| it.last_attempt);
+    // A backup may lack what has changed while it ran.
+    let kind = OperationKind::ClusterBackup { repository: repository.spec.name.clone() };
+    let ran = state.operations().find(|it| {
+        it.spec.kind == kind && it.step.phase == OperationPhase::Done && it.since == ended
+    });
+    let last = ran.map_or(ended, |it| it.created_at);
     // A recovery may begin with any repository, and has to find the others.
     let records = || state.repositories().flat_map(|it| &it.records);
     let news = records().filter_map(|it| {
@@ -55,19 +62,17 @@ pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<T
         let at = claims.chain(it.restored.as_ref().map(|it| it.at)).max();
         Some(at.filter(|at| *at > saved)? + AFTER_SWITCH)
     });
-    // Nor would it know of a new repository, or of a volume that a deploy has brought without a backup.
+    // Nor would it know of a new repository, or of a volume that a deploy has brought.
     let mounted = state.volumes().flat_map(|it| it.writers()).filter_map(|claim| {
         let service = state.service_named(&claim.service)?;
-        let is_new = service.settings.backup.is_none()
-            && service.job.is_none()
-            && service.one_off.is_none()
-            && last < service.meta.updated_at;
+        let is_new =
+            service.job.is_none() && service.one_off.is_none() && last < service.meta.updated_at;
         claim.since.filter(|at| is_new && last < *at).map(|at| at + AFTER_SWITCH)
     });
     let added =
         state.repositories().map(|it| it.created_at).chain(mounted).filter(|_| record.is_some());
     let news = news.chain(switches.chain(added).filter(|at| last < *at));
-    or_retry(news.chain(repository.spec.timetable().ok()?.next_after(last)).min(), record)
+    or_retry(news.chain(repository.spec.timetable().ok()?.next_after(ended)).min(), record)
 }
 
 pub(super) fn check_due_at(repository: &Repository) -> Option<Timestamp> {

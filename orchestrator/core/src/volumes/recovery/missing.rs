@@ -67,6 +67,7 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
     }
     problems.extend(backup.volumes.iter().filter_map(|it| left_behind(state, backup, it)));
     problems.extend(state.volumes().filter_map(|it| left_out(state, backup, it)));
+    problems.extend(state.volumes().filter_map(|it| mounted_later(state, backup, it)));
     let label = BACKUP.label("repository");
     for saved in backup.services.iter().filter(|it| it.spec.labels.contains_key(&label)) {
         let name = &saved.spec.name;
@@ -81,6 +82,28 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         }
     }
     problems
+}
+
+/// Names surviving data that the lost cluster gave to a service only after its backup.
+fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
+    let found =
+        copy.generation.as_ref().filter(|it| !it.is_retired && has_survived(state, copy))?;
+    let service = state.service_named(&found.writer.owner.service)?;
+    let used = state.volumes().filter(|it| !is_free(it)).map(AsRef::as_ref);
+    let mut known = backup.volumes.iter().chain(used).filter_map(Volume::expected);
+    let is_new = found.writer.cluster.to_string() == backup.cluster_id
+        && found.writer.since > backup.created_at.0
+        && backup.volumes.iter().all(|it| it.name != copy.name)
+        && known.all(|it| it.data != found.data);
+    is_new.then(|| {
+        format!(
+            "{} was changed after the cluster's backup: it wrote to {} on {}, which it does not use now. Deploy its current file with --accept-data-loss. To give that data up: {}",
+            service.spec.name,
+            copy.name,
+            copy.hostname,
+            forget_command(copy)
+        )
+    })
 }
 
 /// The saved data that services go without because they were deployed, and not recovered.
