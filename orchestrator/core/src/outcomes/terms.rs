@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::object::{DeployTerms, RolloutKind, Service, StackRevision, Task};
+use model::object::{DeployOutcome, DeployTerms, RolloutKind, Service, StackRevision, Task};
 use model::{Millis, Timestamp};
 
 use super::Health;
@@ -121,10 +121,13 @@ fn has_only_failed(state: &State, revision: &StackRevision, now: Timestamp) -> b
         if is_version(spec, &*service.spec) {
             return earlier != Some(spec) && fails_since(state, service, revision.at, now);
         }
-        // The update that replaced it found it failed, and so kept the spec before it to go back to.
-        earlier
-            .zip(service.previous_spec.as_deref())
-            .is_some_and(|(earlier, kept)| is_version(earlier, kept) && !is_version(spec, kept))
+        // What replaced it has found it failed: a rollback says so, and an update keeps the spec before.
+        match service.previous_spec.as_deref() {
+            Some(kept) if is_version(spec, kept) => {
+                service.outcomes.previous == Some(DeployOutcome::Failed)
+            }
+            kept => earlier.zip(kept).is_some_and(|(earlier, kept)| is_version(earlier, kept)),
+        }
     })
 }
 

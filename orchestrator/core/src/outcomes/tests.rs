@@ -34,12 +34,16 @@ fn plan(world: &TestCluster, services: &[Value]) -> Admitted {
     plan.expect("valid").batch.expect("a change")
 }
 
-fn submit(world: &mut TestCluster, services: &[Value]) {
+fn record_outcomes(world: &mut TestCluster) {
     for command in
         Recorder::new(&world.state, Timestamp(0)).plan(&world.state, &world.live, world.now)
     {
         world.propose(command).expect("recorded");
     }
+}
+
+fn submit(world: &mut TestCluster, services: &[Value]) {
+    record_outcomes(world);
     let batch = plan(world, services);
     commit(world, batch);
 }
@@ -380,20 +384,27 @@ fn revision_answers_for_crashes_after_a_restart_or_scaling_but_not_after_an_upda
 }
 
 #[test]
-fn revision_that_crashed_until_an_update_is_no_target() {
-    let mut world = cluster();
-    deploy(&mut world, &[web("one")]);
-    deploy(&mut world, &[web("two")]);
-    for _ in 0..3 {
-        world.kill("web", 1, 1);
+fn revision_that_crashed_until_an_update_or_rollback_is_no_target() {
+    for is_rollback in [false, true] {
+        let mut world = cluster();
+        deploy(&mut world, &[web("one")]);
+        deploy(&mut world, &[web("two")]);
+        record_outcomes(&mut world);
+        for _ in 0..3 {
+            world.kill("web", 1, 1);
+            wait(&mut world);
+        }
+        if is_rollback {
+            world.change("web", ServiceChange::Rollback).expect("accepted");
+        } else {
+            world.update("web", |spec| {
+                spec.task_template.container_spec.as_mut().expect("one").image = "debug".into();
+            });
+        }
         wait(&mut world);
+        deploy(&mut world, &[web("three")]);
+        assert_eq!(roll_back(&mut world), 1, "{is_rollback}");
     }
-    world.update("web", |spec| {
-        spec.task_template.container_spec.as_mut().expect("one").image = "debug".into();
-    });
-    wait(&mut world);
-    deploy(&mut world, &[web("three")]);
-    assert_eq!(roll_back(&mut world), 1);
 }
 
 #[test]
