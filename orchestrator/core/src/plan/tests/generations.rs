@@ -510,8 +510,7 @@ fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
     for (data, later, is_named) in [(2, 1, true), (2, 0, false), (1, 1, false)] {
         let mut world = database(|_| begun(1, 2));
         let mut found = begun(data, 1);
-        let saved =
-            Backup { cluster_id: found.writer.cluster.to_string(), ..backup::take(&world.state) };
+        let mut saved = lost_cluster();
         found.writer.since = saved.created_at.0 + Millis(later);
         let other = VolumeName("other".to_owned());
         let inventory = Inventory {
@@ -522,7 +521,15 @@ fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
         };
         let command = world.state.inventory_changes(world.node("w2"), &inventory);
         world.propose(command.expect("a change")).expect("written");
-        let problems = recovery::uncovered(&world.state, &saved);
-        assert_eq!(problems.iter().any(|it| it.contains("other on w2")), is_named, "{problems:?}");
+        // The second time the service has switched back to a volume that the backup knows.
+        for _ in 0..2 {
+            let problems = recovery::uncovered(&world.state, &saved);
+            assert_eq!(
+                problems.iter().any(|it| it.contains("other on w2")),
+                is_named,
+                "{problems:?}"
+            );
+            saved.volumes = world.state.volumes().map(|it| (**it).clone()).collect();
+        }
     }
 }

@@ -84,17 +84,18 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
     problems
 }
 
-/// Names surviving data that the lost cluster gave to a service only after its backup.
+/// Names surviving data that a former cluster gave to a service only after the backup.
 fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
     let found =
         copy.generation.as_ref().filter(|it| !it.is_retired && has_survived(state, copy))?;
     let service = state.service_named(&found.writer.owner.service)?;
+    // A copy of known data under another name is from a restore.
     let used = state.volumes().filter(|it| !is_free(it)).map(AsRef::as_ref);
-    let mut known = backup.volumes.iter().chain(used).filter_map(Volume::expected);
-    let is_new = found.writer.cluster.to_string() == backup.cluster_id
+    let others = backup.volumes.iter().chain(used).filter(|it| it.name != copy.name);
+    let is_new = found.writer.cluster != state.cluster()?.id
         && found.writer.since > backup.created_at.0
-        && backup.volumes.iter().all(|it| it.name != copy.name)
-        && known.all(|it| it.data != found.data);
+        && state.services_mounting(&copy.name).is_empty()
+        && others.filter_map(Volume::expected).all(|it| it.data != found.data);
     is_new.then(|| {
         format!(
             "{} was changed after the cluster's backup: it wrote to {} on {}, which it does not use now. Deploy its current file with --accept-data-loss. To give that data up: {}",
@@ -184,6 +185,12 @@ fn left_behind(state: &State, backup: &Backup, saved: &Volume) -> Option<String>
     };
     let mounts =
         |spec: &ServiceSpec| spec.task_template.mounts().any(|it| it.source == saved.name.0);
+    // The service was recovered with it, so a user has changed that since.
+    let mut kinds = state.operations().map(|it| &it.spec.kind);
+    if kinds.any(|it| matches!(it, OperationKind::Recovery(it) if it.awaited.contains(&saved.name)))
+    {
+        return None;
+    }
     let host = &state.nodes().find(has_engine)?.description.hostname;
     let service = saved.writers().map(|it| &it.service).find(|name| {
         backup.services.iter().any(|it| it.spec.name == **name && mounts(&it.spec))
