@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::ServiceId;
-use model::object::{NodeState, Service, Slot, Task};
+use model::object::{NodeState, Service, Slot, Task, Template};
 use model::reason::Reason;
 use model::spec::TaskSpec;
 
@@ -15,6 +15,12 @@ use crate::upgrade::Feature;
 
 pub(super) fn is_down(state: NodeState) -> bool {
     matches!(state, NodeState::Down | NodeState::Disconnected)
+}
+
+/// Zero means no limit.
+fn replicas_per_node(template: &Template) -> u64 {
+    let has_port = template.host_ports.iter().any(|it| it.published_port != 0);
+    if has_port { 1 } else { template.task.placement.as_ref().map_or(0, |it| it.max_replicas) }
 }
 
 impl State {
@@ -47,6 +53,13 @@ impl State {
         self.index.unreachable.range(with_any_id(service)).filter_map(|key| self.tasks.get(&key.1))
     }
 
+    /// Whether the slot may be one of the stranded ones. With a limit for each node any may be.
+    pub(crate) fn may_be_stranded(&self, service: &Service, slot: Slot) -> bool {
+        let mut nodes = self.tasks_in(service.id, slot).filter_map(|it| self.node_of(it));
+        service.templates.get(&service.template).is_some_and(|it| replicas_per_node(it) > 0)
+            || nodes.any(|it| is_down(it.status.state))
+    }
+
     /// How many replicas have no place only because nodes are down. None while
     /// its placement changes, or if no node is left.
     pub(crate) fn stranded_replicas(&self, service: &Service) -> u64 {
@@ -54,9 +67,7 @@ impl State {
         let rules = |task: &TaskSpec| {
             task.placement.as_ref().map(|it| (it.max_replicas, it.constraints.clone()))
         };
-        let has_port = template.host_ports.iter().any(|it| it.published_port != 0);
-        let most = template.task.placement.as_ref().map_or(0, |it| it.max_replicas);
-        let limit = if has_port { 1 } else { most };
+        let limit = replicas_per_node(template);
         let mut used =
             self.wanted_tasks(service.id).filter_map(|it| service.templates.get(&it.template));
         if self.index.down_nodes.is_empty()

@@ -376,7 +376,9 @@ impl RolloutEngine {
             None => self.is_good(newest),
             Some(_) => case.need == SlotNeed::Outdated && !case.evicted,
         };
-        lacks_room && work.state.is_out_of_reach(old)
+        lacks_room
+            && work.state.is_out_of_reach(old)
+            && work.state.may_be_stranded(work.service, case.view.slot)
     }
 
     fn progress(&self) -> [u64; 3] {
