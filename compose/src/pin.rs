@@ -35,7 +35,7 @@ pub struct Resolved {
     pub platforms: Vec<Platform>,
 }
 
-/// By image; an error says why there is no answer.
+/// The result of the lookup of each image.
 pub type Lookups = BTreeMap<String, Result<Resolved, String>>;
 
 impl When {

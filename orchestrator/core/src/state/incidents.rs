@@ -13,7 +13,7 @@ impl State {
         self.incidents.iter()
     }
 
-    /// One that is open.
+    /// The open incident with this key.
     #[must_use]
     pub fn incident(&self, key: IncidentKey) -> Option<&Incident> {
         self.incidents.get(&key)

@@ -314,7 +314,7 @@ fn not_ready<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<
     state.wanted_tasks(service.id).find_map(|task| {
         let is_slow = now.since(task.status.since) > SLOW_START;
         let why = task.status.not_ready().filter(|_| task.status.is_unready() || is_slow)?;
-        // A run is meant to end, and its exit code follows.
+        // A job is expected to exit, and its exit code follows.
         if why == PROCESS_ENDED && (service.settings.is_scheduled || is_one_shot(state, service)) {
             return None;
         }
