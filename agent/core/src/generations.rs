@@ -75,6 +75,7 @@ impl FoundCopy {
         };
         let is_expected = match (self.generation(), known) {
             (Some(found), _) if found.is_retired => *is_chosen && *known == Some(found.timeline),
+            (Some(found), _) if found.dropped_at.is_some() => *known == Some(found.timeline),
             (Some(found), Some(known)) => found.has_reached(*known),
             (_, known) => known.is_none(),
         };
@@ -96,6 +97,13 @@ impl FoundCopy {
                 if found.is_retired && *known == Some(found.timeline) =>
             {
                 Some(self.stamp_of(found.branched(self.unused_id)))
+            }
+            (CopyOrder::Keep { known, dropped_at, .. }, Some(mut found))
+                if found.dropped_at != *dropped_at && *known == Some(found.timeline) && !found.is_copied =>
+            {
+                // So that managers with an earlier record do not seem to know of it.
+                found.timeline.marks += u64::from(dropped_at.is_some());
+                Some(self.stamp_of(Generation { dropped_at: *dropped_at, ..found }))
             }
             // Any other timeline may be newer than what the managers remember.
             (CopyOrder::Retire { timeline }, found)
@@ -164,6 +172,7 @@ impl FoundCopy {
             None => Generation { data: id, timeline: Timeline::new(id), ..Default::default() },
         };
         generation.timeline.runs += 1;
+        generation.dropped_at = None;
         generation.writer =
             DataWriter { owner: owner.clone(), cluster: host.0, node: host.1, since: self.now };
         self.stamp_of(generation)
@@ -181,7 +190,7 @@ mod tests {
 
     fn keep(known: Option<&Stamp>, is_chosen: bool) -> CopyOrder {
         let known = known.map(|it| it.generation.timeline);
-        CopyOrder::Keep { owner: Replica::default(), known, is_written: true, is_chosen }
+        CopyOrder::Keep { owner: Replica::default(), known, is_written: true, is_chosen, dropped_at: None }
     }
 
     fn start(copy: &FoundCopy, order: &CopyOrder) -> Result<Stamp, StartObstacle> {
@@ -211,6 +220,21 @@ mod tests {
             let result = start(&found(stamp, "a", 4), &keep(Some(&known), false));
             assert_eq!(result, Err(StartObstacle::Unreported));
         }
+    }
+
+    #[test]
+    fn start_on_a_dropped_copy_waits_until_the_managers_know_of_that() {
+        let used = start(&found(None, "a", 1), &keep(None, false)).expect("new data");
+        let (earlier, mut order) = (keep(Some(&used), false), keep(Some(&used), false));
+        if let CopyOrder::Keep { dropped_at, .. } = &mut order {
+            *dropped_at = Some(Timestamp(5));
+        }
+        let dropped = later(&used, 1).ordered(&order, Host::default()).expect("a note");
+        let copy = later(&dropped, 1);
+        assert_eq!(copy.ordered(&earlier, Host::default()), None);
+        assert_eq!(start(&copy, &earlier), Err(StartObstacle::Unreported));
+        let resumed = start(&copy, &keep(Some(&dropped), false)).expect("accepted");
+        assert_eq!(resumed.generation.dropped_at, None);
     }
 
     fn later(stamp: &Stamp, seconds: u64) -> FoundCopy {

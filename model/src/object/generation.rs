@@ -31,6 +31,9 @@ pub struct Generation {
     /// writer ran there. So that run does not count.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub is_copied: bool,
+    /// When its service stopped mounting it, by the managers' clock. Later writes are elsewhere.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped_at: Option<Timestamp>,
     pub writer: DataWriter,
 }
 
@@ -106,7 +109,7 @@ impl Generation {
     pub fn branched(mut self, id: Id) -> Generation {
         self.ancestors.push(std::mem::replace(&mut self.timeline, Timeline::new(id)));
         self.ancestors.drain(..self.ancestors.len().saturating_sub(MAX_ANCESTORS));
-        Generation { is_retired: false, is_copied: false, ..self }
+        Generation { is_retired: false, is_copied: false, dropped_at: None, ..self }
     }
 
     /// That of a snapshot, which lacks what the current writer writes afterwards.

@@ -42,6 +42,9 @@ pub struct Volume {
     /// Its service was stopped until the latest scan, which may therefore find other data there.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub was_stopped: bool,
+    /// When its service stopped mounting it, while no other does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped_at: Option<Timestamp>,
 }
 
 /// What a node last reported of a volume.

@@ -32,6 +32,9 @@ pub enum CopyOrder {
         is_written: bool,
         /// A user has chosen it, although it was retired.
         is_chosen: bool,
+        /// What [`Generation::dropped_at`] should be.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        dropped_at: Option<Timestamp>,
     },
     /// Mark it as an old copy, if it is still on this timeline.
     Retire { timeline: Option<Id> },

@@ -96,6 +96,7 @@ pub(crate) fn order(copy: &Volume) -> Option<CopyOrder> {
         known: generation.map(|it| it.timeline),
         is_written: owner.since.is_some(),
         is_chosen: generation.is_some_and(|it| it.is_retired),
+        dropped_at: copy.dropped_at,
     })
 }
 
@@ -123,6 +124,11 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
                 return Some((summary(what), remedy));
             }
             (what, "Let that host join")
+        }
+        Some(Generation { dropped_at: Some(at), writer, .. }) => {
+            let (service, at) = (&writer.owner.service, Moment(*at).for_people());
+            let what = format!("may be out of date: {service} stopped using it at {at}, after the cluster's backup");
+            return Some((summary(&what), format!("Deploy the current file of {service} with --accept-data-loss. {go_on}")));
         }
         // As after an earlier recovery, or a drill. Going back to a snapshot would lose those writes.
         Some(found) if found.data == lacks.data && !lacks.has_writes_of(found) => {

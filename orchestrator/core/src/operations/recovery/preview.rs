@@ -38,7 +38,7 @@ pub(super) fn complete(
     let under_way = state.active_operations().map(|it| &it.spec);
     let restores = Vec::from_iter(needs.restores.iter().chain(under_way));
     let preempted = recovery::preempted(state, source.backup);
-    for copy in state.volumes().filter(|it| it.holds_data()) {
+    for copy in state.volumes().filter(|it| it.holds_data() && it.dropped_at.is_none()) {
         let Some(writer) = copy.writers().find(|it| state.service_named(&it.service).is_some())
         else {
             continue;

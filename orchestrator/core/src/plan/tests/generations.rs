@@ -507,9 +507,9 @@ fn other_directory_does_not_pass_for_moved_data_after_a_removal() {
 
 #[test]
 fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
-    for (data, later, is_named) in [(2, 1, true), (2, 0, false), (1, 1, false)] {
+    for (data, runs, later, is_named) in [(2, 1, 1, true), (2, 1, 0, false), (1, 0, 1, false), (1, 1, 1, true)] {
         let mut world = database(|_| begun(1, 2));
-        let mut found = begun(data, 1);
+        let mut found = begun(data, runs);
         let mut saved = lost_cluster();
         found.writer.since = saved.created_at.0 + Millis(later);
         let other = VolumeName("other".to_owned());
@@ -532,4 +532,25 @@ fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
             saved.volumes = world.state.volumes().map(|it| (**it).clone()).collect();
         }
     }
+}
+
+#[test]
+fn recovered_service_waits_if_it_has_left_its_volume_since_the_backup() {
+    let mut lost = database(|_| begun(1, 2));
+    lost.update("db", |spec| {
+        spec.labels.insert("swarmctl.accept-data-loss".into(), "data".into());
+        spec.task_template.container_spec.as_mut().expect("a container").mounts[0].source = "other".into();
+    });
+    let Some(CopyOrder::Keep { dropped_at: dropped_at @ Some(_), .. }) = order(&lost, "w1") else {
+        panic!("the host is not told")
+    };
+    let (saved, copies) = (lost_cluster(), [("w1", Some(Generation { dropped_at, ..begun(1, 2) }))]);
+    let mut world = recovered(&saved, &copies);
+    assert_eq!(world.running("db"), "");
+    let problem = plan(&world, &saved, begun(1, 2)).expect_err("no restore");
+    assert!(problem.contains("db stopped using it"), "{problem}");
+
+    world.propose(Command::UseVolume { name: name(), node: world.node("w1") }).expect("chosen");
+    list(&mut world, &copies);
+    assert_eq!(world.running("db"), "1 running w1");
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use model::NodeId;
 use model::object::generation::Generation;
-use model::object::{NodeState, Service, Volume, VolumeContent};
+use model::object::{NodeState, Service, Slot, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
@@ -77,8 +77,8 @@ impl State {
         let expected = known.expected()?;
         let is_precious = mounts::is_exclusive(self, known) || self.is_backed_up(known);
         let is_accepted = match found {
-            Some(found) if found.continues(expected) => true,
             _ if leaves_data(self, known) => true,
+            Some(found) if found.continues(expected) => found.dropped_at == expected.dropped_at || !self.has_missed_drop(known, found),
             // Pipelines replace directories of code and configuration, also with earlier ones.
             Some(found) if found.data == expected.data => {
                 known.name.is_directory() && !is_precious && self.may_be_swapped(known)
@@ -93,6 +93,40 @@ impl State {
             }
         };
         (!is_accepted).then(|| expected.clone())
+    }
+
+    /// Whether a service mounts the copy only because its spec is from an earlier backup.
+    fn has_missed_drop(&self, copy: &Volume, found: &Generation) -> bool {
+        found.dropped_at.is_some_and(|at| {
+            self.services_mounting(&copy.name).iter().any(|(service, writes)| {
+                *writes && (!self.is_written_here(found) || service.meta.updated_at < at)
+            })
+        })
+    }
+
+    pub(super) fn is_mounted_writable(&self, name: &VolumeName) -> bool {
+        self.services_mounting(name).iter().any(|(_, writes)| *writes)
+    }
+
+    /// The service has other mounts now. The hosts note which data it has left, because they may
+    /// outlive the managers' state.
+    pub(super) fn note_drops(&mut self, service: &Service) {
+        let Some(template) = service.templates.get(&service.template) else { return };
+        let name = &service.spec.name;
+        let claims = self.claiming_slots(name).into_iter().flat_map(|it| self.claims_of(name, it));
+        let changed = claims.filter(|(copy, claim)| {
+            let node = self.node(copy.node).map(AsRef::as_ref);
+            let mut own = mounts::of(service, template, Slot::Replica(claim.slot), node).into_iter();
+            let is_dropped = !self.is_mounted_writable(&copy.name) && own.all(|it| it.name != copy.name);
+            claim.writes && copy.generation.is_some() && copy.dropped_at.is_some() != is_dropped
+        });
+        for mut copy in Vec::from_iter(changed.map(|it| it.0.clone())) {
+            // The managers have caught up with what the host knows.
+            let found = copy.generation.as_ref().filter(|it| it.dropped_at.is_some() && !it.is_retired);
+            copy.lacks = copy.lacks.filter(|lacks| found.is_none_or(|it| !it.continues(lacks)));
+            copy.dropped_at = copy.dropped_at.is_none().then_some(self.clock);
+            self.put_volume(copy);
+        }
     }
 
     /// Whether the data is intact and was last used in this cluster, so that a user knows what is there.

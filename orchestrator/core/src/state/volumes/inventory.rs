@@ -186,7 +186,7 @@ impl State {
             self.request_scan();
         }
         volume.forgotten = old.forgotten && volume.claims.is_empty();
-        volume.superseded = old.superseded;
+        (volume.superseded, volume.dropped_at) = (old.superseded, old.dropped_at);
         volume.copied_at = None;
         volume.last_used = volume.last_used.max(old.last_used);
         volume.last_written = volume.last_written.max(old.last_written);
@@ -239,6 +239,9 @@ impl State {
         };
         if needs_scan {
             self.request_scan();
+        }
+        if before != after && new.removed.is_none() {
+            self.note_drops(new);
         }
         if old.is_none_or(is_stopped) && !is_stopped(new) {
             self.accept_swapped(new, &after);
@@ -403,7 +406,7 @@ impl Transaction<'_> {
         for saved in volumes {
             let mut volume = Volume { was_stopped: false, ..saved.clone() };
             if !self.state.has(Feature::Generations) {
-                (volume.generation, volume.lacks) = (None, None);
+                (volume.generation, volume.lacks, volume.dropped_at) = (None, None, None);
             }
             volume.claims.retain(|claim| claim.since.is_some());
             for claim in &mut volume.claims {

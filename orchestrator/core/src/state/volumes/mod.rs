@@ -91,6 +91,7 @@ pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
         generation: None,
         lacks: None,
         was_stopped: false,
+        dropped_at: None,
     }
 }
 
@@ -205,6 +206,7 @@ impl State {
             (volume.content, volume.last_written) = (VolumeContent::Unknown, None);
             (volume.copied_at, volume.forgotten) = (None, false);
         }
+        volume.dropped_at = volume.dropped_at.filter(|_| !self.is_mounted_writable(&volume.name));
         let is_retired = volume.is_retired();
         if volume.forgotten || !(is_needed || is_retired || volume.content == VolumeContent::Data) {
             volume.lacks = None;

@@ -89,13 +89,13 @@ fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Option<String
     let found =
         copy.generation.as_ref().filter(|it| !it.is_retired && has_survived(state, copy))?;
     let service = state.service_named(&found.writer.owner.service)?;
-    // A copy of known data under another name is from a restore.
-    let used = state.volumes().filter(|it| !is_free(it)).map(AsRef::as_ref);
-    let others = backup.volumes.iter().chain(used).filter(|it| it.name != copy.name);
-    let is_new = found.writer.cluster != state.cluster()?.id
+    // A restored or copied volume has its source's writer until a task runs on it.
+    let is_new = !state.is_written_here(found)
         && found.writer.since > backup.created_at.0
-        && state.services_mounting(&copy.name).is_empty()
-        && others.filter_map(Volume::expected).all(|it| it.data != found.data);
+        && found.timeline.runs > 0
+        && !found.is_copied
+        && found.dropped_at.or(copy.dropped_at).is_none()
+        && state.services_mounting(&copy.name).is_empty();
     is_new.then(|| {
         format!(
             "{} was changed after the cluster's backup: it wrote to {} on {}, which it does not use now. Deploy its current file with --accept-data-loss. To give that data up: {}",

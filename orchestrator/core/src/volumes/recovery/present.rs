@@ -40,6 +40,9 @@ pub(super) fn check_restored(
             snapshots.iter().filter(|it| it.subject == replica.to_string() && it.state.is_good());
         return check_current(state, target, snapshots, all.max_by_key(|it| it.time.0));
     };
+    if has_switched(state, target, snapshot) {
+        return Ok(());
+    }
     let is_mounted = |saved: &&String| target.volumes.iter().any(|it| it.0 == **saved);
     if restored.is_none()
         && snapshot.cluster_id == backup.cluster_id
@@ -128,6 +131,16 @@ pub(super) fn check_restored(
         "{replica} was not restored: {}. If it has the data that you want, leave it. {way_back}",
         doubts.join("; ")
     ))
+}
+
+/// Whether the replica has left all volumes of the snapshot for others, which had content.
+fn has_switched(state: &State, target: &BackupTarget<'_>, snapshot: &BackupSnapshot) -> bool {
+    let claims = state.claims_of(&target.replica.service, target.replica.slot);
+    let find = |name: &str| claims.iter().find(|(copy, _)| copy.name.0 == name);
+    snapshot.volumes.keys().all(|it| find(it).is_some_and(|(copy, _)| copy.dropped_at.is_some()))
+        && target.volumes.iter().all(|name| {
+            find(&name.0).is_some_and(|(copy, claim)| copy.is_spare() && !claim.began_empty)
+        })
 }
 
 /// The snapshot that has last filled the directory, if it is that of one around it.
