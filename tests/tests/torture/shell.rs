@@ -15,6 +15,9 @@ use crate::script::Script;
 use crate::services::{APP_SOURCE, compose_file};
 
 pub const FUNCTIONS: &str = include_str!("functions.sh");
+/// Made by `restic init`, but its key is derived with scrypt's N = 128 and r = p = 1. With restic's
+/// own parameters, opening it takes up to a sixth of a run's CPU time.
+const EMPTY_REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/torture/repository");
 
 /// Longer than any command's own timeout.
 pub const LINE_TIMEOUT: Duration = Duration::from_secs(420);
@@ -84,6 +87,7 @@ impl Shell {
         let mut shell =
             Self { cluster, hosts, down, partitioned, variables, home, checkout: "one".into() };
         shell.export_hosts();
+        shell.output(&format!("cp -r '{EMPTY_REPOSITORY}' $REPOSITORY"))?;
         shell.output("load_images $HOSTS_UP")?;
         Ok(shell)
     }
