@@ -97,7 +97,7 @@ impl ImageExchange {
                 operations::begin(cluster, spec, None).await.map(drop).map_err(|it| it.to_string())
             } else {
                 let step = |facts: &_| image_copy::step(&state, &spec, facts);
-                queries::resolve(cluster, step).await.map_err(|it| it.message)
+                queries::resolve(cluster, step).await.map(drop).map_err(|it| it.message)
             };
             if let Err(error) = result {
                 tracing::warn!(%image, %error, "cannot make a second copy of a built image");
@@ -167,7 +167,7 @@ impl ImageExchange {
         let _transfer = self.transfers.acquire().await;
         let mut error = no_holder();
         for from in self.sources(image, to).await?.into_iter().take(MAX_ATTEMPTS) {
-            match image_transfer::copy(&*self.cluster, image, from, to).await {
+            match operations::images::copy(&*self.cluster, image, from, to, None).await {
                 Ok(_) => {
                     self.catalog.lock().add(to, image);
                     return Ok(());

@@ -114,11 +114,16 @@ pub async fn history(client: &Client, args: &HistoryArgs) -> anyhow::Result<()> 
         Table::new(&["REVISION", "DEPLOYED", "AUTHOR", "OUTCOME", "SERVICES", "CHANGES"]);
     for revision in &revisions {
         let number = revision.revision;
+        let outcome = revision.outcome.map_or("-", |it| it.name());
         table.row(vec![
             if revision.newest { format!("{number} *") } else { number.to_string() },
             ago(revision.created_at),
             revision.author.as_deref().unwrap_or("-").to_owned(),
-            revision.outcome.map_or("-", |outcome| outcome.name()).to_owned(),
+            if revision.only_failed {
+                format!("{outcome}, then failed")
+            } else {
+                outcome.to_owned()
+            },
             revision.services.to_string(),
             changes(revision),
         ]);

@@ -103,6 +103,9 @@ pub struct StackRevisionSummary {
     pub author: Option<String>,
     /// Absent if it was deployed below feature level 3.
     pub outcome: Option<crate::object::DeployOutcome>,
+    /// It is `served`, but a service did nothing but crash or answer with errors until it was replaced.
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
+    pub only_failed: bool,
     /// Whether a rollback goes here by default.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub rollback_target: bool,

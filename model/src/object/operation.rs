@@ -212,8 +212,11 @@ pub struct OperationStep {
 #[serde(rename_all = "PascalCase", default)]
 pub struct OperationOutcome {
     pub snapshot: String,
-    /// The size of the snapshot's files.
+    /// The size of the snapshot's files, or of what was sent of an image.
     pub bytes: u64,
+    /// How many layers of an image were sent.
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
+    pub layers: u32,
     /// The volumes and directories that have what was replaced.
     pub kept: Vec<String>,
     #[serde(skip_serializing_if = "SnapshotState::is_uploaded")]

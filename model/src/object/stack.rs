@@ -4,7 +4,7 @@
 //! requests, so that they can be shown, compared and deployed again. A secret's value is never in
 //! it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -44,7 +44,7 @@ pub struct StackRevision {
     pub terms: DeployTerms,
 }
 
-/// What a revision is judged by, as it was known at its deploy. From level 4 on.
+/// What a revision is judged by, beside its outcome. From level 4 on.
 #[apply(_ => #[serde(skip_serializing_if = "crate::spec::is_zero")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(default)]
@@ -54,8 +54,10 @@ pub struct DeployTerms {
     /// The services that were degraded already, and that it has left unchanged, each with the number
     /// of its slots that served or only lacked a node.
     pub degraded: BTreeMap<String, usize>,
-    /// The revision before it had only crashed or answered with errors, although it is `served`.
-    pub follows_failure: bool,
+    /// The services that it has created or changed, until their tasks get another version.
+    pub changed: BTreeSet<String>,
+    /// It is `served`, but a service did nothing but crash or answer with errors until it was replaced.
+    pub has_only_failed: bool,
 }
 
 impl StackRevision {
@@ -63,6 +65,12 @@ impl StackRevision {
     #[must_use]
     pub fn may_have_served(&self) -> bool {
         matches!(self.outcome, None | Some(DeployOutcome::Served))
+    }
+
+    /// Whether a rollback may go to it by default.
+    #[must_use]
+    pub fn is_good(&self) -> bool {
+        self.may_have_served() && !self.terms.has_only_failed
     }
 }
 

@@ -59,3 +59,8 @@ pub(crate) fn unscaled(old: &ServiceSpec, new: &ServiceSpec) -> ServiceSpec {
 pub(crate) fn is_same_version(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     with_defaults(&unscaled(old, new)) == with_defaults(old)
 }
+
+/// Whether `new` at most restarts the tasks of `old`, whatever else it changes.
+pub(crate) fn is_same_task_version(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    with_defaults(&unscaled(old, new)).task_template == with_defaults(old).task_template
+}

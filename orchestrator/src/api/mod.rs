@@ -82,7 +82,7 @@ use parking_lot::Mutex;
 pub(crate) use routes::guard::guarded;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::backend::{image_transfer, image_volumes, node_call};
+use crate::backend::{image_volumes, node_call};
 use crate::history::{HistoryStore, Recorder};
 
 /// The path prefix of requests that another manager forwards to the TLS port.

@@ -7,7 +7,8 @@ use transport::client::encoded;
 
 use super::request::Params;
 use super::response::{ApiResult, ok};
-use super::{Api, containers, image_transfer, lookup};
+use super::{Api, caller, containers, lookup};
+use crate::operations::images;
 
 /// Loads an archive, as `POST /images/load` of an engine does.
 pub(super) async fn load_image(api: Api, Path(id): Path<String>, request: Request) -> ApiResult {
@@ -27,7 +28,8 @@ pub(super) async fn import_image(api: Api, Path(id): Path<String>, request: Requ
 /// Copies a built image from another node.
 pub(super) async fn copy_image(api: Api, Path(id): Path<String>, params: Params) -> ApiResult {
     let (to, from) = (node(&api, &id).await?, node(&api, params.text("from")).await?);
-    let received = image_transfer::copy(api.cluster(), params.text("image"), from, to).await?;
+    let by = caller::current().name.clone();
+    let received = images::copy(api.cluster(), params.text("image"), from, to, by).await?;
     ok(&received)
 }
 

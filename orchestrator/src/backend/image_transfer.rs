@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use model::NodeId;
 use model::built_image::{
-    EXPORT, IMPORT, ImageExport, ImageLayers, OFFER, PREFIX, PresentLayers, ReceivedImage, is_built,
+    EXPORT, IMPORT, ImageExport, ImageLayers, OFFER, PREFIX, PresentLayers, ReceivedImage,
 };
 use model::object::NodeState;
 use serde_json::{Value, json};
@@ -83,16 +83,13 @@ pub(crate) async fn provide(
     if is_loaded { Ok(()) } else { Err(ApiError::unavailable("its engine did not load it")) }
 }
 
-/// Sends `to` the layers of an image that it lacks.
+/// Sends `to` the layers of a built image that it lacks.
 pub(crate) async fn copy(
     cluster: &dyn ClusterApi,
     image: &str,
     from: NodeId,
     to: NodeId,
 ) -> ApiResult<ReceivedImage> {
-    if !is_built(image) {
-        return Err(ApiError::bad_request(format!("{image:?} is not the name of a built image")));
-    }
     // A host that loses power closes no connection.
     let lost = async {
         while is_ready(cluster, from) && is_ready(cluster, to) {

@@ -1,6 +1,7 @@
 //! Carries out the effects of operations, and begins the backups that are due.
 //! [`orchestrator_core::operations`] decides.
 
+pub(crate) mod images;
 pub(crate) mod queries;
 pub(crate) mod relay;
 

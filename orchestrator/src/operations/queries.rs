@@ -91,10 +91,7 @@ pub(super) async fn answer(cluster: &dyn ClusterApi, query: &Query) -> Result<An
         Query::LaggingNodes(revision) => {
             Answer::Nodes(cluster.lagging_nodes(*revision).await.map_err(JobError::transient)?)
         }
-        Query::CopyImage { image, from, to } => {
-            copy_image(cluster, image, *from, *to).await?;
-            Answer::Done
-        }
+        Query::CopyImage { image, from, to } => copy_image(cluster, image, *from, *to).await?,
     })
 }
 
@@ -190,12 +187,12 @@ pub(crate) async fn copy_image(
     image: &str,
     from: NodeId,
     to: NodeId,
-) -> Result<(), JobError> {
+) -> Result<Answer, JobError> {
     let copy = async {
         let copied = if model::built_image::is_built(image) {
-            image_transfer::copy(cluster, image, from, to).await.map(drop)
+            image_transfer::copy(cluster, image, from, to).await.map(Answer::Image)
         } else {
-            image_transfer::provide(cluster, image, from, to).await
+            image_transfer::provide(cluster, image, from, to).await.map(|()| Answer::Done)
         };
         copied.map_err(|error| {
             let state = cluster.state();

@@ -124,6 +124,7 @@ pub fn admit(
             if let Some(stack) = updated.and_then(|service| service.spec.stack()) {
                 outcomes::add_verdict(state, stack, &mut commands, context.now);
             }
+            outcomes::add_failures(state, &mut commands, context.now);
             Ok((Admitted(Batch { commands, base: None }), notes.warnings))
         }
         Request::OneOff(id, request) => {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot};
+use model::built_image::ReceivedImage;
 use model::object::{Operation, OperationOutcome, OperationStep, RepositoryAccess, Revision, Task};
 use model::storage::VolumeName;
 use model::wire::agent_call::InspectedCopies;
@@ -56,6 +57,7 @@ pub enum Query {
 #[derive(Clone, Debug)]
 pub enum Answer {
     Done,
+    Image(ReceivedImage),
     Job(JobStatus),
     Nodes(Vec<NodeId>),
     Snapshots(Vec<BackupSnapshot>),
@@ -168,7 +170,13 @@ impl Facts {
         Ok(self.ask(query, |it| if let Answer::Nodes(all) = it { Some(all) } else { None })??)
     }
 
-    pub(super) fn copy_image(&self, image: &str, from: NodeId, to: NodeId) -> Step<()> {
-        Ok(self.ask(Query::CopyImage { image: image.to_owned(), from, to }, |_| Some(()))??)
+    pub(super) fn copy_image(&self, image: &str, from: NodeId, to: NodeId) -> Step<ReceivedImage> {
+        Ok(self.ask(
+            Query::CopyImage { image: image.to_owned(), from, to },
+            |answer| match answer {
+                Answer::Image(it) => Some(*it),
+                _ => Some(ReceivedImage::default()),
+            },
+        )??)
     }
 }

@@ -1,6 +1,6 @@
-//! Makes the second copy of a built image, so that it outlasts the loss of a node.
+//! Copies a built image between nodes: for a task, or so that it outlasts the loss of a node.
 
-use model::object::{OperationKind, OperationPhase, OperationSpec};
+use model::object::{OperationKind, OperationOutcome, OperationPhase, OperationSpec};
 use model::wire::volumes::JobError;
 use model::{Millis, Timestamp};
 
@@ -24,18 +24,25 @@ pub fn is_due(state: &State, spec: &OperationSpec, now: Timestamp) -> bool {
 ///
 /// # Errors
 /// That of the last target, if none takes the image.
-pub fn step(state: &State, spec: &OperationSpec, facts: &Facts) -> Step<()> {
-    let OperationKind::ImageCopy { image, to } = &spec.kind else { return Ok(()) };
-    // One at a time, so that layers that two images share travel once.
+pub fn step(state: &State, spec: &OperationSpec, facts: &Facts) -> Step<OperationOutcome> {
+    let OperationKind::ImageCopy { image, to } = &spec.kind else {
+        return Ok(OperationOutcome::default());
+    };
+    // A node receives one at a time, so that layers that two images share travel once.
     let mut open = state.all_operations().filter(|it| !it.is_cleaned_up).map(|it| &it.spec);
-    if open.find(|it| it.kind.name() == spec.kind.name()).is_some_and(|first| first != spec) {
+    let first = open.find(|it| matches!(&it.kind, OperationKind::ImageCopy { to: other, .. } if other.first() == to.first()));
+    if first.is_some_and(|first| first != spec) {
         return Err(Pending::Wait(None));
     }
     let mut error = JobError::permanent("its nodes are no longer ready");
     for node in to.iter().filter(|it| is_ready(state, spec.node) && is_ready(state, **it)) {
         match facts.copy_image(image, spec.node, *node) {
             Err(Pending::Failed(failure)) if failure.is_transient => error = failure,
-            result => return result,
+            Err(pending) => return Err(pending),
+            Ok(sent) => {
+                let layers = u32::try_from(sent.layers).unwrap_or(u32::MAX);
+                return Ok(OperationOutcome { bytes: sent.bytes, layers, ..Default::default() });
+            }
         }
     }
     Err(error.into())

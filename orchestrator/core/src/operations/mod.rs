@@ -94,7 +94,7 @@ fn step(
         }
         (Drain { nodes }, _) => drain::step(state, operation, nodes, facts, context.now)?,
         (Recovery(spec), _) => recovery::step(state, operation, spec, facts, context)?,
-        (ImageCopy { .. }, _) => image_copy::step(state, &operation.spec, facts)?,
+        (ImageCopy { .. }, _) => return image_copy::step(state, &operation.spec, facts),
         (Deploy(spec), _) => {
             deploy::step(state, spec, operation.created_at, facts, trackers, context.now)?
         }

@@ -7,9 +7,9 @@ use model::{Millis, Timestamp};
 
 use super::Health;
 use crate::State;
-use crate::command::Command;
+use crate::command::{Command, ServiceChange};
 use crate::one_shot::is_one_shot;
-use crate::specs::is_same_version;
+use crate::specs::is_same_task_version;
 use crate::upgrade::Feature;
 
 /// Crashes that begin this soon after a deploy are those of its version.
@@ -22,7 +22,7 @@ const ANSWERS_EXPIRE: Millis = Millis::from_secs(3_600);
 /// Adds what a deploy finds to the command that records its revision. `after` has its changes.
 pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], now: Timestamp) {
     for command in commands.iter_mut().filter(|_| state.has(Feature::Verdicts)) {
-        let Command::RecordStack { name, request, terms, .. } = command else { continue };
+        let Command::RecordStack { request, terms, .. } = command else { continue };
         let services = request.services.iter().filter_map(|it| state.service_named(&it.name));
         let degraded = services.filter(|old| {
             after.service(old.id).is_some_and(|new| new.spec == old.spec)
@@ -30,13 +30,17 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
                 && (Health::of_service(state, old, now) < Health::Converged
                     || state.wanted_tasks(old.id).any(|task| keeps_crashing(task, now)))
         });
-        let last = state.stack(name).and_then(|it| it.newest());
+        let changed = request.services.iter().map(|it| &it.name).filter(|name| {
+            state.service_named(name).map(|it| &it.spec)
+                != after.service_named(name).map(|it| &it.spec)
+        });
         *terms = Some(Box::new(DeployTerms {
             verify: None,
             degraded: degraded
                 .map(|it| (it.spec.name.clone(), sound_slots(state, it, now)))
                 .collect(),
-            follows_failure: last.is_some_and(|it| has_only_failed(state, it, now)),
+            changed: changed.cloned().collect(),
+            has_only_failed: false,
         }));
     }
 }
@@ -101,34 +105,43 @@ fn keeps_crashing(task: &Task, now: Timestamp) -> bool {
     task.restarts.in_a_row >= 2 && !has_lasted
 }
 
-/// Whether a service that the revision has changed has only failed.
-fn has_only_failed(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
-    revision.request.services.iter().any(|spec| {
-        let Some(service) = state.service_named(&spec.name) else { return false };
-        let written = service.meta.updated_at;
-        if written <= revision.at {
-            return written == revision.at && fails_since(state, service, written, now);
+/// Adds the record of the revisions that have only failed to the commands that replace them, or
+/// their failing service. The evidence goes with its tasks.
+pub(crate) fn add_failures(state: &State, commands: &mut Vec<Command>, now: Timestamp) {
+    let failed = commands.iter().filter_map(|it| failed_until(state, it, now)).flatten();
+    let records = BTreeSet::from_iter(failed).into_iter().map(|(stack, number)| {
+        Command::RecordOutcome { stack, number, outcome: DeployOutcome::Failed }
+    });
+    // It must be known when the history is trimmed.
+    let next = commands.iter().position(|it| matches!(it, Command::RecordStack { .. }));
+    let at = next.unwrap_or(commands.len());
+    commands.splice(at..at, records);
+}
+
+/// The revisions that have only failed until this command, each with its stack.
+fn failed_until(state: &State, command: &Command, now: Timestamp) -> Option<Vec<(String, u64)>> {
+    let service = match command {
+        Command::RecordStack { name, .. } => {
+            let last = state.stack(name)?.newest()?;
+            let mut changed = last.terms.changed.iter().filter_map(|it| state.service_named(it));
+            let has_failed = changed.any(|it| fails_since(state, it, last.at, now));
+            return has_failed.then(|| vec![(name.clone(), last.number)]);
         }
-        let is_version = |asked, stored| {
-            crate::check::logged::service(state, None, asked, Some(service.as_ref()))
-                .is_ok_and(|it| is_same_version(&it, stored))
-        };
-        let before =
-            spec.stack().and_then(|it| state.stack(it)?.revision(revision.number.checked_sub(1)?));
-        let earlier =
-            before.and_then(|it| it.request.services.iter().find(|it| it.name == spec.name));
-        // A restart or scaling leaves it the revision's version.
-        if is_version(spec, &*service.spec) {
-            return earlier != Some(spec) && fails_since(state, service, revision.at, now);
+        Command::UpdateService { id, change: ServiceChange::Judged { spec, .. }, .. } => {
+            state.service(*id).filter(|old| !is_same_task_version(&old.spec, spec))?
         }
-        // What replaced it has found it failed: a rollback says so, and an update keeps the spec before.
-        match service.previous_spec.as_deref() {
-            Some(kept) if is_version(spec, kept) => {
-                service.outcomes.previous == Some(DeployOutcome::Failed)
-            }
-            kept => earlier.zip(kept).is_some_and(|(earlier, kept)| is_version(earlier, kept)),
-        }
-    })
+        Command::RemoveService { id } => state.service(*id)?,
+        _ => return None,
+    };
+    let (name, history) = (&service.spec.name, state.stack(service.spec.stack()?)?);
+    // The revisions after the one that brought the version would bring it back too.
+    let since = history.revisions.iter().skip_while(|it| {
+        !(it.terms.changed.contains(name) && fails_since(state, service, it.at, now))
+    });
+    let failed = since
+        .filter(|it| matches!(it.outcome, Some(DeployOutcome::Served | DeployOutcome::Pending)))
+        .filter(|it| it.request.services.iter().any(|it| it.name == *name));
+    Some(failed.map(|it| (history.name.clone(), it.number)).collect())
 }
 
 /// Whether the service has only failed since a client's update, or else since its creation.

@@ -289,6 +289,22 @@ fn automatic_rollback_withdraws_a_build_too() {
 }
 
 #[test]
+fn overlapping_deploy_leaves_a_build_withdrawn() {
+    let mut world = cluster();
+    world.break_image("schema:1", 0);
+    world.break_image("schema:2", 0);
+    deploy(&mut world, &built("schema:1", "one", "A=1"));
+    let [migrate, mut app] = built("schema:2", "bad", "A=1");
+    app["UpdateConfig"] = json!({"FailureAction": "rollback"});
+    submit(&mut world, &[migrate.clone(), app.clone()]);
+    deploy(&mut world, &[migrate, app, other()]);
+    let request = json!({"Services": built("schema:2", "one", "A=2")});
+    let request = serde_json::from_value(request).expect("a stack");
+    let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
+    stack::deploy(&world.state, "shop", &request, &options, context).expect_err("withdrawn");
+}
+
+#[test]
 fn failed_migration_does_not_return_to_a_withdrawn_build() {
     let mut world = with_withdrawn_build();
     deploy(&mut world, &built("bad", "three", "A=1"));
@@ -383,28 +399,81 @@ fn revision_answers_for_crashes_after_a_restart_or_scaling_but_not_after_an_upda
     }
 }
 
+fn with_crashing_revision() -> TestCluster {
+    let mut world = cluster();
+    deploy(&mut world, &[web("one")]);
+    deploy(&mut world, &[web("two")]);
+    record_outcomes(&mut world);
+    for _ in 0..3 {
+        world.kill("web", 1, 1);
+        wait(&mut world);
+    }
+    world
+}
+
+fn update(world: &mut TestCluster, image: &str) {
+    world.update("web", |spec| {
+        spec.task_template.container_spec.as_mut().expect("one").image = image.into();
+    });
+    wait(world);
+}
+
+fn other() -> Value {
+    json!({"Name": "other", "TaskTemplate": {"ContainerSpec": {"Image": "other"}}})
+}
+
 #[test]
-fn revision_that_crashed_until_an_update_or_rollback_is_no_target() {
-    for is_rollback in [false, true] {
-        let mut world = cluster();
-        deploy(&mut world, &[web("one")]);
-        deploy(&mut world, &[web("two")]);
-        record_outcomes(&mut world);
-        for _ in 0..3 {
-            world.kill("web", 1, 1);
+fn revision_that_crashed_until_updates_or_a_rollback_is_no_target() {
+    for updates in 0..3 {
+        let mut world = with_crashing_revision();
+        if updates == 0 {
+            world.change("web", ServiceChange::Rollback).expect("accepted");
             wait(&mut world);
         }
-        if is_rollback {
-            world.change("web", ServiceChange::Rollback).expect("accepted");
-        } else {
-            world.update("web", |spec| {
-                spec.task_template.container_spec.as_mut().expect("one").image = "debug".into();
-            });
+        for number in 0..updates {
+            update(&mut world, &format!("debug:{number}"));
         }
-        wait(&mut world);
+        let history = world.state.stack("shop").expect("deployed");
+        let shown = revisions::summaries(&world.state, history, world.now);
+        assert_eq!((shown[1].outcome, shown[1].only_failed), (Some(Served), true));
         deploy(&mut world, &[web("three")]);
-        assert_eq!(roll_back(&mut world), 1, "{is_rollback}");
+        assert_eq!(roll_back(&mut world), 1, "{updates}");
     }
+}
+
+#[test]
+fn crashed_revision_is_no_way_back_from_a_bad_update() {
+    let mut world = with_crashing_revision();
+    update(&mut world, "bad");
+    assert_eq!(roll_back(&mut world), 1);
+}
+
+#[test]
+fn revision_that_kept_a_crashing_service_is_no_target() {
+    let mut world = with_crashing_revision();
+    deploy(&mut world, &[web("two"), other()]);
+    deploy(&mut world, &[web("three"), other()]);
+    assert_eq!(roll_back(&mut world), 1);
+}
+
+#[test]
+fn crashed_revision_that_is_deployed_again_is_judged_anew() {
+    let mut world = with_crashing_revision();
+    update(&mut world, "debug");
+    deploy(&mut world, &[web("two")]);
+    deploy(&mut world, &[web("three")]);
+    assert_eq!(roll_back(&mut world), 3);
+}
+
+#[test]
+fn of_overlapping_deploys_the_one_that_changed_the_service_is_rolled_back() {
+    let (mut world, mut bad) = (cluster(), web("bad"));
+    bad["UpdateConfig"] = json!({"FailureAction": "rollback"});
+    deploy(&mut world, &[web("one")]);
+    submit(&mut world, &[bad.clone()]);
+    deploy(&mut world, &[bad.clone(), other()]);
+    deploy(&mut world, &[bad, other()]);
+    assert_eq!(outcomes(&world), [Served, RolledBack, Superseded, RolledBack]);
 }
 
 #[test]

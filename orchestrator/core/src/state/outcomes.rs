@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::object::{
     AnswerBaseline, Answers, DeployOutcome, OperationKind, RollbackCause, RolloutKind,
-    RolloutState, Service, Version,
+    RolloutState, Service, StackRevision, Version,
 };
 use model::spec::{DependencyCondition, Mount, ServiceSpec, UpdateConfig};
 use model::{Millis, ServiceId, Timestamp};
@@ -135,9 +135,15 @@ impl Transaction<'_> {
         }
     }
 
-    /// Success is final. A failure is stored only for a revision that can no longer recover.
+    /// Success is final, so a failure after it is noted beside it. A failure is stored only for a
+    /// revision that can no longer recover.
     pub(super) fn record_outcome(&mut self, stack: &str, number: u64, outcome: DeployOutcome) {
         match self.state.stack(stack).and_then(|history| history.revision(number)?.outcome) {
+            Some(DeployOutcome::Served)
+                if outcome == DeployOutcome::Failed && self.has(Feature::Verdicts) =>
+            {
+                self.edit_revision(stack, number, |it| it.terms.has_only_failed = true);
+            }
             None | Some(DeployOutcome::Served) => {}
             Some(DeployOutcome::Pending) if outcome == DeployOutcome::Failed => {}
             Some(_) => self.set_outcome(stack, number, outcome),
@@ -173,6 +179,33 @@ impl Transaction<'_> {
         }
     }
 
+    /// The revisions that have changed the service since its tasks last got another version.
+    fn changed_by(&self, spec: &ServiceSpec) -> Vec<u64> {
+        let history = spec.stack().and_then(|it| self.state.stack(it));
+        let revisions = history.into_iter().flat_map(|it| &it.revisions);
+        revisions.filter(|it| it.terms.changed.contains(&spec.name)).map(|it| it.number).collect()
+    }
+
+    /// Whether the stack's newest revision has left the service as an earlier one made it.
+    pub(super) fn is_inherited(&self, spec: &ServiceSpec) -> bool {
+        let newest = spec.stack().and_then(|it| self.state.stack(it)?.newest());
+        self.changed_by(spec).pop().zip(newest).is_some_and(|(last, newest)| last < newest.number)
+    }
+
+    /// No revision answers for the service from now on. Those whose unfinished change is undone are
+    /// rolled back, even if another deploy has followed them.
+    pub(super) fn end_version(&mut self, old: &ServiceSpec, is_undone: bool) {
+        let Some(stack) = old.stack() else { return };
+        for number in self.changed_by(old) {
+            self.edit_revision(stack, number, |it| {
+                it.terms.changed.remove(&old.name);
+                if is_undone && it.outcome == Some(DeployOutcome::Superseded) {
+                    it.outcome = Some(DeployOutcome::RolledBack);
+                }
+            });
+        }
+    }
+
     /// Lets the deploys that wait for the service fail.
     fn end_deploys(&mut self, service: &str) {
         let open = self.state.all_operations().filter(|it| !it.step.phase.is_final());
@@ -187,9 +220,13 @@ impl Transaction<'_> {
     }
 
     pub(super) fn set_outcome(&mut self, stack: &str, number: u64, outcome: DeployOutcome) {
+        self.edit_revision(stack, number, |it| it.outcome = Some(outcome));
+    }
+
+    fn edit_revision(&mut self, stack: &str, number: u64, edit: impl FnOnce(&mut StackRevision)) {
         let Some(history) = self.state.stacks.get_mut(stack).map(Arc::make_mut) else { return };
         if let Some(revision) = history.revisions.iter_mut().find(|it| it.number == number) {
-            Arc::make_mut(revision).outcome = Some(outcome);
+            edit(Arc::make_mut(revision));
         }
     }
 }

@@ -19,7 +19,7 @@ use super::{State, released};
 use crate::command::{
     CommandError, CommandResult, ObjectKind, RegistryAuth, Response, ServiceChange, ServiceStep,
 };
-use crate::specs::{is_job, replicas};
+use crate::specs::{is_job, is_same_task_version, replicas};
 use crate::upgrade::Feature;
 
 /// The range of automatically assigned published ports, as in Docker.
@@ -202,13 +202,18 @@ impl Transaction<'_> {
             rollback.is_some() || (was_on_trial && trial_end.is_some_and(|end| end.aborted));
         let unfinished =
             if is_undone { DeployOutcome::RolledBack } else { DeployOutcome::Superseded };
+        let is_undone_alone = is_undone && !matches!(rollback, Some((RollbackCause::Stack, _)));
         if self.has(Feature::Outcomes) && !keeps_template {
             service.outcomes.template_since = Version(self.revision.0);
-            service.outcomes.is_undone =
-                is_undone && !matches!(rollback, Some((RollbackCause::Stack, _)));
+            service.outcomes.is_undone = is_undone_alone;
         }
         if service.spec.stack().is_some() && self.replaces(&service, &spec, is_undone, is_step) {
-            self.end_revision(&service.spec, unfinished);
+            let is_of_another = is_undone_alone && self.is_inherited(&service.spec);
+            let how = if is_of_another { DeployOutcome::Superseded } else { unfinished };
+            self.end_revision(&service.spec, how);
+            if !is_same_task_version(&service.spec, &spec) {
+                self.end_version(&service.spec, is_undone && !service.outcomes.has_served);
+            }
         }
         service.outcomes.has_served |= outcome == DeployOutcome::Served;
         if rollback.is_none() && is_automatic(&service, &spec, status.as_ref()) {
@@ -366,6 +371,7 @@ impl Transaction<'_> {
         if self.has(Feature::Operations) {
             self.end_revision(&service.spec, DeployOutcome::Superseded);
         }
+        self.end_version(&service.spec, false);
         service.removed = Some(self.now);
         self.written(&mut service.meta);
         self.put_service(service);

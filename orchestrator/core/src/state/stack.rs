@@ -115,7 +115,7 @@ impl Transaction<'_> {
         });
         let mut revisions =
             self.state.stacks.get(name).map(|s| s.revisions.clone()).unwrap_or_default();
-        let served = revisions.iter().rposition(|it| has_outcomes && it.may_have_served());
+        let served = revisions.iter().rposition(|it| has_outcomes && it.is_good());
         revisions.push(Arc::new(StackRevision {
             number,
             at,

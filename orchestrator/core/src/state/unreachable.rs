@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::ServiceId;
-use model::object::{NodeState, Service, Slot, Task, Template};
+use model::object::{Node, NodeState, Service, Slot, Task, Template};
 use model::reason::Reason;
 use model::spec::TaskSpec;
 
@@ -53,11 +53,23 @@ impl State {
         self.index.unreachable.range(with_any_id(service)).filter_map(|key| self.tasks.get(&key.1))
     }
 
-    /// Whether the slot may be one of the stranded ones. With a limit for each node any may be.
-    pub(crate) fn may_be_stranded(&self, service: &Service, slot: Slot) -> bool {
-        let mut nodes = self.tasks_in(service.id, slot).filter_map(|it| self.node_of(it));
-        service.templates.get(&service.template).is_some_and(|it| replicas_per_node(it) > 0)
-            || nodes.any(|it| is_down(it.status.state))
+    /// Whether the slot has had a task on a node that is down.
+    pub(crate) fn has_lost_node(&self, service: ServiceId, slot: Slot) -> bool {
+        let mut nodes = self.tasks_in(service, slot).filter_map(|it| self.node_of(it));
+        nodes.any(|it| is_down(it.status.state))
+    }
+
+    /// Whether the service has a limit for each node, and has reached it on all that are left.
+    pub(crate) fn fills_nodes(&self, service: &Service) -> bool {
+        let Some(template) = service.templates.get(&service.template) else { return false };
+        let (limit, requirements) =
+            (replicas_per_node(template), TaskRequirements::of(self, template));
+        let is_left = |node: &Node| !is_down(node.status.state) && requirements.still_suits(node);
+        let room = limit.saturating_mul(self.nodes().filter(|it| is_left(it)).count() as u64);
+        let placed = self
+            .wanted_tasks(service.id)
+            .filter(|task| self.node_of(task).is_some_and(|it| is_left(it)));
+        limit > 0 && BTreeSet::from_iter(placed.map(|it| it.slot)).len() as u64 >= room
     }
 
     /// How many replicas have no place only because nodes are down. None while

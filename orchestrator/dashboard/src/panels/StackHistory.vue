@@ -39,7 +39,8 @@ function summary({ RollbackTo, Added, Changed, Removed, Services }: Revision): s
       <div class="between">
         <h3>Revision {{ revision.Revision }} <span v-if="revision.Newest" class="badge accent">latest</span></h3>
         <span class="quiet">
-          <span v-if="revision.Outcome" class="badge" :class="TONES[revision.Outcome]">{{ revision.Outcome.replace("-", " ") }}</span>
+          <span v-if="revision.OnlyFailed" class="badge bad">served, then failed</span>
+          <span v-else-if="revision.Outcome" class="badge" :class="TONES[revision.Outcome]">{{ revision.Outcome.replace("-", " ") }}</span>
           {{ joined([clock(revision.CreatedAt, now), revision.Author], " by ") }}
         </span>
       </div>

@@ -112,8 +112,7 @@ impl DryRun {
     pub(super) fn record(&mut self, stack: &str, request: &StackRequest, rollback_to: Option<u64>) {
         let request = request.without_secrets();
         let newest = self.state.stack(stack).and_then(|s| s.newest());
-        let newest =
-            newest.filter(|it| it.may_have_served() || it.outcome == Some(DeployOutcome::Pending));
+        let newest = newest.filter(|it| it.is_good() || it.outcome == Some(DeployOutcome::Pending));
         let same = newest.filter(|newest| newest.request.has_same_specs(&request));
         if same.is_some_and(|it| request.source.is_none() || it.request.source == request.source) {
             return;

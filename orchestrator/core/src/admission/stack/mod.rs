@@ -195,6 +195,7 @@ fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> 
     let mut commands = if is_final { run.commands } else { run.first };
     outcomes::add_terms(state, &run.state, &mut commands, run.context.now);
     outcomes::add_verdict(state, name, &mut commands, run.context.now);
+    outcomes::add_failures(state, &mut commands, run.context.now);
     commands.extend(run.amendment.into_iter().chain(run.data_records).filter(|_| is_final));
     // A batch with a base is atomic.
     let base = Some(state.revision());

@@ -68,7 +68,15 @@ fn is_withdrawn(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
     let (mut was_deployed, mut withdrawn) = (false, false);
     // The last revision before `new` that was not undone.
     let mut base = None;
-    for (old, new) in history.revisions.iter().zip(history.revisions.iter().skip(1)) {
+    // A deploy that only overlapped with one that was rolled back has not asked for its builds again.
+    let mut revisions = history.revisions.clone();
+    revisions.dedup_by(|new, old| {
+        old.outcome == Some(DeployOutcome::RolledBack)
+            && new.outcome == Some(DeployOutcome::Superseded)
+            && new.rollback_to.is_none()
+            && !is_release(state, &old.request, &new.request)
+    });
+    for (old, new) in revisions.iter().zip(revisions.iter().skip(1)) {
         was_deployed |= build_in(&old.request, &spec.name) == Some(build);
         let has_build = build_in(&new.request, &spec.name) == Some(build);
         let [was_undone, is_undone] =

@@ -59,13 +59,10 @@ pub fn last_served<'a>(
     let serving = history
         .newest()
         .filter(|it| outcomes::of_revision(state, it, now) == Some(DeployOutcome::Served));
-    if let Some(newest) = serving.filter(|it| has_unserved_update(state, it, now)) {
+    if let Some(newest) = serving.filter(|it| it.is_good() && has_unserved_update(state, it, now)) {
         return Ok(newest);
     }
-    let has_failed =
-        |number: u64| history.revision(number + 1).is_some_and(|next| next.terms.follows_failure);
-    let earlier = history.revisions.iter().rev().skip(1);
-    let mut earlier = earlier.filter(|it| it.may_have_served() && !has_failed(it.number));
+    let mut earlier = history.revisions.iter().rev().skip(1).filter(|it| it.is_good());
     let target = earlier
         .find(|it| serving.is_none_or(|serving| !serving.request.has_same_specs(&it.request)));
     target.ok_or_else(|| {
@@ -108,6 +105,7 @@ pub fn summaries(
             newest: newest == Some(revision.number),
             author: revision.author.clone(),
             outcome: outcomes::shown(state, &history.name, revision, now),
+            only_failed: revision.terms.has_only_failed,
             rollback_target: target == Some(revision.number),
             services: revision.request.services.len() as u64,
             ..StackRevisionSummary::default()

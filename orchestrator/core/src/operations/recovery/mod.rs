@@ -189,7 +189,7 @@ pub(super) fn step(
             for image in images.iter().filter(|it| !is_built(it)) {
                 let mut others =
                     state.nodes().filter(|it| it.id != reader && is_ready(state, it.id));
-                others.try_for_each(|it| facts.copy_image(image, reader, it.id))?;
+                others.try_for_each(|it| facts.copy_image(image, reader, it.id).map(drop))?;
             }
             // A pipeline may have deployed meanwhile.
             restore(state, backup, RestoreMode::Refuse, jobs(spec), context).map(drop)?;

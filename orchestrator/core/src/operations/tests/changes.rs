@@ -591,8 +591,21 @@ fn image_copy_survives_every_fault() {
         || copying(&["w1", "w2"]),
         |rig, end| {
             assert!(rig.hosts.images.contains(&rig.world.node("w2")) || end != Done);
+            assert!(rig.root().outcome.layers == 2 || end != Done);
         },
     );
+}
+
+#[test]
+fn image_copy_waits_only_for_others_to_its_node() {
+    use crate::operations::{Facts, Pending};
+    let rig = copying(&["w1"]);
+    for (host, waits) in [("w1", true), ("w2", false)] {
+        let kind = OperationKind::ImageCopy { image: "db".into(), to: vec![rig.world.node(host)] };
+        let spec = on_manager(kind, rig.world.node("m1"));
+        let next = image_copy::step(&rig.world.state, &spec, &Facts::default());
+        assert_eq!(next == Err(Pending::Wait(None)), waits);
+    }
 }
 
 #[test]

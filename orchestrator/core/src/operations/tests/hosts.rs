@@ -86,7 +86,7 @@ impl Hosts {
             }
             Query::CopyImage { to, .. } => {
                 self.images.push(*to);
-                Answer::Done
+                Answer::Image(model::built_image::ReceivedImage { bytes: 9, layers: 2 })
             }
             Query::StartJob { number, step } => {
                 let operation = state.operation(*number).expect("an operation");

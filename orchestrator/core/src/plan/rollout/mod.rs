@@ -215,6 +215,8 @@ struct RolloutEngine {
     /// Replicas that only nodes that are down have room for, less the slots found stranded.
     /// None while a quorum is at risk: its members are waited for.
     stranded: u64,
+    /// No node that is left may take another replica, so any slot can be the stranded one.
+    fills_nodes: bool,
     has_deferred: bool,
     /// Only deferred slots are left.
     is_finishing: bool,
@@ -265,6 +267,7 @@ impl RolloutEngine {
             away: 0,
             away_limit,
             stranded: if stranded > 0 && risks_quorum(state, service) { 0 } else { stranded },
+            fills_nodes: stranded > 0 && state.fills_nodes(service),
             has_deferred: false,
             is_finishing: false,
             // A held update is not done even without slots: new ones get the old template.
@@ -378,7 +381,7 @@ impl RolloutEngine {
         };
         lacks_room
             && work.state.is_out_of_reach(old)
-            && work.state.may_be_stranded(work.service, case.view.slot)
+            && (self.fills_nodes || work.state.has_lost_node(work.service.id, case.view.slot))
     }
 
     fn progress(&self) -> [u64; 3] {

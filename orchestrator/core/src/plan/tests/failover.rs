@@ -339,3 +339,21 @@ fn update_does_not_stop_all_cut_off_replicas_that_lack_resources_elsewhere() {
     let mut silent = world.state.tasks().filter(|it| world.state.is_unreachable(it));
     assert!(silent.any(|it| it.desired == Desired::Running));
 }
+
+#[test]
+fn limit_for_each_node_excuses_no_replica_while_a_node_is_below_it() {
+    for is_paused in [false, true] {
+        let mut world = TestCluster::with_workers(2);
+        let limit = r#""Placement":{"MaxReplicas":1},"ContainerSpec""#;
+        silence_for(&mut world, MINUTE);
+        world.create(&web(3).replace("\"ContainerSpec\"", limit));
+        world.advance(MINUTE);
+        if is_paused {
+            set(&mut world, "w2", Availability::Pause);
+        }
+        world.update("web", image("web:2"));
+        world.advance(MINUTE);
+        let service = world.state.service_named("web").expect("there");
+        assert_eq!(service.has_open_rollout(), is_paused, "{}", world.show("web"));
+    }
+}

@@ -20,8 +20,8 @@ use crate::volumes::generations::rivals;
 use crate::volumes::operations::blockers::repository_user;
 use crate::volumes::recovery::is_lost;
 
-/// Operations that are kept after their clean-up. Those on data are counted apart, so that deploys
-/// push no backup out.
+/// Operations that are kept after their clean-up. Those on data and copies of images are each counted
+/// apart, so that deploys push no backup out, and copies no deploy.
 const HISTORY: usize = 100;
 const TOKEN_LENGTH: usize = 8;
 
@@ -228,11 +228,13 @@ impl Transaction<'_> {
             },
             parent: parent.map(|it| it.number),
         };
+        let is_copy = |it: &OperationSpec| matches!(it.kind, OperationKind::ImageCopy { .. });
         // A parent decides by what has become of its children.
         let ended = self.state.operations.values().rev().filter(|it| {
             let parent = it.parent.and_then(|number| self.state.operation(number));
             it.is_cleaned_up
                 && it.spec.kind.concerns_data() == concerns_data
+                && is_copy(&it.spec) == is_copy(spec)
                 && parent.is_none_or(|it| it.is_cleaned_up)
         });
         let mut ended = Vec::from_iter(ended.map(|it| (it.since, it.number)));

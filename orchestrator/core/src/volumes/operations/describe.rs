@@ -42,7 +42,10 @@ pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
             format!("drain of {}", few(&hosts))
         }
         OperationKind::Recovery(it) => format!("recovery from snapshot {:.8}", it.snapshot),
-        OperationKind::ImageCopy { image, .. } => format!("second copy of image {image}"),
+        OperationKind::ImageCopy { image, to } => {
+            let hosts = Vec::from_iter(to.iter().map(|it| hostname(state, *it)));
+            format!("copy of image {image} from {node} to {}", hosts.join(" or "))
+        }
         OperationKind::Deploy(it) => format!("deploy of {}, revision {}", it.stack, it.revision),
         OperationKind::CaRotation { .. } => "rotation of the certificate authority".to_owned(),
         OperationKind::KeyRotation { .. } => "rotation of the encryption keys".to_owned(),
