@@ -13,14 +13,9 @@ use tokio::process::{Child, Command};
 use crate::connect_help::NEEDS_USER;
 use crate::endpoint::DEFAULT_HOST;
 
-const PATIENT: &[&str] = &["-oConnectTimeout=10", "-oServerAliveInterval=15"];
+const PATIENT: &[&str] = &["-oServerAliveInterval=15"];
 /// For one of several managers, which is given up after about eight seconds of silence.
-const UNATTENDED: &[&str] = &[
-    "-oBatchMode=yes",
-    "-oConnectTimeout=10",
-    "-oServerAliveInterval=2",
-    "-oServerAliveCountMax=3",
-];
+const IMPATIENT: &[&str] = &["-oServerAliveInterval=2", "-oServerAliveCountMax=3"];
 
 /// A host that is reached over ssh.
 #[derive(Clone, Debug)]
@@ -71,7 +66,7 @@ impl SshHost {
     }
 
     /// Logs in. Unless it `may_ask`, `ssh` stays off the terminal, and its last line is the error.
-    pub async fn open(&self, may_ask: bool) -> io::Result<Tunnel> {
+    pub async fn open(&self, may_ask: bool, may_give_up: bool) -> io::Result<Tunnel> {
         // `ssh` creates the socket with mode 0600.
         let folder = tempfile::Builder::new().prefix("swarmctl-").tempdir()?;
         let socket = &self.socket;
@@ -81,9 +76,10 @@ impl SshHost {
         );
         let log = folder.path().join("log");
         let mut process = Command::new("ssh")
-            .args(if may_ask { PATIENT } else { UNATTENDED })
+            .args(if may_give_up { IMPATIENT } else { PATIENT })
+            .args((!may_ask).then_some("-oBatchMode=yes"))
             .args(self.is_learned.then_some("-oStrictHostKeyChecking=yes"))
-            .args(["-T", "-oExitOnForwardFailure=yes", "-L"])
+            .args(["-T", "-oConnectTimeout=10", "-oExitOnForwardFailure=yes", "-L"])
             .arg(format!("{}:{socket}", folder.path().join("api").display()))
             .args(["--", &self.destination, &script])
             .stdin(Stdio::piped())

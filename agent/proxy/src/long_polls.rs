@@ -1,7 +1,8 @@
 //! Tells the requests that a service holds on purpose from those that hang.
 //!
 //! Nothing in a request marks it as a long poll, so their paths are learned from late responses.
-//! Each of those excuses one client that leaves, so a path on which most get nothing is reported.
+//! Each of those excuses one client that leaves. More may leave a path that answers by a timer, if
+//! they do so as visitors do, at any moment. Clients that give up do so after equal waits.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -23,6 +24,12 @@ const MAX_PATHS: usize = 64;
 /// How long a response can excuse a client, and so how long it can hide a hang.
 const CREDIT_LIFE: Millis = Millis::from_secs(60);
 const MAX_CREDITS: usize = 256;
+/// Servers end an idle poll after 20 to 60 s.
+const MIN_TIMER: Duration = Duration::from_secs(19);
+const MAX_TIMER: Millis = Millis::from_secs(60);
+/// Waits that differ by less were ended by the same timeout.
+const SAME_WAIT: Duration = Duration::from_millis(100);
+const MAX_WAITS: usize = 4;
 
 /// The paths of one service that answer late.
 #[derive(Default)]
@@ -35,6 +42,12 @@ struct HeldPath {
     until: Timestamp,
     /// When each unspent credit expires, oldest first.
     credits: VecDeque<Timestamp>,
+    /// When a timer last seemed to end a hold, unless a client has waited longer since.
+    timed_at: Option<Timestamp>,
+    /// Until then a poll may not have had the time for its first response.
+    new_until: Timestamp,
+    /// Those of the last clients that left, newest first.
+    waits: VecDeque<Duration>,
 }
 
 impl LongPolls {
@@ -43,13 +56,10 @@ impl LongPolls {
         if (waited < MIN_HOLD && !wants_events(head)) || prefers(head, "text/html") {
             return;
         }
-        self.0.retain(|_, path| path.until > now);
-        let key = key(head);
-        if self.0.len() >= MAX_PATHS && !self.0.contains_key(&key) {
-            return;
-        }
-        let path = self.0.entry(key).or_default();
+        let Some(path) = self.path(head, waited, now) else { return };
         if waited + JITTER >= path.hold {
+            let is_steady = path.hold.is_zero() || waited <= path.hold + JITTER;
+            path.timed_at = (is_steady && waited >= MIN_TIMER).then_some(now);
             (path.hold, path.until) = (waited, now + MEMORY);
         }
         if path.credits.len() == MAX_CREDITS {
@@ -65,13 +75,45 @@ impl LongPolls {
         known.is_some_and(|it| it.until > now && waited <= it.hold + JITTER) || wants_events(head)
     }
 
-    /// Spends a credit on a client that has left. Without one, its request has failed.
-    pub fn excuse(&mut self, head: &Parts, waited: Duration, now: Timestamp) -> bool {
-        self.explains(head, waited, now)
-            && self.0.get_mut(&key(head)).is_some_and(|path| {
-                path.credits.retain(|expiry| *expiry > now);
-                path.credits.pop_front().is_some()
-            })
+    /// Whether a client has left a request that was held on purpose. Otherwise that has failed.
+    pub fn excuse(
+        &mut self,
+        head: &Parts,
+        waited: Duration,
+        serves_others: bool,
+        now: Timestamp,
+    ) -> bool {
+        let is_normal = self.explains(head, waited, now);
+        if prefers(head, "text/html") || (!is_normal && waited < MIN_HOLD) {
+            return false;
+        }
+        let Some(path) = self.path(head, waited, now) else { return false };
+        let gave_up =
+            !wants_events(head) && path.waits.iter().any(|it| it.abs_diff(waited) < SAME_WAIT);
+        path.waits.push_front(waited);
+        path.waits.truncate(MAX_WAITS);
+        if path.hold.is_zero() {
+            return serves_others && !gave_up && now < path.new_until;
+        }
+        if !is_normal {
+            path.timed_at = None;
+            return false;
+        }
+        let is_timed = path.timed_at.is_some_and(|at| serves_others || now.since(at) < CREDIT_LIFE);
+        let is_late_stream = serves_others && wants_events(head) && path.hold > JITTER;
+        path.credits.retain(|expiry| *expiry > now);
+        (is_timed && !gave_up) || is_late_stream || path.credits.pop_front().is_some()
+    }
+
+    /// `None` if there is no room for another.
+    fn path(&mut self, head: &Parts, waited: Duration, now: Timestamp) -> Option<&mut HeldPath> {
+        self.0.retain(|_, path| path.until > now);
+        let (key, new_until) = (key(head), now - Millis::from(waited) + MAX_TIMER);
+        if self.0.len() >= MAX_PATHS && !self.0.contains_key(&key) {
+            return None;
+        }
+        let new = || HeldPath { until: now + MEMORY, new_until, ..HeldPath::default() };
+        Some(self.0.entry(key).or_insert_with(new))
     }
 }
 
@@ -112,9 +154,35 @@ mod tests {
                 for _ in 0..answers {
                     polls.learn(&head, Duration::from_secs(12), Timestamp(0));
                 }
-                let left = (0..400).filter(|_| polls.excuse(&head, MIN_HOLD, Timestamp(at)));
+                let left = (0..400).filter(|_| polls.excuse(&head, MIN_HOLD, false, Timestamp(at)));
                 assert_eq!(left.count(), excused, "{accept} {answers} {at}");
             }
+        }
+    }
+
+    #[test]
+    fn visitors_may_leave_a_poll_but_timeouts_and_hangs_count() {
+        // The seconds of the responses, the first wait and its growth, and the failures of ten.
+        let cases: [(&[u64], u64, u64, usize); 7] = [
+            (&[25], 5, 1, 0),
+            (&[25], 5, 0, 9),
+            (&[25], 30, 1, 10),
+            (&[15], 5, 1, 10),
+            (&[25, 40], 5, 1, 10),
+            (&[], 10, 1, 0),
+            (&[], 10, 0, 9),
+        ];
+        for (holds, first, step, failures) in cases {
+            let (mut polls, head) = (LongPolls::default(), get("/poll", "*/*"));
+            for hold in holds {
+                polls.learn(&head, Duration::from_secs(*hold), Timestamp(0));
+            }
+            let now = Timestamp(300_000);
+            let waits = (0..10).map(|it| Duration::from_secs(first + it * step));
+            let failed = waits.filter(|it| !polls.excuse(&head, *it, true, now));
+            assert_eq!(failed.count(), failures, "{holds:?} {first} {step}");
+            assert!(!polls.excuse(&head, Duration::from_secs(50), true, now + MAX_TIMER));
+            assert!(!polls.excuse(&head, Duration::from_secs(21), true, now + MAX_TIMER));
         }
     }
 

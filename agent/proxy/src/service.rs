@@ -185,9 +185,10 @@ impl Drop for PendingRequest<'_> {
         let overdue = self.wait.as_ref().filter(|it| it.is_overdue());
         let mut state = self.service.state.lock();
         state.pending -= 1;
+        let (serves_others, now) = (self.is_cancelled.load(Relaxed), self.service.shared.now());
         if let Some(wait) = overdue
-            && (!self.is_cancelled.load(Relaxed) || wait.began.elapsed() >= LONG_WAIT)
-            && !state.long_polls.excuse(wait.head, wait.began.elapsed(), self.service.shared.now())
+            && (!serves_others || wait.began.elapsed() >= LONG_WAIT)
+            && !state.long_polls.excuse(wait.head, wait.began.elapsed(), serves_others, now)
         {
             state.outcomes.timeouts += 1;
         }

@@ -79,9 +79,10 @@ impl Address {
         matches!(self.route, Route::Direct(Endpoint::Tls { .. }))
     }
 
-    /// Logs in, if the way is over ssh. That may ask the user only if `may_ask`.
+    /// Logs in, if the way is over ssh. That may ask the user only if `may_ask`, and waits out
+    /// a silence unless it `may_give_up`.
     #[cfg_attr(not(unix), allow(unused_variables))]
-    pub async fn open(&self, may_ask: bool) -> Result<Link, CallError> {
+    pub async fn open(&self, may_ask: bool, may_give_up: bool) -> Result<Link, CallError> {
         let url = self.url.clone();
         match &self.route {
             Route::Direct(endpoint) => Ok(Link {
@@ -92,7 +93,8 @@ impl Address {
             }),
             #[cfg(unix)]
             Route::Ssh(host) => {
-                let tunnel = host.open(may_ask).await.map_err(|it| unreachable(&url, &it))?;
+                let tunnel =
+                    host.open(may_ask, may_give_up).await.map_err(|it| unreachable(&url, &it))?;
                 let endpoint = Endpoint::Unix(tunnel.socket());
                 Ok(Link { url, endpoint, _tunnel: Some(Arc::new(tunnel)) })
             }

@@ -176,7 +176,7 @@ impl Managers {
         if is_known || self.are_several() {
             self.race(token).boxed()
         } else {
-            self.first().open(true).boxed()
+            self.first().open(true, false).boxed()
         }
     }
 
@@ -239,7 +239,9 @@ impl Managers {
         may_ask: bool,
         token: Option<&Token>,
     ) -> Result<Link, Miss> {
-        let link = address.open(may_ask).await.map_err(Miss::Failed)?;
+        // At its first use a context has yet to learn of the others.
+        let may_give_up = self.are_several() || lock(&self.cluster).id.is_empty();
+        let link = address.open(may_ask, may_give_up).await.map_err(Miss::Failed)?;
         let found = self.probe(&link, token).await.map_err(Miss::Failed)?;
         Err(match found {
             Fitness::Ready => return Ok(link),
@@ -343,7 +345,7 @@ mod tests {
             Arc::new(transport::tls::client(rustls::RootCertStore::empty(), None).expect("valid"));
         let other = |tls| Address::parse("tcp://m1:2376", tls).expect("valid").on("[::1]");
         assert!(other(None).is_none(), "plain TCP verifies nobody");
-        let link = other(Some(&tls)).expect("an address").open(false).await.expect("a link");
+        let link = other(Some(&tls)).expect("an address").open(false, true).await.expect("a link");
         let transport::Endpoint::Tls { address, name, .. } = &link.endpoint else {
             panic!("no TLS")
         };

@@ -101,7 +101,8 @@ mod tests {
         let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
         closed.bind(([127, 0, 0, 1], 0).into()).expect("a port");
         let url = format!("tcp://{}", closed.local_addr().expect("an address"));
-        let link = Address::parse(&url, None).expect("valid").open(false).await.expect("a link");
+        let link =
+            Address::parse(&url, None).expect("valid").open(false, true).await.expect("a link");
         let (stream, _silent) = tokio::io::duplex(1);
         let read = Watched::new(Box::new(stream), link, true).read_u8().await;
         assert_eq!(read.expect_err("lost").kind(), io::ErrorKind::TimedOut);

@@ -71,6 +71,23 @@ pub struct ClusterProblem {
     /// When it began, if it was found over time: failed requests, repeated crashes or flapping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<super::Moment>,
+    #[serde(skip)]
+    pub topic: ProblemTopic,
+}
+
+/// What a problem is about, as far as managers need that to relate it to others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ProblemTopic {
+    /// The path between nodes.
+    Cut,
+    /// A service's tasks do not serve or complete.
+    Tasks,
+    /// An update or a rollback does not go on.
+    HaltedUpdate,
+    /// An update has rolled itself back.
+    UndoneUpdate,
+    #[default]
+    Other,
 }
 
 impl ClusterProblem {

@@ -1,12 +1,12 @@
 //! Where notifications go, what has been announced, and what waits for delivery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
+use crate::{ServiceId, Timestamp};
 
 /// Replicated, so that a new leader neither repeats nor loses a notification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +106,13 @@ pub struct Notice {
     pub summary: String,
     pub remedy: String,
     pub at: Timestamp,
+    /// The services that it tells of. From level 4 on.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub services: BTreeSet<ServiceId>,
+    /// The key of the notice that has told of the same cause, so that only this one's end is sent.
+    /// From level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub told_by: Option<String>,
 }
 
 /// What has happened.
@@ -116,7 +123,7 @@ pub enum NoticeStatus {
     #[default]
     Firing,
     Resolved,
-    /// Something has failed once. No end follows.
+    /// Something has failed once. An end follows only if it has left a problem.
     Failed,
     Test,
 }

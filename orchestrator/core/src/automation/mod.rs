@@ -28,7 +28,7 @@ pub use autoscaler::{Autoscaler, wake};
 pub use controller::{Controller, ControllerKind, Controllers, Findings, Inquiry};
 pub use hot_nodes::HotNodes;
 pub use incidents::Incidents;
-pub(crate) use notifier::notices::{is_cut, last_error};
+pub(crate) use notifier::failures::last_error;
 pub use rebalancer::{Pinned, Rebalancer, pinned};
 pub use schedules::{Schedules, external_scheduler, is_running};
 pub use traffic::TrafficQuery;

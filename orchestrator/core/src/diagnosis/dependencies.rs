@@ -1,9 +1,10 @@
 //! Words for a rollout that waits for another service, or for lost replicas of its own.
 
 use model::Timestamp;
-use model::api::{ClusterHealth, ClusterProblem};
+use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
 use model::object::{Service, Task};
 
+use super::status::causes;
 use crate::State;
 use crate::dependencies::{Blocked, BlockedBy, blocked};
 use crate::plan::awaited_members;
@@ -31,7 +32,10 @@ pub(super) fn problem(state: &State, service: &Service) -> Option<ClusterProblem
     let severity =
         if blocked.has_failed() { ClusterHealth::Warning } else { ClusterHealth::Changing };
     let summary = format!("{name} keeps its old tasks: {blocked}.");
-    Some(ClusterProblem { severity, summary, remedy, ..ClusterProblem::default() })
+    let failed = state.service_named(other).filter(|_| blocked.has_failed());
+    let cause = failed.map(|it| causes::key("service", it.id, causes::TASKS)).unwrap_or_default();
+    let topic = if failed.is_some() { ProblemTopic::HaltedUpdate } else { ProblemTopic::Other };
+    Some(ClusterProblem { severity, summary, remedy, cause, topic, ..ClusterProblem::default() })
 }
 
 /// Why the rollout waits for a node that is down, if it does, and the way out.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{Service, Task};
-use model::spec::Protocol;
 use model::wire::orders::{OnListenTimeout, PortCheck};
 use model::{Millis, TaskState, Timestamp};
 
@@ -52,11 +51,10 @@ fn all_closed(check: &PortCheck, task: &Task) -> Option<String> {
     }
 }
 
-/// Why nothing has answered on the published ports for a while. No proxy counts their requests.
+/// Why nothing has answered on the published TCP ports for a while. No proxy counts requests there.
 pub(super) fn unserved(state: &State, service: &Service, now: Timestamp) -> Option<String> {
-    let is_tcp = service.endpoint.ports.iter().all(|it| it.protocol.effective() == Protocol::Tcp);
     let check = port_check::ordered(state, service)
-        .filter(|it| it.is_passive && is_tcp && !state.is_service_held(service))?;
+        .filter(|it| it.is_passive && !state.is_service_held(service))?;
     let reasons = live(state, service).map(|task| {
         let is_restarting = task.restarts.has_run && task.status.state < TaskState::Running;
         all_closed(&check, task)

@@ -54,12 +54,22 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
             for notice in begun {
                 // A proposal whose outcome was unknown is repeated.
                 if !open.contains_key(&notice.key) {
-                    channels.values_mut().for_each(|channel| enqueue(channel, notice));
+                    if notice.told_by.is_none() {
+                        channels.values_mut().for_each(|channel| enqueue(channel, notice));
+                    }
                     open.insert(notice.key.clone(), notice.clone());
                 }
             }
-            let ended = ended.iter().filter_map(|key| open.remove(key));
-            for mut end in ended.filter(|it| it.status == NoticeStatus::Firing) {
+            for key in ended {
+                let Some(mut end) = open.remove(key) else { continue };
+                // The problems that one failure has left end together.
+                let goes_on = end.told_by.is_some()
+                    && open
+                        .values()
+                        .any(|it| it.told_by == end.told_by && (it.critical || !end.critical));
+                if goes_on || end.status != NoticeStatus::Firing {
+                    continue;
+                }
                 (end.status, end.remedy, end.at) = (NoticeStatus::Resolved, String::new(), now);
                 channels.values_mut().for_each(|channel| enqueue(channel, &end));
             }

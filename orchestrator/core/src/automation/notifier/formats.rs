@@ -128,6 +128,7 @@ impl Delivery {
 
 fn notification(notice: &Notice) -> Value {
     let Notice { key, status, kind, name, summary, remedy, at, .. } = notice;
+    let key = notice.told_by.as_ref().unwrap_or(key);
     json!({
         "key": key, "status": status, "severity": severity(notice), "kind": kind, "name": name,
         "summary": summary, "remedy": remedy, "time": Moment(*at),

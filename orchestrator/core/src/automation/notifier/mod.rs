@@ -2,8 +2,9 @@
 //!
 //! A notice is in the state before it is sent, and leaves it after, so it arrives at least once.
 
+pub(super) mod failures;
 mod formats;
-pub(super) mod notices;
+mod notices;
 #[cfg(test)]
 mod tests;
 
@@ -185,7 +186,7 @@ impl Notifier {
     ) -> Option<NotificationChange> {
         self.assess_at = now + Millis(state.tasks().len() as u64 / TASKS_PER_MILLI);
         let open = &state.cluster()?.notifications.open;
-        let notices::Current { notices: current, ongoing, incidents } =
+        let notices::Current { notices: current, ongoing, incidents, .. } =
             notices::current(state, problems, open, &self.told, now);
         self.told = incidents;
         // A problem that an outage hides has not ended.

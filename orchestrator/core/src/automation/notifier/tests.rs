@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::admission::{Context, stack};
 use crate::diagnosis::status;
 use crate::test_kit::TestCluster;
 
@@ -26,6 +27,20 @@ impl Watched {
         let mut world = TestCluster::with_workers(5);
         world.client(set(spec(kind))).expect("accepted");
         Watched { world, notifier: Notifier::default(), is_receiver_up: true }
+    }
+
+    /// Deploys a stack of two services.
+    fn deploy(&mut self, image: &str, failure_action: &str) {
+        let services = ["a", "b"].map(|name| {
+            json!({
+                "Name": name, "TaskTemplate": {"ContainerSpec": {"Image": image}},
+                "UpdateConfig": {"FailureAction": failure_action},
+            })
+        });
+        let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
+        let context = Context::simulated(self.world.now);
+        let plan = stack::deploy(&self.world.state, "shop", &request, &Default::default(), context);
+        let _ = self.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
     }
 
     /// The bodies of all attempts in that time.
@@ -170,7 +185,8 @@ fn first_deploy_that_keeps_failing_is_announced_once() {
         request,
     };
     it.world.propose(record).expect("accepted");
-    assert_eq!(it.run(300).concat().matches("FAILED: The deploy of s").count(), 1);
+    let sent = it.run(300).concat();
+    assert!(sent.matches("\n\n").count() == 1 && sent.contains("s_web: 0 of 1"), "{sent}");
 }
 
 #[test]
@@ -199,5 +215,29 @@ fn failed_deploy_and_its_paused_update_are_one_failure() {
         it.world.propose(record).expect("accepted");
         sent.extend(it.run(300));
         assert_eq!(sent.concat().matches("FAILED").count(), 1, "{sent:?}");
+    }
+}
+
+#[test]
+fn failed_deploy_is_one_notice_and_what_it_leaves_has_one_end() {
+    for (action, expected) in
+        [("rollback", &["failed"][..]), ("pause", &["failed", "resolved"][..])]
+    {
+        let mut it = Watched::new(ChannelKind::Webhook);
+        it.world.break_image("web:2", 1);
+        let mut sent: Vec<Value> = Vec::new();
+        for image in ["web:1", "web:2", "web:3"] {
+            it.deploy(image, action);
+            for seconds in [15, 200] {
+                it.notifier = Notifier::default();
+                for body in it.run(seconds) {
+                    let body: Value = body.parse().expect("JSON");
+                    sent.extend_from_slice(body["notifications"].as_array().expect("a list"));
+                }
+            }
+        }
+        let statuses = Vec::from_iter(sent.iter().filter_map(|it| it["status"].as_str()));
+        assert_eq!(statuses, expected, "{sent:#?}");
+        assert!(sent.iter().all(|it| it["key"] == sent[0]["key"]), "{sent:#?}");
     }
 }

@@ -130,6 +130,13 @@ fn failing_requests_are_one_problem_across_leaders_until_they_succeed() {
 }
 
 #[test]
+fn sixth_of_one_request_a_second_is_announced_within_two_minutes() {
+    let mut site = Site::new("");
+    site.run(100, |round| if round % 5 < 2 { (3, 2) } else { (5, 0) });
+    site.expect_notice("WARNING: web");
+}
+
+#[test]
 fn rare_brief_and_tolerated_errors_raise_no_alarm() {
     let cases: [(&str, Load); 7] = [
         ("", |round| (0, u64::from(round % 48 == 1))),

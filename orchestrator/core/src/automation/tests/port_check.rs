@@ -95,7 +95,7 @@ fn published_port_that_stays_closed_is_a_problem() {
     let mut world = TestCluster::with_workers(0);
     world.create(
         r#"{"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
-            "EndpointSpec": {"Ports": [{"TargetPort": 80}]}}"#,
+            "EndpointSpec": {"Ports": [{"TargetPort": 80}, {"TargetPort": 80, "Protocol": "udp"}]}}"#,
     );
     world.settle();
     let is_named = |world: &TestCluster| {
@@ -106,7 +106,7 @@ fn published_port_that_stays_closed_is_a_problem() {
             None,
             world.now,
         );
-        status.problems.iter().any(|it| it.summary.contains("none of its published ports"))
+        status.problems.iter().any(|it| it.summary.contains("none of its published TCP ports"))
     };
     find(&mut world, close);
     assert!(!is_named(&world));

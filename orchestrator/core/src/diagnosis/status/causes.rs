@@ -3,30 +3,33 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::ClusterHealth::Critical;
-use model::api::ClusterProblem;
+use model::api::{ClusterProblem, ProblemTopic};
 use model::object::{IncidentKind, Node, NodeState, Service};
 use model::{Millis, NodeId, Timestamp};
 
 use super::incidents;
 use crate::State;
-use crate::automation::is_cut;
 use crate::dependencies::transitive;
 use crate::one_shot::is_one_shot;
 
 /// The last parts of two keys: a node's own critical problem, and a service's tasks that do not serve.
 pub(super) const OUTAGE: &str = "outage";
-pub(super) const TASKS: &str = "tasks";
+pub(crate) const TASKS: &str = "tasks";
 
 /// What begins further from a node's loss than this has another cause.
 const COINCIDENCE: Millis = Millis::from_secs(120);
 
-pub(super) fn key(kind: &str, id: impl std::fmt::Display, check: &str) -> String {
+pub(crate) fn key(kind: &str, id: impl std::fmt::Display, check: &str) -> String {
     format!("{kind}/{id}/{check}")
 }
 
 /// Marks a problem as one of the path to other nodes. `layer` is unique among those of its node.
 pub(super) fn cut(layer: &str, problem: ClusterProblem) -> ClusterProblem {
-    ClusterProblem { key: format!("cut-{layer}"), ..problem }
+    ClusterProblem { key: format!("cut-{layer}"), topic: ProblemTopic::Cut, ..problem }
+}
+
+fn is_cut(problem: &ClusterProblem) -> bool {
+    problem.topic == ProblemTopic::Cut
 }
 
 /// Traffic still flows, so it explains nothing but its like.
@@ -47,7 +50,14 @@ struct NodeCause<'a> {
 pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
     let (mut known, mut of_nodes) = (BTreeMap::<String, usize>::new(), Vec::<NodeCause>::new());
     // A present outage explains more than flapping does.
-    problems.sort_by_key(|it| (it.kind != "node", it.since.is_some(), is_harmless_cut(it)));
+    problems.sort_by_key(|it| {
+        (
+            it.kind != "node",
+            it.since.is_some(),
+            is_harmless_cut(it),
+            it.topic == ProblemTopic::HaltedUpdate,
+        )
+    });
     for index in 0..problems.len() {
         let named = std::mem::take(&mut problems[index].cause);
         let problem = &problems[index];

@@ -1,7 +1,7 @@
 //! The problems of one service. Whether it has converged is decided by `crate::progress`.
 
 use model::api::ClusterHealth::{Changing, Critical, Warning};
-use model::api::{ClusterProblem, Verdict};
+use model::api::{ClusterProblem, ProblemTopic, Verdict};
 use model::legacy_status::PROCESS_ENDED;
 use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Task, Trial};
@@ -41,6 +41,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let mut update = failed_update(state, service, &progress, now);
     let mut found = Vec::new();
     if let Some(of_runs) = crate::diagnosis::runs::problem(state, service) {
+        let of_runs = ClusterProblem { topic: ProblemTopic::Tasks, ..of_runs };
         if service.current_run().is_none() {
             // Its tasks would tell the same again.
             return vec![of_runs];
@@ -79,6 +80,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         }
         found.push(ClusterProblem {
             key: causes::TASKS.to_owned(),
+            topic: ProblemTopic::Tasks,
             cause: lost.map(|id| causes::key("node", id, causes::OUTAGE)).unwrap_or_default(),
             ..with_log(problem(severity, summary, remedy), failed)
         });
@@ -86,6 +88,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let severity = if ports::reaches_nothing(state, service) { Critical } else { Warning };
         found.push(ClusterProblem {
             key: causes::TASKS.to_owned(),
+            topic: ProblemTopic::Tasks,
             ..problem(severity, format!("{name}: {why}."), ports::REMEDY)
         });
     } else if let Some(why) = ports::unserved(state, service, now) {
@@ -94,7 +97,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         );
         found.push(problem(
             Warning,
-            format!("{name} answers on none of its published ports: {why}."),
+            format!("{name} answers on none of its published TCP ports: {why}."),
             remedy,
         ));
     } else if matches!(progress.verdict, Verdict::Waiting | Verdict::GaveUp) {
@@ -218,7 +221,12 @@ fn failed_update(
     let message = (rollout.state != RolloutState::Completed).then(|| rollout.message.clone());
     let why = failed.map(|task| failure(state, task)).or(message);
     let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-    Some(with_log(problem(Warning, format!("{what}{why}."), remedy), failed))
+    let is_paused = rollout.state == RolloutState::Paused;
+    let topic = if is_paused { ProblemTopic::HaltedUpdate } else { ProblemTopic::UndoneUpdate };
+    Some(ClusterProblem {
+        topic,
+        ..with_log(problem(Warning, format!("{what}{why}."), remedy), failed)
+    })
 }
 
 /// Also true in the moments in which a task of a crash loop is running.

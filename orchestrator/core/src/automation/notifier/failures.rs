@@ -1,0 +1,253 @@
+//! The notices of failed deploys, updates and runs. Each is announced, even if it leaves no problem.
+//!
+//! A deploy and the updates that fail in it are one failure. A failure and the problem that it
+//! leaves are one cause, and the first to be known tells of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::api::{ClusterProblem, ProblemTopic};
+use model::object::{
+    DeployOutcome, Notice, NoticeStatus, Rollout, RolloutState, RunProblemKind, Service,
+    StackHistory, StackRevision,
+};
+use model::{Millis, ServiceId, Timestamp};
+
+use super::notices::{LATE_EFFECT, MAX_TEXT, service_of};
+use crate::{State, outcomes};
+
+/// A deploy that began earlier than this is not reported.
+const RECENT: Millis = Millis::from_secs(86_400);
+/// How long the tasks of a deploy may fail before it counts as failed.
+const RECOVERY: Millis = Millis::from_secs(60);
+/// A failure tells of the problems that are due this soon. None can end and return in that time.
+const SAME_CAUSE: Millis = Millis::from_secs(60);
+
+/// The recent failures, each as it was announced if it is open.
+pub(super) fn recent(
+    state: &State,
+    problems: &[ClusterProblem],
+    open: &BTreeMap<String, Notice>,
+    now: Timestamp,
+) -> Vec<Notice> {
+    let since = state.channels().map(|it| it.created_at).min().unwrap_or(now).max(now - RECENT);
+    let search = Search { state, problems, open, since, now };
+    let (mut found, mut of_deploys) = (Vec::new(), BTreeSet::new());
+    for stack in state.stacks() {
+        for revision in stack.revisions.iter() {
+            found.extend(search.deploy(stack, revision, &mut of_deploys));
+        }
+    }
+    for service in state.live_services() {
+        if !of_deploys.contains(&service.id) {
+            found.extend(search.update(service));
+        }
+        found.extend(search.run(service));
+    }
+    found.into_iter().map(|it| open.get(&it.key).cloned().unwrap_or(it)).collect()
+}
+
+/// For each service whose failure has just been told, the key of that notice. What is wrong after a
+/// rollback or another update is news.
+pub(super) fn just_told(
+    state: &State,
+    failures: &[Notice],
+    now: Timestamp,
+) -> BTreeMap<ServiceId, String> {
+    let mut told = BTreeMap::new();
+    for notice in failures.iter().filter(|it| it.told_by.is_none() && now.since(it.at) < SAME_CAUSE)
+    {
+        for id in &notice.services {
+            let rollout = state.service(*id).and_then(|it| it.rollout.as_ref());
+            if rollout.is_none_or(|it| !it.undid_itself && it.started_at <= notice.at) {
+                told.insert(*id, notice.key.clone());
+            }
+        }
+    }
+    told
+}
+
+/// The problem's service, if a failure can leave such a problem.
+pub(super) fn harmed(problem: &ClusterProblem) -> Option<ServiceId> {
+    let is_harm = matches!(problem.topic, ProblemTopic::Tasks | ProblemTopic::HaltedUpdate);
+    service_of(problem).filter(|_| is_harm || problem.since.is_some())
+}
+
+struct Search<'a> {
+    state: &'a State,
+    problems: &'a [ClusterProblem],
+    open: &'a BTreeMap<String, Notice>,
+    /// What began earlier is not announced.
+    since: Timestamp,
+    now: Timestamp,
+}
+
+impl Search<'_> {
+    /// Adds the services whose failed updates it tells of to `covered`.
+    fn deploy(
+        &self,
+        stack: &StackHistory,
+        revision: &StackRevision,
+        covered: &mut BTreeSet<ServiceId>,
+    ) -> Option<Notice> {
+        let Search { state, open, since, now, .. } = *self;
+        let mut notice = self.notice("stack", &stack.name, "deploy", revision.at);
+        let told = open.get(&notice.key);
+        if told.is_none() && (revision.at < since || revision.may_have_served()) {
+            return None;
+        }
+        let specs = || revision.request.services.iter();
+        // A leader of an earlier release has announced the update instead.
+        let former =
+            specs().find_map(|it| open.get(&key("service", &it.name, "update", revision.at)));
+        if told.is_none() && former.is_some() {
+            return former.cloned();
+        }
+        let services = || specs().filter_map(|it| state.service_named(&it.name));
+        let updates =
+            Vec::from_iter(services().filter(|it| has_failed_in(it, stack, revision, told)));
+        covered.extend(updates.iter().map(|it| it.id));
+        if told.is_some() {
+            return told.filter(|_| revision.at >= since || !updates.is_empty()).cloned();
+        }
+        let may_recover = now.since(revision.at) < RECOVERY;
+        let outcome = if may_recover {
+            revision.outcome
+        } else {
+            outcomes::of_revision(state, revision, now)
+        };
+        let is_undone = outcome == Some(DeployOutcome::RolledBack);
+        if !is_undone && outcome != Some(DeployOutcome::Failed) && updates.is_empty() {
+            return None;
+        }
+        let changed = || services().filter(|it| it.meta.updated_at >= revision.at);
+        let what = if is_undone { "was rolled back" } else { "failed" };
+        let by = revision.author.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
+        notice.summary =
+            format!("The deploy of {} (revision {}{by}) {what}.", stack.name, revision.number);
+        for service in updates {
+            notice.summary = format!("{} {}", notice.summary, update_sentence(service));
+            notice.services.insert(service.id);
+        }
+        notice.summary += &last_error(state, changed());
+        let left =
+            self.problems.iter().filter(|it| !is_undone || it.topic == ProblemTopic::HaltedUpdate);
+        let troubled = BTreeSet::from_iter(left.filter_map(harmed));
+        notice.services.extend(changed().map(|it| it.id).filter(|it| troubled.contains(it)));
+        if !is_undone {
+            self.add_harm(&mut notice, revision.at);
+        }
+        Some(shortened(notice))
+    }
+
+    fn update(&self, service: &Arc<Service>) -> Option<Notice> {
+        let rollout = failed_rollout(service).filter(|it| it.started_at >= self.since)?;
+        let mut notice = self.notice("service", &service.spec.name, "update", rollout.started_at);
+        notice.summary = update_sentence(service) + &last_error(self.state, [service]);
+        notice.services.insert(service.id);
+        if !rollout.undid_itself {
+            self.add_harm(&mut notice, rollout.started_at);
+        }
+        Some(shortened(notice))
+    }
+
+    /// One notice for all failures in a row.
+    fn run(&self, service: &Service) -> Option<Notice> {
+        let run = service
+            .run_problem()
+            .filter(|it| it.at >= self.since && it.kind == RunProblemKind::Failed)?;
+        let name = &service.spec.name;
+        let mut notice =
+            self.notice("service", name, "run", service.last_success().unwrap_or_default());
+        notice.summary = format!("A run of {name} failed: {}.", run.detail);
+        notice.services.insert(service.id);
+        Some(shortened(notice))
+    }
+
+    fn notice(&self, kind: &str, name: &str, event: &str, began: Timestamp) -> Notice {
+        let command = if kind == "stack" { "stack history" } else { "explain" };
+        Notice {
+            key: key(kind, name, event, began),
+            status: NoticeStatus::Failed,
+            critical: true,
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            remedy: format!("See `swarmctl {command} {name}`."),
+            at: self.now,
+            ..Notice::default()
+        }
+    }
+
+    /// Says how its services are, and notes if their outage has been announced since it `began`.
+    fn add_harm(&self, notice: &mut Notice, began: Timestamp) {
+        for problem in self.problems.iter().filter(|it| it.topic != ProblemTopic::HaltedUpdate) {
+            if harmed(problem).is_some_and(|it| notice.services.contains(&it)) {
+                notice.summary = format!("{:.MAX_TEXT$} {}", notice.summary, problem.summary);
+            }
+        }
+        let outages = notice.services.iter().map(|id| {
+            let mut sent = self.open.values().filter(|it| it.told_by.is_none() && it.at >= began);
+            sent.find(|it| it.critical && it.kind == "service" && it.services.contains(id))
+        });
+        let outages: Option<Vec<&Notice>> = outages.collect();
+        notice.told_by = outages.and_then(|all| all.first().map(|it| it.key.clone()));
+    }
+}
+
+fn key(kind: &str, name: &str, event: &str, began: Timestamp) -> String {
+    format!("{kind}/{name}/{event}/{}", began.0)
+}
+
+fn shortened(notice: Notice) -> Notice {
+    Notice { summary: format!("{:.MAX_TEXT$}", notice.summary), ..notice }
+}
+
+fn failed_rollout(service: &Service) -> Option<&Rollout> {
+    service.rollout.as_ref().filter(|it| it.undid_itself || it.state == RolloutState::Paused)
+}
+
+fn update_sentence(service: &Service) -> String {
+    let is_undone = service.rollout.as_ref().is_some_and(|it| it.undid_itself);
+    let what = if is_undone { "failed and is rolled back" } else { "is paused" };
+    format!("An update of {} {what}.", service.spec.name)
+}
+
+/// Whether the service's update has failed as a part of this deploy, whose notice may be `told`.
+fn has_failed_in(
+    service: &Service,
+    stack: &StackHistory,
+    revision: &StackRevision,
+    told: Option<&Notice>,
+) -> bool {
+    let Some(rollout) = failed_rollout(service) else { return false };
+    let at = rollout.started_at;
+    if !rollout.undid_itself {
+        return at == revision.at;
+    }
+    // A rollback has its own start, and a service's second one belongs to another update.
+    let last = stack.revisions.iter().rev().find(|it| it.at <= at);
+    last.is_some_and(|it| it.number == revision.number)
+        && match told {
+            Some(it) => {
+                at <= it.at || (at <= it.at + LATE_EFFECT && !it.services.contains(&service.id))
+            }
+            None => revision.outcome != Some(DeployOutcome::Superseded),
+        }
+}
+
+/// A sentence to append, or nothing.
+pub(crate) fn last_error<'a>(
+    state: &State,
+    services: impl IntoIterator<Item = &'a Arc<Service>>,
+) -> String {
+    let failed = services.into_iter().filter_map(|service| {
+        // An exit with 0 outdates earlier errors, unless the tasks are meant to complete.
+        let last = state.last_failure(service.id);
+        last.filter(|it| {
+            service.job.is_some()
+                || state.last_exit(service.id).is_some_and(|exit| exit.id == it.id)
+        })
+    });
+    let last = failed.max_by_key(|it| it.status.since);
+    last.map(|it| format!(" Last error: {}.", it.status.error.trim())).unwrap_or_default()
+}
