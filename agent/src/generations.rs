@@ -42,7 +42,11 @@ pub(crate) fn update(
         unused_id: model::Id(rand::random()),
         now: std::time::SystemTime::now().into(),
     };
-    let written = decide(&found).filter(|stamp| {
+    let mut decided = decide(&found);
+    if let Some(stamp) = &mut decided {
+        stamp.generation.writer.disk = crate::data_disks::disk_of(path).unwrap_or_default();
+    }
+    let written = decided.filter(|stamp| {
         let result = write(&directory, stamp);
         // The managers must not hear of what a power loss could take back.
         if let (Err(_), Some(old)) = (&result, &found.stamp) {

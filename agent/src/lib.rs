@@ -10,6 +10,7 @@ mod attachments;
 pub mod built_images;
 pub mod clock;
 pub mod config;
+mod data_disks;
 pub mod dataplane;
 pub mod engine;
 pub mod exporter;

@@ -175,6 +175,13 @@ impl FoundCopy {
         generation.dropped_at = None;
         generation.writer =
             DataWriter { owner: owner.clone(), cluster: host.0, node: host.1, since: self.now };
+        generation.writer = DataWriter {
+            owner: owner.clone(),
+            cluster: host.0,
+            node: host.1,
+            since: self.now,
+            ..generation.writer
+        };
         self.stamp_of(generation)
     }
 }

@@ -337,7 +337,7 @@ impl Membership {
     }
 
     async fn clean_up(&self, node: RunningNode) -> Result<(), MembershipError> {
-        let member = node.member.clone();
+        let (member, volumes) = (node.member.clone(), node.volumes.clone());
         node.empty(LEAVE_TIMEOUT).await;
         node.send_goodbye(Farewell::ForGood).await;
         node.stop().await;
@@ -353,9 +353,8 @@ impl Membership {
         if let Err(error) = crate::task_logs::TaskLogs::remove_all(&self.parts.config.data_dir) {
             tracing::warn!(%error, "cannot remove the stored logs");
         }
-        if let Err(error) = crate::volumes::VolumeService::remove_cache(&self.parts.config.data_dir)
-        {
-            tracing::warn!(%error, "cannot remove the cache of restic");
+        if let Err(error) = volumes.clean_up().await {
+            tracing::warn!(%error, "cannot remove all that backups, restores and moves have left");
         }
         let usage = self.parts.config.data_dir.join(crate::monitor::USAGE_FILE);
         crate::disk::remove(&usage).map_err(MembershipError::disk("the usage history"))?;

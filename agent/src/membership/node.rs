@@ -53,6 +53,7 @@ const MAX_SILENT_PEERS: usize = 8;
 /// A running node.
 pub(super) struct RunningNode {
     pub member: Member,
+    pub volumes: VolumeService,
     parts: Arc<NodeParts>,
     order_store: Arc<OrderStore>,
     worker: worker::WorkerHandle,
@@ -172,6 +173,7 @@ impl RunningNode {
         };
         let node = RunningNode {
             _engine_lock: engine_lock,
+            volumes: host.volumes.clone(),
             stop_attachments,
             monitor: tokio::spawn(monitor.run(stop.clone())),
             forward: reconciler.forward.clone(),

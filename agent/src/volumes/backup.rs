@@ -14,15 +14,18 @@ use model::Timestamp;
 use model::api::{BackupSnapshot, Moment};
 use model::automation::Retention;
 use model::object::{OperationOutcome, SnapshotState};
-use model::wire::volumes::{Comparison, DumpCommand, FilePass, SnapshotContent, SnapshotSeries};
+use model::wire::volumes::{
+    CLUSTER_SUBJECT, Comparison, DumpCommand, FilePass, SnapshotContent, SnapshotSeries,
+};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::fs::File;
+use transport::backoff::Backoff;
 
 use super::error::{Result, VolumeError, blocking, permanent, transient};
 use super::program::{Exit, MAX_ERRORS, Priority};
-use super::restic::Restic;
+use super::restic::{LOCKED, Restic};
 use super::staging::{check_space, scratch};
 use super::{Context, commands, images, relay, retention};
 use crate::disk;
@@ -34,6 +37,10 @@ pub(super) const IMAGES: &str = "images.json";
 const OURS: &str = "swarmctl";
 const COMPLETE: &str = "complete";
 const MANUAL: &str = "manual";
+/// On an empty snapshot, which says that a cluster has stopped using the repository.
+const RETIRED: &str = "retired";
+const LOCK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+const LOCK_ATTEMPTS: usize = 10;
 /// Beside a dump that is whole and on disk. It has the dump's tags.
 const DUMP_TAGS: &str = "tags";
 const NOT_SAVED: &str = "the new snapshot is not in the repository";
@@ -96,6 +103,7 @@ impl Listed {
                 })
                 .collect(),
             bytes: text("bytes=").parse().unwrap_or(0),
+            successors: self.has(RETIRED).then(|| values("successor=").map(decoded).collect()),
         }
     }
 }
@@ -110,8 +118,40 @@ async fn list(restic: &Restic, filter: &[&str]) -> Result<Vec<Listed>> {
 
 /// Oldest first.
 pub(super) async fn whole_snapshots(restic: &Restic) -> Result<Vec<BackupSnapshot>> {
-    let all = list(restic, &["--tag", OURS]).await?;
-    Ok(all.iter().filter(|it| it.state().is_some()).map(Listed::describe).collect())
+    Ok(describe_whole(&list(restic, &["--tag", OURS]).await?))
+}
+
+/// A retirement concerns every cluster that has not saved itself there since: the one that has
+/// noted it may have been recovered from any of them.
+fn describe_whole(all: &[Listed]) -> Vec<BackupSnapshot> {
+    let mut whole =
+        Vec::from_iter(all.iter().filter(|it| it.state().is_some()).map(Listed::describe));
+    if let Some(note) = all.iter().rfind(|it| it.has(RETIRED)).map(Listed::describe) {
+        let mut is_retired = BTreeMap::new();
+        for it in whole.iter_mut().rev().filter(|it| it.subject == CLUSTER_SUBJECT) {
+            if *is_retired.entry(it.cluster_id.clone()).or_insert(it.time.0 <= note.time.0) {
+                it.successors.clone_from(&note.successors);
+            }
+        }
+    }
+    whole
+}
+
+/// Leaves the note that [`whole_snapshots`] reads. A tag on a snapshot would change its id.
+pub(super) async fn retire(restic: Restic, cluster: String, successors: Vec<String>) -> Result<()> {
+    let mut tags = vec![format!("{OURS},{RETIRED}")];
+    tags.extend(
+        successors.iter().map(|it| format!("successor={}", utf8_percent_encode(it, ESCAPED))),
+    );
+    let (tags, mut backoff) = (tags.join(","), LOCK_BACKOFF);
+    for _ in 0..LOCK_ATTEMPTS {
+        match restic.ask(&["backup", "--host", &cluster, "--tag", &tags, "/dev/null"]).await {
+            Err(error) if error.0.message == LOCKED => {}
+            result => return result.map(drop),
+        }
+        backoff.pause().await;
+    }
+    Err(permanent(LOCKED))
 }
 
 fn volume_tag(key: &str, name: &str, value: &str) -> String {
@@ -389,4 +429,24 @@ pub(super) async fn new_snapshot(
 ) -> Result<BackupSnapshot> {
     let all = list(restic, &["--tag", OURS]).await?;
     Ok(all[position(&all, outcome)?].describe())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retirement_lasts_until_the_cluster_saves_itself_there_again() {
+        let (saved, note) = ("of=cluster,complete", "retired,successor=s3%3Anew");
+        let all = [(1, "a", saved), (2, "b", saved), (3, "b", note), (4, "b", saved)];
+        let all = all.map(|(second, cluster, tags)| Listed {
+            id: String::new(),
+            original: None,
+            time: jiff::Timestamp::from_second(second).expect("a time"),
+            hostname: cluster.to_owned(),
+            tags: tags.split(',').map(str::to_owned).collect(),
+        });
+        let found = Vec::from_iter(describe_whole(&all).into_iter().map(|it| it.successors));
+        assert_eq!(found, [Some(vec!["s3:new".to_owned()]), None, None]);
+    }
 }

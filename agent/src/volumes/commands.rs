@@ -136,8 +136,10 @@ pub(super) async fn dump(
     }
 }
 
+pub(super) const CONTAINER_PREFIX: &str = "swarmctl-restore-";
+
 fn container_name(context: &Context) -> String {
-    format!("swarmctl-restore-{}", context.token)
+    format!("{CONTAINER_PREFIX}{}", context.token)
 }
 
 /// Returns the image's volumes to which the command has written. The container has no network, so

@@ -1,5 +1,6 @@
 //! Asks the engine where a volume's files are, and who uses them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use transport::backoff::Backoff;
 use transport::client::{HttpBody, encoded, full};
 
-use super::error::{Result, permanent, transient};
+use super::error::{Result, blocking, permanent, transient};
 use crate::engine::http::read;
 use crate::engine::{Docker, EngineError, labels};
 
@@ -105,6 +106,27 @@ impl Engine {
         }
         self.post("/volumes/create", json!({"Name": name, "Labels": labels})).await?;
         Ok(self.existing(name).await?.path)
+    }
+
+    /// The volumes need not exist.
+    pub(super) async fn unmounted_disks(
+        &self,
+        volumes: &[VolumeName],
+        recorded: Vec<String>,
+    ) -> Result<BTreeSet<String>> {
+        let info = self.get("/info").await?;
+        let root = Path::new(info["DockerRootDir"].as_str().unwrap_or_default()).join("volumes");
+        let place = |it: &VolumeName| {
+            if it.is_directory() { PathBuf::from(&it.0) } else { root.join(&it.0).join("_data") }
+        };
+        let paths = Vec::from_iter(volumes.iter().map(place));
+        blocking(move || {
+            // Any part of a path may be a link to the disk.
+            let paths = Vec::from_iter(paths.iter().flat_map(|it| it.ancestors()).map(resolve));
+            let fstab = std::fs::read("/etc/fstab").unwrap_or_default();
+            Ok(crate::data_disks::unmounted(&String::from_utf8_lossy(&fstab), &paths, recorded))
+        })
+        .await
     }
 
     /// The managers know only of tasks, and not whether one that they gave up has stopped.

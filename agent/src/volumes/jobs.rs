@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use model::api::TransferProgress;
-use model::object::{OperationOutcome, OperationStep};
+use model::object::{OperationOutcome, OperationPhase, OperationStep};
 use model::wire::volumes::{JobError, JobStatus};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -85,6 +85,18 @@ impl Jobs {
         status.unwrap_or_else(|| JobStatus::Running(self.progress(token).unwrap_or_default()))
     }
 
+    /// Lets those finish that are replacing data.
+    pub(super) async fn stop_all(&self) {
+        let all = std::mem::take(&mut *self.lock());
+        for mut job in all.into_values() {
+            if job.step.phase == OperationPhase::Installing {
+                let _ = job.result.wait_for(Option::is_some).await;
+            }
+            job.task.abort();
+            let _ = job.task.await;
+        }
+    }
+
     pub(super) fn progress(&self, token: &str) -> Option<TransferProgress> {
         self.lock().get(token).map(|job| job.progress.borrow().clone())
     }
@@ -93,6 +105,21 @@ impl Jobs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_an_installation_outlasts_the_stop() {
+        for phase in [OperationPhase::Copying, OperationPhase::Installing] {
+            let (jobs, (done, ended)) = (Jobs::default(), tokio::sync::oneshot::channel());
+            let work = Box::pin(async move {
+                done.send(()).expect("awaited");
+                Ok(OperationOutcome::default())
+            });
+            let step = OperationStep { attempt: 0, phase };
+            jobs.start("op", step, watch::Sender::default().subscribe(), work);
+            jobs.stop_all().await;
+            assert_eq!(ended.await.is_ok(), phase == OperationPhase::Installing);
+        }
+    }
 
     #[tokio::test]
     async fn later_step_stops_the_earlier_job_and_keeps_it_out() {

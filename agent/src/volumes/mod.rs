@@ -31,13 +31,14 @@ use std::sync::Arc;
 use model::Millis;
 use model::api::TransferProgress;
 use model::object::{OperationOutcome, RepositoryAccess};
+use model::storage::STAGING_PREFIX;
 use model::wire::volumes::{VolumeCall, VolumeJob};
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 
 use self::engine::Engine;
-use self::error::{Result, permanent};
+use self::error::{Result, blocking, permanent};
 use self::restic::Restic;
 pub use self::rsync::{RSYNC_SHELL, run_rsync_shell};
 use crate::engine::Docker;
@@ -45,6 +46,7 @@ use crate::transport::LeaderLink;
 
 /// In the agent's data directory.
 const CACHE: &str = "restic-cache";
+const CLEAN_UP_TIMEOUT: Millis = Millis::from_secs(20);
 
 /// Serves the leader's calls. Clones share their jobs.
 #[derive(Clone)]
@@ -53,6 +55,7 @@ pub struct VolumeService {
     leader: LeaderLink,
     cache: PathBuf,
     jobs: jobs::Jobs,
+    staged: staging::StagedDirectories,
 }
 
 /// The result of a call.
@@ -66,6 +69,7 @@ struct Context {
     engine: Engine,
     leader: LeaderLink,
     cache: PathBuf,
+    staged: staging::StagedDirectories,
     token: String,
     progress: watch::Sender<TransferProgress>,
 }
@@ -78,12 +82,29 @@ impl VolumeService {
             leader,
             cache: data_dir.join(CACHE),
             jobs: jobs::Jobs::default(),
+            staged: staging::StagedDirectories::default(),
         }
     }
 
-    /// The node has left its cluster.
-    pub(crate) fn remove_cache(data_dir: &Path) -> io::Result<()> {
-        staging::remove_tree(&data_dir.join(CACHE))
+    /// The node has left its cluster, so no leader will have its jobs cleaned up.
+    pub(crate) async fn clean_up(&self) -> io::Result<()> {
+        let ended = within(CLEAN_UP_TIMEOUT, "the clean-up", self.abandon_jobs()).await;
+        staging::remove_tree(&self.cache)?;
+        ended.map_err(|error| io::Error::other(error.0.message))
+    }
+
+    async fn abandon_jobs(&self) -> Result<()> {
+        self.jobs.stop_all().await;
+        let containers = self.engine.get("/containers/json?all=1").await?;
+        for token in tokens(&containers, "/Names/0", commands::CONTAINER_PREFIX) {
+            commands::remove_container(&self.context(token)).await?;
+        }
+        let volumes = self.engine.get("/volumes").await?;
+        for token in tokens(&volumes["Volumes"], "/Name", STAGING_PREFIX) {
+            staging::remove(&self.context(token), &[]).await?;
+        }
+        let directories = std::mem::take(&mut *self.staged.lock());
+        blocking(move || directories.iter().try_for_each(|it| staging::remove_tree(it))).await
     }
 
     pub(crate) async fn serve(&self, call: VolumeCall) -> io::Result<VolumeResponse> {
@@ -118,6 +139,15 @@ impl VolumeService {
             VolumeCall::Unlock { access } => {
                 json!(Restic::new(&access, &self.cache)?.ask(&["unlock", "--remove-all"]).await?)
             }
+            VolumeCall::Retire { access, cluster, successors } => {
+                let work = backup::retire(Restic::new(&access, &self.cache)?, cluster, successors);
+                // It may wait for a lock for longer than its caller does.
+                tokio::spawn(work).await.map_err(permanent)??;
+                Value::Null
+            }
+            VolumeCall::UnmountedDisks { volumes, recorded } => {
+                json!(self.engine.unmounted_disks(&volumes, recorded).await?)
+            }
             VolumeCall::Snapshots { access } => {
                 json!(backup::whole_snapshots(&Restic::new(&access, &self.cache)?).await?)
             }
@@ -129,9 +159,18 @@ impl VolumeService {
     }
 
     fn context(&self, token: String) -> Context {
-        let VolumeService { engine, leader, cache, .. } = self.clone();
-        Context { engine, leader, cache, token, progress: watch::Sender::default() }
+        let VolumeService { engine, leader, cache, staged, .. } = self.clone();
+        Context { engine, leader, cache, staged, token, progress: watch::Sender::default() }
     }
+}
+
+/// Those of the operations that the engine's objects are named after.
+fn tokens(objects: &Value, name: &str, prefix: &str) -> Vec<String> {
+    let names =
+        objects.as_array().into_iter().flatten().filter_map(|it| it.pointer(name)?.as_str());
+    let rests = names.filter_map(|it| it.trim_start_matches('/').strip_prefix(prefix));
+    // A stack's name may begin alike, but its objects have an underscore.
+    rests.filter(|it| it.chars().all(|c| c.is_ascii_alphanumeric())).map(str::to_owned).collect()
 }
 
 async fn within(limit: Millis, what: &str, work: impl Future<Output = Result<()>>) -> Result<()> {

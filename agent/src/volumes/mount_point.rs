@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use agent_core::generations::{FoundCopy, Stamp};
 use model::object::generation::Generation;
-use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use walkdir::WalkDir;
 
 use super::error::{Result, blocking, permanent};
 use super::staging::{Staging, check_space, flush, has_content};
 use super::{rsync, survey};
+use crate::data_disks::is_mount_root;
 use crate::generations;
 
 /// Says that the former files are aside and on disk.
@@ -23,11 +23,6 @@ const KEPT: &str = "kept";
 pub(super) fn is_mount_point(path: &Path, staging: &Staging) -> bool {
     let device = |it: &Path| it.metadata().ok().map(|it| it.dev());
     is_mount_root(path) || device(path).is_some_and(|it| Some(it) != device(&staging.0))
-}
-
-fn is_mount_root(path: &Path) -> bool {
-    statx(CWD, path, AtFlags::empty(), StatxFlags::empty())
-        .is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// Overwriting would also empty whatever is mounted below, which others may use.

@@ -11,7 +11,7 @@ use super::program::{Exit, MemoryFile, Priority, Program, summary};
 
 /// restic retries an unreachable server for minutes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
-const LOCKED: &str = "the repository is locked. The lock of a program that has died expires after 30 minutes; if nothing else uses the repository, `swarmctl repository unlock` removes it now";
+pub(super) const LOCKED: &str = "the repository is locked. The lock of a program that has died expires after 30 minutes; if nothing else uses the repository, `swarmctl repository unlock` removes it now";
 
 pub(super) struct Restic {
     access: RepositoryAccess,

@@ -3,10 +3,12 @@
 //! A rename needs one file system, so the data of volumes is staged in a volume, and that of a
 //! directory beside it.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agent_core::generations::FoundCopy;
 use http::Method;
@@ -27,6 +29,16 @@ const INSTALLING: &str = "installing";
 
 /// The private directory for one volume's new data.
 pub(super) struct Staging(pub PathBuf);
+
+/// Those beside directories, which the engine cannot list.
+#[derive(Clone, Default)]
+pub(super) struct StagedDirectories(Arc<Mutex<BTreeSet<PathBuf>>>);
+
+impl StagedDirectories {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 fn staging_volume(context: &Context) -> VolumeName {
     VolumeName(format!("{STAGING_PREFIX}{}", context.token))
@@ -51,7 +63,11 @@ impl Staging {
     ) -> Result<Staging> {
         let current = context.engine.locate(name).await?.map(|it| it.path);
         let path = match current.as_ref().filter(|_| name.is_directory()) {
-            Some(directory) => beside(context, directory, index),
+            Some(directory) => {
+                let path = beside(context, directory, index);
+                context.staged.lock().insert(path.clone());
+                path
+            }
             None => scratch(context, &index.to_string()).await?,
         };
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -219,6 +235,7 @@ async fn replace(
 pub(super) async fn remove(context: &Context, volumes: &[VolumeName]) -> Result<()> {
     for (index, name) in volumes.iter().enumerate().filter(|(_, it)| it.is_directory()) {
         let staged = beside(context, &context.engine.ensure(name, &Labels::new()).await?, index);
+        context.staged.lock().remove(&staged);
         blocking(move || remove_tree(&staged)).await?;
     }
     let path = format!("/volumes/{}", staging_volume(context).0);

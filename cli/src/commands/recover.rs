@@ -24,6 +24,9 @@ pub struct RecoverArgs {
     /// Also restore jobs without a schedule, which runs them again
     #[arg(long)]
     jobs: bool,
+    /// Use the repository even if the cluster had removed it, or replaced its address
+    #[arg(long)]
+    accept_data_loss: bool,
     /// Show the changes without applying them
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
@@ -41,6 +44,7 @@ pub async fn run(client: &Client, args: &RecoverArgs) -> anyhow::Result<()> {
         access: args.access.read()?,
         snapshot: args.snapshot.clone().unwrap_or_default(),
         jobs: args.jobs,
+        accept_data_loss: args.accept_data_loss,
         dry_run: args.plan,
     };
     // A repeated request joins the operation that it has begun.

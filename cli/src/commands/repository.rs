@@ -140,7 +140,7 @@ pub async fn run(client: &Client, command: &RepositoryCommand) -> anyhow::Result
             let verb = if client.post(PATH, &spec).await? { "Created" } else { "Opened" };
             if let Some(url) = old.map(|it| &it.url).filter(|it| **it != spec.access.url) {
                 eprintln!(
-                    "warning: {url} gets no more backups, so a recovery from it would bring back old data; replace that address in your notes"
+                    "warning: {url} gets no more backups; replace that address in your notes for a recovery"
                 );
             }
             print(&format!(

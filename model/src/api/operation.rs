@@ -64,6 +64,9 @@ pub struct RecoveryRequest {
     pub snapshot: String,
     /// Also restore jobs without a schedule, which runs them again.
     pub jobs: bool,
+    /// Use the repository even if the cluster had removed it, or replaced its address.
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
+    pub accept_data_loss: bool,
     pub dry_run: bool,
 }
 
@@ -199,6 +202,9 @@ pub struct BackupSnapshot {
     /// The bytes of each volume, if it has several.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sizes: BTreeMap<String, u64>,
+    /// Of a cluster's snapshot, if the repository was retired since: where backups went from then on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub successors: Option<Vec<String>>,
 }
 
 /// A repository, without its credentials.

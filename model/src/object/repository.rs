@@ -162,6 +162,9 @@ pub struct BackupRecord {
     /// Unless a good backup has followed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<RestoredSnapshot>,
+    /// The time of the newest good snapshot that a recovery has found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited: Option<Timestamp>,
 }
 
 /// The snapshot that a replica has gone back to. Its newer ones until then were given up.

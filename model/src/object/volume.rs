@@ -121,6 +121,12 @@ impl Volume {
         self.lacks.as_ref().or(self.generation.as_ref())
     }
 
+    /// The mount point of the disk that had that generation, unless it was the root disk.
+    #[must_use]
+    pub fn disk(&self) -> Option<&str> {
+        self.expected().map(|it| it.writer.disk.as_str()).filter(|it| !it.is_empty())
+    }
+
     /// The record once a user has chosen this copy as it is. An old copy's node may have retired it
     /// unheard, and takes that back only if the managers know of it.
     #[must_use]

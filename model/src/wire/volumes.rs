@@ -58,6 +58,18 @@ pub enum VolumeCall {
     Unlock {
         access: RepositoryAccess,
     },
+    /// Notes in the repository that the cluster's backups go only to these addresses from now on.
+    Retire {
+        access: RepositoryAccess,
+        cluster: String,
+        successors: Vec<String>,
+    },
+    /// Returns the mount points that lack their disk: of `recorded`, and of those that fstab has
+    /// for the volumes.
+    UnmountedDisks {
+        volumes: Vec<VolumeName>,
+        recorded: Vec<String>,
+    },
     /// Returns a list of [`crate::api::BackupSnapshot`], oldest first.
     Snapshots {
         access: RepositoryAccess,

@@ -1,5 +1,7 @@
 //! `/swarm/repositories` and `/backup/recovery`. The agent of this manager runs restic for them.
 
+use std::time::Duration;
+
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -13,7 +15,9 @@ use orchestrator_core::operations::recovery;
 use orchestrator_core::volumes::operations::{describe, schedule};
 use orchestrator_core::volumes::requests;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 use transport::sealed;
 
 use super::node_call::NodeCall;
@@ -21,6 +25,8 @@ use super::request::{JsonBody, Params};
 use super::response::{ApiError, ApiResult, json, ok, ok_uncached};
 use super::{Api, volume_operations};
 use crate::operations::queries;
+
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// With the status of the agent's response.
 async fn ask<T: DeserializeOwned>(api: &Api, call: VolumeCall) -> ApiResult<T> {
@@ -52,6 +58,8 @@ pub(super) async fn list(api: Api) -> ApiResult {
 
 /// Responds with whether the repository was created.
 pub(super) async fn set(api: Api, JsonBody(spec): JsonBody<RepositorySpec>) -> ApiResult {
+    let former = access(&*api.read().await?, &spec.name).ok();
+    let former = former.filter(|it| it.url != spec.access.url);
     let (access, password, change) =
         (spec.access.clone(), spec.access.password.clone(), VolumeChange::SetRepository(spec));
     requests::check(&*api.read().await?, &change)?;
@@ -59,13 +67,31 @@ pub(super) async fn set(api: Api, JsonBody(spec): JsonBody<RepositorySpec>) -> A
     let node_password = derived.map_err(|error| ApiError::conflict(error.to_string()))?;
     let is_new: bool = ask(&api, VolumeCall::Initialize { access, node_password }).await?;
     api.propose(change.into()).await?;
+    if let Some(former) = former {
+        retire(&api, former).await;
+    }
     ok(&is_new)
 }
 
 pub(super) async fn remove(api: Api, Path(name): Path<String>) -> ApiResult<StatusCode> {
-    access(&*api.read().await?, &name)?;
+    let former = access(&*api.read().await?, &name)?;
     api.propose(VolumeChange::RemoveRepository(name).into()).await?;
+    retire(&api, former).await;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Tells a later recovery from that address where the newer backups are. It may fail, because a
+/// repository is often replaced for being gone.
+async fn retire(api: &Api, access: RepositoryAccess) {
+    let state = api.read().await.ok().unwrap_or_else(|| api.cluster().state());
+    let cluster = state.cluster().map(|it| it.id.to_string()).unwrap_or_default();
+    let url = access.url.clone();
+    let mut successors = Vec::from_iter(state.repositories().map(|it| it.spec.access.url.clone()));
+    successors.retain(|it| *it != url);
+    let call = VolumeCall::Retire { access, cluster, successors };
+    if !matches!(timeout(RETIRE_TIMEOUT, ask::<Value>(api, call)).await, Ok(Ok(_))) {
+        tracing::warn!(%url, "the repository may lack the note that it gets no more backups");
+    }
 }
 
 pub(super) async fn snapshots(api: Api, Path(name): Path<String>, params: Params) -> ApiResult {
@@ -118,6 +144,10 @@ pub(super) async fn recover(
     let (cluster, state, all) =
         (api.cluster(), api.read().await?, snapshots_in(&api, &access).await?);
     let snapshot = recovery::choose_snapshot(&state, &all, params.text("snapshot"))?.clone();
+    // Clients of 0.2.0 have no other way to insist.
+    if params.text("snapshot").is_empty() {
+        recovery::check_not_retired(&snapshot, &access.url)?;
+    }
     let (backup, images) =
         queries::read_backup(cluster, cluster.node(), &access, &snapshot.id, params.flag("images"))
             .await?;

@@ -84,6 +84,12 @@ pub(super) async fn answer(cluster: &dyn ClusterApi, query: &Query) -> Result<An
                 read_backup(cluster, *node, access, snapshot, *loads_images).await?;
             Answer::Backup { backup: Box::new(backup), images }
         }
+        Query::UnmountedDisks { node, volumes, recorded } => {
+            let (volumes, recorded) = (volumes.clone(), recorded.clone());
+            let asked = call(cluster, *node, VolumeCall::UnmountedDisks { volumes, recorded });
+            let silent = |_| JobError::transient("it does not respond");
+            Answer::Disks(timeout(JOB_TIMEOUT, asked).await.map_err(silent)??)
+        }
         Query::Copies(names) => {
             let wanted = cluster.state().nodes().map(|it| (it.id, names.clone())).collect();
             Answer::Copies(inspect_copies(cluster, &wanted, JOB_TIMEOUT).await)

@@ -1,6 +1,7 @@
 //! Commands about repositories and volume operations.
 
-use model::object::{OperationOutcome, OperationSpec, OperationStep, RepositorySpec};
+use model::Timestamp;
+use model::object::{OperationOutcome, OperationSpec, OperationStep, Replica, RepositorySpec};
 use serde::{Deserialize, Serialize};
 
 use super::Command;
@@ -11,6 +12,8 @@ use super::Command;
 pub enum VolumeChange {
     SetRepository(RepositorySpec),
     RemoveRepository(String),
+    /// A recovery has found good snapshots of these times.
+    InheritBackups(Vec<(Replica, Timestamp)>),
     /// Queues an operation, unless an equal one is under way. The response's id is its number.
     Begin(OperationSpec),
     /// The same for a part of `parent`. Refused unless that is still at this step.

@@ -44,6 +44,12 @@ pub enum Query {
     },
     /// What each ready node has under these names.
     Copies(BTreeSet<VolumeName>),
+    /// The mount points at which the node lacks a disk that may have the volumes.
+    UnmountedDisks {
+        node: NodeId,
+        volumes: Vec<VolumeName>,
+        recorded: Vec<String>,
+    },
     /// The ready nodes whose routes may be older than this.
     LaggingNodes(Revision),
     CopyImage {
@@ -60,6 +66,7 @@ pub enum Answer {
     Image(ReceivedImage),
     Job(JobStatus),
     Nodes(Vec<NodeId>),
+    Disks(Vec<String>),
     Snapshots(Vec<BackupSnapshot>),
     Backup {
         backup: Box<Backup>,
@@ -83,8 +90,12 @@ impl Facts {
     }
 
     /// Time passes. What was read from a repository stays, because a snapshot never changes.
+    /// So do the disks, or each restore that waits for its turn would ask again and again.
     pub(super) fn expire(&mut self) {
-        self.0.retain(|(query, _)| matches!(query, Query::Snapshots { .. } | Query::Backup { .. }));
+        self.0.retain(|(query, answer)| {
+            matches!(query, Query::Snapshots { .. } | Query::Backup { .. })
+                || matches!(answer, Ok(Answer::Disks(_)))
+        });
     }
 
     fn ask<'a, T>(&'a self, query: Query, read: impl FnOnce(&'a Answer) -> Option<T>) -> Asked<T> {
@@ -155,6 +166,16 @@ impl Facts {
             Answer::Backup { backup, images } => Some((&**backup, &images[..])),
             _ => None,
         })??)
+    }
+
+    pub(super) fn unmounted_disks(
+        &self,
+        node: NodeId,
+        volumes: Vec<VolumeName>,
+        recorded: Vec<String>,
+    ) -> Asked<&Vec<String>> {
+        let query = Query::UnmountedDisks { node, volumes, recorded };
+        self.ask(query, |it| if let Answer::Disks(all) = it { Some(all) } else { None })
     }
 
     pub(super) fn copies(

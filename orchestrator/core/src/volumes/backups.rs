@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::api::Moment;
+use model::api::{BackupSnapshot, Moment};
 use model::automation::{BackupMode, BackupPolicy};
 use model::exclusive::exclusive_mounts;
 use model::object::{
@@ -148,10 +148,24 @@ impl BackupTarget<'_> {
             || since < added
     }
 
-    /// When its last good backup ended.
+    /// Whether the snapshot is a good one of its data, and not of what it had before a fresh start.
+    pub(crate) fn is_saved_in(&self, state: &State, snapshot: &BackupSnapshot) -> bool {
+        let is_saved = |name: &VolumeName| {
+            let own = self.node.and_then(|it| state.volume(name, it)?.expected());
+            let saved = snapshot.generations.get(&name.0);
+            saved.map_or(snapshot.volumes.contains_key(&name.0), |saved| {
+                own.is_some_and(|it| it.data == saved.data)
+            })
+        };
+        snapshot.state.is_good()
+            && snapshot.subject == self.replica.to_string()
+            && self.volumes.iter().any(is_saved)
+    }
+
+    /// When its last good backup ended, which may be that of a lost cluster.
     #[must_use]
     pub fn last_success(&self, state: &State) -> Option<Timestamp> {
-        self.record(state)?.last_success
+        self.record(state).and_then(|it| it.last_success.or(it.inherited))
     }
 
     /// The same for the last one that was also verified.

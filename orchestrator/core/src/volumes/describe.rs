@@ -96,7 +96,7 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
         (it.content == VolumeContent::Missing, !is_ready(it.node), it.node != *node)
     });
     let first = match worst {
-        Some(it) if it.content == VolumeContent::Missing => "Put the data back".to_owned(),
+        Some(it) if it.content == VolumeContent::Missing => generations::put_back(it),
         Some(it) if is_split && !is_ready(it.node) => {
             let other = copies.iter().find(|other| other.node != it.node).unwrap_or(it);
             format!("Bring {} back and run {}", it.hostname, move_command(it, &other.hostname))
@@ -239,7 +239,10 @@ pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
             let (forget, old_copy) = (forget_command(it), old_copy_advice(state, it));
             return Some((
                 format!("{}: {} has vanished from {}.", service.spec.name, it.name, it.hostname),
-                format!("Put the data back.{restore} To give it up: {forget}.{old_copy}"),
+                format!(
+                    "{}.{restore} To give it up: {forget}.{old_copy}",
+                    generations::put_back(it)
+                ),
             ));
         }
         let (text, remedy) = generations::mismatch(state, it)?;

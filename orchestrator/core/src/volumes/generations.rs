@@ -111,6 +111,7 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
     let restore = restore_advice(state, copy).map(|it| format!(" {it}")).unwrap_or_default();
     let go_on = format!("To go on with what is there now: {}.", use_command(copy));
     let summary = |what: &str| format!("{} on {} {what}", copy.name, copy.hostname);
+    let put_back = put_back(copy);
     let (what, first) = match &copy.generation {
         Some(found) if found.is_retired => {
             let what = "is an old copy: its data was moved or restored to another host";
@@ -141,9 +142,17 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
         Some(found) if found.data == lacks.data => {
             ("is older than the data that was there", "Put the newer data back")
         }
-        _ => ("has other files than the data that was there", "Put the data back"),
+        _ => ("has other files than the data that was there", put_back.as_str()),
     };
     Some((summary(what), format!("{first}.{restore} {go_on}")))
+}
+
+/// The harmless way to get data that is not in its place.
+pub(crate) fn put_back(copy: &Volume) -> String {
+    let disk = copy
+        .disk()
+        .map(|it| format!(". It was on the disk at {it}, so check that this is mounted"));
+    format!("Put the data back{}", disk.unwrap_or_default())
 }
 
 fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {

@@ -117,7 +117,8 @@ fn stand_in<'a>(
 }
 
 /// A copy that a host brought along when it joined, with files newer than those of `own` and than
-/// any use on record. It has no generation, so a release without them wrote it last: the data was moved after the backup that this cluster is restored from.
+/// any use on record. It has no generation, so dates are the only sign that a release without them
+/// has moved the data there. They never choose a copy, but make the user do so.
 pub(crate) fn newer_copy<'a>(state: &'a State, own: &Volume) -> Option<&'a Volume> {
     let found = own.modified.filter(|_| !own.name.is_directory())?;
     state.volumes_named(&own.name).map(AsRef::as_ref).find(|other: &&Volume| {
@@ -317,8 +318,11 @@ impl<'a> Search<'a, '_> {
 
     /// Whether it was filled after the last write to `source`. The service must have been updated
     /// since, or a waiting task would start while the files are still being copied.
+    /// These are times of the log. They cannot tell what it was filled with, but a generation can.
     fn is_copy(&self, volume: &Volume, source: &Volume) -> bool {
+        let both = volume.generation.as_ref().zip(source.expected());
         volume.holds_data()
+            && both.is_none_or(|(found, expected)| found.continues(expected))
             && !source.claims.iter().any(|claim| claim.writes && claim.in_use)
             && volume.copied_at > source.last_written
             && volume.copied_at <= Some(self.service.meta.updated_at)

@@ -61,7 +61,9 @@ pub fn check(state: &State, change: &VolumeChange) -> Result<(), Refusal> {
                     .push(format!("operation {number} is replacing the data; wait for its end"));
             }
         }
-        VolumeChange::Step { .. } | VolumeChange::BeginChild { .. } => {}
+        VolumeChange::Step { .. }
+        | VolumeChange::BeginChild { .. }
+        | VolumeChange::InheritBackups(_) => {}
     }
     if problems.is_empty() { Ok(()) } else { Err(Refusal::Conflict(problems.join("\n"))) }
 }

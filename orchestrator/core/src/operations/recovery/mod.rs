@@ -3,6 +3,7 @@
 //! The backup says that each service's data is on a host that this cluster lacks. So the services
 //! wait by themselves until [`crate::volumes::recovery`] has had their data restored.
 
+mod guards;
 mod preview;
 
 use std::cmp::Reverse;
@@ -18,6 +19,8 @@ use model::reason::Objection;
 use model::spec::ServiceSpec;
 use model::wire::volumes::{CLUSTER_SUBJECT, JobError};
 use model::{Millis, NodeId};
+
+pub use guards::check_not_retired;
 
 use super::{Facts, Pending, Step, begin_child, check_attempts, converged, record};
 use crate::admission::stack::{Jobs, RestoreMode, RestorePlan, restore};
@@ -92,6 +95,9 @@ pub fn plan(
     state.require(Feature::Operations).map_err(Refusal::from)?;
     let snapshot = facts.snapshots(manager, &request.access)??;
     let snapshot = choose_snapshot(state, snapshot, &request.snapshot)?;
+    if !request.accept_data_loss {
+        check_not_retired(snapshot, &request.access.url)?;
+    }
     let (backup, _) = facts.backup(manager, &request.access, &snapshot.id, false)?;
     let mut plan = OperationPlan {
         summary: backup.summary(),
@@ -250,6 +256,21 @@ fn next_heir(state: &State, source: Source<'_>) -> Step<Option<Batch>> {
     Ok(None)
 }
 
+/// Records the last backups of the data that this cluster has not saved itself.
+fn inherit_backups(state: &State, source: Source<'_>) -> Step<()> {
+    let mut found = Vec::new();
+    for target in backups::all_targets(state).filter(|it| it.last_success(state).is_none()) {
+        let all = snapshots_of(state, &target, source)?.unwrap_or_default();
+        let own = all.iter().filter(|it| it.cluster_id == source.backup.cluster_id);
+        let newest = own.filter(|it| target.is_saved_in(state, it)).map(|it| it.time.0).max();
+        found.extend(newest.map(|at| (target.replica, at)));
+    }
+    if found.is_empty() {
+        return Ok(());
+    }
+    Err(Pending::Propose(vec![super::batch(VolumeChange::InheritBackups(found))]))
+}
+
 fn restore_data(
     state: &State,
     operation: &Operation,
@@ -264,6 +285,7 @@ fn restore_data(
     if let Some(choice) = next_heir(state, source)? {
         return Err(Pending::Propose(vec![choice]));
     }
+    inherit_backups(state, source)?;
     let mut found = survey(state, source, Some(operation.number))?;
     if operation.step.phase == OperationPhase::Starting {
         found.problems.extend(recovery::unfilled(state, source.backup));
@@ -312,6 +334,11 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
             Ok(DataPlan::Nothing) => {}
             Ok(DataPlan::Follow(_)) => found.under_way += 1,
             Ok(DataPlan::Restore(spec)) => {
+                if let Some(problem) = guards::missing_disk(state, &spec, source.facts)? {
+                    found.is_transient |= problem.is_transient;
+                    found.problems.push(problem.message);
+                    continue;
+                }
                 earlier.retain(|it| it.spec.origin() == spec.origin());
                 let admitted = requests::check(state, &VolumeChange::Begin(spec.clone()));
                 let admitted = admitted.map_err(|it| format!("{replica}: {it}"));

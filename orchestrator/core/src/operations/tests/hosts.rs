@@ -79,6 +79,7 @@ impl Hosts {
                 let copies = |node| names(node).map(|it| (it.clone(), copy.clone())).collect();
                 Answer::Copies(state.nodes().map(|it| (it.id, copies(it.id))).collect())
             }
+            Query::UnmountedDisks { .. } => Answer::Disks(Vec::new()),
             Query::ImageVolumes(_) => Answer::Done,
             Query::LaggingNodes(_) => Answer::Nodes(self.lagging.clone()),
             Query::CopyImage { to, .. } if self.full == Some(*to) => {

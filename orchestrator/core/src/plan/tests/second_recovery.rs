@@ -109,6 +109,7 @@ impl Disaster<'_> {
                 };
                 Answer::Copies(["m1", "w1", "w2"].map(on).into())
             }
+            Query::UnmountedDisks { recorded, .. } => Answer::Disks(recorded.clone()),
             Query::PollJob { .. } => Answer::Job(JobStatus::Done(Default::default())),
             other => panic!("{other:?}"),
         }
@@ -171,6 +172,35 @@ impl Disaster<'_> {
         assert_eq!(plan.data[0].time, (!host.is_empty()).then_some(Moment(LAST_WRITE)));
         error.map_or(Ok(host), Err)
     }
+}
+
+#[test]
+fn nothing_is_restored_until_the_disk_is_mounted() {
+    let copies = [("w1", Some(first(9)))];
+    let mut disaster = Disaster::of(&[]);
+    disaster.saved.volumes[0].generation.as_mut().expect("a generation").writer.disk = "/d".into();
+    assert!(disaster.plan().problems[0].contains("w1 has no disk mounted at /d"));
+    assert!(disaster.finish().1.expect("an error").contains("volume restore db.1 --snapshot"));
+    disaster.copies = &copies;
+    disaster.plan();
+    let end = disaster.run_until(|it| it.step.phase == Done);
+    assert_eq!((end.parent, disaster.world.running("db")), (None, "1 running w1".to_owned()));
+}
+
+#[test]
+fn retired_repository_is_refused_except_at_its_new_address() {
+    let saved = BackupSnapshot { successors: Some(vec!["/new".into()]), ..snapshot() };
+    let refusal = recovery::check_not_retired(&saved, "/old").expect_err("retired");
+    assert!(refusal.to_string().contains("Recover from /new"));
+    assert!(recovery::check_not_retired(&saved, "/new/").is_ok());
+}
+
+#[test]
+fn recovered_volume_is_listed_with_the_lost_clusters_backup() {
+    let copies = [("w1", Some(restored(first(5))))];
+    let disaster = Disaster::recovered(&copies);
+    let listed = crate::volumes::catalog::list(&disaster.world.state, "", "w1").expect("a list");
+    assert_eq!(listed[0].1.last_backup, Some(snapshot().time));
 }
 
 #[test]

@@ -75,7 +75,7 @@ impl State {
             return (!is_chosen).then(|| Generation { is_retired: false, ..newest.clone() });
         }
         let expected = known.expected()?;
-        let is_precious = mounts::is_exclusive(self, known) || self.is_backed_up(known);
+        let is_precious = mounts::is_exclusive(self, known) || self.can_come_back(known);
         let is_accepted = match found {
             _ if leaves_data(self, known) => true,
             Some(found) if found.continues(expected) => found.dropped_at == expected.dropped_at || !self.has_missed_drop(known, found),

@@ -96,7 +96,7 @@ impl State {
             && mounts::is_exclusive(self, volume)
     }
 
-    /// An empty place does not stand in for lost data that has a backup. It may have been empty all
+    /// An empty place does not stand in for lost data that can come back. It may have been empty all
     /// along only if no file was ever seen in it, and its replica has content in another volume.
     fn awaits_restore(&self, volume: &Volume, inventory: &Inventory) -> bool {
         let has_content = |it: &Volume| {
@@ -106,13 +106,15 @@ impl State {
             !self.claims_of(&claim.service, claim.slot).iter().any(|it| has_content(it.0))
         };
         volume.content == VolumeContent::Missing
-            && self.is_backed_up(volume)
+            && self.can_come_back(volume)
             && (volume.modified.is_some() || volume.writers().any(is_alone))
     }
 
-    pub(super) fn is_backed_up(&self, volume: &Volume) -> bool {
+    /// Whether its data has a backup, or a disk of its own, whose bare mount point looks empty.
+    pub(super) fn can_come_back(&self, volume: &Volume) -> bool {
         let mut services = volume.writers().filter_map(|it| self.service_named(&it.service));
         services.any(|it| it.settings.backup.is_some())
+            || volume.disk() == Some(volume.name.0.as_str())
     }
 
     /// Whether `node` is the host that had this copy under another id. Cloned machines share their
@@ -172,7 +174,7 @@ impl State {
                 old.content != VolumeContent::Empty || self.node(old.node).is_none();
             if volume.content == VolumeContent::Empty
                 && may_have_had_files
-                && self.is_backed_up(old)
+                && self.can_come_back(old)
             {
                 volume.content = VolumeContent::Missing;
             }

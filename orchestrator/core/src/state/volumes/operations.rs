@@ -162,6 +162,11 @@ impl Transaction<'_> {
         match change {
             VolumeChange::SetRepository(spec) => self.set_repository(spec),
             VolumeChange::RemoveRepository(name) => drop(self.state.repositories.remove(name)),
+            VolumeChange::InheritBackups(all) => {
+                for (replica, at) in all {
+                    self.change_record(replica, |it| it.inherited = Some(*at));
+                }
+            }
             VolumeChange::Begin(spec) => return Ok(self.begin_operation(spec, None)),
             VolumeChange::BeginChild { parent, step, spec } => {
                 let parent = self.operation_at(*parent, *step)?;
@@ -207,6 +212,10 @@ impl Transaction<'_> {
             |number: u64| Response::Created { id: Id(number.into()), warnings: Vec::new() };
         if let Some(same) = self.state.equal_operation(spec) {
             return created(same.number);
+        }
+        // A user may just have mounted a disk, or put data back.
+        if matches!(&spec.kind, OperationKind::Recovery(it) if !it.creates_objects) {
+            self.state.request_scan();
         }
         let number = self.state.operations.get_max().map_or(1, |(last, _)| last + 1);
         let concerns_data = spec.kind.concerns_data();
@@ -357,12 +366,17 @@ impl Transaction<'_> {
             && operation.step.phase == OperationPhase::Done
             && self.state.has(Feature::VerifiedBackups)
         {
-            self.record_restore(replica, snapshot);
+            let restored = RestoredSnapshot { id: snapshot.clone(), at: self.now };
+            self.change_record(replica, |it| it.restored = Some(restored));
         }
     }
 
-    /// In the replica's own repository, although the snapshot may be from another.
-    fn record_restore(&mut self, replica: &Replica, snapshot: &str) -> Option<()> {
+    /// In the replica's own repository, although a restored snapshot may be from another.
+    fn change_record(
+        &mut self,
+        replica: &Replica,
+        change: impl FnOnce(&mut BackupRecord),
+    ) -> Option<()> {
         let policy = self.state.service_named(&replica.service)?.settings.backup.as_ref()?;
         let mut repository = Repository::clone(self.state.repository(&policy.repository)?);
         let subject = BackupSubject::Replica(replica.clone());
@@ -376,8 +390,9 @@ impl Transaction<'_> {
             last_verified: None,
             state: SnapshotState::default(),
             restored: None,
+            inherited: None,
         });
-        record.restored = Some(RestoredSnapshot { id: snapshot.to_owned(), at: self.now });
+        change(&mut record);
         repository.records.retain(|it| it.subject != record.subject);
         repository.records.push(record);
         self.state.repositories.insert(repository.spec.name.clone(), Arc::new(repository));
@@ -399,6 +414,7 @@ impl Transaction<'_> {
         let record = BackupRecord {
             last_verified: success.filter(|_| is_verified).or(old.and_then(|it| it.last_verified)),
             restored: old.and_then(|it| it.restored.clone()).filter(|_| success.is_none()),
+            inherited: old.and_then(|it| it.inherited),
             state: match old {
                 _ if success.is_some() || !state.is_good() => state,
                 old => old.map(|it| it.state).unwrap_or_default(),

@@ -206,7 +206,7 @@ fn trouble(
             duration(due.map(|at| now.since(at)).filter(|it| *it > LATE_AFTER)?)
         ),
     };
-    Some(match record.and_then(|it| it.last_success) {
+    Some(match record.and_then(|it| it.last_success.or(it.inherited)) {
         Some(at) => {
             format!("The {what} {state}. The last good one was {} ago.", duration(now.since(at)))
         }

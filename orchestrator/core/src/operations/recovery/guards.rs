@@ -1,0 +1,73 @@
+//! Keeps a recovery from older data while newer data may only be out of sight: in another
+//! repository, or on a disk that is not mounted.
+
+use model::api::BackupSnapshot;
+use model::object::{OperationKind, OperationSpec};
+use model::wire::volumes::JobError;
+
+use crate::State;
+use crate::admission::Refusal;
+use crate::operations::{Facts, Step};
+use crate::volumes::operations::is_ready;
+
+/// Checks a cluster's snapshot that was read at `url`.
+///
+/// # Errors
+/// If backups went elsewhere afterwards. The note of that may have been copied to the new address.
+pub fn check_not_retired(snapshot: &BackupSnapshot, url: &str) -> Result<(), Refusal> {
+    let is_here = |it: &String| it.trim_end_matches('/') == url.trim_end_matches('/');
+    let Some(successors) = snapshot.successors.as_ref().filter(|it| !it.iter().any(is_here)) else {
+        return Ok(());
+    };
+    let others = if successors.is_empty() {
+        "the repository that was added in its place".to_owned()
+    } else {
+        successors.join(" or ")
+    };
+    Err(Refusal::Conflict(format!(
+        "the cluster stopped using {url} after its backup of {}, so newer data may be elsewhere. Recover from {others}. If there is nothing newer, add --accept-data-loss. Nothing was changed",
+        snapshot.time.for_people()
+    )))
+}
+
+/// Why the restore must not begin, if the host that had the data, or that gets it, lacks a disk.
+pub(super) fn missing_disk(
+    state: &State,
+    spec: &OperationSpec,
+    facts: &Facts,
+) -> Step<Option<JobError>> {
+    let OperationKind::Restore { replica, snapshot, .. } = &spec.kind else { return Ok(None) };
+    let mut lost = Vec::from_iter(spec.volumes.iter().flat_map(|it| state.volumes_named(it)));
+    lost.retain(|it| it.is_owned_by(replica));
+    for node in state.nodes().filter(|it| is_ready(state, it.id)) {
+        // By name, because the engine's id may be on that disk too.
+        let host = &node.description.hostname;
+        let own = Vec::from_iter(lost.iter().filter(|it| it.hostname == *host));
+        if own.is_empty() && node.id != spec.node {
+            continue;
+        }
+        let recorded = own.iter().filter_map(|it| it.disk()).map(str::to_owned).collect();
+        let (why, is_transient) = match facts.unmounted_disks(
+            node.id,
+            spec.volumes.clone(),
+            recorded,
+        )? {
+            Ok(points) if points.is_empty() => continue,
+            Ok(points) => (
+                format!(
+                    "{host} has no disk mounted at {}, and that disk may have newer data. Mount it, and recover again",
+                    points.join(" and ")
+                ),
+                false,
+            ),
+            Err(it) => {
+                (format!("cannot check the disks of {host}: {}", it.message), it.is_transient)
+            }
+        };
+        let message = format!(
+            "{replica} was not restored: {why}. If the disk is gone for good: swarmctl volume restore {replica} --snapshot {snapshot:.8}"
+        );
+        return Ok(Some(JobError { message, is_transient }));
+    }
+    Ok(None)
+}
