@@ -18,7 +18,9 @@ pub(super) fn check() -> Vec<Check> {
             }
             _ => Topic(name).warning(
                 format!("{purpose} of volumes need {name} {major}.{minor} or later"),
-                format!("apt install {name}"),
+                format!(
+                    "apt install {name}; if that one is too old, install a release from its makers"
+                ),
             ),
         }
     };

@@ -183,6 +183,22 @@ fn manual_move_uses_copy_and_never_returns_to_stale_one() {
 }
 
 #[test]
+fn older_copy_that_arrives_later_is_no_manual_move() {
+    use super::generations::{begun, list};
+    for (runs, running) in [(2, ""), (4, "1 running w2")] {
+        let mut world = database();
+        let source = ("w1", Some(begun(1, 4)));
+        world.update("db", |spec| spec.mode = ServiceMode::replicated(0));
+        list(&mut world, std::slice::from_ref(&source));
+        let mut copy = begun(1, runs).of_snapshot();
+        copy.is_copied = true;
+        pin(&mut world, "w2", 1);
+        list(&mut world, &[source, ("w2", Some(copy))]);
+        assert_eq!(world.running("db"), running);
+    }
+}
+
+#[test]
 fn removed_host_is_awaited_and_recognised_when_it_joins_again() {
     let mut world = database();
     world.silence("w1");
