@@ -22,7 +22,6 @@ pub mod constraint;
 pub mod dependencies;
 pub mod diagnosis;
 mod english;
-mod exclusive;
 pub mod history;
 mod kinds;
 pub mod leader;
@@ -36,7 +35,6 @@ pub mod progress;
 pub mod project;
 mod refusal;
 mod specs;
-mod stack_data;
 pub mod state;
 pub mod stateful;
 #[cfg(test)]
@@ -46,6 +44,7 @@ pub mod volumes;
 
 pub use command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};
 pub use state::{State, node_filter, released};
+use state::{Transaction, is_live};
 
 /// The characters in a container's short ID, which is also its default host name.
 pub const SHORT_ID: usize = 12;

@@ -13,8 +13,8 @@ use model::storage::VolumeName;
 use model::wire::agent_call::{VOLUME_SIZES, VolumeSizes};
 use orchestrator_core::Command;
 use orchestrator_core::access::views;
-use orchestrator_core::admission::takeover;
 use orchestrator_core::volumes::catalog::{self, removal};
+use orchestrator_core::volumes::imported;
 use transport::client::encoded;
 
 use super::node_call::{NodeCall, TIMEOUT, fetch_each};
@@ -69,7 +69,7 @@ pub(super) async fn claim(
     let state = api.read().await?;
     let service = lookup::service(&state, required(&params, "service")?)?;
     let slots = claims.slots.iter().map(|it| (it.slot, it.node_id)).collect();
-    let command = takeover::claim_volumes(&state, service, &slots, context().now)?;
+    let command = imported::from_swarm(&state, service, &slots, context().now)?;
     api.write(state, command).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -14,10 +14,11 @@ use model::spec::{Labels, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec, VE
 use super::allow_list::Needs;
 use super::ownership;
 use super::references::StackScope;
+use crate::State;
 use crate::admission::Refusal;
 use crate::admission::stack::{may_be_replaced, stack_of};
 use crate::command::{Command, ObjectRef, OneOffChange, ServiceChange, StepResult, VolumeChange};
-use crate::{State, stack_data};
+use crate::volumes::stack_data;
 
 /// Collects all problems of one request. Each public method returns them in one line, as
 /// [`Refusal::Forbidden`].

@@ -35,7 +35,7 @@ pub fn of_name<'a>(state: &State, name: &'a str) -> Option<&'a str> {
 /// The stack that has declared the volume, or else the one that it is named after.
 #[must_use]
 pub fn of_volume<'a>(state: &State, name: &'a str) -> Option<&'a str> {
-    crate::stack_data::owners_of_volume(state, name).pop().or_else(|| of_name(state, name))
+    crate::volumes::stack_data::owners_of_volume(state, name).pop().or_else(|| of_name(state, name))
 }
 
 /// Whether `name` is named after `stack`, which need not exist yet.

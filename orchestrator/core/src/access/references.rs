@@ -123,7 +123,7 @@ impl StackScope<'_> {
             _ => None,
         });
         name.is_some_and(|name| {
-            let owners = crate::stack_data::owners_of_volume(self.state, &name);
+            let owners = crate::volumes::stack_data::owners_of_volume(self.state, &name);
             if !owners.is_empty() {
                 return owners.contains(&self.stack);
             }

@@ -4,8 +4,8 @@
 use model::spec::{BindOptions, Mount, ServiceSpec};
 
 use crate::specs::creates_source;
-use crate::stack_data::is_absent_on_client;
 use crate::state::State;
+use crate::volumes::stack_data::is_absent_on_client;
 
 /// Docker's clients do not know the address of a published port. They send the spec back without it: the port
 /// keeps it, or a database would be open to the world after the next update of its image.

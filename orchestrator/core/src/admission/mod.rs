@@ -11,7 +11,6 @@ mod access_changes;
 mod channels;
 mod compare;
 mod cronjob;
-mod data_loss;
 mod dependencies;
 mod files;
 mod kept;
@@ -21,9 +20,8 @@ mod node_removal;
 mod one_off;
 mod preview;
 mod service;
-mod shared_writers;
 pub mod stack;
-pub mod takeover;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod versions;

@@ -6,13 +6,14 @@ use model::spec::ServiceSpec;
 
 use super::compare::fields;
 use super::logins::{self, AuthFrom};
-use super::{Notes, Source, data_loss, kept, label_routes, takeover, versions};
+use super::{Notes, Source, kept, label_routes, takeover, versions};
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
 use crate::command::{CommandError, RegistryAuth, ServiceChange};
 use crate::diagnosis::describe::complete;
 use crate::refusal::{Refusal, both, refuse_any};
 use crate::upgrade::Feature;
+use crate::volumes::{data_loss, shared_writers};
 use crate::{State, outcomes};
 
 /// What the update of a service may cost, and where it takes what the client has left out.
@@ -155,7 +156,7 @@ fn validate(
     let (((), (mut automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
     if source != Source::Backup {
         check::exclusive_canary(&checked.spec, old)?;
-        automation.warnings.extend(super::shared_writers::warnings(state, spec));
+        automation.warnings.extend(shared_writers::warnings(state, spec));
         automation
             .warnings
             .extend(old.and_then(|old| super::dependencies::moved_port(state, old, spec)));

@@ -1,19 +1,10 @@
 //! Fits the stack files of a former Docker Swarm to the services that were taken over from it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use model::object::{Service, Slot, Template, Volume, VolumeClaim};
+use model::object::{Service, Template};
 use model::spec::{DnsConfig, Privileges, ServiceSpec, VolumeOptions};
 use model::takeover::{self, COMPLETED_LABEL, FROM_SWARM_LABEL, SWARM_ID_LABEL};
-use model::{NodeId, Timestamp};
 
-use crate::command::{Command, ObjectKind};
 use crate::constraint::{Constraint, Property};
-use crate::refusal::{Refusal, found};
-use crate::state::blank_volume;
-use crate::upgrade::Feature;
-use crate::volumes::location::has_shared_device;
-use crate::volumes::mounts;
 use crate::{State, check};
 
 /// Replaces Swarm's node ids in constraints.
@@ -107,49 +98,6 @@ fn normal(spec: &ServiceSpec) -> Template {
         }
     }
     template
-}
-
-/// Records on which nodes a service's slots wrote their data before this cluster ran them. Swarm
-/// leaves a copy wherever a task has been, so the names alone do not tell. Slots that have a place keep it.
-///
-/// # Errors
-/// When a node is unknown, or the cluster keeps no places yet.
-pub fn claim_volumes(
-    state: &State,
-    service: &Service,
-    slots: &BTreeMap<u64, NodeId>,
-    now: Timestamp,
-) -> Result<Command, Refusal> {
-    state.require(Feature::VolumeClaims)?;
-    let (name, template) = (&service.spec.name, Template::of(&service.spec, None));
-    let mut volumes = Vec::new();
-    for (&slot, &id) in slots.iter().filter(|(slot, _)| state.claims_of(name, **slot).is_empty()) {
-        let node = found(ObjectKind::Node, id, state.node(id))?;
-        let all = mounts::of(service, &template, Slot::Replica(slot), Some(node));
-        for mount in all.into_iter().filter(|it| it.writes && !has_shared_device(state, it)) {
-            volumes.push(Volume {
-                engine_id: String::new(),
-                last_used: Some(now),
-                last_written: Some(now),
-                claims: vec![VolumeClaim {
-                    service: name.clone(),
-                    slot,
-                    generation: 1,
-                    writes: true,
-                    since: Some(now),
-                    ..VolumeClaim::default()
-                }],
-                ..blank_volume(&mount.name, node)
-            });
-        }
-    }
-    // Swarm has used the other copies too. With that on record, none is taken for a newer one.
-    let names = BTreeSet::from_iter(volumes.iter().map(|it| &it.name));
-    let others = names.into_iter().flat_map(|name| state.volumes_named(name));
-    let others = others.filter(|it| it.claims.is_empty() && it.modified > it.last_used);
-    let others =
-        Vec::from_iter(others.map(|it| Volume { last_used: it.modified, ..(**it).clone() }));
-    Ok(Command::RestoreVolumes { volumes: [others, volumes].concat() })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use model::object::{Slot, Task};
 use model::reason::{Objection, Reason};
 
 use crate::State;
-use crate::exclusive::TemplateClaims;
+use crate::volumes::exclusive::TemplateClaims;
 
 pub(super) const REMEDY: &str = "Run one task on that data: scale down, remove a renamed service's predecessor, or give each replica its own volume (`data-{{.Task.Slot}}`). Mount it `:ro` in a task that only reads. Set `x-exclusive: false` only if the programs can share it; two database servers cannot.";
 

@@ -8,11 +8,11 @@ use model::reason::Objection;
 use model::{Desired, NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::PlanLimits;
-use super::volumes::PlannedVolumes;
 use crate::State;
 use crate::command::{Batch, Command};
-use crate::exclusive::TemplateClaims;
 use crate::state::{Claim, NodeUse, NodesByLoad, overlay_networks};
+use crate::volumes::exclusive::TemplateClaims;
+use crate::volumes::placement::PlannedVolumes;
 
 /// A plan being written.
 pub(super) struct PlanBuilder<'a> {

@@ -1,16 +1,53 @@
 //! Decides whether the next task of a slot has to return to its predecessor's node: because its
 //! local volumes are there, or because its service waits for lost nodes.
 
-use model::object::Task;
+use model::object::{Service, Slot, Task, Template};
 use model::reason::Reason;
 use model::spec::NODE_TIMEOUT_LABEL;
 use model::{Millis, NodeId, TaskState};
 
+use super::builder::PlanBuilder;
+use super::restart::never_started;
+use super::scheduler::Scheduler;
 use super::slots::is_lost;
-use super::volumes::SlotPlacement;
 use crate::volumes::image_volumes;
+use crate::volumes::placement::{DataPlacement, Room};
+
+/// The search for a node for the next task of one slot.
+pub(super) struct SlotPlacement<'p, 'a> {
+    pub(super) plan_builder: &'p mut PlanBuilder<'a>,
+    pub(super) service: &'a Service,
+    pub(super) template: &'a Template,
+    pub(super) slot: Slot,
+}
+
+impl Room for SlotPlacement<'_, '_> {
+    fn on(&mut self, node: NodeId) -> Result<NodeId, Reason> {
+        Scheduler::only(self.plan_builder, self.service, self.template, node)
+    }
+
+    fn load(&self, node: NodeId) -> (u32, u32) {
+        (self.plan_builder.staying(self.service.id, node), self.plan_builder.used(node).tasks)
+    }
+
+    fn refusals(&self) -> Vec<NodeId> {
+        let tasks = self.plan_builder.state.tasks_in(self.service.id, self.slot);
+        tasks.filter(|task| never_started(task)).filter_map(|task| task.node).collect()
+    }
+}
 
 impl SlotPlacement<'_, '_> {
+    /// See [`DataPlacement::find`].
+    pub(super) fn with_volumes(&mut self) -> Option<Result<NodeId, Reason>> {
+        let SlotPlacement { service, template, slot, .. } = *self;
+        let state = self.plan_builder.state;
+        let mut planned = std::mem::take(&mut self.plan_builder.volumes);
+        let place =
+            DataPlacement { state, service, template, slot, room: &mut *self }.find(&mut planned);
+        self.plan_builder.volumes = planned;
+        place
+    }
+
     /// That node, whose room is then taken, or why the task has to wait for it. `None`: any node.
     pub(super) fn former_node(&mut self) -> Option<Result<NodeId, Reason>> {
         let required = self.lost().or_else(|| self.with_volumes());

@@ -41,8 +41,6 @@ mod slots;
 mod tests;
 mod trial;
 mod trust;
-mod volume_hold;
-mod volumes;
 mod work_queue;
 
 use model::Timestamp;

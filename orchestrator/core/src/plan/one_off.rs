@@ -4,10 +4,11 @@ use model::object::{OneOff, Slot, Task};
 use model::reason::Reason;
 use model::{Desired, NodeId};
 
+use super::failover;
+use super::former::SlotPlacement;
 use super::liveness::Liveness;
 use super::scheduler::Scheduler;
 use super::service_plan::ServicePlan;
-use super::{failover, volumes};
 use crate::command::{Command, CreateTask};
 
 const SLOT: Slot = Slot::Replica(0);
@@ -50,12 +51,12 @@ fn assign(work: &mut ServicePlan<'_, '_>, task: &Task) {
 fn place(work: &mut ServicePlan<'_, '_>) -> Option<Result<NodeId, Reason>> {
     let (plan_builder, service) = (&mut *work.plan_builder, work.service);
     let template = service.templates.get(&service.template)?;
-    let mut placement = volumes::SlotPlacement { plan_builder, service, template, slot: SLOT };
+    let mut placement = SlotPlacement { plan_builder, service, template, slot: SLOT };
     let place = placement.with_volumes().unwrap_or_else(|| {
         Scheduler::open(plan_builder, service, template).next(plan_builder, &Default::default())
     });
     if let Ok(node) = &place {
-        volumes::claim(plan_builder, service, service.template, SLOT, *node);
+        plan_builder.volumes.claim(work.state, service, service.template, SLOT, *node);
     }
     Some(place)
 }

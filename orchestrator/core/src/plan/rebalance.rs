@@ -22,8 +22,8 @@ use super::PlanLimits;
 use super::builder::PlanBuilder;
 use super::scheduler::path;
 use crate::State;
-use crate::exclusive::TemplateClaims;
 use crate::node_filter::TaskRequirements;
+use crate::volumes::exclusive::TemplateClaims;
 use crate::volumes::{has_created, local_volumes};
 
 /// One task that should move.

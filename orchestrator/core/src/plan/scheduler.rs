@@ -19,9 +19,9 @@ use model::spec::Availability;
 use model::{Millis, NetworkId, NodeId, TaskState};
 
 use super::builder::PlanBuilder;
-use crate::exclusive::TemplateClaims;
 use crate::node_filter::TaskRequirements;
 use crate::state::NodesByLoad;
+use crate::volumes::exclusive::TemplateClaims;
 
 /// This many failures of a service on one node within [`FAULT_WINDOW`] make the node a last resort
 /// for it: one or two point to the program, five in a row on one node to the node. SwarmKit's

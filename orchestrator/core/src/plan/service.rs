@@ -7,11 +7,12 @@ use model::spec::{DEFAULT_TASK_HISTORY, ModeKind};
 
 use super::builder::PlanBuilder;
 use super::liveness::Liveness;
-use super::service_plan::{ServicePlan, clear_budget_waits};
+use super::service_plan::{ServicePlan, TaskStart, clear_budget_waits};
 use super::slot_cache::SlotCache;
 use super::slots::{SlotView, views};
 use super::{failover, global, job, rollout, scheduled, trial};
-use crate::{State, volumes};
+use crate::State;
+use crate::volumes::{self, holds};
 
 /// Adds the commands that the service needs. Returns its next wake-up time.
 pub(super) fn plan<'a>(
@@ -26,7 +27,7 @@ pub(super) fn plan<'a>(
     if failover::plan(&mut work, live, &mut views) {
         return None;
     }
-    if super::volume_hold::plan(&mut work, &views) {
+    if stop_held(&mut work, &views) {
         return work.finish();
     }
     match service.one_off.as_deref().filter(|_| service.removed.is_none()) {
@@ -127,4 +128,31 @@ fn trim(work: &mut ServicePlan<'_, '_>, view: &SlotView<'_>, kept: i64) {
     for task in history[..surplus].iter().filter(|task| Some(task.id) != maker) {
         work.forget(task);
     }
+}
+
+/// Stops the tasks whose volumes an operation holds. Their successors get a node when it lets go.
+/// Returns whether the rest of the service's plan must wait until this is written.
+fn stop_held<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) -> bool {
+    let (state, service) = (work.state, work.service);
+    if !holds::may_stop(state, service) {
+        return false;
+    }
+    let written = work.plan_builder.written();
+    for view in views {
+        let (held, others): (Vec<_>, Vec<_>) =
+            view.live().partition(|task| state.task_hold(task).is_some());
+        held.iter().for_each(|task| work.stop(task, Desired::Shutdown));
+        if let Some(old) = held.first().filter(|_| others.is_empty()) {
+            let template =
+                holds::successor_template(state, service, old).unwrap_or(service.template);
+            work.start(TaskStart {
+                restarts: old.passed_on(),
+                not_before: old.not_before,
+                had_place: true,
+                old_stopping: true,
+                ..TaskStart::fresh(view.slot, template)
+            });
+        }
+    }
+    work.plan_builder.written() > written
 }

@@ -9,9 +9,9 @@ use model::{FeatureLevel, Millis, NodeId, ServiceId, Timestamp};
 use super::slot_cache::SlotCache;
 use crate::State;
 use crate::command::{AppliedEntry, ObjectRef};
-use crate::exclusive::releases_data;
 use crate::one_shot::is_migration;
 use crate::upgrade::Feature;
+use crate::volumes::exclusive::releases_data;
 
 /// The planner's pending work, in the leader's memory. A new leader starts with everything dirty.
 #[derive(Clone, Debug, Default)]

@@ -133,7 +133,7 @@ impl Transaction<'_> {
         });
     }
 
-    pub(super) fn known_node(&self, id: NodeId) -> Result<Node, CommandError> {
+    pub(crate) fn known_node(&self, id: NodeId) -> Result<Node, CommandError> {
         found(ObjectKind::Node, id, self.state.node(id)).cloned()
     }
 

@@ -44,7 +44,7 @@ impl State {
 
 impl Transaction<'_> {
     /// Whether the entry's level has the feature.
-    pub(super) fn has(&self, feature: Feature) -> bool {
+    pub(crate) fn has(&self, feature: Feature) -> bool {
         feature.is_in(self.level)
     }
 }

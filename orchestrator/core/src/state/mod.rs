@@ -27,6 +27,7 @@ mod network;
 pub mod node_filter;
 mod notifications;
 mod one_off;
+mod operations;
 mod outcomes;
 mod pool;
 mod read;
@@ -65,7 +66,7 @@ use index::Index;
 pub(crate) use index::{NodesByLoad, generic, references};
 pub(crate) use service::{overlay_networks, template_for};
 pub(crate) use task::is_live;
-pub(crate) use volumes::blank_volume;
+pub(crate) use transaction::Transaction;
 
 pub(crate) type Map<K, V> = OrdMap<K, V>;
 

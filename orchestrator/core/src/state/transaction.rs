@@ -14,11 +14,11 @@ use super::index::holds_addresses;
 use crate::command::{ChangeKind, ObjectChange, ObjectRef, TaskChange};
 use crate::specs::replicas;
 
-/// One entry being applied.
-pub(super) struct Transaction<'a> {
-    pub(super) state: &'a mut State,
-    pub(super) revision: Revision,
-    pub(super) now: Timestamp,
+/// One entry being applied. Only `state` can construct it.
+pub(crate) struct Transaction<'a> {
+    pub(crate) state: &'a mut State,
+    pub(crate) revision: Revision,
+    pub(crate) now: Timestamp,
     /// The level whose rules apply.
     pub(super) level: FeatureLevel,
     /// The API client that requested the entry.
@@ -123,12 +123,17 @@ impl Transaction<'_> {
         self.put_cluster(cluster);
     }
 
-    pub(super) fn put_node(&mut self, node: Node) {
+    pub(crate) fn put_node(&mut self, node: Node) {
         let known = self.state.nodes.contains_key(&node.id);
         let name = &node.description.hostname;
         self.changes.note(ObjectRef::Node(node.id), kind(known), name);
         self.state.index.node(&node, true);
         self.state.nodes.insert(node.id, Arc::new(node));
+    }
+
+    /// Not a change of the node: no client, order or running task depends on it.
+    pub(crate) fn put_inventory_status(&mut self, node: &Node) {
+        self.state.nodes.insert(node.id, Arc::new(node.clone()));
     }
 
     /// Lists the node's live tasks as changed, because they have become reachable or unreachable.
@@ -149,7 +154,7 @@ impl Transaction<'_> {
     }
 
     /// Stores a service. A template that is neither current nor a task's is removed.
-    pub(super) fn put_service(&mut self, mut service: Service) {
+    pub(crate) fn put_service(&mut self, mut service: Service) {
         let (id, current) = (service.id, service.template);
         let users = &self.state.index.template_users;
         service.templates.retain(|v, _| *v == current || users.contains_key(&(id, *v)));

@@ -1,7 +1,7 @@
 //! The rule that a task starts only on the newest known generation of its data.
 //!
 //! A copy is out of the question while it lacks what its record says (`Volume::lacks`), and while
-//! it has a rival. `state/volumes/generations` applies reports and choices.
+//! it has a rival. `records/generations` applies reports and choices.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,23 +1,34 @@
 //! Local data: volumes and bind directories that stay on a node, and the tasks that need them.
 //!
 //! The state has a record for each copy, from agents' inventories and from the tasks that were
-//! assigned (`state/volumes`). `mounts` says what a task needs, `location` where it may therefore
+//! assigned (`records`). `mounts` says what a task needs, `location` where it may therefore
 //! run, `generations` which copies are stale or in conflict, and `describe` why it waits.
+//! The planner asks `placement`, `exclusive` and `holds`; admission asks `data_loss`, `shared_writers`,
+//! `stack_data` and `requests`.
+//!
 //! Below feature level 3 there are no records, and `released::task_volumes` answers from those of
 //! tasks.
 
 pub mod backups;
 pub mod catalog;
+pub(crate) mod data_loss;
 mod describe;
+pub(crate) mod exclusive;
 pub(crate) mod generations;
+pub(crate) mod holds;
 pub mod image_volumes;
+pub mod imported;
 pub(crate) mod location;
 pub(crate) mod mounts;
 pub mod operations;
+pub(crate) mod placement;
+mod records;
 pub mod recovery;
 pub mod requests;
 pub mod restores;
+pub(crate) mod shared_writers;
 pub(crate) mod slots;
+pub(crate) mod stack_data;
 
 use std::sync::Arc;
 
@@ -225,4 +236,25 @@ pub(crate) fn inner_copies<'a>(
             && !state.services_mounting(&it.name).is_empty()
     });
     inner.collect()
+}
+
+/// A record that says nothing yet.
+pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
+    Volume {
+        name: name.clone(),
+        node: node.id,
+        hostname: node.description.hostname.clone(),
+        engine_id: node.inventory.as_ref().map(|it| it.engine_id.clone()).unwrap_or_default(),
+        content: VolumeContent::Unknown,
+        last_used: None,
+        last_written: None,
+        modified: None,
+        copied_at: None,
+        forgotten: false,
+        superseded: false,
+        claims: Vec::new(),
+        generation: None,
+        lacks: None,
+        was_stopped: false,
+    }
 }

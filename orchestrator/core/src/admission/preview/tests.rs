@@ -9,10 +9,10 @@ use model::{FeatureLevel, Millis};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::admission::shared_writers;
 use crate::diagnosis::impact::{of_drain, of_loss};
 use crate::diagnosis::managers::Members;
 use crate::test_kit::{SECOND, TestCluster, web};
+use crate::volumes::shared_writers;
 
 fn db(replicas: u64, volume: &str) -> Value {
     let mounts = json!([{"Type": "volume", "Source": volume, "Target": "/d"}]);

@@ -24,9 +24,11 @@ use crate::State;
 use crate::command::Command;
 use crate::english::few;
 use crate::specs::creates_source;
-use crate::stack_data::{self, is_absent_on_client, is_all_data, project_of, writes_directory};
 use crate::upgrade::{Feature, remaining_steps};
 use crate::volumes::operations::hostname;
+use crate::volumes::stack_data::{
+    self, is_absent_on_client, is_all_data, project_of, writes_directory,
+};
 
 /// The answers to [`paths_to_compare`], by node and old path.
 pub type PathComparisons = BTreeMap<(NodeId, String), PathComparison>;

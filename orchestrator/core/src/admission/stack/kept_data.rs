@@ -8,7 +8,7 @@ use model::spec::Project;
 use super::dry_run::DryRun;
 use super::services_of;
 use crate::State;
-use crate::admission::data_loss;
+use crate::volumes::data_loss;
 
 impl DryRun {
     /// Refuses what the deploy so far would leave behind. `before` is the state without it.

@@ -15,7 +15,6 @@ mod networks;
 mod one_shots;
 mod ports;
 mod restore;
-mod restore_volumes;
 pub mod revisions;
 mod route_changes;
 mod sharing;
@@ -42,7 +41,8 @@ use super::{Admitted, Context, Logins, Refusal, Source, label_routes};
 use crate::command::{Batch, Command, CommandResult, Response};
 use crate::refusal::refuse_any;
 use crate::upgrade::Feature;
-use crate::{State, outcomes, stack_data};
+use crate::volumes::stack_data;
+use crate::{State, outcomes};
 use dry_run::DryRun;
 
 /// Which objects of a stack are removed if the request lacks them.

@@ -95,7 +95,7 @@ pub fn restore(
     channels(&mut run, state, backup, there);
     repositories(&mut run, state, backup);
     access(&mut run, state, backup);
-    let volumes = super::restore_volumes::commands(&mut run, backup);
+    let volumes = crate::volumes::imported::from_backup(&run.state, backup, &mut run.warnings);
     // First, so that no task is placed without them if the restore takes several entries. Again at the
     // end, which ties them to the restored services.
     let preliminary = volumes.len();
@@ -315,8 +315,11 @@ fn stack_data(run: &mut DryRun, state: &State, backup: &Backup) {
         state.stack_data(&history.name).is_some()
             && backup.stack_data.iter().all(|it| it.stack != history.name)
     });
-    let all =
-        backup.stack_data.iter().cloned().chain(outdated.map(crate::stack_data::of_revisions));
+    let all = backup
+        .stack_data
+        .iter()
+        .cloned()
+        .chain(outdated.map(crate::volumes::stack_data::of_revisions));
     for data in all.filter(|it| state.stack_data(&it.stack) != Some(it)) {
         run.commands.push(Command::RecordStackData { data: Box::new(data), taken: Vec::new() });
     }

@@ -13,7 +13,9 @@ use super::directories::contains;
 use super::dry_run::DryRun;
 use crate::State;
 use crate::english::few;
-use crate::stack_data::{self, is_in_force, owners_of_volume, prefixed_volumes, writes_directory};
+use crate::volumes::stack_data::{
+    self, is_in_force, owners_of_volume, prefixed_volumes, writes_directory,
+};
 
 impl DryRun {
     /// Adds the volumes that are the stack's own to its record.

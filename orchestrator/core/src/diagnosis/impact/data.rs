@@ -11,8 +11,8 @@ use model::storage::VolumeName;
 
 use super::{ServiceView, hostname, is_live};
 use crate::english::few;
-use crate::exclusive::is_exclusive;
 use crate::upgrade::Feature;
+use crate::volumes::exclusive::is_exclusive;
 use crate::volumes::{self, Policy, image_volumes};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -63,7 +63,7 @@ pub fn assess(
         found.extend(incidents::of_node(state, node));
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
-    let shared = crate::stack_data::shared_unknowingly(state);
+    let shared = crate::volumes::stack_data::shared_unknowingly(state);
     // What is listed with a service is not repeated for its routes.
     let mut closed_ports = BTreeSet::new();
     for service in state.live_services().filter(|it| it.one_off.is_none()) {

@@ -6,12 +6,12 @@ use model::object::Task;
 use model::reason::Reason;
 
 use super::{RolloutEngine, RolloutSlot, SlotNeed};
-use crate::exclusive::is_exclusive;
 use crate::plan::failover;
 use crate::plan::restart::RestartDecision;
 use crate::plan::service_plan::{ServicePlan, Staging, TaskStart};
 use crate::plan::slots::{is_lost, wanted};
 use crate::upgrade::Feature;
+use crate::volumes::exclusive::is_exclusive;
 
 impl RolloutEngine {
     /// Takes budget to replace the slot now, if there is any.

@@ -9,10 +9,12 @@ use model::{NodeId, TaskId, Timestamp};
 
 use super::{ServicePlan, Staging, TaskStart, UnplacedTask};
 use crate::command::{Command, CreateTask};
+use crate::plan::failover;
+use crate::plan::former::SlotPlacement;
 use crate::plan::restart::{self, Prepare};
 use crate::plan::scheduler::Scheduler;
-use crate::plan::{failover, volumes};
 use crate::upgrade::Feature;
+use crate::volumes::placement::Room;
 
 impl<'a> ServicePlan<'_, 'a> {
     /// Places all pending tasks and adds their commands. Returns the next wake-up time.
@@ -48,7 +50,13 @@ impl<'a> ServicePlan<'_, 'a> {
             let shared = task.is_staged.then(|| self.predecessors(task.slot, Some(task.id)));
             match self.place(task.slot, task.template, &shared.unwrap_or_default()) {
                 Some(Ok(node)) => {
-                    volumes::claim(self.plan_builder, self.service, task.template, task.slot, node);
+                    self.plan_builder.volumes.claim(
+                        self.state,
+                        self.service,
+                        task.template,
+                        task.slot,
+                        node,
+                    );
                     self.plan_builder.push(Command::Assign { task: task.id, node });
                 }
                 Some(Err(reason)) => {
@@ -124,7 +132,7 @@ impl<'a> ServicePlan<'_, 'a> {
             );
         }
         let place = self.plan_builder.without(shared, |plan_builder| {
-            let mut placement = volumes::SlotPlacement { plan_builder, service, template, slot };
+            let mut placement = SlotPlacement { plan_builder, service, template, slot };
             if let Slot::Node(node) = slot {
                 return placement.on(node);
             }
@@ -192,7 +200,13 @@ impl<'a> ServicePlan<'_, 'a> {
             Err(reason) => (None, Some(reason)),
         };
         if let Some(node) = node {
-            volumes::claim(self.plan_builder, self.service, start.template, start.slot, node);
+            self.plan_builder.volumes.claim(
+                self.state,
+                self.service,
+                start.template,
+                start.slot,
+                node,
+            );
         }
         self.plan_builder.push(Command::CreateTask(Box::new(CreateTask {
             template: start.template,

@@ -339,7 +339,7 @@ fn service_from_swarm_runs_with_its_claimed_copy_without_a_conflict() {
     create(&mut world, "db", 1, volume(false), &["node.hostname==none"]);
     let service = world.state.service_named("db").expect("db").clone();
     let (slots, now) = ([(1, world.node("w1"))].into(), world.state.clock());
-    let claim = crate::admission::takeover::claim_volumes(&world.state, &service, &slots, now);
+    let claim = volumes::imported::from_swarm(&world.state, &service, &slots, now);
     world.propose(claim.expect("a command")).expect("claimed");
     pin(&mut world, "w1", 1);
     world.advance(Millis::from_secs(15));

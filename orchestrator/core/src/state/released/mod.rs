@@ -12,7 +12,7 @@
 pub mod acme_secrets;
 mod entries;
 mod migration;
-pub(super) mod status;
+pub(crate) mod status;
 pub(crate) mod task_volumes;
 mod volume_nodes;
 

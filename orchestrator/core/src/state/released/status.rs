@@ -48,7 +48,7 @@ pub(super) fn rewrite(state: &State, command: &mut Command) {
 }
 
 /// Sets every field that follows from the others at this level.
-pub(in crate::state) fn derive(service: &mut Service, level: FeatureLevel) {
+pub(crate) fn derive(service: &mut Service, level: FeatureLevel) {
     derive_cause(service, level);
     if level == FeatureLevel::V1 {
         (service.settings, service.automation) = Default::default();

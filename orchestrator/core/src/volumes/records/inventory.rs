@@ -10,13 +10,11 @@ use model::object::{
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
-use super::FIRST_KEY;
 use super::generations::is_stopped;
 use crate::command::{Command, CommandResult, Force, Response};
-use crate::state::State;
-use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
 use crate::volumes::{has_records, mounts, slots, users};
+use crate::{State, Transaction};
 
 /// Keeps an entry small. The rest follows in further commands.
 const MAX_CHANGES: usize = 1_000;
@@ -193,9 +191,9 @@ impl State {
         for mut claim in old.claims.iter().cloned() {
             // No report will say whether a task of the former node has run.
             if claim.in_use && claim.writes {
-                volume.last_written = Some(self.clock);
+                volume.last_written = Some(self.clock());
             }
-            claim.since = claim.since.or(Some(self.clock));
+            claim.since = claim.since.or(Some(self.clock()));
             claim.in_use = false;
             // A recovery tells by it whether data has survived, or is from a deploy that came first.
             claim.began_empty &= self.has(Feature::EmptiedVolumes);
@@ -210,16 +208,9 @@ impl State {
         self.put_volume(volume);
     }
 
-    pub(in crate::state) fn request_scan(&mut self) {
-        let scan = VolumeScan { number: self.volume_scan().number + 1, at: self.clock };
-        if let Some(cluster) = &mut self.cluster {
-            Arc::make_mut(cluster).volume_scan = scan;
-        }
-    }
-
     /// A service has been stored. Files change without any event, so the nodes look again whenever
     /// its tasks may need another place.
-    pub(in crate::state) fn track_service_volumes(&mut self, old: Option<&Service>, new: &Service) {
+    pub(crate) fn track_service_volumes(&mut self, old: Option<&Service>, new: &Service) {
         if !has_records(self) {
             return;
         }
@@ -259,7 +250,7 @@ impl State {
     }
 
     /// The node's host name or engine may have changed.
-    pub(in crate::state) fn relabel_volumes(&mut self, node: &Node) {
+    pub(crate) fn relabel_volumes(&mut self, node: &Node) {
         let hostname = &node.description.hostname;
         let engine_id = node.inventory.as_ref().map_or("", |it| &it.engine_id);
         let outdated = self
@@ -272,7 +263,7 @@ impl State {
     }
 
     /// A node has been removed. Only force gives its data up.
-    pub(in crate::state) fn release_volumes(&mut self, node: NodeId, force: Force) {
+    pub(crate) fn release_volumes(&mut self, node: NodeId, force: Force) {
         for volume in self.volumes_on(node).cloned().collect::<Vec<_>>() {
             if force == Force::Yes || !volume.holds_data() {
                 self.give_up(&volume);
@@ -282,7 +273,7 @@ impl State {
 }
 
 impl Transaction<'_> {
-    pub(in crate::state) fn report_volumes(
+    pub(crate) fn report_volumes(
         &mut self,
         id: NodeId,
         changes: &Inventory,
@@ -297,8 +288,7 @@ impl Transaction<'_> {
             let engine_id = changes.engine_id.clone().or(before.map(|it| it.engine_id));
             let (engine_id, revision) = (engine_id.unwrap_or_default(), self.revision);
             node.inventory = Some(InventoryStatus { engine_id, scan: changes.scan, revision });
-            // Not a change of the node: no client, order or running task depends on it.
-            self.state.nodes.insert(id, Arc::new(node.clone()));
+            self.put_inventory_status(&node);
             self.state.relabel_volumes(&node);
         }
         for (name, report) in &changes.volumes {
@@ -359,12 +349,8 @@ impl Transaction<'_> {
 
     /// Gives a host the records that it had as another node, or in another cluster.
     fn adopt_volumes(&mut self, node: &Node) {
-        let hostname = &node.description.hostname;
-        let keys = self.state.index.volumes.by_hostname.range((hostname.clone(), FIRST_KEY)..);
-        let keys = keys.take_while(|key| key.0 == *hostname);
-        let named = keys.filter_map(|key| self.state.volumes.get(&key.1));
-        let own = named.filter(|it| it.node != node.id && self.state.is_successor(node, it));
-        let own: Vec<Arc<Volume>> = own.cloned().collect();
+        let mut own = self.state.volumes_of_host(&node.description.hostname);
+        own.retain(|it| it.node != node.id && self.state.is_successor(node, it));
         for old in own {
             self.state.take_over(node, &old);
             self.replan_node(old.node);
@@ -379,11 +365,7 @@ impl Transaction<'_> {
     }
 
     /// Succeeds without a record too: the report of a deleted volume may have come first.
-    pub(in crate::state) fn forget_volume(
-        &mut self,
-        name: &VolumeName,
-        node: NodeId,
-    ) -> CommandResult {
+    pub(crate) fn forget_volume(&mut self, name: &VolumeName, node: NodeId) -> CommandResult {
         let Some(old) = self.state.volume(name, node).cloned() else { return Ok(Response::Done) };
         if self.state.node(node).is_some() {
             let mut volume = Volume { forgotten: true, claims: Vec::new(), ..Volume::clone(&old) };
@@ -398,8 +380,8 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    pub(in crate::state) fn restore_volumes(&mut self, volumes: &[Volume]) -> CommandResult {
-        self.state.note_awaited(volumes);
+    pub(crate) fn restore_volumes(&mut self, volumes: &[Volume]) -> CommandResult {
+        self.note_awaited(volumes);
         for saved in volumes {
             let mut volume = Volume { was_stopped: false, ..saved.clone() };
             if !self.state.has(Feature::Generations) {

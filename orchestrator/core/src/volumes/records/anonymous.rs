@@ -9,12 +9,10 @@ use model::anonymous::{is_database, parse};
 use model::object::{Service, Task};
 use model::storage::VolumeName;
 use model::wire::session::TaskReport;
-use model::{Id, NodeId};
 
-use crate::state::released;
-use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
 use crate::volumes::mounts;
+use crate::{Transaction, released};
 
 /// Returns whether a template has changed.
 fn name_volumes(service: &mut Service, paths: &BTreeSet<String>) -> bool {
@@ -31,13 +29,11 @@ fn name_volumes(service: &mut Service, paths: &BTreeSet<String>) -> bool {
 
 impl Transaction<'_> {
     /// Gives a new template the volumes of earlier ones, and of earlier services of that name.
-    pub(in crate::state) fn keep_named_volumes(&self, service: &mut Service) {
+    pub(crate) fn keep_named_volumes(&self, service: &mut Service) {
         if !self.has(Feature::AnonymousVolumes) {
             return;
         }
-        let prefix = format!("{}.", service.spec.name);
-        let records = self.state.volumes.range((VolumeName(prefix.clone()), NodeId(Id(0)))..);
-        let recorded = records.map(|(key, _)| &key.0.0).take_while(|it| it.starts_with(&prefix));
+        let recorded = self.state.volume_names(format!("{}.", service.spec.name));
         let mounted = service.templates.values().flat_map(|it| it.named_mounts());
         let recorded = recorded.filter_map(|it| parse(it)).filter(|it| it.0 == service.spec.name);
         let paths = recorded.map(|it| it.1).chain(mounted.map(|it| it.target.clone())).collect();
@@ -45,7 +41,7 @@ impl Transaction<'_> {
     }
 
     /// Takes the databases from a report that is about to be stored.
-    pub(in crate::state) fn name_reported_volumes(&mut self, task: &Task, report: &TaskReport) {
+    pub(crate) fn name_reported_volumes(&mut self, task: &Task, report: &TaskReport) {
         let Some(service) = self.state.service(task.service).cloned() else { return };
         let Some(template) = service.templates.get(&task.template) else { return };
         let reported = report.container.iter().flat_map(|it| &it.anonymous_volumes);
@@ -54,10 +50,7 @@ impl Transaction<'_> {
     }
 
     /// Takes those that a node or a backup brings along after their service was created.
-    pub(in crate::state) fn name_found_volumes<'a>(
-        &mut self,
-        names: impl Iterator<Item = &'a VolumeName>,
-    ) {
+    pub(crate) fn name_found_volumes<'a>(&mut self, names: impl Iterator<Item = &'a VolumeName>) {
         for (name, path) in names.filter_map(|it| parse(&it.0)) {
             if let Some(service) = self.state.service_named(name).cloned() {
                 self.add_named_volumes(&service, &BTreeSet::from([path]));
@@ -75,7 +68,7 @@ impl Transaction<'_> {
         }
         let live = self.state.tasks_of(service.id).filter(|it| !it.status.state.is_terminal());
         let live = Vec::from_iter(live.cloned());
-        released::status::derive(&mut service, self.state.level);
+        released::status::derive(&mut service, self.state.level());
         self.put_service(service);
         for task in live {
             self.state.claim_late(&task, |mount| parse(&mount.name.0).is_some());

@@ -10,7 +10,7 @@ use model::exclusive::{WriteClaim, claims, exclusive_mounts};
 use model::object::{Service, Task, Template, TemplateVersion};
 use model::{Desired, NodeId, ServiceId};
 
-use crate::state::{State, is_live};
+use crate::{State, is_live};
 
 /// What all tasks of one template write to.
 pub(crate) struct TemplateClaims {

@@ -12,7 +12,7 @@ use crate::volumes::{Policy, has_records};
 const IF_INTENDED: &str =
     "if they can share it, set `x-exclusive: false` (--mount …,exclusive=false)";
 
-pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
+pub(crate) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     for (mount, claim) in claims(&spec.task_template) {
         let is_intended = declarations(&spec.task_template)

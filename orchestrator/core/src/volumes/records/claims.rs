@@ -8,7 +8,7 @@ use model::object::{Node, Service, Slot, Task, Template, Volume, VolumeClaim, Vo
 use model::storage::VolumeName;
 use model::{NodeId, TaskState};
 
-use crate::state::State;
+use crate::State;
 use crate::volumes::location::has_shared_device;
 use crate::volumes::mounts::{self, DataMount};
 use crate::volumes::{self, Policy, has_records};
@@ -129,7 +129,7 @@ impl State {
     }
 
     /// A task has been stored.
-    pub(in crate::state) fn track_volumes(
+    pub(crate) fn track_volumes(
         &mut self,
         old: Option<&Task>,
         task: &Task,
@@ -153,14 +153,14 @@ impl State {
     }
 
     /// A task's record has been dropped. Its last report may have replaced all earlier ones.
-    pub(in crate::state) fn untrack_volumes(&mut self, task: &Task) {
+    pub(crate) fn untrack_volumes(&mut self, task: &Task) {
         if has_records(self) && !task.status.state.is_terminal() {
             self.record_use(task, true);
         }
     }
 
     /// No service will have the name of a one-off command again. What it wrote stays on record as data.
-    pub(in crate::state) fn drop_one_off_claims(&mut self, service: &Service) {
+    pub(crate) fn drop_one_off_claims(&mut self, service: &Service) {
         if service.one_off.is_none() {
             return;
         }
@@ -191,12 +191,12 @@ impl State {
         }
     }
 
-    pub(in crate::state) fn update_claims(&mut self, task: &Task) {
+    pub(crate) fn update_claims(&mut self, task: &Task) {
         self.record_use(task, may_have_run(task));
     }
 
     fn record_use(&mut self, task: &Task, has_run: bool) {
-        let now = self.clock;
+        let now = self.clock();
         let (Some(service), Some(node)) = (self.service(task.service).cloned(), claimed_node(task))
         else {
             return;

@@ -23,16 +23,16 @@ use crate::volumes::{self, Policy, mounts};
 use crate::{State, placeholders};
 
 /// Whether the second place stands in for the first, although it has another name.
-pub(super) type Follows<'a> = &'a dyn Fn(&Path, &Path) -> bool;
+pub(crate) type Follows<'a> = &'a dyn Fn(&Path, &Path) -> bool;
 
 /// The data of one mount that a service would go on without.
-pub(super) struct Loss {
+pub(crate) struct Loss {
     mount: Mount,
     /// The new spec has it too.
     is_mounted: bool,
     is_database: bool,
     /// Nothing takes its place, and no database is known to need it.
-    pub(super) is_dropped: bool,
+    pub(crate) is_dropped: bool,
     /// Each with its host.
     copies: BTreeMap<VolumeName, String>,
     /// The source and the path in the container of what the service would use instead.
@@ -40,7 +40,7 @@ pub(super) struct Loss {
 }
 
 /// What `old` has written, and would not find with the spec `new`.
-pub(super) fn find(
+pub(crate) fn find(
     state: &State,
     old: &Service,
     new: &ServiceSpec,
@@ -81,7 +81,7 @@ pub(super) fn find(
 /// For a service that a deploy drops while it creates others. One of the same image, or with data
 /// at the same path, is its new name. While the old one stays, only a formerly anonymous volume
 /// counts, which no file names.
-pub(super) fn of_renamed(
+pub(crate) fn of_renamed(
     state: &State,
     old: &Service,
     created: &[&ServiceSpec],
@@ -107,7 +107,7 @@ pub(super) fn of_renamed(
 }
 
 /// The lines of the refusal, for the losses of each service. The harmless way comes first.
-pub(super) fn describe(services: &[(String, Vec<Loss>)]) -> Vec<String> {
+pub(crate) fn describe(services: &[(String, Vec<Loss>)]) -> Vec<String> {
     let mut lines = Vec::new();
     for (service, losses) in services.iter().filter(|it| !it.1.is_empty()) {
         lines.extend(losses.iter().map(|loss| loss.describe(service)));

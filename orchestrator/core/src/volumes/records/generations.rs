@@ -1,7 +1,6 @@
 //! Applies the generations that nodes find on their copies, and users' choices among copies.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use model::NodeId;
 use model::object::generation::Generation;
@@ -10,13 +9,10 @@ use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
 use crate::command::{CommandError, CommandResult, Response};
-use crate::state::State;
-use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
 use crate::volumes::generations::{displaced, leaves_data};
 use crate::volumes::{has_vanished, mounts};
-
-const MAX_GIVEN_UP: usize = 256;
+use crate::{State, Transaction};
 
 impl State {
     /// Whether a task of this cluster was the last to start on the copy.
@@ -120,12 +116,8 @@ impl State {
         let written = copy.generation.as_ref().filter(|it| !it.is_copied && it.timeline.runs > 0);
         let nodes =
             BTreeSet::from_iter(written.map(|it| it.writer.node).into_iter().chain([copy.node]));
-        let is_recorded = self.has(Feature::Generations);
-        if let Some(cluster) = self.cluster.as_mut().filter(|_| is_recorded) {
-            let all = &mut Arc::make_mut(cluster).given_up_nodes;
-            all.retain(|it| !nodes.contains(it));
-            all.extend(nodes);
-            all.drain(..all.len().saturating_sub(MAX_GIVEN_UP));
+        if self.has(Feature::Generations) {
+            self.note_given_up(nodes);
         }
     }
 
@@ -190,11 +182,7 @@ pub(super) fn is_stopped(service: &Service) -> bool {
 }
 
 impl Transaction<'_> {
-    pub(in crate::state) fn use_volume(
-        &mut self,
-        name: &VolumeName,
-        node: NodeId,
-    ) -> CommandResult {
+    pub(crate) fn use_volume(&mut self, name: &VolumeName, node: NodeId) -> CommandResult {
         let before = self.state.clone();
         let copy = before.volume(name, node);
         let copy = copy.ok_or_else(|| CommandError::Outdated { what: name.to_string() })?;

@@ -1,15 +1,4 @@
-//! The records of volumes: their indexes, queries and writes.
-//!
-//! `claims` keeps them in step with tasks, `inventory` with what nodes report and users give up.
-//! `generations` applies which data they find there, and users' choices among copies.
-//! `operations` applies moves, backups and restores, and `holds` keeps tasks away from their volumes.
-
-mod anonymous;
-mod claims;
-mod generations;
-mod holds;
-mod inventory;
-mod operations;
+//! Stores and indexes the records of volumes. The rules that change them are in `volumes/records`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,10 +13,12 @@ use model::{Id, NodeId, ServiceId};
 use super::index::{keep, mark};
 use super::read::with_any_id;
 use super::{Map, State};
-use crate::volumes::{has_records, mounts};
+use crate::volumes::{blank_volume, has_records, mounts};
 
 /// The name and the node of a copy.
 pub(super) type VolumeKey = (VolumeName, NodeId);
+
+const MAX_GIVEN_UP: usize = 256;
 
 /// Sorts before all others.
 const FIRST_KEY: VolumeKey = (VolumeName(String::new()), NodeId(Id(0)));
@@ -73,27 +64,6 @@ impl VolumeIndex {
     }
 }
 
-/// A record that says nothing yet.
-pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
-    Volume {
-        name: name.clone(),
-        node: node.id,
-        hostname: node.description.hostname.clone(),
-        engine_id: node.inventory.as_ref().map(|it| it.engine_id.clone()).unwrap_or_default(),
-        content: VolumeContent::Unknown,
-        last_used: None,
-        last_written: None,
-        modified: None,
-        copied_at: None,
-        forgotten: false,
-        superseded: false,
-        claims: Vec::new(),
-        generation: None,
-        lacks: None,
-        was_stopped: false,
-    }
-}
-
 impl State {
     /// Every copy, by name and node.
     pub fn volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
@@ -132,6 +102,19 @@ impl State {
         keys.take_while(move |key| key.0 == node).filter_map(move |key| self.volume(&key.1, node))
     }
 
+    /// The copies on all nodes that have had this host name.
+    pub(crate) fn volumes_of_host(&self, hostname: &str) -> Vec<Arc<Volume>> {
+        let keys = self.index.volumes.by_hostname.range((hostname.to_owned(), FIRST_KEY)..);
+        let keys = keys.take_while(|key| key.0 == hostname);
+        keys.filter_map(|key| self.volumes.get(&key.1)).cloned().collect()
+    }
+
+    /// The name of each copy that begins so.
+    pub(crate) fn volume_names(&self, prefix: String) -> impl Iterator<Item = &String> {
+        let records = self.volumes.range((VolumeName(prefix.clone()), FIRST_KEY.1)..);
+        records.map(|(key, _)| &key.0.0).take_while(move |it| it.starts_with(&prefix))
+    }
+
     /// The claims of a slot, each with its copy.
     pub(crate) fn claims_of(&self, service: &str, slot: u64) -> Vec<(&Volume, &VolumeClaim)> {
         let keys = self.index.volumes.by_slot.range((service.to_owned(), slot, FIRST_KEY)..);
@@ -160,7 +143,7 @@ impl State {
     }
 
     /// Whether nodes report this name if they have it.
-    fn is_scanned(&self, name: &VolumeName) -> bool {
+    pub(crate) fn is_scanned(&self, name: &VolumeName) -> bool {
         !name.is_directory()
             || self.index.volumes.scanned.range(with_any_id(name.clone())).next().is_some()
     }
@@ -188,13 +171,30 @@ impl State {
             && node.description.reports_volumes()
     }
 
+    pub(crate) fn request_scan(&mut self) {
+        let scan = VolumeScan { number: self.volume_scan().number + 1, at: self.clock };
+        if let Some(cluster) = &mut self.cluster {
+            Arc::make_mut(cluster).volume_scan = scan;
+        }
+    }
+
+    /// See `Cluster::given_up_nodes`.
+    pub(crate) fn note_given_up(&mut self, nodes: BTreeSet<NodeId>) {
+        if let Some(cluster) = &mut self.cluster {
+            let all = &mut Arc::make_mut(cluster).given_up_nodes;
+            all.retain(|it| !nodes.contains(it));
+            all.extend(nodes);
+            all.drain(..all.len().saturating_sub(MAX_GIVEN_UP));
+        }
+    }
+
     /// The node's record of this name, or a blank one.
-    pub(super) fn volume_or_new(&self, name: &VolumeName, node: &Node) -> Volume {
+    pub(crate) fn volume_or_new(&self, name: &VolumeName, node: &Node) -> Volume {
         self.volume(name, node.id).map_or_else(|| blank_volume(name, node), |it| Volume::clone(it))
     }
 
     /// Stores a record, or drops it if it says nothing any more.
-    pub(super) fn put_volume(&mut self, mut volume: Volume) {
+    pub(crate) fn put_volume(&mut self, mut volume: Volume) {
         self.drop_volume(&volume.name, volume.node);
         let exists = |id| self.live_service(id).is_some();
         // Deleting the data of a removed service is the usual way to start afresh.
@@ -223,7 +223,7 @@ impl State {
         }
     }
 
-    fn drop_volume(&mut self, name: &VolumeName, node: NodeId) {
+    pub(crate) fn drop_volume(&mut self, name: &VolumeName, node: NodeId) {
         if let Some(old) = self.volumes.remove(&(name.clone(), node)) {
             self.index.volumes.volume(&old, false);
         }

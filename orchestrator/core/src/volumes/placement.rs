@@ -7,9 +7,6 @@ use model::NodeId;
 use model::object::{Service, Slot, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
 
-use super::builder::PlanBuilder;
-use super::restart::never_started;
-use super::scheduler::Scheduler;
 use crate::State;
 use crate::released::task_volumes;
 use crate::volumes::location::{self, Location};
@@ -17,62 +14,69 @@ use crate::volumes::{Policy, has_records, mounts};
 
 /// What one plan knows of volumes beyond the state.
 #[derive(Default)]
-pub(super) struct PlannedVolumes {
+pub(crate) struct PlannedVolumes {
     /// The state with the claims of the tasks that the plan has placed.
     claimed: Option<State>,
     /// Whether a node has yet to answer the latest scan.
     is_scanning: Option<bool>,
 }
 
-/// Notes that the plan puts a task on the node.
-pub(super) fn claim(
-    plan_builder: &mut PlanBuilder<'_>,
-    service: &Service,
-    version: TemplateVersion,
-    slot: Slot,
-    node: NodeId,
-) {
-    let state = plan_builder.state;
-    if let Some(template) = service.templates.get(&version)
-        && template.task.mounts().next().is_some()
-        && has_records(state)
-    {
-        let claimed = plan_builder.volumes.claimed.get_or_insert_with(|| state.clone());
-        claimed.claim_volumes(service, template, slot, node);
+impl PlannedVolumes {
+    /// Notes that the plan puts a task on the node.
+    pub(crate) fn claim(
+        &mut self,
+        state: &State,
+        service: &Service,
+        version: TemplateVersion,
+        slot: Slot,
+        node: NodeId,
+    ) {
+        if let Some(template) = service.templates.get(&version)
+            && template.task.mounts().next().is_some()
+            && has_records(state)
+        {
+            let claimed = self.claimed.get_or_insert_with(|| state.clone());
+            claimed.claim_volumes(service, template, slot, node);
+        }
     }
 }
 
-/// The search for a node for the next task of one slot.
-pub(super) struct SlotPlacement<'p, 'a> {
-    pub(super) plan_builder: &'p mut PlanBuilder<'a>,
-    pub(super) service: &'a Service,
-    pub(super) template: &'a Template,
-    pub(super) slot: Slot,
-}
-
-impl SlotPlacement<'_, '_> {
+/// What the planner knows of the nodes, for one task.
+pub(crate) trait Room {
     /// This node, whose room is then taken; or why not.
-    pub(super) fn on(&mut self, node: NodeId) -> Result<NodeId, Reason> {
-        Scheduler::only(self.plan_builder, self.service, self.template, node)
-    }
+    fn on(&mut self, node: NodeId) -> Result<NodeId, Reason>;
+    /// The tasks that the node will have: those of the service, and all.
+    fn load(&self, node: NodeId) -> (u32, u32);
+    /// The node of each task of the slot that could not start.
+    fn refusals(&self) -> Vec<NodeId>;
+}
 
+/// The search for a node with the data of one slot.
+pub(crate) struct DataPlacement<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) service: &'a Service,
+    pub(crate) template: &'a Template,
+    pub(crate) slot: Slot,
+    pub(crate) room: &'a mut dyn Room,
+}
+
+impl DataPlacement<'_> {
     /// A node with the slot's data, whose room is then taken, or why the task has to wait. `None`:
     /// it may go to any node.
-    pub(super) fn with_volumes(&mut self) -> Option<Result<NodeId, Reason>> {
-        let SlotPlacement { service, template, slot, .. } = *self;
-        let state = self.plan_builder.state;
+    pub(crate) fn find(&mut self, planned: &mut PlannedVolumes) -> Option<Result<NodeId, Reason>> {
+        let DataPlacement { state, service, template, slot, .. } = *self;
         template.task.mounts().next()?;
         if !has_records(state) {
             return self.go_home(task_volumes::node_of(state, service, template, slot)?);
         }
-        if self.awaits_inventory() {
+        if self.awaits_inventory(&mut planned.is_scanning) {
             return Some(Err(Reason::AWAITS_INVENTORY));
         }
-        let state = self.plan_builder.volumes.claimed.as_ref().unwrap_or(state);
+        let state = planned.claimed.as_ref().unwrap_or(state);
         let location = location::of(state, service, template, slot);
         let home = location.home(state);
         let nodes = self.candidates(&location);
-        if let Some(node) = nodes.iter().find_map(|node| self.on(*node).ok()) {
+        if let Some(node) = nodes.iter().find_map(|node| self.room.on(*node).ok()) {
             return Some(Ok(node));
         }
         let home = home?;
@@ -85,8 +89,8 @@ impl SlotPlacement<'_, '_> {
     }
 
     /// Whether a node that has not answered yet could change where the task belongs.
-    fn awaits_inventory(&mut self) -> bool {
-        let (state, service, slot) = (self.plan_builder.state, self.service, self.slot);
+    fn awaits_inventory(&self, is_scanning: &mut Option<bool>) -> bool {
+        let (state, service, slot) = (self.state, self.service, self.slot);
         let mut open = mounts::of(service, self.template, slot, None);
         open.retain(|mount| mount.is_scanned());
         // The slot was placed with these before, so its failover does not wait.
@@ -94,7 +98,6 @@ impl SlotPlacement<'_, '_> {
             let had = mounts::of_task(state, task);
             open.retain(|mount| !had.contains(mount));
         }
-        let is_scanning = &mut self.plan_builder.volumes.is_scanning;
         !open.is_empty()
             && Policy::of(&service.spec.labels) != Some(Policy::PerNode)
             && *is_scanning.get_or_insert_with(|| state.unlisted_nodes().next().is_some())
@@ -102,9 +105,7 @@ impl SlotPlacement<'_, '_> {
 
     /// The nodes to try, best first.
     fn candidates(&self, location: &Location<'_>) -> Vec<NodeId> {
-        let (state, service, slot) = (self.plan_builder.state, self.service, self.slot);
-        let refused = state.tasks_in(service.id, slot).filter(|task| never_started(task));
-        let refused: Vec<NodeId> = refused.filter_map(|task| task.node).collect();
+        let (state, service, refused) = (self.state, self.service, self.room.refusals());
         let mut nodes: BTreeSet<NodeId> = location.nodes().collect();
         if location.required.is_empty() {
             if location.followers.is_empty() {
@@ -126,12 +127,13 @@ impl SlotPlacement<'_, '_> {
         let modified: BTreeMap<_, _> = copies.map(|it| (it.node, it.modified)).collect();
         let mut nodes = Vec::from_iter(nodes);
         nodes.sort_by_cached_key(|node| {
+            let (siblings, tasks) = self.room.load(*node);
             (
                 refused.iter().filter(|other| *other == node).count(),
                 !location.preferred.contains(node),
-                self.plan_builder.staying(service.id, *node),
+                siblings,
                 Reverse(modified.get(node).copied().flatten()),
-                self.plan_builder.used(*node).tasks,
+                tasks,
             )
         });
         nodes
@@ -139,9 +141,9 @@ impl SlotPlacement<'_, '_> {
 
     /// Places the task on the node with its data, or decides whether it waits for that node.
     fn go_home(&mut self, home: NodeId) -> Option<Result<NodeId, Reason>> {
-        let (state, service, slot) = (self.plan_builder.state, self.service, self.slot);
+        let (state, service, slot) = (self.state, self.service, self.slot);
         let stays = Policy::of(&service.spec.labels) != Some(Policy::Move);
-        let objections = match self.on(home) {
+        let objections = match self.room.on(home) {
             Ok(node) => return Some(Ok(node)),
             Err(Reason::NoSuitableNode { objections, .. }) => objections,
             // Another node may need one address less.

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use model::NodeId;
 use model::object::{
-    Operation, OperationPhase, OperationSpec, Service, Slot, Task, Template, Volume, VolumeContent,
+    Operation, OperationPhase, OperationSpec, Service, Slot, Task, Template, TemplateVersion,
+    Volume, VolumeContent,
 };
 use model::reason::Reason;
 
-use crate::state::State;
+use crate::State;
+use crate::node_filter::TaskRequirements;
 use crate::volumes::{self, mounts};
 
 impl State {
@@ -71,7 +73,7 @@ impl State {
             && self
                 .holds()
                 .flat_map(|it| &it.spec.volumes)
-                .any(|name| self.index.volumes.services.contains_key(&(name.clone(), service.id)))
+                .any(|name| self.services_mounting(name).iter().any(|it| it.0.id == service.id))
     }
 
     /// The operation that the slot's next task waits for, wherever it is to run.
@@ -124,4 +126,26 @@ impl State {
                 .last_install(copy)
                 .is_some_and(|it| it.step.phase > OperationPhase::Done && it.spec.source.is_some())
     }
+}
+
+/// Whether an operation may be waiting for tasks of the service to stop.
+pub(crate) fn may_stop(state: &State, service: &Service) -> bool {
+    service.templates.values().any(|it| it.task.mounts().next().is_some())
+        && service.removed.is_none()
+        && state.holds().next().is_some()
+        && volumes::operations::is_interruptible(state, service)
+}
+
+/// The task's own, so that no held update gets ahead. But it may have a constraint on its node that the
+/// service has dropped since.
+pub(crate) fn successor_template(
+    state: &State,
+    service: &Service,
+    old: &Task,
+) -> Option<TemplateVersion> {
+    let (template, node) =
+        (service.templates.get(&old.template)?, state.node(state.task_hold(old)?.spec.node)?);
+    let can_return =
+        state.has_files_of(template) && TaskRequirements::of(state, template).selects(node);
+    (can_return && !service.is_current(old.template)).then_some(old.template)
 }

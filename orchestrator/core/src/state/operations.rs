@@ -1,24 +1,18 @@
-//! Applies the steps of volume operations, and keeps the repositories.
-//!
-//! The entry that ends a move or a restore also changes the places of its volumes, so exactly one
-//! copy is the valid one at every position of the log.
+//! Applies the steps of operations, and keeps the repositories.
 
 use std::sync::Arc;
 
 use model::Id;
 use model::object::{
-    BackupRecord, BackupSubject, Operation, OperationKind, OperationOutcome, OperationPhase,
-    OperationSpec, OperationStep, Replica, Repository, RepositoryAccess, RepositorySpec,
-    RestoredSnapshot, Service, SnapshotState, Task, Volume, VolumeClaim, VolumeContent,
+    Operation, OperationKind, OperationOutcome, OperationPhase, OperationSpec, OperationStep,
+    Repository, RepositoryAccess, RepositorySpec, Service, Task, Volume,
 };
 
 use crate::command::{CommandError, CommandResult, Response, StepResult, VolumeChange};
 use crate::state::State;
 use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
-use crate::volumes::generations::rivals;
 use crate::volumes::operations::blockers::repository_user;
-use crate::volumes::recovery::is_lost;
 
 /// Operations that are kept after their clean-up. Those on data are counted apart, so that deploys
 /// push no backup out.
@@ -74,83 +68,6 @@ impl State {
     pub fn repository(&self, name: &str) -> Option<&Arc<Repository>> {
         self.repositories.get(name)
     }
-
-    /// Makes the copies on the operation's node the valid ones. A snapshot prevails over what other
-    /// nodes have only if it `is_chosen` by a user.
-    pub(crate) fn relocate(&mut self, spec: &OperationSpec, is_chosen: bool) {
-        let Some(node) = self.node(spec.node).cloned() else { return };
-        for name in &spec.volumes {
-            let mut new = Volume {
-                // An inventory from before the operation must not make it look vanished.
-                content: VolumeContent::Unknown,
-                last_used: Some(self.clock),
-                last_written: Some(self.clock),
-                copied_at: None,
-                ..self.volume_or_new(name, &node).chosen()
-            };
-            if spec.kind != OperationKind::Revert {
-                new.generation = None;
-            }
-            if let Some(old) = spec.source.and_then(|source| self.volume(name, source)).cloned() {
-                self.hand_over(&old, &mut new);
-            }
-            if let OperationKind::Restore { replica, .. } = &spec.kind {
-                // A host may have taken over the records of only some of the replica's volumes.
-                let apart = self.volumes_named(name).find(|it| {
-                    self.has(Feature::Generations)
-                        && it.is_owned_by(replica)
-                        && !new.is_owned_by(replica)
-                        && it.claims.iter().all(|claim| !claim.in_use)
-                        && (is_chosen || is_lost(self, it))
-                });
-                if let Some(old) = apart.cloned() {
-                    self.hand_over(&old, &mut new);
-                }
-                for rival in Vec::from_iter(rivals(self, &new).into_iter().cloned()) {
-                    if is_chosen || self.node(rival.node).is_none() {
-                        self.mark_superseded(&rival);
-                    }
-                }
-            }
-            self.put_volume(new);
-        }
-        self.request_scan();
-    }
-
-    /// Notes in the recovery that is creating objects, if there is one, that these records are back.
-    pub(super) fn note_awaited(&mut self, volumes: &[Volume]) {
-        let creating = self.operations().find(|it| it.step.phase == OperationPhase::Creating);
-        let Some(mut operation) = creating.cloned() else { return };
-        if let OperationKind::Recovery(it) = &mut Arc::make_mut(&mut operation).spec.kind {
-            it.awaited.extend(volumes.iter().map(|it| it.name.clone()));
-        }
-        self.operations.insert(operation.number, operation);
-    }
-
-    /// Gives the claims on `old` to `new`, which the caller stores.
-    pub(super) fn hand_over(&mut self, old: &Volume, new: &mut Volume) {
-        new.claims.retain(|it| old.claim(&it.service, it.slot).is_none());
-        let lasting = old.claims.iter().filter(|it| it.since.is_some()).cloned();
-        new.claims.extend(lasting.map(|it| VolumeClaim {
-            in_use: false,
-            began_empty: false,
-            released: false,
-            ..it
-        }));
-        self.mark_superseded(old);
-    }
-
-    pub(super) fn mark_superseded(&mut self, old: &Volume) {
-        self.drop_volume(&old.name, old.node);
-        if self.node(old.node).is_some() {
-            self.put_volume(Volume {
-                forgotten: true,
-                superseded: true,
-                claims: Vec::new(),
-                ..old.clone()
-            });
-        }
-    }
 }
 
 fn outdated(number: u64) -> CommandError {
@@ -158,7 +75,7 @@ fn outdated(number: u64) -> CommandError {
 }
 
 impl Transaction<'_> {
-    pub(in crate::state) fn change_volumes(&mut self, change: &VolumeChange) -> CommandResult {
+    pub(super) fn change_volumes(&mut self, change: &VolumeChange) -> CommandResult {
         match change {
             VolumeChange::SetRepository(spec) => self.set_repository(spec),
             VolumeChange::RemoveRepository(name) => drop(self.state.repositories.remove(name)),
@@ -191,12 +108,11 @@ impl Transaction<'_> {
             self.state.repository(&spec.name).filter(|it| it.spec.access.url == spec.access.url);
         let (created_at, records) =
             old.map_or((self.now, Vec::new()), |it| (it.created_at, it.records.clone()));
-        let repository = Repository { spec: spec.clone(), created_at, records };
-        self.state.repositories.insert(spec.name.clone(), Arc::new(repository));
+        self.put_repository(Repository { spec: spec.clone(), created_at, records });
     }
 
     /// Begins the operation that reports on a change of this entry.
-    pub(in crate::state) fn report_through(&mut self, kind: OperationKind) {
+    pub(super) fn report_through(&mut self, kind: OperationKind) {
         if self.has(Feature::Operations) {
             self.begin_operation(&kind.into(), None);
         }
@@ -337,84 +253,20 @@ impl Transaction<'_> {
         {
             self.roll_back_encryption(previous);
         }
-        if operation.step.phase == OperationPhase::Done && spec.kind.relocates() {
-            self.state.relocate(spec, !operation.is_recovery_restore());
-            spec.source.into_iter().for_each(|node| self.replan_node(node));
-        }
-        for name in &spec.volumes {
-            let copy = self.state.volume(name, spec.node);
-            if let Some(copy) = copy.filter(|it| self.state.is_abandoned_copy(it)).cloned() {
-                self.state.mark_superseded(&copy);
-            }
-        }
-        let repository = spec.kind.repository().and_then(|name| self.state.repository(name));
-        if let (Some(repository), Some(subject)) = (repository, spec.kind.subject()) {
-            self.record_attempt(Repository::clone(repository), subject, operation);
-        }
-        if let OperationKind::Restore { replica, snapshot, rehearsal: None, .. } = &spec.kind
-            && operation.step.phase == OperationPhase::Done
-            && self.state.has(Feature::VerifiedBackups)
-        {
-            self.record_restore(replica, snapshot);
-        }
+        self.end_volume_operation(operation);
     }
 
-    /// In the replica's own repository, although the snapshot may be from another.
-    fn record_restore(&mut self, replica: &Replica, snapshot: &str) -> Option<()> {
-        let policy = self.state.service_named(&replica.service)?.settings.backup.as_ref()?;
-        let mut repository = Repository::clone(self.state.repository(&policy.repository)?);
-        let subject = BackupSubject::Replica(replica.clone());
-        let mut record = repository.record(&subject).cloned().unwrap_or(BackupRecord {
-            subject,
-            first_success: None,
-            last_success: None,
-            last_attempt: self.now,
-            error: None,
-            failures: 0,
-            last_verified: None,
-            state: SnapshotState::default(),
-            restored: None,
-        });
-        record.restored = Some(RestoredSnapshot { id: snapshot.to_owned(), at: self.now });
-        repository.records.retain(|it| it.subject != record.subject);
-        repository.records.push(record);
-        self.state.repositories.insert(repository.spec.name.clone(), Arc::new(repository));
-        Some(())
+    /// Notes in the recovery that is creating objects, if there is one, that these records are back.
+    pub(crate) fn note_awaited(&mut self, volumes: &[Volume]) {
+        let creating = self.state.operations().find(|it| it.step.phase == OperationPhase::Creating);
+        let Some(mut operation) = creating.cloned() else { return };
+        if let OperationKind::Recovery(it) = &mut Arc::make_mut(&mut operation).spec.kind {
+            it.awaited.extend(volumes.iter().map(|it| it.name.clone()));
+        }
+        self.state.operations.insert(operation.number, operation);
     }
 
-    fn record_attempt(
-        &mut self,
-        mut repository: Repository,
-        subject: BackupSubject,
-        operation: &Operation,
-    ) {
-        let (old, phase) = (repository.record(&subject), operation.step.phase);
-        let success = (phase == OperationPhase::Done).then_some(self.now);
-        let state = operation.outcome.state;
-        let is_verified = state == SnapshotState::Verified;
-        // Trying again soon would save the same data.
-        let is_worth_retry = phase == OperationPhase::Failed && state.is_good();
-        let record = BackupRecord {
-            last_verified: success.filter(|_| is_verified).or(old.and_then(|it| it.last_verified)),
-            restored: old.and_then(|it| it.restored.clone()).filter(|_| success.is_none()),
-            state: match old {
-                _ if success.is_some() || !state.is_good() => state,
-                old => old.map(|it| it.state).unwrap_or_default(),
-            },
-            subject,
-            first_success: old.and_then(|it| it.first_success).or(success),
-            last_success: success.or(old.and_then(|it| it.last_success)),
-            last_attempt: self.now,
-            error: operation.error.clone().or_else(|| {
-                (phase == OperationPhase::Cancelled).then(|| "it was cancelled".to_owned())
-            }),
-            failures: if is_worth_retry { old.map_or(0, |it| it.failures) + 1 } else { 0 },
-        };
-        repository.records.retain(|it| {
-            let is_orphan = matches!(&it.subject, BackupSubject::Replica(of) if self.state.service_named(&of.service).is_none());
-            it.subject != record.subject && !is_orphan
-        });
-        repository.records.push(record);
+    pub(crate) fn put_repository(&mut self, repository: Repository) {
         self.state.repositories.insert(repository.spec.name.clone(), Arc::new(repository));
     }
 }
