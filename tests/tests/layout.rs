@@ -147,6 +147,29 @@ const KNOW_LEVELS: &[&str] = &["state/released", "upgrade", "diagnosis/status/up
 const LEVEL_TESTS: &[&str] =
     &["FeatureLevel::", "FeatureLevel(", ".level() <", ".level() >", ".level <", ".level >"];
 
+/// The ways to branch on a feature. Refusals, by `require` and `steps_to`, are no branches.
+const FEATURE_TESTS: &[&str] = &[".has(", ".is_in(", "has_records("];
+
+/// The most lines with one in each other module: rules that decide differently at a released level.
+const FEATURE_BRANCHES: &[(&str, usize)] = &[
+    ("admission", 4),
+    ("automation", 6),
+    ("built_images", 4),
+    ("check", 6),
+    ("dependencies", 2),
+    ("diagnosis", 3),
+    ("one_shot", 1),
+    ("outcomes", 6),
+    ("plan", 5),
+    ("port_check", 1),
+    ("state", 22),
+    ("volumes", 33),
+];
+
+/// The state's own writes of the records of volumes.
+const VOLUME_WRITES: &[&str] =
+    &[".put_volume(", ".drop_volume(", ".request_scan(", ".note_given_up("];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_path_buf()
 }
@@ -276,23 +299,47 @@ fn no_program_asks_the_c_library_for_a_name() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-#[test]
-fn only_released_rules_and_the_upgrade_test_feature_levels() {
-    let (core, mut wrong) = (root().join("orchestrator/core/src"), Vec::new());
+/// The lines of the manager's core that have one of the words, outside of the `allowed` modules.
+fn core_lines_with(words: &[&str], allowed: &[&str]) -> Vec<String> {
+    let (core, mut found) = (root().join("orchestrator/core/src"), Vec::new());
     for (path, text) in program_sources() {
         let Ok(place) = path.strip_prefix(&core) else { continue };
-        if KNOW_LEVELS.iter().any(|module| place.with_extension("").starts_with(module)) {
+        if allowed.iter().any(|module| place.with_extension("").starts_with(module)) {
             continue;
         }
         for (number, line) in program_lines(&text) {
             let code = line.split("//").next().unwrap_or("");
-            if LEVEL_TESTS.iter().any(|word| code.contains(word)) {
-                wrong.push(format!("{}:{}", place.display(), number + 1));
+            if words.iter().any(|word| code.contains(word)) {
+                found.push(format!("{}:{}", place.display(), number + 1));
             }
         }
     }
-    let wrong = wrong.join("\n");
+    found
+}
+
+#[test]
+fn only_released_rules_and_the_upgrade_test_feature_levels() {
+    let wrong = core_lines_with(LEVEL_TESTS, KNOW_LEVELS).join("\n");
     assert!(wrong.is_empty(), "ask for a `Feature`, or move the rule to state/released:\n{wrong}");
+}
+
+#[test]
+fn branches_on_features_do_not_spread() {
+    let found = core_lines_with(FEATURE_TESTS, KNOW_LEVELS);
+    let mut by_module = BTreeMap::<&str, Vec<&String>>::new();
+    for line in &found {
+        by_module.entry(line.split(['/', '.']).next().unwrap_or("")).or_default().push(line);
+    }
+    by_module.retain(|module, lines| {
+        !FEATURE_BRANCHES.iter().any(|(known, most)| known == module && lines.len() <= *most)
+    });
+    assert!(by_module.is_empty(), "use a seam of state/released: {by_module:#?}");
+}
+
+#[test]
+fn only_the_rules_of_records_write_volumes() {
+    let wrong = core_lines_with(VOLUME_WRITES, &["state", "volumes/records"]).join("\n");
+    assert!(wrong.is_empty(), "propose a command instead:\n{wrong}");
 }
 
 #[test]

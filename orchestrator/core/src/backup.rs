@@ -11,7 +11,7 @@ use model::object::{Service, Volume};
 use model::spec::ServiceSpec;
 
 use crate::State;
-use crate::upgrade::Feature;
+use crate::released::Lower;
 
 /// Everything that clients have written.
 #[must_use]
@@ -61,12 +61,12 @@ pub fn take(state: &State) -> Backup {
             .collect(),
         volumes: used.map(|it| crate::volumes::slots::noted(state, it, |_| true)).collect(),
     }
+    .lowered(state)
 }
 
 /// Such a volume is listed only so that a recovery can tell that it had content.
 fn is_only_read(state: &State, copy: &Volume) -> bool {
-    state.has(Feature::Operations)
-        && !copy.name.is_directory()
+    !copy.name.is_directory()
         && !copy.claims.is_empty()
         && state.volumes_named(&copy.name).all(|it| it.last_written.is_none())
 }

@@ -37,6 +37,7 @@ use crate::command::{AppliedEntry, Batch, Command, ObjectRef};
 use crate::outcomes::Recorder;
 use crate::plan::{Liveness, PlanLimits, WorkQueue, heartbeat_timeout, plan, ready};
 use crate::project::Projector;
+use crate::released::Lower;
 use coalescer::Coalescer;
 use inventories::Inventories;
 
@@ -516,9 +517,7 @@ impl LeaderState {
         node: NodeId,
         mut description: NodeDescription,
     ) -> Option<Command> {
-        if !state.has(crate::upgrade::Feature::HostConditions) {
-            description.conditions = model::object::HostConditions::default();
-        }
+        description.lower(state);
         mesh_report::admit(state, node, &mut description);
         let is_news = state.node(node)?.description != description || self.is_in_doubt;
         is_news.then(|| Command::DescribeNode { node, description: Box::new(description) })

@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use model::access::{AUDIT_PAGE, AuditPage, AuditRecord, matches_pattern};
 use orchestrator_core::access::audit;
 use orchestrator_core::command::{Batch, Command};
+use orchestrator_core::upgrade::Feature;
 
 use super::Api;
 use super::request::{JsonBody, Params};
@@ -16,7 +17,7 @@ pub(super) async fn append(
     JsonBody(records): JsonBody<Vec<AuditRecord>>,
 ) -> ApiResult<StatusCode> {
     let state = api.read().await?;
-    audit::check_level(&state)?;
+    state.require(Feature::AuditLog)?;
     let described = records.into_iter().map(|it| audit::describe(&state, it, None));
     let commands = described.map(|it| Command::Audit(Box::new(it))).collect();
     drop(state);
@@ -47,7 +48,7 @@ pub(super) async fn page(api: Api, params: Params) -> ApiResult {
             && has("outcome", &record.outcome.to_string())
     };
     let state = api.read().await?;
-    audit::check_level(&state)?;
+    state.require(Feature::AuditLog)?;
     let mut after = number("after")?.unwrap_or(0);
     if let Some(tail) = number("tail")? {
         let before_tail = state.audit_after(after).rev().filter(matches).nth(tail as usize);

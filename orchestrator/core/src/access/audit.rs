@@ -6,14 +6,7 @@ use model::spec::Labels;
 
 use super::ownership;
 use crate::State;
-use crate::command::{AccessChange, Command, CommandError, ObjectRef, VolumeChange};
-use crate::upgrade::Feature;
-
-/// # Errors
-/// Below the feature level that has an audit log.
-pub fn check_level(state: &State) -> Result<(), CommandError> {
-    state.require(Feature::AuditLog)
-}
+use crate::command::{AccessChange, Command, ObjectRef, VolumeChange};
 
 /// `state` is that before the change. `command` is its first command, if it reached the log.
 #[must_use]

@@ -165,9 +165,7 @@ fn admit_command(
     source: Source,
     context: Context,
 ) -> Result<Notes, Refusal> {
-    if let Some(feature) = Feature::of(command) {
-        state.require(feature)?;
-    }
+    state.require_for(command)?;
     let mut notes = Notes::default();
     match command {
         Command::CreateService { spec, .. } => notes = service::create(state, spec, source)?,
@@ -195,7 +193,7 @@ fn admit_command(
             files::update(state, &old.into(), *version, &mut **spec, source)?;
         }
         Command::Notifications(change) => channels::check(state, change)?,
-        Command::Volumes(change) => crate::volumes::requests::admit(state, change)?,
+        Command::Volumes(change) => crate::volumes::requests::check(state, change)?,
         Command::UseVolume { name, node } => {
             crate::volumes::generations::check_choice(state, name, *node)?;
         }

@@ -169,8 +169,9 @@ fn validate(
 fn backups(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
     let name = spec.labels.get(&model::automation::BACKUP.label("repository")).map(|it| it.trim());
     let policy = model::automation::AutomationSettings::of(spec).backup;
-    if policy.is_some_and(|it| it.mounts.is_empty()) && !state.has(Feature::AnonymousVolumes) {
-        let steps = crate::upgrade::remaining_steps(state);
+    if policy.is_some_and(|it| it.mounts.is_empty())
+        && let Some(steps) = state.steps_to(Feature::AnonymousVolumes)
+    {
         let problem = format!("x-backup: nothing to back up: mount a named volume, or {steps}");
         return Err(CommandError::invalid(problem));
     }

@@ -126,8 +126,10 @@ pub fn network(state: &State, spec: &NetworkSpec) -> Result<Checked<NetworkSpec>
     if spec.enable_ipv6 == Some(true) {
         found.warn("EnableIPv6 is not supported yet and has no effect");
     }
-    if spec.requests_encryption() && !state.has(Feature::Encryption) {
-        found.warn(format!("the network is not encrypted yet, and its packets travel in the clear: {}, then `swarmctl network encryption enable --requested`", crate::upgrade::remaining_steps(state)));
+    if spec.requests_encryption()
+        && let Some(steps) = state.steps_to(Feature::Encryption)
+    {
+        found.warn(format!("the network is not encrypted yet, and its packets travel in the clear: {steps}, then `swarmctl network encryption enable --requested`"));
     }
     found.unknown("", &spec.extra);
     if let Some(ipam) = &spec.ipam {

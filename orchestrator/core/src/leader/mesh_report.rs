@@ -4,7 +4,6 @@ use model::NodeId;
 use model::object::NodeDescription;
 
 use crate::State;
-use crate::upgrade::Feature;
 
 /// Corrects the report in a description that `node` has sent.
 pub(super) fn admit(state: &State, node: NodeId, description: &mut NodeDescription) {
@@ -16,9 +15,6 @@ pub(super) fn admit(state: &State, node: NodeId, description: &mut NodeDescripti
         description.mesh = stored.cloned();
         return;
     };
-    if !state.has(Feature::EncryptionRollback) {
-        report.filtered.clear();
-    }
     report.keys.retain(|generation, _| mesh.order.generations().any(|it| it == *generation));
     if stored.is_none_or(|stored| stored.keys != report.keys) {
         // WireGuard knows a peer by its key, so a copy would cut the owner off.

@@ -21,7 +21,7 @@ const ANSWERS_EXPIRE: Millis = Millis::from_secs(3_600);
 
 /// Adds what a deploy finds to the command that records its revision. `after` has its changes.
 pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], now: Timestamp) {
-    for command in commands.iter_mut().filter(|_| state.has(Feature::Verdicts)) {
+    for command in commands {
         let Command::RecordStack { name, request, terms, .. } = command else { continue };
         let services = request.services.iter().filter_map(|it| state.service_named(&it.name));
         let degraded = services.filter(|old| {

@@ -16,10 +16,10 @@ use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskState};
 use super::expand::expand;
 use crate::State;
 use crate::command::ObjectRef;
+use crate::released::Lower;
 use crate::specs::{config_ids, secret_ids};
 use crate::state::overlay_networks;
 use crate::stateful::{has_not_ready_peers, is_single_replica};
-use crate::upgrade::Feature;
 use crate::volumes::generations;
 
 pub(super) fn node(state: &State, node: &Node) -> NodeOrder {
@@ -28,7 +28,7 @@ pub(super) fn node(state: &State, node: &Node) -> NodeOrder {
     if is_ingress_node(&labels) && !state.serves_routes(node) {
         labels.insert(NODE_LABEL.to_owned(), false.to_string());
     }
-    let copies = state.volumes_on(node.id).filter(|_| state.has(Feature::Generations));
+    let copies = state.volumes_on(node.id);
     let copies = copies.filter_map(|it| Some((it.name.clone(), generations::order(it)?)));
     NodeOrder {
         copies: copies.collect(),
@@ -38,6 +38,7 @@ pub(super) fn node(state: &State, node: &Node) -> NodeOrder {
         availability: node.spec.availability,
         labels,
     }
+    .lowered(state)
 }
 
 pub(super) fn cluster(state: &State) -> ClusterOrder {
@@ -56,9 +57,10 @@ pub(super) fn cluster(state: &State) -> ClusterOrder {
         },
         ingress: IngressSettings::labels_for_nodes(&cluster.spec.labels),
         inventory: state.inventory_order(),
-        records_anonymous_volumes: state.has(Feature::AnonymousVolumes),
+        records_anonymous_volumes: true,
         mesh: cluster.mesh.as_ref().map(|mesh| mesh.order.clone()),
     }
+    .lowered(state)
 }
 
 /// A part of a node's orders that names nodes: it must know where those are.

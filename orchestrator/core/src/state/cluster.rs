@@ -17,7 +17,6 @@ use crate::command::{
     NewUnlockKey, ObjectKind, Response, RootChange, first_node,
 };
 use crate::refusal::found;
-use crate::upgrade::Feature;
 
 /// The name that the network has, at first, which services with published ports and no network of
 /// their own get.
@@ -145,9 +144,7 @@ impl Transaction<'_> {
         let mut node = self.known_node(id)?;
         if node.description != *description {
             node.description = description.clone();
-            if let Some(address) = &description.manager_address
-                && self.has(Feature::NodeRecovery)
-            {
+            if let Some(address) = &description.manager_address {
                 node.manager_address = Some(address.clone());
             }
             node.meta.updated_at = self.now;
@@ -218,11 +215,7 @@ impl Transaction<'_> {
         // A permanently lost manager cannot be demoted first. It loses its Raft vote because its
         // node is gone.
         let lost = self.state.managers().count() > 1
-            && match node.status.state {
-                NodeState::Down => true,
-                NodeState::Unknown => self.has(Feature::NodeRecovery),
-                NodeState::Ready | NodeState::Disconnected => false,
-            };
+            && matches!(node.status.state, NodeState::Down | NodeState::Unknown);
         if node.spec.role == Role::Manager && !(lost && force == Force::Yes) {
             let message = format!(
                 "node {id} is a cluster manager and is a member of the raft cluster. It must be \

@@ -6,6 +6,7 @@ use model::{FeatureLevel, Timestamp};
 use super::State;
 use super::transaction::Transaction;
 use crate::command::{AppliedEntry, Batch, Entry};
+use crate::released::Lower;
 use crate::upgrade::Feature;
 
 impl State {
@@ -32,7 +33,7 @@ impl State {
     /// The entry that carries `batch` at the cluster's level, with one command for each of its own.
     #[must_use]
     pub fn entry(&self, at: Timestamp, mut batch: Batch) -> Entry {
-        self.rewrite_for_level(&mut batch);
+        batch.commands.iter_mut().for_each(|command| command.lower(self));
         Entry { at, by: None, level: Some(self.level), batch }
     }
 

@@ -9,6 +9,7 @@ use model::object::{
 };
 
 use crate::command::{CommandError, CommandResult, Response, StepResult, VolumeChange};
+use crate::released::Lower;
 use crate::state::State;
 use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
@@ -140,7 +141,7 @@ impl Transaction<'_> {
             is_cleaned_up: false,
             author: match parent {
                 Some(parent) => parent.author.clone(),
-                None => self.by.filter(|_| self.state.has(Feature::Operations)).map(str::to_owned),
+                None => self.by.map(str::to_owned),
             },
             parent: parent.map(|it| it.number),
         };
@@ -159,7 +160,8 @@ impl Transaction<'_> {
         for (_, old) in ended.into_iter().skip(HISTORY) {
             self.state.operations.remove(&old);
         }
-        self.state.operations.insert(number, Arc::new(operation));
+        let operation = Arc::new(operation.lowered(self.state));
+        self.state.operations.insert(number, operation);
         created(number)
     }
 

@@ -187,7 +187,7 @@ impl Transaction<'_> {
             SpecChange::Step(_) => supersede(&mut service),
             SpecChange::Update(_) | SpecChange::Rollback(..) => {
                 service.automation.superseded.clear();
-                service.outcomes.is_repeated = self.has(Feature::Outcomes) && *service.spec == spec;
+                service.outcomes.is_repeated = *service.spec == spec;
             }
         }
         let is_step = matches!(change, SpecChange::Step(_));
@@ -202,7 +202,7 @@ impl Transaction<'_> {
             rollback.is_some() || (was_on_trial && trial_end.is_some_and(|end| end.aborted));
         let unfinished =
             if is_undone { DeployOutcome::RolledBack } else { DeployOutcome::Superseded };
-        if self.has(Feature::Outcomes) && !keeps_template {
+        if !keeps_template {
             service.outcomes.template_since = Version(self.revision.0);
             service.outcomes.is_undone =
                 is_undone && !matches!(rollback, Some((RollbackCause::Stack, _)));

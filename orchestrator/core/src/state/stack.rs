@@ -17,6 +17,7 @@ use model::object::{
 use super::State;
 use super::transaction::Transaction;
 use crate::command::{CommandError, CommandResult, Response};
+use crate::released::Lower;
 use crate::upgrade::Feature;
 
 /// Revisions kept of one stack. As many as one wants to read through; k8s keeps 10.
@@ -89,10 +90,7 @@ impl Transaction<'_> {
         let first = self.state.stack(name).is_none();
         let (next, has_outcomes) =
             (self.state.next_stack_revision(name), self.has(Feature::Outcomes));
-        let mut request = request.without_secrets();
-        if !self.has(Feature::StackSources) {
-            request.source = None;
-        }
+        let request = request.without_secrets().lowered(self.state);
         // The value arrived as JSON in an entry, so it can be serialised.
         let size = serde_json::to_vec(&request).map_or(0, |text| text.len() as u64);
         if request.source.is_some() && self.amend_source(name, number, &request, size) {

@@ -5,10 +5,10 @@
 use model::FeatureLevel;
 
 use crate::State;
-use crate::command::{Command, CommandError};
+use crate::command::{Command, CommandError, VolumeChange};
 
 macro_rules! features {
-    ($($feature:ident($level:ident, $name:literal $(, $commands:pat)?);)+) => {
+    ($($feature:ident($level:ident, $name:literal $(, $commands:pat $(if $guard:expr)?)?);)+) => {
         /// Something that a cluster has from a feature level on.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Feature {
@@ -21,13 +21,15 @@ macro_rules! features {
                     $(Feature::$feature => (FeatureLevel::$level, $name),)+
                 }
             }
+        }
 
-            /// The feature without which admission refuses the command.
-            pub(crate) fn of(command: &Command) -> Option<Feature> {
-                match command {
-                    $($($commands => Some(Feature::$feature),)?)+
-                    _ => None,
-                }
+        impl State {
+            /// Refuses a command that needs a feature which the cluster's level lacks.
+            pub(crate) fn require_for(&self, command: &Command) -> Result<(), CommandError> {
+                $($(if matches!(command, $commands $(if $guard)?) {
+                    self.require(Feature::$feature)?;
+                })?)+
+                Ok(())
             }
         }
     };
@@ -72,10 +74,14 @@ features! {
     Generations(V4, "the generations of volumes", Command::UseVolume { .. });
     Incidents(V4, "health over time", Command::RecordIncident { .. });
     KeptData(V4, "the refusal of updates that leave data behind");
-    Operations(V4, "drains and recoveries as operations");
+    Operations(V4, "drains and recoveries as operations", Command::Volumes(it) if begins_composite(it));
     StackData(V4, "the record of a stack's directories and volumes", Command::RecordStackData { .. });
     Verdicts(V4, "judging a deploy by what it has changed, and by its answers");
     VerifiedBackups(V4, "verified backups, and restores under another name");
+}
+
+fn begins_composite(change: &VolumeChange) -> bool {
+    matches!(change, VolumeChange::Begin(spec) if spec.kind.is_composite())
 }
 
 impl Feature {
@@ -89,6 +95,11 @@ impl State {
     #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
         feature.is_in(self.level())
+    }
+
+    /// What an operator has to do if the feature is missing, for a refusal in the caller's words.
+    pub(crate) fn steps_to(&self, feature: Feature) -> Option<String> {
+        (!self.has(feature)).then(|| super::remaining_steps(self))
     }
 
     /// Checks that the cluster's level has the feature.

@@ -13,7 +13,7 @@ use crate::refusal::{Refusal, found};
 use crate::upgrade::Feature;
 use crate::volumes::location::has_shared_device;
 use crate::volumes::recovery::is_alias;
-use crate::volumes::{blank_volume, has_records, mounts};
+use crate::volumes::{blank_volume, mounts};
 
 /// Records in one command.
 const CHUNK_SIZE: usize = 100;
@@ -28,8 +28,9 @@ pub(crate) fn from_backup(
         |saved: &Volume| state.volumes_named(&saved.name).any(|it| it.last_written.is_some());
     let mut volumes = backup.volumes.clone();
     volumes.retain(|it| it.last_written.is_some() && !is_known(it) && !is_alias(backup, &it.name));
-    if !volumes.is_empty() && !has_records(state) {
-        let steps = crate::upgrade::remaining_steps(state);
+    if !volumes.is_empty()
+        && let Some(steps) = state.steps_to(Feature::VolumeRecords)
+    {
         warnings.push(format!(
             "the places of volumes are left out, so services may start with empty ones; to keep them, first {steps}"
         ));

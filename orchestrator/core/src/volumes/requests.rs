@@ -23,15 +23,7 @@ const MAX_REPOSITORIES: usize = 16;
 /// The nodes of which a refusal says why they cannot take data.
 const MAX_REASONS: usize = 3;
 
-/// The admission of a client's command.
-pub(crate) fn admit(state: &State, change: &VolumeChange) -> Result<(), Refusal> {
-    if matches!(change, VolumeChange::Begin(spec) if spec.kind.is_composite()) {
-        state.require(Feature::Operations)?;
-    }
-    check(state, change)
-}
-
-/// The same for a dry run, with which clients plan the drains that they carry out below level 4.
+/// Checks a client's command. Below level 4 clients plan the drains that they carry out with it.
 ///
 /// # Errors
 /// All of its problems.

@@ -19,10 +19,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::dry_run::DryRun;
 use super::stack_of;
+use crate::State;
 use crate::command::ObjectKind;
 use crate::specs::creates_source;
 use crate::upgrade::Feature;
-use crate::{State, upgrade};
 
 /// Bytes of all archives beyond which no large one is added. In base64 they must fit into a backup
 /// and into the orders of a node, 64 MiB each.
@@ -169,8 +169,8 @@ fn obstacle(state: &State, stack: &str, source: &BindSource, mount: &Mount) -> O
         Some("the mount is writable".to_owned())
     } else if source.data.is_empty() {
         Some(source.problem.clone())
-    } else if !state.has(Feature::CopiedFiles) {
-        Some(format!("the upgrade is not finalized ({})", upgrade::remaining_steps(state)))
+    } else if let Some(steps) = state.steps_to(Feature::CopiedFiles) {
+        Some(format!("the upgrade is not finalized ({steps})"))
     } else if has_room(state, stack, source) {
         None
     } else {

@@ -24,7 +24,7 @@ use crate::State;
 use crate::command::Command;
 use crate::english::few;
 use crate::specs::creates_source;
-use crate::upgrade::{Feature, remaining_steps};
+use crate::upgrade::Feature;
 use crate::volumes::operations::hostname;
 use crate::volumes::stack_data::{
     self, is_absent_on_client, is_all_data, project_of, writes_directory,
@@ -143,8 +143,8 @@ impl DryRun {
                 .iter()
                 .any(|it| !it.directories.is_empty() || !it.volumes.is_empty()),
         };
-        if is_new && self.state.has(Feature::StackData) {
-            let mut command = Command::RecordStackData { data: Box::new(data), taken };
+        let mut command = Command::RecordStackData { data: Box::new(data), taken };
+        if is_new && self.state.require_for(&command).is_ok() {
             match self.apply(&mut command, self.source) {
                 Ok(_) => self.data_records.push(command),
                 Err(refusal) => self.problems.push(refusal.to_string()),
@@ -244,11 +244,10 @@ impl DryRun {
                  data. Put the data back at either path. To use whatever {new} has, deploy with \
                  --relocate {relative}"
             ));
-        } else if !state.has(Feature::StackData) {
+        } else if let Some(steps) = state.steps_to(Feature::StackData) {
             self.problems.push(format!(
                 "{relative} of this stack is {old}. Other checkouts get that path once the upgrade \
-                 is finalized ({}). {choice}",
-                remaining_steps(state)
+                 is finalized ({steps}). {choice}"
             ));
         } else if has_content {
             self.warnings.push(format!(

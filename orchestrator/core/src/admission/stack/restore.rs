@@ -1,7 +1,7 @@
 //! Plans the restore of a backup: like a deploy, but of the whole cluster.
 
 use model::access::{GrantsUpdate, StackGrants};
-use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange, StackRequest};
+use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange};
 use model::automation::Schedule;
 use model::spec::{Availability, ConfigSpec, SecretSpec};
 
@@ -305,8 +305,9 @@ fn settings(run: &mut DryRun, backup: &Backup) {
 
 /// The records must agree with the restored services, also if the backup is from before there were any.
 fn stack_data(run: &mut DryRun, state: &State, backup: &Backup) {
-    if !backup.stack_data.is_empty() && !state.has(Feature::StackData) {
-        let steps = crate::upgrade::remaining_steps(state);
+    if !backup.stack_data.is_empty()
+        && let Some(steps) = state.steps_to(Feature::StackData)
+    {
         return run.warnings.push(format!(
             "the places of the stacks' relative paths are left out; to keep them, first {steps}"
         ));
@@ -338,19 +339,15 @@ fn histories(run: &mut DryRun, backup: &Backup, mode: RestoreMode) {
             .revisions
             .chunk_by(|a, b| has_outcomes || a.number.checked_add(1) == Some(b.number));
         for revision in unbroken.next_back().unwrap_or_default() {
-            let terms = run.state.has(Feature::Verdicts).then(|| Box::new(revision.terms.clone()));
             run.commands.push(Command::RecordStack {
                 name: stack.name.clone(),
                 number: revision.number,
                 at: Some(revision.at),
                 rollback_to: revision.rollback_to,
-                author: revision.author.clone().filter(|_| has_outcomes),
-                outcome: revision.outcome.filter(|_| has_outcomes),
-                terms,
-                request: Box::new(StackRequest {
-                    source: revision.request.source.clone().filter(|_| has_outcomes),
-                    ..revision.request.clone()
-                }),
+                author: revision.author.clone(),
+                outcome: revision.outcome,
+                terms: Some(Box::new(revision.terms.clone())),
+                request: Box::new(revision.request.clone()),
             });
         }
     }

@@ -7,7 +7,7 @@ use super::copies;
 use super::dry_run::DryRun;
 use crate::admission::files::FileSpec;
 use crate::admission::versions::versions_of;
-use crate::upgrade::Feature;
+use crate::released::Lower;
 
 /// Bytes of a source as JSON. It counts towards the size of the stack's history.
 const MAX_SOURCE_BYTES: usize = 256 << 10;
@@ -15,9 +15,7 @@ const MAX_SOURCE_BYTES: usize = 256 << 10;
 impl DryRun {
     /// Drops a source that cannot be stored. The deploy does not depend on it.
     pub(super) fn limit_source(&mut self, request: &mut StackRequest) {
-        if !self.state.has(Feature::StackSources) {
-            request.source = None;
-        }
+        request.lower(&self.state);
         if serde_json::to_vec(&request.source).is_ok_and(|it| it.len() > MAX_SOURCE_BYTES) {
             request.source = None;
             self.warnings.push(format!(

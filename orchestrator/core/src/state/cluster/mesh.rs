@@ -19,6 +19,7 @@ use model::{Millis, NetworkId, NodeId, Timestamp};
 
 use crate::State;
 use crate::command::Command;
+use crate::released::Lower;
 use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
 
@@ -111,11 +112,9 @@ impl State {
 impl Transaction<'_> {
     /// Encrypts from the start what has had no traffic yet, and so needs no steps.
     pub(in crate::state) fn encrypt_new(&mut self, add: impl Fn(&mut Coverage)) {
-        if self.has(Feature::Encryption) {
-            let mut mesh = self.mesh_or_new();
-            coverages(&mut mesh).into_iter().for_each(add);
-            self.put_mesh(Some(mesh));
-        }
+        let mut mesh = self.mesh_or_new();
+        coverages(&mut mesh).into_iter().for_each(add);
+        self.put_mesh(Some(mesh));
     }
 
     pub(in crate::state) fn forget_encrypted(&mut self, network: NetworkId) {
@@ -129,8 +128,7 @@ impl Transaction<'_> {
 
     /// Follows the cluster's spec, which had the settings `old`.
     pub(super) fn configure_mesh(&mut self, old: NetworkEncryption) {
-        let cluster = self.state.cluster().filter(|_| self.has(Feature::Encryption));
-        let Some(cluster) = cluster else { return };
+        let Some(cluster) = self.state.cluster() else { return };
         let settings = cluster.spec.network_encryption.unwrap_or_default();
         let mut mesh = self.mesh_or_new();
         let mut networks = mesh.order.encrypted.networks.clone();
@@ -218,6 +216,7 @@ impl Transaction<'_> {
     }
 
     fn put_mesh(&mut self, mesh: Option<Mesh>) {
+        let mesh = mesh.lowered(self.state);
         if let Some(cluster) = self.state.cluster().filter(|cluster| cluster.mesh != mesh) {
             self.put_cluster(Cluster { mesh, ..Cluster::clone(cluster) });
         }

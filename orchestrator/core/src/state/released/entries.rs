@@ -1,28 +1,18 @@
-//! Writes and applies the entries of levels 1 and 2, where they differ from today's.
+//! Applies the entries of levels 1 and 2, where they differ from today's.
 //!
 //! Their logs also hold the requests that were refused, which must be refused again.
 
 use model::FeatureLevel;
-use model::object::Service;
-use model::spec::ServiceSpec;
+use model::object::{Node, NodeState, Service};
+use model::spec::{Role, ServiceSpec};
 
-use super::{acme_secrets, is_old_level, status};
+use super::is_old_level;
 use crate::check;
-use crate::command::{Batch, Command, CommandError, CreateTask, ObjectKind, Response};
+use crate::command::{Command, CommandError, CreateTask, Force, ObjectKind, Response};
 use crate::state::transaction::Transaction;
 use crate::state::{State, fresh_enough};
 
 impl State {
-    /// Replaces each command with the form that the managers of the cluster's level can read.
-    pub(in crate::state) fn rewrite_for_level(&self, batch: &mut Batch) {
-        if is_old_level(self.level) {
-            for command in &mut batch.commands {
-                status::rewrite(self, command);
-                acme_secrets::rewrite(self, command);
-            }
-        }
-    }
-
     /// Whether an entry of `level` comes too late. Levels 1 and 2 apply each other's entries.
     pub(in crate::state) fn has_left(&self, level: FeatureLevel) -> bool {
         level < self.level && !is_old_level(self.level)
@@ -47,7 +37,23 @@ impl Transaction<'_> {
             Command::OneOff(_) => outdated("the feature level".to_owned()),
             Command::RecordRuns { service, .. } => outdated(format!("service {service}")),
             // The removal is not remembered.
-            Command::RemoveNode { id, force } => self.remove_node(*id, *force).map(Some),
+            Command::RemoveNode { id, force } => {
+                let node = self.known_node(*id)?;
+                // At level 1 only a manager that is known to be down can be forced out.
+                let stays = self.level == FeatureLevel::V1
+                    && (node.spec.role, node.status.state) == (Role::Manager, NodeState::Unknown);
+                self.remove_node(*id, if stays { Force::No } else { *force }).map(Some)
+            }
+            // A manager keeps the address with which it joined.
+            Command::DescribeNode { node: id, description } if self.level == FeatureLevel::V1 => {
+                let manager_address = self.known_node(*id)?.manager_address;
+                let response = self.describe_node(*id, description)?;
+                let node = self.known_node(*id)?;
+                if node.manager_address != manager_address {
+                    self.put_node(Node { manager_address, ..node });
+                }
+                Ok(Some(response))
+            }
             Command::CreateTask(new) => {
                 let plain =
                     CreateTask { is_standby: false, is_staged: false, ..CreateTask::clone(new) };

@@ -1,9 +1,10 @@
 //! The rules that only released feature levels have. What they do never changes.
 //!
-//! Today's rules reach them through these seams, and otherwise ask only whether the level has a
-//! [`Feature`](crate::upgrade::Feature):
+//! Today's rules reach them through these seams. What a level lacks is refused by the table of
+//! [`Feature`](crate::upgrade::Feature)s.
 //!
-//! - `entries` writes commands in their old forms, and applies those that old levels treat differently.
+//! - `forms` lowers commands, reports, orders and records to the cluster's level.
+//! - `entries` applies the commands that old levels treat differently.
 //! - `migration` brings the state from one level to a higher one.
 //! - `status` and [`acme_secrets`] convert between fields and the labels and secrets of level 2.
 //! - `task_volumes` locates data without records of volumes, helped by what `volume_nodes` remembers.
@@ -11,6 +12,7 @@
 
 pub mod acme_secrets;
 mod entries;
+mod forms;
 mod migration;
 pub(crate) mod status;
 pub(crate) mod task_volumes;
@@ -20,6 +22,7 @@ use model::FeatureLevel;
 use model::object::Node;
 
 use super::State;
+pub(crate) use forms::Lower;
 
 /// The format of snapshots at levels 1 and 2.
 pub(super) const SNAPSHOT_FORMAT: u32 = 1;

@@ -14,30 +14,29 @@ use crate::upgrade::Feature;
 use crate::volumes::mounts;
 use crate::{Transaction, released};
 
-/// Returns whether a template has changed.
-fn name_volumes(service: &mut Service, paths: &BTreeSet<String>) -> bool {
-    let is_global = mounts::replicas(service).is_none();
-    let is_kept = crate::volumes::keeps_anonymous_volumes(service);
-    let mut has_changed = false;
-    for path in paths.iter().filter(|_| is_kept) {
-        for template in service.templates.values_mut() {
-            has_changed |= Arc::make_mut(template).name_volume(&service.spec.name, is_global, path);
-        }
-    }
-    has_changed
-}
-
 impl Transaction<'_> {
+    /// Returns whether a template has changed.
+    fn name_volumes(&self, service: &mut Service, paths: &BTreeSet<String>) -> bool {
+        let is_global = mounts::replicas(service).is_none();
+        let is_kept =
+            self.has(Feature::AnonymousVolumes) && crate::volumes::keeps_anonymous_volumes(service);
+        let mut has_changed = false;
+        for path in paths.iter().filter(|_| is_kept) {
+            for template in service.templates.values_mut() {
+                has_changed |=
+                    Arc::make_mut(template).name_volume(&service.spec.name, is_global, path);
+            }
+        }
+        has_changed
+    }
+
     /// Gives a new template the volumes of earlier ones, and of earlier services of that name.
     pub(crate) fn keep_named_volumes(&self, service: &mut Service) {
-        if !self.has(Feature::AnonymousVolumes) {
-            return;
-        }
         let recorded = self.state.volume_names(format!("{}.", service.spec.name));
         let mounted = service.templates.values().flat_map(|it| it.named_mounts());
         let recorded = recorded.filter_map(|it| parse(it)).filter(|it| it.0 == service.spec.name);
         let paths = recorded.map(|it| it.1).chain(mounted.map(|it| it.target.clone())).collect();
-        name_volumes(service, &paths);
+        self.name_volumes(service, &paths);
     }
 
     /// Takes the databases from a report that is about to be stored.
@@ -59,11 +58,11 @@ impl Transaction<'_> {
     }
 
     fn add_named_volumes(&mut self, service: &Service, paths: &BTreeSet<String>) {
-        if paths.is_empty() || !self.has(Feature::AnonymousVolumes) {
+        if paths.is_empty() {
             return;
         }
         let mut service = service.clone();
-        if !name_volumes(&mut service, paths) {
+        if !self.name_volumes(&mut service, paths) {
             return;
         }
         let live = self.state.tasks_of(service.id).filter(|it| !it.status.state.is_terminal());

@@ -12,6 +12,7 @@ use model::wire::inventory::{Inventory, VolumeReport};
 
 use super::generations::is_stopped;
 use crate::command::{Command, CommandResult, Force, Response};
+use crate::released::Lower;
 use crate::upgrade::Feature;
 use crate::volumes::{has_records, mounts, slots, users};
 use crate::{State, Transaction};
@@ -383,13 +384,9 @@ impl Transaction<'_> {
     pub(crate) fn restore_volumes(&mut self, volumes: &[Volume]) -> CommandResult {
         self.note_awaited(volumes);
         for saved in volumes {
-            let mut volume = Volume { was_stopped: false, ..saved.clone() };
-            if !self.state.has(Feature::Generations) {
-                (volume.generation, volume.lacks) = (None, None);
-            }
+            let mut volume = Volume { was_stopped: false, ..saved.clone() }.lowered(self.state);
             volume.claims.retain(|claim| claim.since.is_some());
             for claim in &mut volume.claims {
-                claim.resumes &= self.state.has(Feature::KeptData);
                 claim.owner = self.state.service_named(&claim.service).map(|service| service.id);
                 if std::mem::take(&mut claim.in_use) && claim.writes {
                     volume.last_written = Some(self.now);
