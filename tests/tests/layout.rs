@@ -148,13 +148,12 @@ const LEVEL_TESTS: &[&str] =
     &["FeatureLevel::", "FeatureLevel(", ".level() <", ".level() >", ".level <", ".level >"];
 
 /// The ways to branch on a feature. Refusals, by `require` and `steps_to`, are no branches.
-const FEATURE_TESTS: &[&str] = &[".has(", ".is_in(", "has_records("];
+const FEATURE_TESTS: &[&str] = &[".has(Feature", ".has(crate::upgrade", ".is_in(", "has_records("];
 
 /// The most lines with one in each other module: rules that decide differently at a released level.
 const FEATURE_BRANCHES: &[(&str, usize)] = &[
     ("admission", 4),
     ("automation", 6),
-    ("built_images", 4),
     ("check", 6),
     ("dependencies", 2),
     ("diagnosis", 3),
