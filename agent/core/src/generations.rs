@@ -99,7 +99,9 @@ impl FoundCopy {
                 Some(self.stamp_of(found.branched(self.unused_id)))
             }
             (CopyOrder::Keep { known, dropped_at, .. }, Some(mut found))
-                if found.dropped_at != *dropped_at && *known == Some(found.timeline) && !found.is_copied =>
+                if found.dropped_at != *dropped_at
+                    && *known == Some(found.timeline)
+                    && !found.is_copied =>
             {
                 // So that managers with an earlier record do not seem to know of it.
                 found.timeline.marks += u64::from(dropped_at.is_some());
@@ -173,8 +175,6 @@ impl FoundCopy {
         };
         generation.timeline.runs += 1;
         generation.dropped_at = None;
-        generation.writer =
-            DataWriter { owner: owner.clone(), cluster: host.0, node: host.1, since: self.now };
         generation.writer = DataWriter {
             owner: owner.clone(),
             cluster: host.0,
@@ -197,7 +197,13 @@ mod tests {
 
     fn keep(known: Option<&Stamp>, is_chosen: bool) -> CopyOrder {
         let known = known.map(|it| it.generation.timeline);
-        CopyOrder::Keep { owner: Replica::default(), known, is_written: true, is_chosen, dropped_at: None }
+        CopyOrder::Keep {
+            owner: Replica::default(),
+            known,
+            is_written: true,
+            is_chosen,
+            dropped_at: None,
+        }
     }
 
     fn start(copy: &FoundCopy, order: &CopyOrder) -> Result<Stamp, StartObstacle> {

@@ -11,7 +11,6 @@ mod access_changes;
 mod channels;
 mod compare;
 mod cronjob;
-mod data_loss;
 mod dependencies;
 mod files;
 mod kept;
@@ -21,9 +20,8 @@ mod node_removal;
 mod one_off;
 mod preview;
 mod service;
-mod shared_writers;
 pub mod stack;
-pub mod takeover;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -168,9 +166,7 @@ fn admit_command(
     source: Source,
     context: Context,
 ) -> Result<Notes, Refusal> {
-    if let Some(feature) = Feature::of(command) {
-        state.require(feature)?;
-    }
+    state.require_for(command)?;
     let mut notes = Notes::default();
     match command {
         Command::CreateService { spec, .. } => notes = service::create(state, spec, source)?,
@@ -198,7 +194,7 @@ fn admit_command(
             files::update(state, &old.into(), *version, &mut **spec, source)?;
         }
         Command::Notifications(change) => channels::check(state, change)?,
-        Command::Volumes(change) => crate::volumes::requests::admit(state, change)?,
+        Command::Volumes(change) => crate::volumes::requests::check(state, change)?,
         Command::UseVolume { name, node } => {
             crate::volumes::generations::check_choice(state, name, *node)?;
         }

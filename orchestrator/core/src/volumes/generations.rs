@@ -1,7 +1,7 @@
 //! The rule that a task starts only on the newest known generation of its data.
 //!
 //! A copy is out of the question while it lacks what its record says (`Volume::lacks`), and while
-//! it has a rival. `state/volumes/generations` applies reports and choices.
+//! it has a rival. `records/generations` applies reports and choices.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,8 +128,13 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
         }
         Some(Generation { dropped_at: Some(at), writer, .. }) => {
             let (service, at) = (&writer.owner.service, Moment(*at).for_people());
-            let what = format!("may be out of date: {service} stopped using it at {at}, after the cluster's backup");
-            return Some((summary(&what), format!("Deploy the current file of {service} with --accept-data-loss. {go_on}")));
+            let what = format!(
+                "may be out of date: {service} stopped using it at {at}, after the cluster's backup"
+            );
+            return Some((
+                summary(&what),
+                format!("Deploy the current file of {service} with --accept-data-loss. {go_on}"),
+            ));
         }
         // As after an earlier recovery, or a drill. Going back to a snapshot would lose those writes.
         Some(found) if found.data == lacks.data && !lacks.has_writes_of(found) => {

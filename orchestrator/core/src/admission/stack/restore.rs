@@ -1,7 +1,7 @@
 //! Plans the restore of a backup: like a deploy, but of the whole cluster.
 
 use model::access::{GrantsUpdate, StackGrants};
-use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange, StackRequest};
+use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange};
 use model::automation::Schedule;
 use model::spec::{Availability, ConfigSpec, SecretSpec};
 
@@ -95,7 +95,7 @@ pub fn restore(
     channels(&mut run, state, backup, there);
     repositories(&mut run, state, backup);
     access(&mut run, state, backup);
-    let volumes = super::restore_volumes::commands(&mut run, backup);
+    let volumes = crate::volumes::imported::from_backup(&run.state, backup, &mut run.warnings);
     // First, so that no task is placed without them if the restore takes several entries. Again at the
     // end, which ties them to the restored services.
     let preliminary = volumes.len();
@@ -275,7 +275,10 @@ fn hosts(run: &mut DryRun, backup: &Backup) {
         };
         let mut spec = node.spec.clone();
         spec.labels.extend(wanted.labels.clone());
-        spec.availability = wanted.availability;
+        // A host that was drained, left and joined again is listed twice.
+        let mut namesakes = backup.nodes.iter().filter(|it| it.hostname == wanted.hostname);
+        let active = namesakes.find(|it| it.availability == Availability::Active);
+        spec.availability = active.unwrap_or(wanted).availability;
         if spec != node.spec {
             let (id, version) = (node.id, node.meta.version);
             let command = Command::UpdateNode { id, version, spec: Box::new(spec) };
@@ -305,8 +308,9 @@ fn settings(run: &mut DryRun, backup: &Backup) {
 
 /// The records must agree with the restored services, also if the backup is from before there were any.
 fn stack_data(run: &mut DryRun, state: &State, backup: &Backup) {
-    if !backup.stack_data.is_empty() && !state.has(Feature::StackData) {
-        let steps = crate::upgrade::remaining_steps(state);
+    if !backup.stack_data.is_empty()
+        && let Some(steps) = state.steps_to(Feature::StackData)
+    {
         return run.warnings.push(format!(
             "the places of the stacks' relative paths are left out; to keep them, first {steps}"
         ));
@@ -315,8 +319,11 @@ fn stack_data(run: &mut DryRun, state: &State, backup: &Backup) {
         state.stack_data(&history.name).is_some()
             && backup.stack_data.iter().all(|it| it.stack != history.name)
     });
-    let all =
-        backup.stack_data.iter().cloned().chain(outdated.map(crate::stack_data::of_revisions));
+    let all = backup
+        .stack_data
+        .iter()
+        .cloned()
+        .chain(outdated.map(crate::volumes::stack_data::of_revisions));
     for data in all.filter(|it| state.stack_data(&it.stack) != Some(it)) {
         run.commands.push(Command::RecordStackData { data: Box::new(data), taken: Vec::new() });
     }
@@ -335,19 +342,15 @@ fn histories(run: &mut DryRun, backup: &Backup, mode: RestoreMode) {
             .revisions
             .chunk_by(|a, b| has_outcomes || a.number.checked_add(1) == Some(b.number));
         for revision in unbroken.next_back().unwrap_or_default() {
-            let terms = run.state.has(Feature::Verdicts).then(|| Box::new(revision.terms.clone()));
             run.commands.push(Command::RecordStack {
                 name: stack.name.clone(),
                 number: revision.number,
                 at: Some(revision.at),
                 rollback_to: revision.rollback_to,
-                author: revision.author.clone().filter(|_| has_outcomes),
-                outcome: revision.outcome.filter(|_| has_outcomes),
-                terms,
-                request: Box::new(StackRequest {
-                    source: revision.request.source.clone().filter(|_| has_outcomes),
-                    ..revision.request.clone()
-                }),
+                author: revision.author.clone(),
+                outcome: revision.outcome,
+                terms: Some(Box::new(revision.terms.clone())),
+                request: Box::new(revision.request.clone()),
             });
         }
     }

@@ -565,3 +565,14 @@ fn restore_gathers_a_replica_whose_records_are_on_two_nodes() {
     finish_operation(&mut world);
     assert_eq!(nodes(&world), [world.node("w2"); 2]);
 }
+
+#[test]
+fn host_that_joined_again_is_not_drained_for_its_former_node() {
+    use model::object::Availability;
+    let mut saved = backup::take(&new_cluster(&[]).state);
+    let former =
+        model::api::BackupNode { availability: Availability::Drain, ..saved.nodes[0].clone() };
+    saved.nodes.push(former);
+    let world = restored(&saved, &[]);
+    assert!(world.state.nodes().all(|it| it.spec.availability == Availability::Active));
+}

@@ -1,7 +1,6 @@
 //! Applies the generations that nodes find on their copies, and users' choices among copies.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use model::NodeId;
 use model::object::generation::Generation;
@@ -10,13 +9,10 @@ use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
 use crate::command::{CommandError, CommandResult, Response};
-use crate::state::State;
-use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
 use crate::volumes::generations::{displaced, leaves_data};
 use crate::volumes::{has_vanished, mounts};
-
-const MAX_GIVEN_UP: usize = 256;
+use crate::{State, Transaction};
 
 impl State {
     /// Whether a task of this cluster was the last to start on the copy.
@@ -78,7 +74,9 @@ impl State {
         let is_precious = mounts::is_exclusive(self, known) || self.can_come_back(known);
         let is_accepted = match found {
             _ if leaves_data(self, known) => true,
-            Some(found) if found.continues(expected) => found.dropped_at == expected.dropped_at || !self.has_missed_drop(known, found),
+            Some(found) if found.continues(expected) => {
+                found.dropped_at == expected.dropped_at || !self.has_missed_drop(known, found)
+            }
             // Pipelines replace directories of code and configuration, also with earlier ones.
             Some(found) if found.data == expected.data => {
                 known.name.is_directory() && !is_precious && self.may_be_swapped(known)
@@ -104,7 +102,7 @@ impl State {
         })
     }
 
-    pub(super) fn is_mounted_writable(&self, name: &VolumeName) -> bool {
+    pub(crate) fn is_mounted_writable(&self, name: &VolumeName) -> bool {
         self.services_mounting(name).iter().any(|(_, writes)| *writes)
     }
 
@@ -116,13 +114,16 @@ impl State {
         let claims = self.claiming_slots(name).into_iter().flat_map(|it| self.claims_of(name, it));
         let changed = claims.filter(|(copy, claim)| {
             let node = self.node(copy.node).map(AsRef::as_ref);
-            let mut own = mounts::of(service, template, Slot::Replica(claim.slot), node).into_iter();
-            let is_dropped = !self.is_mounted_writable(&copy.name) && own.all(|it| it.name != copy.name);
+            let mut own =
+                mounts::of(service, template, Slot::Replica(claim.slot), node).into_iter();
+            let is_dropped =
+                !self.is_mounted_writable(&copy.name) && own.all(|it| it.name != copy.name);
             claim.writes && copy.generation.is_some() && copy.dropped_at.is_some() != is_dropped
         });
         for mut copy in Vec::from_iter(changed.map(|it| it.0.clone())) {
             // The managers have caught up with what the host knows.
-            let found = copy.generation.as_ref().filter(|it| it.dropped_at.is_some() && !it.is_retired);
+            let found =
+                copy.generation.as_ref().filter(|it| it.dropped_at.is_some() && !it.is_retired);
             copy.lacks = copy.lacks.filter(|lacks| found.is_none_or(|it| !it.continues(lacks)));
             copy.dropped_at = copy.dropped_at.is_none().then_some(self.clock);
             self.put_volume(copy);
@@ -154,12 +155,8 @@ impl State {
         let written = copy.generation.as_ref().filter(|it| !it.is_copied && it.timeline.runs > 0);
         let nodes =
             BTreeSet::from_iter(written.map(|it| it.writer.node).into_iter().chain([copy.node]));
-        let is_recorded = self.has(Feature::Generations);
-        if let Some(cluster) = self.cluster.as_mut().filter(|_| is_recorded) {
-            let all = &mut Arc::make_mut(cluster).given_up_nodes;
-            all.retain(|it| !nodes.contains(it));
-            all.extend(nodes);
-            all.drain(..all.len().saturating_sub(MAX_GIVEN_UP));
+        if self.has(Feature::Generations) {
+            self.note_given_up(nodes);
         }
     }
 
@@ -224,11 +221,7 @@ pub(super) fn is_stopped(service: &Service) -> bool {
 }
 
 impl Transaction<'_> {
-    pub(in crate::state) fn use_volume(
-        &mut self,
-        name: &VolumeName,
-        node: NodeId,
-    ) -> CommandResult {
+    pub(crate) fn use_volume(&mut self, name: &VolumeName, node: NodeId) -> CommandResult {
         let before = self.state.clone();
         let copy = before.volume(name, node);
         let copy = copy.ok_or_else(|| CommandError::Outdated { what: name.to_string() })?;
