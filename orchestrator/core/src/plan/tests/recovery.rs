@@ -568,7 +568,7 @@ fn restore_gathers_a_replica_whose_records_are_on_two_nodes() {
 
 #[test]
 fn host_that_joined_again_is_not_drained_for_its_former_node() {
-    use model::object::Availability;
+    use model::spec::Availability;
     let mut saved = backup::take(&new_cluster(&[]).state);
     let former =
         model::api::BackupNode { availability: Availability::Drain, ..saved.nodes[0].clone() };

@@ -72,7 +72,13 @@ pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<T
     let added =
         state.repositories().map(|it| it.created_at).chain(mounted).filter(|_| record.is_some());
     let news = news.chain(switches.chain(added).filter(|at| last < *at));
-    or_retry(news.chain(repository.spec.timetable().ok()?.next_after(ended)).min(), record)
+    // Its former address sends a recovery here.
+    let has_moved = record.is_none() && state.operations().any(|it| it.spec.kind == kind);
+    let moved = has_moved.then_some(repository.created_at);
+    or_retry(
+        news.chain(moved).chain(repository.spec.timetable().ok()?.next_after(ended)).min(),
+        record,
+    )
 }
 
 pub(super) fn check_due_at(repository: &Repository) -> Option<Timestamp> {

@@ -125,7 +125,7 @@ impl State {
             let found =
                 copy.generation.as_ref().filter(|it| it.dropped_at.is_some() && !it.is_retired);
             copy.lacks = copy.lacks.filter(|lacks| found.is_none_or(|it| !it.continues(lacks)));
-            copy.dropped_at = copy.dropped_at.is_none().then_some(self.clock);
+            copy.dropped_at = copy.dropped_at.is_none().then_some(self.clock());
             self.put_volume(copy);
         }
     }
