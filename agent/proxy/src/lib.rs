@@ -27,6 +27,7 @@ mod middleware;
 mod pool;
 mod proxy_protocol;
 mod request_lines;
+mod response_body;
 mod router;
 mod server;
 mod service;

@@ -28,6 +28,7 @@ use crate::event_stream;
 use crate::headers::value;
 use crate::long_polls::LongPolls;
 use crate::pool::{Lease, Pool};
+use crate::response_body::{BodyEnd, ResponseBody};
 use crate::shared::Shared;
 
 /// The pause after all tasks were tried; it doubles.
@@ -99,20 +100,22 @@ pub(crate) struct InFlight {
 impl InFlight {
     /// The response's body, which keeps this and `guard` alive until it has been sent or dropped.
     pub fn pass_on(mut self, body: Incoming, guard: impl Send + Sync + 'static) -> HttpBody {
-        let on_error = move |error: hyper::Error| -> BoxError {
+        let on_end = move |end: BodyEnd| {
             let _guard = &guard;
-            self.note_break();
-            error.into()
+            self.note_end(end);
         };
-        body.map_err(on_error).boxed()
+        ResponseBody::new(body, on_end).map_err(|error| -> BoxError { error.into() }).boxed()
     }
 
     /// A task that has left the routing is expected to cut its endless responses.
-    fn note_break(&mut self) {
+    fn note_end(&mut self, end: BodyEnd) {
+        let has_failed = end.is_broken || end.stall >= Some(LONG_WAIT);
         let service = &self.slot.0;
-        if self.is_undecided && service.has_task(self.lease.pool.backend.task) {
+        if has_failed && self.is_undecided && service.has_task(self.lease.pool.backend.task) {
             self.is_undecided = false;
-            service.state.lock().outcomes.errors += 1;
+            let mut state = service.state.lock();
+            state.outcomes.errors += u64::from(end.is_broken);
+            state.outcomes.timeouts += u64::from(!end.is_broken);
         }
     }
 }
