@@ -143,26 +143,17 @@ const CONNECT_TO_ADDRESSES: &[&str] = &[
 /// The files of the manager's core that may name a feature level or rank a cluster's.
 const KNOW_LEVELS: &[&str] = &["state/released", "upgrade", "diagnosis/status/upgrade"];
 
-/// The ways to do so.
-const LEVEL_TESTS: &[&str] =
-    &["FeatureLevel::", "FeatureLevel(", ".level() <", ".level() >", ".level <", ".level >"];
-
-/// The ways to branch on a feature. Refusals, by `require` and `steps_to`, are no branches.
-const FEATURE_TESTS: &[&str] = &[".has(Feature", ".has(crate::upgrade", ".is_in(", "has_records("];
-
-/// The most lines with one in each other module: rules that decide differently at a released level.
-const FEATURE_BRANCHES: &[(&str, usize)] = &[
-    ("admission", 4),
-    ("automation", 6),
-    ("check", 6),
-    ("dependencies", 2),
-    ("diagnosis", 3),
-    ("one_shot", 1),
-    ("outcomes", 6),
-    ("plan", 5),
-    ("port_check", 1),
-    ("state", 22),
-    ("volumes", 33),
+/// The ways to do so. Refusals, by `require` and `steps_to`, are allowed everywhere.
+const LEVEL_TESTS: &[&str] = &[
+    "FeatureLevel::",
+    "FeatureLevel(",
+    ".level() <",
+    ".level() >",
+    ".level <",
+    ".level >",
+    ".has(Feature",
+    ".rules()",
+    "upgrade::Feature::",
 ];
 
 /// The state's own writes of the records of volumes.
@@ -319,20 +310,7 @@ fn core_lines_with(words: &[&str], allowed: &[&str]) -> Vec<String> {
 #[test]
 fn only_released_rules_and_the_upgrade_test_feature_levels() {
     let wrong = core_lines_with(LEVEL_TESTS, KNOW_LEVELS).join("\n");
-    assert!(wrong.is_empty(), "ask for a `Feature`, or move the rule to state/released:\n{wrong}");
-}
-
-#[test]
-fn branches_on_features_do_not_spread() {
-    let found = core_lines_with(FEATURE_TESTS, KNOW_LEVELS);
-    let mut by_module = BTreeMap::<&str, Vec<&String>>::new();
-    for line in &found {
-        by_module.entry(line.split(['/', '.']).next().unwrap_or("")).or_default().push(line);
-    }
-    by_module.retain(|module, lines| {
-        !FEATURE_BRANCHES.iter().any(|(known, most)| known == module && lines.len() <= *most)
-    });
-    assert!(by_module.is_empty(), "use a seam of state/released: {by_module:#?}");
+    assert!(wrong.is_empty(), "move the rule to state/released:\n{wrong}");
 }
 
 #[test]

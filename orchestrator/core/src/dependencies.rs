@@ -13,7 +13,7 @@ use model::{Desired, TaskState};
 
 use crate::State;
 use crate::one_shot::{is_one_shot, is_running_migration, is_under_way, stays_complete};
-use crate::upgrade::Feature;
+use crate::released::level2;
 
 /// What holds a rollout.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub(crate) struct Hold {
 pub(crate) fn hold(state: &State, service: &Service) -> Option<Hold> {
     let rollout = service.rollout.as_ref()?;
     if (rollout.kind, rollout.state) != (RolloutKind::Update, RolloutState::Running)
-        || !state.has(Feature::DeployOrder)
+        || level2::ignores_deploy_order(state)
     {
         return None;
     }
@@ -122,7 +122,7 @@ pub(crate) fn unmet_at_start<'a>(
             None => !dependency.optional,
         }
     });
-    if service.spec.depends_on.is_empty() || !state.has(Feature::DeployOrder) {
+    if service.spec.depends_on.is_empty() || level2::ignores_deploy_order(state) {
         return unmet.next();
     }
     if is_in_use(state, service, template) {

@@ -5,7 +5,7 @@ use model::object::{NodeState, Service, Task};
 use model::spec::DependencyCondition;
 
 use crate::State;
-use crate::upgrade::Feature;
+use crate::released::level2;
 
 /// Whether the service succeeds by ending: a job, or a service whose completion another awaits.
 #[must_use]
@@ -17,7 +17,7 @@ pub fn is_one_shot(state: &State, service: &Service) -> bool {
 #[must_use]
 pub fn is_migration(state: &State, service: &Service) -> bool {
     (service.job.is_some() || stays_complete(service))
-        && state.has(Feature::DeployOrder)
+        && !level2::ignores_deploy_order(state)
         && service.spec.stack().is_some()
         && !service.settings.is_scheduled
         && awaiting(state, service).next().is_some()

@@ -10,7 +10,7 @@ use model::{Millis, ServiceId, TaskState};
 
 use crate::State;
 use crate::one_shot::stays_complete;
-use crate::upgrade::Feature;
+use crate::released::level2;
 
 /// What is known about the routed ports of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(crate) fn of(state: &State, service: &Service) -> Option<PortCheck> {
 
 /// The check that the nodes make. Only the service's own spec counts, so no other can change it.
 pub(crate) fn ordered(state: &State, service: &Service) -> Option<PortCheck> {
-    if !state.has(Feature::PortChecks) || service.job.is_some() || service.settings.is_scheduled {
+    if level2::ignores_safeguards(state) || service.job.is_some() || service.settings.is_scheduled {
         return None;
     }
     let routed = state.is_routed(&service.spec).then(|| of_routes(state, service));

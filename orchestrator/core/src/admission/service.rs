@@ -12,6 +12,7 @@ use crate::check::{self, Checked};
 use crate::command::{CommandError, RegistryAuth, ServiceChange};
 use crate::diagnosis::describe::complete;
 use crate::refusal::{Refusal, both, refuse_any};
+use crate::released::level1;
 use crate::upgrade::Feature;
 use crate::volumes::{data_loss, shared_writers};
 use crate::{State, outcomes};
@@ -231,7 +232,7 @@ fn fill_in(state: &State, spec: &mut ServiceSpec, old: Option<&Service>, source:
     }
     kept::mounts(state, spec);
     // That of a backup is out of date.
-    if state.has(Feature::Automation) {
+    if !level1::ignores_automation(state) {
         status_label::take(spec);
     }
     // Incremented by `service update --force`; files do not set it.

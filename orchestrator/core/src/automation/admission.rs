@@ -7,8 +7,8 @@ use model::spec::{ServiceMode, ServiceSpec};
 
 use crate::State;
 use crate::command::{CommandError, ObjectKind, ServiceChange};
+use crate::released::level1;
 use crate::specs::replicas;
-use crate::upgrade::Feature;
 
 /// The status that goes with an admitted spec.
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ pub fn admit(
     spec: &mut ServiceSpec,
     old: Option<&Service>,
 ) -> Result<AdmittedStatus, CommandError> {
-    if !state.has(Feature::Automation) {
+    if level1::ignores_automation(state) {
         return Ok(AdmittedStatus::default());
     }
     let mut errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));

@@ -17,6 +17,7 @@ use super::acme::{CertificateOrder, Coverage, OrderOutcome, Renewals};
 use super::notifier::{Delivery, DeliveryError, Notifier};
 use super::rollouts::Trials;
 use super::{Autoscaler, HotNodes, Incidents, TrafficQuery};
+use crate::released::level3;
 use crate::{Batch, State};
 
 /// One control loop.
@@ -104,7 +105,7 @@ pub struct Controllers {
     pub trials: Trials,
     pub hot_nodes: HotNodes,
     pub renewals: Renewals,
-    pub incidents: Incidents,
+    pub incidents: Switched<Incidents>,
     pub notifier: Notifier,
 }
 
@@ -118,6 +119,44 @@ impl Controllers {
             ControllerKind::Renewals => &mut self.renewals,
             ControllerKind::Incidents => &mut self.incidents,
             ControllerKind::Notifier => &mut self.notifier,
+        }
+    }
+}
+
+/// A controller that rests until the cluster's upgrade is finalized.
+#[derive(Debug, Default)]
+pub struct Switched<C> {
+    controller: C,
+    /// The last round began before that.
+    has_rested: bool,
+}
+
+impl<C: Controller> Controller for Switched<C> {
+    fn interval(&self) -> Millis {
+        self.controller.interval()
+    }
+
+    fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp> {
+        let due = if self.has_rested { Some(now) } else { self.controller.due_at(state, now) };
+        due.filter(|_| !level3::omits_incidents(state))
+    }
+
+    fn inquire(&mut self, state: &State, now: Timestamp) -> Inquiry {
+        self.has_rested = level3::omits_incidents(state);
+        if self.has_rested { Inquiry::default() } else { self.controller.inquire(state, now) }
+    }
+
+    fn decide(
+        &mut self,
+        state: &State,
+        inquiry: &Inquiry,
+        findings: Findings,
+        now: Timestamp,
+    ) -> Vec<Batch> {
+        if self.has_rested {
+            Vec::new()
+        } else {
+            self.controller.decide(state, inquiry, findings, now)
         }
     }
 }

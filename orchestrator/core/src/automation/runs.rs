@@ -14,9 +14,9 @@ use model::{Desired, Millis, TaskState, Timestamp};
 use crate::command::Command;
 use crate::english::{counted, duration};
 use crate::progress::judge;
+use crate::released::level2;
 use crate::specs::replicas;
 use crate::state::{State, is_live};
-use crate::upgrade::Feature;
 
 /// No run counts as hung or unplaced sooner.
 const MIN_PATIENCE: Millis = Millis::from_secs(60);
@@ -49,7 +49,7 @@ impl<'a> RunMonitor<'a> {
     pub(super) fn new(state: &'a State, service: &'a Service, now: Timestamp) -> Option<Self> {
         let schedule = service.settings.schedule.as_deref()?;
         let record = service.automation.runs.as_deref().cloned().unwrap_or_default();
-        (state.has(Feature::RunRecords) && Schedule::runs_to_completion(&service.spec))
+        (!level2::omits_run_records(state) && Schedule::runs_to_completion(&service.spec))
             .then_some(RunMonitor { state, service, schedule, now, record })
     }
 

@@ -6,7 +6,7 @@ use model::FeatureLevel;
 use model::spec::{ContainerSpec, FileTarget, HealthConfig, Mount};
 
 use super::Findings;
-use crate::upgrade::Feature;
+use crate::released::level1;
 
 /// The smallest time a health check may name, nanoseconds.
 const SHORTEST: i64 = 1_000_000;
@@ -23,10 +23,8 @@ pub(super) fn container(level: FeatureLevel, found: &mut Findings, spec: &Contai
     if let Some(privileges) = &spec.privileges {
         found.unknown("Privileges: ", &privileges.extra);
     }
-    if Feature::LongHostnames.is_in(level) {
+    if !level1::check_hostname(level, found, &spec.hostname) {
         hostname(found, &spec.hostname);
-    } else if spec.hostname.len() > MAX_LABEL {
-        found.problem(format!("ContainerSpec: hostname must be {MAX_LABEL} characters or fewer"));
     }
     if spec.stop_grace_period.is_some_and(|grace| grace < 0) {
         found.problem("ContainerSpec: stop-grace-period cannot be negative");

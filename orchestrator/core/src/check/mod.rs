@@ -5,7 +5,7 @@
 //!
 //! Entries of levels 1 and 2 were logged unchecked, so `apply` runs the same rules on them
 //! ([`crate::released`]). What `service`, `network`, `secret`, `config` and `cluster` accept at
-//! those levels must never change: a new or relaxed rule needs a [`Feature`].
+//! those levels must never change: a new or relaxed rule needs its old form there.
 
 mod cluster;
 mod container;
@@ -35,6 +35,7 @@ pub(crate) use service::invalid_labels;
 
 use crate::State;
 use crate::command::{CommandError, ObjectKind};
+use crate::released::level2;
 use crate::upgrade::{Feature, unavailable, usable_level};
 
 /// A spec as it will be stored, with warnings for its author.
@@ -179,7 +180,7 @@ pub fn secret(state: &State, spec: &SecretSpec) -> Result<Checked<SecretSpec>, C
     resolve::unique(state.secret_named(&spec.name), ObjectKind::Secret, &spec.name)?;
     let mut found = Findings::default();
     names::file(&mut found, &spec.name);
-    let is_archive = spec.is_archive() && state.has(Feature::CopiedFiles);
+    let is_archive = spec.is_archive() && !level2::has_only_plain_secrets(state);
     if spec.driver.is_some() {
         found.problem("secret drivers are not supported");
     } else {

@@ -10,7 +10,7 @@ use model::spec::{
 use super::{Findings, container, endpoint, names};
 use crate::command::CommandError;
 use crate::constraint::{Constraint, Property};
-use crate::upgrade::Feature;
+use crate::released::level2;
 use crate::volumes::Policy;
 
 /// The least that an engine accepts, bytes.
@@ -37,7 +37,7 @@ pub(super) fn validate(
     for (label, expected) in invalid_labels(level, spec) {
         // One that level 1 stored must not block the service's updates after the upgrade.
         let mut stored = old.iter().flat_map(|old| old.previous_spec.iter().chain([&old.spec]));
-        if Feature::ToleratedLabels.is_in(level)
+        if !level2::refuses_stored_labels(&level)
             && stored.any(|it| it.labels.get(label) == spec.labels.get(label))
         {
             found.warn(format!("label {label} has no effect: expected {expected}"));
@@ -53,27 +53,20 @@ pub(super) fn validate(
     Ok(())
 }
 
-/// The labels that level 1 ignored and later levels refuse, each with what is expected.
+/// The labels with invalid values, each with what is expected.
 pub(crate) fn invalid_labels(
     level: FeatureLevel,
     spec: &ServiceSpec,
 ) -> Vec<(&'static str, &'static str)> {
     let mut invalid = Vec::new();
-    if !Feature::CheckedLabels.is_in(level) {
-        return invalid;
-    }
-    let is_unknown = Policy::of(&spec.labels).is_none();
-    if Feature::VolumeRecords.is_in(level) && is_unknown {
+    if Policy::of(&spec.labels).is_none() {
         invalid.push((LOCAL_VOLUMES_LABEL, r#""stay", "move", "per-node" or "shared""#));
-    } else if !Feature::VolumeRecords.is_in(level)
-        && (is_unknown || model::features::has_level_3_volume_policy(&spec.labels))
-    {
-        invalid.push((LOCAL_VOLUMES_LABEL, "\"stay\" or \"move\""));
     }
     let timeout = spec.labels.get(NODE_TIMEOUT_LABEL).map(|text| model::duration::parse(text));
     if !matches!(timeout, None | Some(Ok(0..))) {
         invalid.push((NODE_TIMEOUT_LABEL, "a duration such as 10m"));
     }
+    level2::judge_labels(level, spec, &mut invalid);
     invalid
 }
 

@@ -24,8 +24,8 @@ use crate::State;
 use crate::command::{Command, ServiceChange};
 use crate::one_shot::is_one_shot;
 use crate::progress::judge;
+use crate::released::{level2, level3};
 use crate::specs::is_same_version;
-use crate::upgrade::Feature;
 
 /// How a service is doing, worst first. A revision does as its worst service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,7 +129,7 @@ pub(crate) fn is_stable(state: &State, service: &Service, now: Timestamp) -> boo
 /// Whether the service's success still waits for the [`Recorder`]. A failure now would erase it, so
 /// a client must not report it yet.
 pub(crate) fn is_unrecorded(state: &State, service: &Service, now: Timestamp) -> bool {
-    state.has(Feature::Outcomes) && !service.outcomes.has_served && is_stable(state, service, now)
+    !level2::omits_outcomes(state) && !service.outcomes.has_served && is_stable(state, service, now)
 }
 
 /// The command that records the success of a revision that its services still follow, once that is due.
@@ -186,7 +186,7 @@ pub(crate) fn judged(
     rollback: Option<RollbackCause>,
     now: Timestamp,
 ) -> ServiceChange {
-    if !state.has(Feature::Outcomes) {
+    if level2::omits_outcomes(state) {
         return change;
     }
     let (spec, status) = match (change, old.previous_spec.as_deref()) {
@@ -240,15 +240,13 @@ pub(crate) fn add_verdict(state: &State, stack: &str, commands: &mut Vec<Command
         _ => false,
     };
     // Only a change that replaces the revision cuts its monitor time short.
-    let is_watched = health == Health::Converged
-        && state.has(Feature::Operations)
-        && commands.iter().all(only_scales);
+    let is_watched = health == Health::Converged && commands.iter().all(only_scales);
     let mut services =
         revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
-    let is_early = outcome == DeployOutcome::Served
-        && state.has(Feature::Verdicts)
-        && !services.all(|it| is_proven(state, it, now));
-    if outcome == DeployOutcome::Pending || is_watched || is_early {
+    let is_early =
+        outcome == DeployOutcome::Served && !services.all(|it| is_proven(state, it, now));
+    let must_wait = (is_watched || is_early) && !level3::judges_by_convergence(state);
+    if outcome == DeployOutcome::Pending || must_wait {
         return;
     }
     // Success must be known when the history is trimmed; a failure counts only once it is replaced.

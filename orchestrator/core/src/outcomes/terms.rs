@@ -9,8 +9,8 @@ use super::Health;
 use crate::State;
 use crate::command::{Command, ServiceChange};
 use crate::one_shot::is_one_shot;
+use crate::released::level3;
 use crate::specs::is_same_task_version;
-use crate::upgrade::Feature;
 
 /// Crashes that begin this soon after a deploy are those of its version.
 const EARLY: Millis = Millis::from_secs(300);
@@ -152,7 +152,7 @@ pub(super) fn has_spec_only_failed(state: &State, service: &Service, now: Timest
         Some(_) => return false,
     };
     // After a controller's step, the spec may be much older than the rollout.
-    state.has(Feature::Verdicts)
+    !level3::judges_by_convergence(state)
         && service.automation.superseded.is_empty()
         && fails_since(state, service, since, now)
 }

@@ -10,7 +10,7 @@ use super::slot_cache::SlotCache;
 use crate::State;
 use crate::command::{AppliedEntry, ObjectRef};
 use crate::one_shot::is_migration;
-use crate::upgrade::Feature;
+use crate::released::level2;
 use crate::volumes::exclusive::releases_data;
 
 /// The planner's pending work, in the leader's memory. A new leader starts with everything dirty.
@@ -283,7 +283,7 @@ impl WorkQueue {
         if std::mem::take(&mut self.room) {
             self.services.extend(state.services_waiting_for_room());
             // Below level 3 they have no standby that waits for room; two nodes fail over sooner.
-            if !state.has(Feature::Standbys) || state.nodes().len() <= 2 {
+            if level2::omits_standbys(state) || state.nodes().len() <= 2 {
                 self.services.extend(state.unreachable_services());
             } else {
                 // An update may have deferred a slot that has no standby yet.

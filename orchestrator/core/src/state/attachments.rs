@@ -19,7 +19,6 @@ use super::transaction::Transaction;
 use crate::command::{CommandError, CommandResult, ObjectKind, Response};
 use crate::english::few;
 use crate::refusal::found;
-use crate::upgrade::Feature;
 
 impl State {
     /// The networks on which the node has standalone containers.
@@ -53,7 +52,7 @@ impl Transaction<'_> {
         let missing = || CommandError::not_found(ObjectKind::Network, id);
         let network = self.state.network(id).filter(|it| it.removed.is_none());
         let network = network.ok_or_else(missing)?.clone();
-        if !network.spec.attachable || !self.has(Feature::Attachments) {
+        if !network.spec.attachable {
             let message = format!("network {} not manually attachable", network.spec.name);
             return Err(CommandError::precondition(message));
         }

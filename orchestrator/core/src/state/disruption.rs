@@ -17,7 +17,7 @@ use super::node_filter::TaskRequirements;
 use super::read::with_any_id;
 use super::transaction::Transaction;
 use crate::command::{CommandError, CommandResult, Response};
-use crate::upgrade::Feature;
+use crate::released::level2;
 
 /// Identifies services that are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,7 +37,7 @@ impl State {
     /// The budget that is in force for the service.
     #[must_use]
     pub fn disruption_budget(&self, service: &Service) -> Option<DisruptionBudget> {
-        DisruptionBudget::of(&service.spec.labels).filter(|_| self.has(Feature::DisruptionBudgets))
+        DisruptionBudget::of(&service.spec.labels).filter(|_| !level2::ignores_safeguards(self))
     }
 
     /// The services whose slots the service's budget counts, itself included.

@@ -11,7 +11,7 @@ use model::{Desired, Millis, TaskId, TaskState};
 use super::State;
 use super::transaction::Transaction;
 use crate::command::{CommandResult, Response};
-use crate::upgrade::Feature;
+use crate::released::level2;
 
 impl State {
     /// The lease of the service with this name, or of a removed one that had the name.
@@ -51,7 +51,7 @@ impl Transaction<'_> {
     /// A task that finds the lease taken gets no renewal, so its program does not start.
     pub(super) fn acquire_lease(&mut self, task: &Task, duration: Millis) {
         let may_run = task.desired == Desired::Running && task.status.state.may_hold_container();
-        if !self.has(Feature::Leases) || !may_run {
+        if level2::ignores_safeguards(self) || !may_run {
             return;
         }
         let name = self.state.service(task.service).map(|service| service.spec.name.clone());

@@ -4,10 +4,8 @@ use model::object::Revision;
 use model::{FeatureLevel, Timestamp};
 
 use super::State;
-use super::transaction::Transaction;
 use crate::command::{AppliedEntry, Batch, Entry};
 use crate::released::Lower;
-use crate::upgrade::Feature;
 
 impl State {
     /// The state before the first entry of a log whose entries, unless they name a level, are of
@@ -40,12 +38,5 @@ impl State {
     /// Applies the batch as the next entry, to try it on a copy of the state.
     pub(crate) fn apply_next(&mut self, at: Timestamp, batch: Batch) -> AppliedEntry {
         self.apply(Revision(self.revision.0 + 1), &self.entry(at, batch))
-    }
-}
-
-impl Transaction<'_> {
-    /// Whether the entry's level has the feature.
-    pub(crate) fn has(&self, feature: Feature) -> bool {
-        feature.is_in(self.level)
     }
 }

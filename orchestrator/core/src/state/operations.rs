@@ -9,10 +9,9 @@ use model::object::{
 };
 
 use crate::command::{CommandError, CommandResult, Response, StepResult, VolumeChange};
-use crate::released::Lower;
+use crate::released::{Lower, level3};
 use crate::state::State;
 use crate::state::transaction::Transaction;
-use crate::upgrade::Feature;
 use crate::volumes::operations::blockers::repository_user;
 
 /// Operations that are kept after their clean-up. Those on data and copies of images are each counted
@@ -38,7 +37,7 @@ impl State {
 
     /// The one that a repeated request joins. A backup that has begun lacks what was written since.
     pub(crate) fn equal_operation(&self, spec: &OperationSpec) -> Option<&Arc<Operation>> {
-        let must_be_new = self.has(Feature::VerifiedBackups)
+        let must_be_new = !level3::has_loose_backups(self)
             && matches!(
                 spec.kind,
                 OperationKind::Backup { .. } | OperationKind::ClusterBackup { .. }
@@ -119,7 +118,7 @@ impl Transaction<'_> {
 
     /// Begins the operation that reports on a change of this entry.
     pub(super) fn report_through(&mut self, kind: OperationKind) {
-        if self.has(Feature::Operations) {
+        if !level3::omits_watched_changes(self) {
             self.begin_operation(&kind.into(), None);
         }
     }
@@ -165,9 +164,8 @@ impl Transaction<'_> {
         });
         let mut ended = Vec::from_iter(ended.map(|it| (it.since, it.number)));
         // One that has taken long must not go right after its end.
-        if self.has(Feature::Operations) {
-            ended.sort_unstable_by(|a, b| b.cmp(a));
-        }
+        ended.sort_unstable_by(|a, b| b.cmp(a));
+        level3::order_history(self, &mut ended);
         for (_, old) in ended.into_iter().skip(HISTORY) {
             self.state.operations.remove(&old);
         }
@@ -200,7 +198,7 @@ impl Transaction<'_> {
                     return None;
                 }
                 // Two that have waited for the repository may propose at once.
-                if self.state.has(Feature::VerifiedBackups)
+                if !level3::has_loose_backups(self.state)
                     && repository_user(self.state, old).is_some()
                 {
                     return None;

@@ -11,8 +11,8 @@ use model::{Millis, ServiceId, Timestamp};
 
 use super::State;
 use super::transaction::Transaction;
+use crate::released::level3;
 use crate::specs::{replicas, unscaled, with_defaults};
-use crate::upgrade::Feature;
 
 /// What a new rollout takes over from the last one, if its answers have failed that.
 pub(super) fn first_answers(
@@ -92,7 +92,7 @@ impl State {
     pub(crate) fn judges_answers(&self, service: &Service) -> bool {
         service.rollout.as_ref().is_some_and(|it| it.kind == RolloutKind::Update)
             && service.settings.canary.is_none()
-            && self.has(Feature::Verdicts)
+            && !level3::judges_by_convergence(self)
             && !service.settings.is_scheduled
             && !self.is_awaited(service)
             && !self.witnesses(service).is_empty()
@@ -139,9 +139,7 @@ impl Transaction<'_> {
     /// revision that can no longer recover.
     pub(super) fn record_outcome(&mut self, stack: &str, number: u64, outcome: DeployOutcome) {
         match self.state.stack(stack).and_then(|history| history.revision(number)?.outcome) {
-            Some(DeployOutcome::Served)
-                if outcome == DeployOutcome::Failed && self.has(Feature::Verdicts) =>
-            {
+            Some(DeployOutcome::Served) if outcome == DeployOutcome::Failed => {
                 self.edit_revision(stack, number, |it| it.terms.has_only_failed = true);
             }
             None | Some(DeployOutcome::Served) => {}
@@ -159,10 +157,10 @@ impl Transaction<'_> {
         is_undone: bool,
         is_step: bool,
     ) -> bool {
-        let unscaled = unscaled(&old.spec, new);
-        if !self.has(Feature::Operations) {
-            return unscaled != *old.spec;
+        if let Some(replaces) = level3::replaces(self, old, new) {
+            return replaces;
         }
+        let unscaled = unscaled(&old.spec, new);
         let stops = replicas(new) == Some(0) && replicas(&old.spec) > Some(0);
         with_defaults(if is_undone { new } else { &unscaled }) != with_defaults(&old.spec)
             || (stops && !old.outcomes.has_served && !is_step)

@@ -10,7 +10,7 @@ use model::object::{
     SupersededSpec, Template, TemplateVersion, Trial, Version,
 };
 use model::spec::{PortConfig, ServiceSpec};
-use model::{FeatureLevel, NetworkId, ServiceId};
+use model::{NetworkId, ServiceId};
 
 use super::cluster::fresh_enough;
 use super::outcomes::first_answers;
@@ -19,8 +19,8 @@ use super::{State, released};
 use crate::command::{
     CommandError, CommandResult, ObjectKind, RegistryAuth, Response, ServiceChange, ServiceStep,
 };
+use crate::released::{level2, level3};
 use crate::specs::{is_job, is_same_task_version, replicas};
-use crate::upgrade::Feature;
 
 /// The range of automatically assigned published ports, as in Docker.
 const AUTO_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
@@ -94,7 +94,7 @@ impl Transaction<'_> {
             ServiceChange::Judged { spec, status, replaced, rollback } => {
                 outcome = *replaced;
                 // A spec that has only failed since its record must not displace the one before it.
-                if outcome == DeployOutcome::Failed && self.has(Feature::Verdicts) {
+                if outcome == DeployOutcome::Failed && !level3::judges_by_convergence(self) {
                     service.outcomes.has_served = false;
                 }
                 let status = status.as_deref().cloned();
@@ -223,17 +223,17 @@ impl Transaction<'_> {
             {
                 (service.previous_spec, service.automation.previous) = (None, None);
             }
-        } else if *service.spec != spec
-            || (self.has(Feature::TypedStatus) && service.automation.status != status)
+        } else if !level2::retire_spec(self, &mut service, &spec)
+            && (*service.spec != spec || service.automation.status != status)
         {
             let goes_back = rollback.is_some_and(|(cause, _)| {
                 cause != RollbackCause::Stack || service.previous_spec.as_deref() == Some(&spec)
             });
             let outcome = if outcome == DeployOutcome::Pending { unfinished } else { outcome };
-            retire_spec(&mut service, self.level, outcome, goes_back);
+            retire_spec(&mut service, outcome, goes_back);
         }
         // A scheduled run goes on through an update that leaves its tasks as they are.
-        let keeps_run = self.has(Feature::RunRecords)
+        let keeps_run = !level2::omits_run_records(self)
             && has_same_tasks
             && status.as_ref().is_some_and(|status| status.run == Some(service.iteration()));
         let old_spec = service.spec.clone();
@@ -256,7 +256,7 @@ impl Transaction<'_> {
             };
             let is_open = it.state == RolloutState::Running
                 || (it.state == RolloutState::Paused && keeps_template && bad_answers.is_some());
-            goes_on && is_open && self.has(Feature::Operations)
+            goes_on && is_open && !level3::omits_watched_changes(self)
         });
         let begun = (outdated && service.job.is_none()).then(|| Rollout {
             kind: if rollback.is_some() { RolloutKind::Rollback } else { RolloutKind::Update },
@@ -368,7 +368,7 @@ impl Transaction<'_> {
     pub(super) fn remove_service(&mut self, id: ServiceId) -> CommandResult {
         let mut service = Service::clone(self.state.existing_service(id)?);
         self.remember_all_volumes(&service);
-        if self.has(Feature::Operations) {
+        if !level3::omits_watched_changes(self) {
             self.end_revision(&service.spec, DeployOutcome::Superseded);
         }
         self.end_version(&service.spec, false);
@@ -444,23 +444,16 @@ pub(super) fn first_status(spec: &ServiceSpec) -> Option<AutomationStatus> {
 
 /// Makes the current spec the previous one, unless the last spec that has served would be lost.
 /// `goes_back` says that the previous one becomes current.
-fn retire_spec(
-    service: &mut Service,
-    level: FeatureLevel,
-    outcome: DeployOutcome,
-    goes_back: bool,
-) {
-    if Feature::Outcomes.is_in(level) {
-        let SpecOutcomes { has_served, previous, .. } = service.outcomes;
-        if !has_served && !goes_back && service.last_served_spec().is_some() {
-            return;
-        }
-        service.outcomes = SpecOutcomes {
-            has_served: goes_back && previous == Some(DeployOutcome::Served),
-            previous: Some(if has_served { DeployOutcome::Served } else { outcome }),
-            ..service.outcomes
-        };
+fn retire_spec(service: &mut Service, outcome: DeployOutcome, goes_back: bool) {
+    let SpecOutcomes { has_served, previous, .. } = service.outcomes;
+    if !has_served && !goes_back && service.last_served_spec().is_some() {
+        return;
     }
+    service.outcomes = SpecOutcomes {
+        has_served: goes_back && previous == Some(DeployOutcome::Served),
+        previous: Some(if has_served { DeployOutcome::Served } else { outcome }),
+        ..service.outcomes
+    };
     service.previous_spec = Some(service.spec.clone());
     service.automation.previous = service.automation.status.take();
 }

@@ -66,7 +66,7 @@ macro_rules! snapshot {
 
         impl Snapshot {
             fn of(state: &State) -> Snapshot {
-                let is_old = released::is_old_level(state.level);
+                let is_old = released::level2::applies(state);
                 Snapshot {
                     format: if is_old { released::SNAPSHOT_FORMAT } else { FORMAT },
                     revision: state.revision,

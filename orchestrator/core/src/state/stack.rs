@@ -17,8 +17,7 @@ use model::object::{
 use super::State;
 use super::transaction::Transaction;
 use crate::command::{CommandError, CommandResult, Response};
-use crate::released::Lower;
-use crate::upgrade::Feature;
+use crate::released::{Lower, level2};
 
 /// Revisions kept of one stack. As many as one wants to read through; k8s keeps 10.
 const MAX_REVISIONS: usize = 20;
@@ -89,7 +88,7 @@ impl Transaction<'_> {
     ) -> CommandResult {
         let first = self.state.stack(name).is_none();
         let (next, has_outcomes) =
-            (self.state.next_stack_revision(name), self.has(Feature::Outcomes));
+            (self.state.next_stack_revision(name), !level2::omits_outcomes(self));
         let request = request.without_secrets().lowered(self.state);
         // The value arrived as JSON in an entry, so it can be serialised.
         let size = serde_json::to_vec(&request).map_or(0, |text| text.len() as u64);

@@ -12,7 +12,7 @@ use super::node_filter::TaskRequirements;
 use super::service::overlay_networks;
 use super::transaction::Transaction;
 use crate::command::{CommandError, CommandResult, CreateTask, Response};
-use crate::upgrade::Feature;
+use crate::released::{level1, level2};
 
 fn outdated<T>(what: String) -> Result<T, CommandError> {
     Err(CommandError::Outdated { what })
@@ -92,10 +92,7 @@ impl Transaction<'_> {
         let Some(mut node) = self.state.node(id).cloned() else {
             return outdated(format!("node {id}"));
         };
-        if !self.has(Feature::NodeRecovery) && node.status.absence.is_some() {
-            // Managers of level 1 do not store it, so it must not decide.
-            Arc::make_mut(&mut node).status.absence = None;
-        }
+        level1::forget_absence(self, &mut node);
         if matches!(task.slot, Slot::Node(own) if own != id) {
             return outdated(format!("task {} belongs to another node", task.id));
         }
@@ -248,7 +245,7 @@ impl Transaction<'_> {
             }
             return;
         }
-        if from == TaskState::Orphaned && to.is_terminal() && self.has(Feature::OrphanEnds) {
+        if from == TaskState::Orphaned && to.is_terminal() && !level2::ignores_orphan_ends(self) {
             self.end_orphan(task, report);
             return;
         }

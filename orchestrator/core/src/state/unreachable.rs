@@ -11,7 +11,7 @@ use model::spec::TaskSpec;
 use super::State;
 use super::node_filter::TaskRequirements;
 use super::read::with_any_id;
-use crate::upgrade::Feature;
+use crate::released::level3;
 
 pub(super) fn is_down(state: NodeState) -> bool {
     matches!(state, NodeState::Down | NodeState::Disconnected)
@@ -83,7 +83,7 @@ impl State {
         let mut used =
             self.wanted_tasks(service.id).filter_map(|it| service.templates.get(&it.template));
         if self.index.down_nodes.is_empty()
-            || !self.has(Feature::Verdicts)
+            || level3::judges_by_convergence(self)
             || used.any(|it| {
                 rules(&it.task) != rules(&template.task) || it.host_ports != template.host_ports
             })

@@ -13,7 +13,8 @@ use model::{Id, NodeId, ServiceId};
 use super::index::{keep, mark};
 use super::read::with_any_id;
 use super::{Map, State};
-use crate::volumes::{blank_volume, has_records, mounts};
+use crate::released::level2;
+use crate::volumes::{blank_volume, mounts};
 
 /// The name and the node of a copy.
 pub(super) type VolumeKey = (VolumeName, NodeId);
@@ -154,7 +155,7 @@ impl State {
 
     /// What every node is asked about its volumes.
     pub(crate) fn inventory_order(&self) -> Option<InventoryOrder> {
-        has_records(self).then(|| InventoryOrder {
+        level2::has_records(self).then(|| InventoryOrder {
             scan: self.volume_scan().number,
             directories: self.index.volumes.scanned.iter().map(|key| key.0.clone()).collect(),
         })

@@ -15,7 +15,7 @@ use model::{NodeId, Timestamp};
 
 use super::{location, mounts, slots};
 use crate::State;
-use crate::upgrade::Feature;
+use crate::released::level3;
 
 /// The data of one replica that is saved in one snapshot.
 pub struct BackupTarget<'a> {
@@ -64,9 +64,7 @@ fn with_mounts(service: &Service, mounts: &[Mount]) -> Option<Template> {
 }
 
 fn can_verify(state: &State, node: NodeId) -> bool {
-    let level = state.node(node).map(|it| it.description.supported_level());
-    state.has(Feature::VerifiedBackups)
-        && level.is_some_and(|it| Feature::VerifiedBackups.is_in(it))
+    state.node(node).is_some_and(|it| !level3::cannot_verify(state, it))
 }
 
 /// Those of all services.

@@ -16,8 +16,8 @@ use model::storage::{VolumeName, data_path};
 use model::{Desired, NodeId, TaskState};
 
 use crate::english::few;
+use crate::released::level3;
 use crate::specs::creates_source;
-use crate::upgrade::Feature;
 use crate::volumes::operations::hostname;
 use crate::volumes::{self, Policy, mounts};
 use crate::{State, placeholders};
@@ -46,7 +46,7 @@ pub(crate) fn find(
     new: &ServiceSpec,
     follows: Follows<'_>,
 ) -> Vec<Loss> {
-    let is_checked = state.has(Feature::KeptData)
+    let is_checked = !level3::lets_data_go(state)
         && !Policy::of(&new.labels).is_some_and(Policy::leaves_data)
         && old.task().mounts().any(Mount::is_writable_data);
     let Some(was) = old.templates.get(&old.template).filter(|_| is_checked) else {

@@ -7,10 +7,10 @@ use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
 use super::backups::restore_advice;
-use super::{generations, has_records, has_vanished, location, mounts};
+use super::{generations, has_vanished, location, mounts};
 use crate::State;
 use crate::english::few;
-use crate::released::task_volumes;
+use crate::released::{level2, task_volumes};
 use crate::stateful::has_not_ready_peers;
 
 /// One copy of each name that the task needs: that on `node`, if there is one.
@@ -24,7 +24,7 @@ fn needed<'a>(state: &'a State, task: &Task, node: NodeId) -> Vec<&'a Volume> {
 /// Describes the node that the task waits for, and the data on it.
 #[must_use]
 pub fn waits_for(state: &State, task: &Task, node: NodeId) -> Option<String> {
-    let (host, names) = if has_records(state) {
+    let (host, names) = if level2::has_records(state) {
         let copies = needed(state, task, node);
         let names: Vec<VolumeName> = copies.iter().map(|it| it.name.clone()).collect();
         (copies.first()?.hostname.clone(), names)
@@ -257,7 +257,9 @@ pub fn moved(state: &State, task: &Task) -> Option<String> {
     let service = state.service(task.service)?;
     let from = task_volumes::moved_from(state, service, task)?;
     let mut names = task_volumes::names(state, task);
-    if let (true, Slot::Replica(slot), Some(node)) = (has_records(state), task.slot, task.node) {
+    if let (true, Slot::Replica(slot), Some(node)) =
+        (level2::has_records(state), task.slot, task.node)
+    {
         names.retain(|name| {
             let claim = state.volume(name, node).and_then(|it| it.claim(&service.spec.name, slot));
             // A host that has joined again is another node, with the same data.

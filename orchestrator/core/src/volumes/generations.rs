@@ -19,11 +19,11 @@ use super::{Policy, location, mounts, users};
 use crate::State;
 use crate::english::{few, size, slot_name};
 use crate::refusal::Refusal;
-use crate::upgrade::Feature;
+use crate::released::level3;
 
 /// The copies that hosts have brought along, and that may have writes which `own` lacks.
 pub(crate) fn rivals<'a>(state: &'a State, own: &Volume) -> Vec<&'a Volume> {
-    if !state.has(Feature::Generations) || leaves_data(state, own) {
+    if level3::omits_generations(state) || leaves_data(state, own) {
         return Vec::new();
     }
     let others = state.volumes_named(&own.name).map(AsRef::as_ref).filter(|it| {

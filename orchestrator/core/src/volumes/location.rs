@@ -13,7 +13,7 @@ use super::mounts::{self, DataMount};
 use super::{Policy, generations};
 use crate::State;
 use crate::node_filter::TaskRequirements;
-use crate::upgrade::Feature;
+use crate::released::level3;
 
 /// Where a slot's data is.
 #[derive(Default)]
@@ -70,7 +70,7 @@ pub(crate) fn of<'a>(
     own.retain(|(_, claim)| claim.writes);
     let mut wanted = mounts::of(service, template, slot, None);
     let all = wanted.clone();
-    for mount in all.iter().filter(|_| state.has(Feature::KeptData)) {
+    for mount in all.iter().filter(|_| !level3::lets_data_go(state)) {
         if let Some(copy) = stand_in(state, &service.spec.name, number, mount, &all) {
             // A volume's directory is among the mounts too.
             search.require(Vec::from_iter(mount.device.is_none().then_some(copy)), Vec::new());
@@ -195,7 +195,7 @@ impl<'a> Search<'a, '_> {
         if written.is_empty() && !shared.is_empty() {
             return self.require_any(mount, shared, true);
         }
-        if written.is_empty() && mount.name.is_directory() && state.has(Feature::KeptData) {
+        if written.is_empty() && mount.name.is_directory() && !level3::lets_data_go(state) {
             let nested = self.nested_in_stack(mount);
             let around = select(&nested, |it| {
                 it.name.contains(&mount.name) && it.claims.iter().any(|it| it.writes)

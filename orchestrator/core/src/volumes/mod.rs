@@ -40,10 +40,10 @@ use model::{NodeId, Timestamp};
 pub(crate) use describe::left_waiting;
 pub use describe::{conflicts, moved, remedy, unlisted_hosts, vanished, waiting_text, waits_for};
 pub use generations::{add_measurements, to_measure};
+pub use level2::has_records;
 
 use crate::State;
-use crate::released::task_volumes;
-use crate::upgrade::Feature;
+use crate::released::{level2, task_volumes};
 
 /// How a service's tasks are tied to their local data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,12 +77,6 @@ impl Policy {
     pub fn leaves_data(self) -> bool {
         matches!(self, Policy::Move | Policy::PerNode)
     }
-}
-
-/// Whether the cluster's feature level has records of volumes.
-#[must_use]
-pub fn has_records(state: &State) -> bool {
-    state.has(Feature::VolumeRecords)
 }
 
 /// The tasks of a job start afresh. So do those of a cache, which must not return to stale entries.
@@ -132,7 +126,7 @@ pub fn node_of(
     template: &Template,
     slot: Slot,
 ) -> Option<NodeId> {
-    if !has_records(state) {
+    if !level2::has_records(state) {
         return task_volumes::node_of(state, service, template, slot);
     }
     let location = location::of(state, service, template, slot);
@@ -147,7 +141,7 @@ pub(crate) fn written_by(
     slot: Slot,
 ) -> Vec<(VolumeName, NodeId)> {
     let node = match slot {
-        Slot::Replica(_) if has_records(state) => {
+        Slot::Replica(_) if level2::has_records(state) => {
             let mut claims = location::own_claims(state, service, template, slot);
             claims.retain(|(volume, claim)| claim.writes && !claim.released && volume.holds_data());
             return claims.iter().map(|(volume, _)| (volume.name.clone(), volume.node)).collect();
@@ -172,7 +166,7 @@ pub fn may_run_on(
     if Policy::of(&service.spec.labels) == Some(Policy::Move) {
         return true;
     }
-    if !has_records(state) {
+    if !level2::has_records(state) {
         return task_volumes::node_of(state, service, template, slot)
             .is_none_or(|home| home == node);
     }
@@ -214,7 +208,7 @@ pub(crate) fn has_vanished(state: &State, copy: &Volume) -> bool {
 #[must_use]
 pub fn data_since(state: &State, service: &Service, slot: Slot) -> Option<Timestamp> {
     let template = service.templates.get(&service.template)?;
-    if !has_records(state) {
+    if !level2::has_records(state) {
         return task_volumes::data_since(state, service, template, slot);
     }
     let claims = location::own_claims(state, service, template, slot).into_iter();

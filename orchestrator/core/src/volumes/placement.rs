@@ -8,9 +8,9 @@ use model::object::{Service, Slot, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
 
 use crate::State;
-use crate::released::task_volumes;
+use crate::released::{level2, task_volumes};
 use crate::volumes::location::{self, Location};
-use crate::volumes::{Policy, has_records, mounts};
+use crate::volumes::{Policy, mounts};
 
 /// What one plan knows of volumes beyond the state.
 #[derive(Default)]
@@ -33,7 +33,6 @@ impl PlannedVolumes {
     ) {
         if let Some(template) = service.templates.get(&version)
             && template.task.mounts().next().is_some()
-            && has_records(state)
         {
             let claimed = self.claimed.get_or_insert_with(|| state.clone());
             claimed.claim_volumes(service, template, slot, node);
@@ -66,7 +65,7 @@ impl DataPlacement<'_> {
     pub(crate) fn find(&mut self, planned: &mut PlannedVolumes) -> Option<Result<NodeId, Reason>> {
         let DataPlacement { state, service, template, slot, .. } = *self;
         template.task.mounts().next()?;
-        if !has_records(state) {
+        if !level2::has_records(state) {
             return self.go_home(task_volumes::node_of(state, service, template, slot)?);
         }
         if self.awaits_inventory(&mut planned.is_scanning) {
@@ -155,7 +154,7 @@ impl DataPlacement<'_> {
             has_any([Objection::NotReady, Objection::NotActive, Objection::NoEncryption]);
         let waits = if is_excluded {
             // Without inventories a copy on another node is unknown, so the spec has to be trusted.
-            stays && has_records(state)
+            stays && level2::has_records(state)
         } else {
             // The old task makes room for the new one.
             let mut tasks = state.tasks_in(service.id, slot);

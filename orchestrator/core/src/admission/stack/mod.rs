@@ -40,7 +40,7 @@ pub use versions::ChangedFiles;
 use super::{Admitted, Context, Logins, Refusal, Source, label_routes};
 use crate::command::{Batch, Command, CommandResult, Response};
 use crate::refusal::refuse_any;
-use crate::upgrade::Feature;
+use crate::released::level2;
 use crate::volumes::stack_data;
 use crate::{State, outcomes};
 use dry_run::DryRun;
@@ -164,7 +164,7 @@ pub fn roll_back(
     let logins = logins.with_stored(services_of(state, name));
     let options = DeployOptions { prune: Prune::Services, logins, ..DeployOptions::default() };
     let mut run = DryRun::new(state, Source::Stack, context);
-    if state.has(Feature::Outcomes) {
+    if !level2::omits_outcomes(state) {
         run.is_rollback = true;
         run.spared = one_shots::spared(state, name, &target.request, context.now);
     }

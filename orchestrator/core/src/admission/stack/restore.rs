@@ -13,7 +13,7 @@ use crate::command::{
 };
 use crate::english::counted;
 use crate::refusal::refuse_any;
-use crate::released::acme_secrets;
+use crate::released::{acme_secrets, level2};
 use crate::specs::is_job;
 use crate::upgrade::Feature;
 
@@ -120,7 +120,7 @@ fn secrets(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
     for spec in &backup.secrets {
         match acme_secrets::account_in(spec) {
             Some((digest, account))
-                if run.state.has(Feature::TypedStatus) && !is_mounted(&spec.name) =>
+                if !level2::has_only_plain_secrets(&run.state) && !is_mounted(&spec.name) =>
             {
                 accounts.push(Command::Acme(Box::new(AcmeChange::AddAccount { digest, account })));
             }
@@ -335,13 +335,8 @@ fn histories(run: &mut DryRun, backup: &Backup, mode: RestoreMode) {
             run.commands.push(Command::ForgetStack { name });
         }
     }
-    let has_outcomes = run.state.has(Feature::Outcomes);
     for stack in &backup.stacks {
-        // Below level 3 the numbers must have no gap.
-        let mut unbroken = stack
-            .revisions
-            .chunk_by(|a, b| has_outcomes || a.number.checked_add(1) == Some(b.number));
-        for revision in unbroken.next_back().unwrap_or_default() {
+        for revision in level2::restorable(&run.state, stack) {
             run.commands.push(Command::RecordStack {
                 name: stack.name.clone(),
                 number: revision.number,

@@ -17,7 +17,7 @@ pub use orders::{ChallengeKind, OrderAttempts, OrderOutcome};
 
 use super::{Controller, Findings, Inquiry};
 use crate::command::{AcmeChange, Batch, Command, ObjectRef};
-use crate::upgrade::Feature;
+use crate::released::level1;
 use crate::{State, check};
 use orders::Attempts;
 
@@ -279,7 +279,7 @@ fn remove_challenge(id: SecretId) -> Command {
 /// The settings, if certificates can be ordered.
 fn active_settings(state: &State) -> Option<IngressSettings> {
     let settings = state.ingress_settings();
-    let is_active = state.has(Feature::Automation)
+    let is_active = !level1::ignores_automation(state)
         && settings.acme_email.is_some()
         && !challenges(state, &settings).is_empty();
     is_active.then_some(settings)

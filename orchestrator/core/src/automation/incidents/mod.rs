@@ -17,7 +17,6 @@ use model::{Millis, ServiceId, Timestamp};
 use super::traffic::Meter;
 use super::{Controller, Findings, Inquiry, TrafficQuery};
 use crate::specs::replicas;
-use crate::upgrade::Feature;
 use crate::{Batch, Command, State};
 use errors::ErrorHistory;
 use recurrence::Recurrences;
@@ -54,11 +53,11 @@ impl Controller for Incidents {
         let has_work = self.has_skipped
             || state.incidents().next().is_some()
             || watched(state).next().is_some();
-        (has_work && state.has(Feature::Incidents)).then_some(now)
+        has_work.then_some(now)
     }
 
     fn inquire(&mut self, state: &State, now: Timestamp) -> Inquiry {
-        self.has_skipped = now < self.not_before || !state.has(Feature::Incidents);
+        self.has_skipped = now < self.not_before;
         if self.has_skipped {
             return Inquiry::default();
         }

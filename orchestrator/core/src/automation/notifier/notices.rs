@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::failures;
 use crate::State;
-use crate::upgrade::Feature;
+use crate::released::level3;
 
 /// An effect that begins this long after its cause was announced gets a notice of its own.
 pub(super) const LATE_EFFECT: Millis = Millis::from_secs(120);
@@ -52,7 +52,7 @@ pub(super) fn current(
     let notices = recent.into_iter().map(|it| (it.key.clone(), it)).collect();
     let mut current = Current { notices, failed, ..Current::default() };
     // Without a record of what a notice has told, each problem needs its own.
-    let has_record = state.has(Feature::Incidents);
+    let has_record = !level3::omits_incidents(state);
     let mut groups = if has_record {
         ClusterProblem::grouped(problems)
     } else {

@@ -8,9 +8,9 @@ use model::object::{Audience, AutomationStatus, Service, TemplateVersion, Trial,
 use model::spec::ServiceSpec;
 
 use crate::command::CommandError;
+use crate::released::level1;
 use crate::specs::replicas;
 use crate::state::template_for;
-use crate::upgrade::Feature;
 use crate::{State, check};
 
 /// Adds the trial to the `admitted` status of an update of `old`. Call it last, when the spec is final.
@@ -25,7 +25,7 @@ pub fn admit_update(
     now: Timestamp,
 ) -> Result<Option<AutomationStatus>, CommandError> {
     let mut status = AutomationStatus::in_force(old);
-    let Some(settings) = Canary::of(spec).filter(|_| state.has(Feature::Automation)) else {
+    let Some(settings) = Canary::of(spec).filter(|_| !level1::ignores_automation(state)) else {
         return Ok(skip_trial(state, spec, admitted, old, now));
     };
     let template = template_for(state, &check::service(state, spec, Some(old))?.spec);

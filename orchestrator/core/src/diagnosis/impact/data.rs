@@ -11,7 +11,7 @@ use model::storage::VolumeName;
 
 use super::{ServiceView, hostname, is_live};
 use crate::english::few;
-use crate::upgrade::Feature;
+use crate::released::level3;
 use crate::volumes::exclusive::is_exclusive;
 use crate::volumes::{self, Policy, image_volumes};
 
@@ -130,7 +130,7 @@ fn anonymous(
                     && new.service.settings.canary.is_none()
                     || is_exclusive(new.service, new.service.template))
         })
-        && node.description.level.is_some_and(|it| Feature::AnonymousVolumes.is_in(it));
+        && !level3::drops_anonymous_volumes(&node.description);
     let paths = image_volumes::paths(old.service, task);
     (!is_passed_on && !paths.is_empty())
         .then(|| format!("{} on {}", paths.join(" and "), node.description.hostname))

@@ -10,7 +10,6 @@ use super::{causes, problem};
 use crate::diagnosis::tunnels;
 use crate::english::few;
 use crate::state::State;
-use crate::upgrade::Feature;
 
 /// A step takes seconds, or half a minute if handshakes get lost.
 const STALLED_AFTER: Millis = Millis::from_secs(120);
@@ -55,9 +54,7 @@ pub(super) fn of_cluster(state: &State, now: Timestamp) -> impl Iterator<Item = 
 fn unencrypted(state: &State) -> impl Iterator<Item = ClusterProblem> {
     let clear = state.live_networks().filter(|network| state.lacks_encryption(network));
     clear.map(|network| {
-        let first = if !state.has(Feature::Encryption) {
-            "Finish the upgrade, then run"
-        } else if state.nodes().any(|it| !it.description.supports_mesh()) {
+        let first = if state.nodes().any(|it| !it.description.supports_mesh()) {
             "Upgrade the remaining nodes, then run"
         } else {
             "Run"

@@ -12,7 +12,7 @@ use crate::command::Command;
 use crate::plan::failover;
 use crate::plan::restart::{RestartDecision, was_interrupted};
 use crate::plan::service_plan::ServicePlan;
-use crate::upgrade::Feature;
+use crate::released::level1;
 
 /// Up to here a node is believed that a task ended earlier. Beyond it, its clock is more likely wrong.
 const MAX_REPORT_DELAY: Millis = Millis::from_secs(30);
@@ -64,9 +64,8 @@ impl RolloutEngine {
         let word = if rollout.kind == RolloutKind::Update { "update" } else { "rollback" };
         let mut next = rollout.clone();
         next.failures += u32::try_from(self.failed.len()).unwrap_or(u32::MAX);
-        // Level 1 does not store it.
-        next.undid_itself |= rollout.cause == Some(RollbackCause::Failure)
-            && work.state.has(Feature::FailedRollbacks);
+        next.undid_itself |= rollout.cause == Some(RollbackCause::Failure);
+        level1::limit_rollout_step(work.state, rollout, &mut next);
         let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
         let failed = self.failed.last().filter(|_| ratio > self.config.max_failure_ratio);
         let answers = work.service.answers().filter(|_| work.state.judges_answers(work.service));

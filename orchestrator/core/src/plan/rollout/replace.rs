@@ -10,7 +10,7 @@ use crate::plan::failover;
 use crate::plan::restart::RestartDecision;
 use crate::plan::service_plan::{ServicePlan, Staging, TaskStart};
 use crate::plan::slots::{is_lost, wanted};
-use crate::upgrade::Feature;
+use crate::released::level2;
 use crate::volumes::exclusive::is_exclusive;
 
 impl RolloutEngine {
@@ -113,7 +113,7 @@ impl RolloutEngine {
         // A container holds its devices from its creation on, so two cannot share them.
         let template = work.service.templates.get(&self.template_for(old));
         let reserved = template.and_then(|it| it.task.resources.as_ref()?.reservations.as_ref());
-        state.has(Feature::Standbys)
+        !level2::omits_standbys(state)
             && reserved.is_none_or(|it| it.generic_resources.is_empty())
             && !case.evicted
             && !self.good.contains(&old.template)

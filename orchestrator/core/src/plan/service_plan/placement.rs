@@ -13,7 +13,7 @@ use crate::plan::failover;
 use crate::plan::former::SlotPlacement;
 use crate::plan::restart::{self, Prepare};
 use crate::plan::scheduler::Scheduler;
-use crate::upgrade::Feature;
+use crate::released::level2;
 use crate::volumes::placement::Room;
 
 impl<'a> ServicePlan<'_, 'a> {
@@ -174,7 +174,7 @@ impl<'a> ServicePlan<'_, 'a> {
             self.raise(ended, Desired::Shutdown);
         }
         let (mut beside, mut old_stopping) = (start.beside, start.old_stopping);
-        let is_standby = start.is_standby && self.state.has(Feature::Standbys);
+        let is_standby = start.is_standby && !level2::omits_standbys(self.state);
         if let Some(old) = beside.take_if(|_| start.is_standby && !is_standby) {
             if place.is_err() {
                 return;

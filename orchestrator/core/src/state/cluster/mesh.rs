@@ -19,9 +19,8 @@ use model::{Millis, NetworkId, NodeId, Timestamp};
 
 use crate::State;
 use crate::command::Command;
-use crate::released::Lower;
+use crate::released::{Lower, level3};
 use crate::state::transaction::Transaction;
-use crate::upgrade::Feature;
 
 /// How long WireGuard runs on with nothing to encrypt, for the connections that still use it.
 const LINGER: Millis = Millis::from_secs(3_600);
@@ -52,7 +51,7 @@ impl State {
     /// The nodes that have switched to encryption that is not in force yet, and do not reach another.
     pub(crate) fn cut_off_by_switch(&self) -> impl Iterator<Item = &Node> {
         let mesh = self.mesh().filter(|it| {
-            self.has(Feature::EncryptionRollback)
+            !level3::omits_watched_changes(self)
                 && it.order.encrypted.includes(&it.wanted)
                 && !it.order.enforced.includes(&it.wanted)
         });

@@ -1,4 +1,4 @@
-//! What commands, reports, orders and records lack below the level of a feature.
+//! What commands, reports, orders and records lack up to a released level.
 //!
 //! Today's rules build today's forms, and lower them where they are sent or stored.
 
@@ -7,8 +7,7 @@ use model::object::{HostConditions, NodeDescription, Operation, Volume};
 use model::wire::mesh::Mesh;
 use model::wire::orders::{ClusterOrder, NodeOrder};
 
-use super::{acme_secrets, status};
-use crate::upgrade::Feature;
+use super::{acme_secrets, level2, level3, status};
 use crate::{Command, State};
 
 /// A value that has an older form.
@@ -23,30 +22,30 @@ pub(crate) trait Lower: Sized {
 }
 
 macro_rules! without {
-    ($($it:ident: $type:ty { $($feature:ident => $step:expr;)+ })+) => {
+    ($($it:ident: $type:ty { $($level:ident => $step:expr;)+ })+) => {
         $(impl Lower for $type {
             fn lower(&mut self, state: &State) {
                 let $it = self;
-                $(if !state.has(Feature::$feature) { $step; })+
+                $(if $level::applies(state) { $step; })+
             }
         })+
     };
 }
 
 without! {
-    it: Backup { Operations => it.volumes.retain(|copy| copy.last_written.is_some()); }
-    it: ClusterOrder { AnonymousVolumes => it.records_anonymous_volumes = false; }
+    it: Backup { level3 => it.volumes.retain(|copy| copy.last_written.is_some()); }
+    it: ClusterOrder { level3 => it.records_anonymous_volumes = false; }
     it: NodeDescription {
-        HostConditions => it.conditions = HostConditions::default();
-        EncryptionRollback => it.mesh.iter_mut().for_each(|report| report.filtered.clear());
+        level2 => it.conditions = HostConditions::default();
+        level3 => it.mesh.iter_mut().for_each(|report| report.filtered.clear());
     }
-    it: NodeOrder { Generations => it.copies.clear(); }
-    it: Operation { Operations => it.author = None; }
-    it: Option<Mesh> { Encryption => *it = None; }
-    it: StackRequest { StackSources => it.source = None; }
+    it: NodeOrder { level3 => it.copies.clear(); }
+    it: Operation { level3 => it.author = None; }
+    it: Option<Mesh> { level2 => *it = None; }
+    it: StackRequest { level2 => it.source = None; }
     it: Volume {
-        Generations => (it.generation, it.lacks) = (None, None);
-        KeptData => it.claims.iter_mut().for_each(|claim| claim.resumes = false);
+        level3 => (it.generation, it.lacks, it.dropped_at) = (None, None, None);
+        level3 => it.claims.iter_mut().for_each(|claim| claim.resumes = false);
     }
 }
 
@@ -55,12 +54,12 @@ impl Lower for Command {
         match self {
             Command::RecordStack { author, outcome, request, terms, .. } => {
                 request.lower(state);
-                terms.take_if(|_| !state.has(Feature::Verdicts));
-                if !state.has(Feature::Outcomes) {
+                terms.take_if(|_| level3::applies(state));
+                if level2::applies(state) {
                     (*author, *outcome) = (None, None);
                 }
             }
-            _ if !state.has(Feature::TypedStatus) => {
+            _ if level2::applies(state) => {
                 status::rewrite(state, self);
                 acme_secrets::rewrite(state, self);
             }

@@ -50,7 +50,7 @@ pub(super) fn rewrite(state: &State, command: &mut Command) {
 /// Sets every field that follows from the others at this level.
 pub(crate) fn derive(service: &mut Service, level: FeatureLevel) {
     derive_cause(service, level);
-    if super::is_old_level(level) {
+    if super::level2::applies(&level) {
         service.outcomes = Default::default();
     }
     if level == FeatureLevel::V1 {

@@ -10,7 +10,7 @@ use model::object::{Service, Task};
 use model::storage::VolumeName;
 use model::wire::session::TaskReport;
 
-use crate::upgrade::Feature;
+use crate::released::level3;
 use crate::volumes::mounts;
 use crate::{Transaction, released};
 
@@ -18,8 +18,8 @@ impl Transaction<'_> {
     /// Returns whether a template has changed.
     fn name_volumes(&self, service: &mut Service, paths: &BTreeSet<String>) -> bool {
         let is_global = mounts::replicas(service).is_none();
-        let is_kept =
-            self.has(Feature::AnonymousVolumes) && crate::volumes::keeps_anonymous_volumes(service);
+        let is_kept = !level3::drops_anonymous_volumes(self)
+            && crate::volumes::keeps_anonymous_volumes(service);
         let mut has_changed = false;
         for path in paths.iter().filter(|_| is_kept) {
             for template in service.templates.values_mut() {

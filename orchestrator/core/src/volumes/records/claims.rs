@@ -9,9 +9,10 @@ use model::storage::VolumeName;
 use model::{NodeId, TaskState};
 
 use crate::State;
+use crate::released::level2;
 use crate::volumes::location::has_shared_device;
 use crate::volumes::mounts::{self, DataMount};
-use crate::volumes::{self, Policy, has_records};
+use crate::volumes::{self, Policy};
 
 /// Bounds the ended claims on one copy: a job has a slot for each completion.
 const MAX_CLAIMS: usize = 256;
@@ -135,7 +136,8 @@ impl State {
         task: &Task,
         template: Option<&Template>,
     ) {
-        let template = template.filter(|it| it.task.mounts().next().is_some() && has_records(self));
+        let template =
+            template.filter(|it| it.task.mounts().next().is_some() && level2::has_records(self));
         let (Some(template), Some(node)) = (template, claimed_node(task)) else { return };
         let Some(service) = self.service(task.service).cloned() else { return };
         let old = old.filter(|old| claimed_node(old).is_some());
@@ -154,7 +156,7 @@ impl State {
 
     /// A task's record has been dropped. Its last report may have replaced all earlier ones.
     pub(crate) fn untrack_volumes(&mut self, task: &Task) {
-        if has_records(self) && !task.status.state.is_terminal() {
+        if !task.status.state.is_terminal() {
             self.record_use(task, true);
         }
     }

@@ -9,7 +9,7 @@ use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
 use crate::command::{CommandError, CommandResult, Response};
-use crate::upgrade::Feature;
+use crate::released::level3;
 use crate::volumes::generations::{displaced, leaves_data};
 use crate::volumes::{has_vanished, mounts};
 use crate::{State, Transaction};
@@ -22,7 +22,7 @@ impl State {
 
     /// Whatever puts other data in a place asks for a scan, so an earlier one is out of date.
     fn counts_generations(&self, inventory: &Inventory) -> bool {
-        self.has(Feature::Generations) && inventory.scan == self.volume_scan().number
+        !level3::omits_generations(self) && inventory.scan == self.volume_scan().number
     }
 
     /// Those of the inventory that differ from the records, which `reports` may yet create.
@@ -125,7 +125,7 @@ impl State {
             let found =
                 copy.generation.as_ref().filter(|it| it.dropped_at.is_some() && !it.is_retired);
             copy.lacks = copy.lacks.filter(|lacks| found.is_none_or(|it| !it.continues(lacks)));
-            copy.dropped_at = copy.dropped_at.is_none().then_some(self.clock);
+            copy.dropped_at = copy.dropped_at.is_none().then_some(self.clock());
             self.put_volume(copy);
         }
     }
@@ -155,7 +155,7 @@ impl State {
         let written = copy.generation.as_ref().filter(|it| !it.is_copied && it.timeline.runs > 0);
         let nodes =
             BTreeSet::from_iter(written.map(|it| it.writer.node).into_iter().chain([copy.node]));
-        if self.has(Feature::Generations) {
+        if !level3::omits_generations(self) {
             self.note_given_up(nodes);
         }
     }

@@ -12,9 +12,8 @@ use model::wire::inventory::{Inventory, VolumeReport};
 
 use super::generations::is_stopped;
 use crate::command::{Command, CommandResult, Force, Response};
-use crate::released::Lower;
-use crate::upgrade::Feature;
-use crate::volumes::{has_records, mounts, slots, users};
+use crate::released::{Lower, level2, level3};
+use crate::volumes::{mounts, slots, users};
 use crate::{State, Transaction};
 
 /// Keeps an entry small. The rest follows in further commands.
@@ -23,7 +22,7 @@ const MAX_CHANGES: usize = 1_000;
 impl State {
     /// The command that writes what is new in a node's inventory, if anything is.
     pub(crate) fn inventory_changes(&self, node: NodeId, inventory: &Inventory) -> Option<Command> {
-        let host = self.node(node).filter(|_| has_records(self))?;
+        let host = self.node(node).filter(|_| level2::has_records(self))?;
         let status = host.inventory.as_ref();
         // Nothing is known of an engine that has never answered.
         let engine_id = inventory.engine_id.as_ref().or(status.map(|it| &it.engine_id))?;
@@ -84,7 +83,7 @@ impl State {
     fn is_remembered(&self, copy: &Volume) -> bool {
         copy.last_written.is_some()
             || copy.forgotten
-            || (self.has(Feature::Generations)
+            || (!level3::omits_generations(self)
                 && copy.content == VolumeContent::Data
                 && self.volumes_named(&copy.name).any(|it| it.writers().next().is_some()))
     }
@@ -144,7 +143,7 @@ impl State {
                     && old.expected().is_some_and(|it| self.is_written_here(it))
             }
         };
-        if was_beside && !is_replaced && self.has(Feature::Generations) {
+        if was_beside && !is_replaced && !level3::omits_generations(self) {
             false
         } else if has_left || is_replaced {
             is_same_engine || has_data || !node.description.reports_volumes()
@@ -167,7 +166,7 @@ impl State {
         if volume.content == VolumeContent::Empty && self.must_have_data(old) {
             volume.content = VolumeContent::Missing;
         }
-        if self.has(Feature::EmptiedVolumes) {
+        if !level3::trusts_emptied_volumes(self) {
             // A backup's record may be from before the first file.
             let may_have_had_files =
                 old.content != VolumeContent::Empty || self.node(old.node).is_none();
@@ -199,7 +198,7 @@ impl State {
             claim.since = claim.since.or(Some(self.clock()));
             claim.in_use = false;
             // A recovery tells by it whether data has survived, or is from a deploy that came first.
-            claim.began_empty &= self.has(Feature::EmptiedVolumes);
+            claim.began_empty &= !level3::trusts_emptied_volumes(self);
             match volume.claims.iter_mut().find(|it| it.is_of(&claim.service, claim.slot)) {
                 Some(own) => {
                     own.owner = own.owner.or(claim.owner);
@@ -214,7 +213,7 @@ impl State {
     /// A service has been stored. Files change without any event, so the nodes look again whenever
     /// its tasks may need another place.
     pub(crate) fn track_service_volumes(&mut self, old: Option<&Service>, new: &Service) {
-        if !has_records(self) {
+        if !level2::has_records(self) {
             return;
         }
         let scanned = |it: &Service| -> Vec<VolumeName> {
@@ -241,7 +240,7 @@ impl State {
             self.accept_swapped(new, &after);
         }
         let runs = |it: &Service| it.removed.is_none() && mounts::replicas(it) > Some(0);
-        if old.is_some_and(runs) && !runs(new) && new.job.is_none() && self.has(Feature::KeptData) {
+        if old.is_some_and(runs) && !runs(new) && new.job.is_none() && !level3::lets_data_go(self) {
             let numbers = self.claiming_slots(&new.spec.name).into_iter();
             let claims = numbers.flat_map(|it| self.claims_of(&new.spec.name, it));
             let copies = BTreeMap::from_iter(claims.map(|(it, _)| ((&it.name, it.node), it)));

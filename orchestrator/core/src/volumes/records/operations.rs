@@ -8,7 +8,7 @@ use model::object::{
     Repository, RestoredSnapshot, SnapshotState, Volume, VolumeClaim, VolumeContent,
 };
 
-use crate::upgrade::Feature;
+use crate::released::level3;
 use crate::volumes::generations::rivals;
 use crate::volumes::recovery::is_lost;
 use crate::{State, Transaction};
@@ -36,7 +36,7 @@ impl State {
             if let OperationKind::Restore { replica, .. } = &spec.kind {
                 // A host may have taken over the records of only some of the replica's volumes.
                 let apart = self.volumes_named(name).find(|it| {
-                    self.has(Feature::Generations)
+                    !level3::omits_generations(self)
                         && it.is_owned_by(replica)
                         && !new.is_owned_by(replica)
                         && it.claims.iter().all(|claim| !claim.in_use)
@@ -101,7 +101,7 @@ impl Transaction<'_> {
         }
         if let OperationKind::Restore { replica, snapshot, rehearsal: None, .. } = &spec.kind
             && operation.step.phase == OperationPhase::Done
-            && self.state.has(Feature::VerifiedBackups)
+            && !level3::has_loose_backups(self.state)
         {
             let restored = RestoredSnapshot { id: snapshot.clone(), at: self.now };
             self.change_record(replica, |it| it.restored = Some(restored));
