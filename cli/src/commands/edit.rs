@@ -124,9 +124,7 @@ async fn apply(client: &Client, kind: &str, object: &Value, file: &Path) -> anyh
         response => response?,
     };
     changes.iter().for_each(|change| println!("changed {}", change.path));
-    for warning in updated.and_then(|updated| updated.warnings).unwrap_or_default() {
-        eprintln!("warning: {warning}");
-    }
+    crate::warnings::print(updated.and_then(|updated| updated.warnings).unwrap_or_default());
     if let Some(stack) = spec["Labels"][STACK_LABEL].as_str() {
         eprintln!(
             "note: the next deploy of stack {stack} undoes this, unless its file changes too"

@@ -10,7 +10,7 @@ use crate::client::{Client, DockerError};
 use crate::commands::common::needs_newer_managers;
 use crate::output::{Format, Table, print};
 use crate::screen::printable;
-use crate::wait::operation::{DATA_KINDS, PATH, ended, exact_phase, finished, phase_text};
+use crate::wait::operation::{DATA_KINDS, PATH, exact_phase, finished, phase_text};
 
 /// `swarmctl operation`
 #[derive(Debug, clap::Subcommand)]
@@ -37,7 +37,7 @@ pub async fn run(client: &Client, command: &OperationCommand) -> anyhow::Result<
     match command {
         OperationCommand::Ls(args) => list_kinds(client, args, |_| true).await,
         OperationCommand::Wait { id, timeout } => {
-            let end = tokio::time::timeout(timeout.unwrap_or(Duration::MAX), ended(client, *id));
+            let end = tokio::time::timeout(timeout.unwrap_or(Duration::MAX), finished(client, *id));
             end.await.map_err(|_| anyhow!("operation {id} has not ended in time, and goes on"))?
         }
     }

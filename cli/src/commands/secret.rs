@@ -134,9 +134,7 @@ async fn create(client: &Client, kind: &str, args: &CreateArgs) -> anyhow::Resul
         ..SecretSpec::default()
     };
     let created: Created = client.post(&format!("/{kind}/create"), &spec).await?;
-    for warning in &created.warnings {
-        eprintln!("warning: {warning}");
-    }
+    crate::warnings::print(&created.warnings);
     println!("{}", created.id);
     Ok(())
 }

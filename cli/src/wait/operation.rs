@@ -70,16 +70,6 @@ pub(crate) async fn settled(
     .await
 }
 
-/// Waits for the verdict of the command that began the operation.
-pub(crate) async fn ended(client: &Client, id: u64) -> anyhow::Result<()> {
-    let end = Follower::new(client, id).until(OperationPhase::Done).await?;
-    if matches!(end.kind.as_str(), "move" | "backup" | "restore") {
-        return restarted(client, &end).await;
-    }
-    print_kept(&end);
-    Ok(())
-}
-
 /// Waits for the operation alone, without any output.
 pub(crate) async fn verdict(client: &Client, id: u64) -> anyhow::Result<()> {
     poll(client, id, None, async |_, now| check(&now).map(|()| now.phase.is_final().then_some(())))
@@ -89,21 +79,20 @@ pub(crate) async fn verdict(client: &Client, id: u64) -> anyhow::Result<()> {
 /// Waits for the operation, and for the services that it has stopped.
 pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<()> {
     let end = Follower::new(client, id).until(OperationPhase::Done).await?;
-    restarted(client, &end).await
-}
-
-async fn restarted(client: &Client, end: &OperationStatus) -> anyhow::Result<()> {
     if end.leaves_service_waiting {
-        print_kept(end);
+        print_kept(&end);
         bail!(
             "the snapshot is restored, but the service cannot start yet\n{}",
             lines(&end.warning)
         );
     }
-    let services = Vec::from_iter(end.services.iter().map(|it| (it.id.clone(), Goal::Rest)));
-    converged(client, &services, &WaitArgs::default()).await?;
+    // The other kinds wait for their services themselves.
+    if matches!(end.kind.as_str(), "move" | "backup" | "restore") {
+        let services = Vec::from_iter(end.services.iter().map(|it| (it.id.clone(), Goal::Rest)));
+        converged(client, &services, &WaitArgs::default()).await?;
+    }
     // Only now, when the services run with the new data.
-    print_kept(end);
+    print_kept(&end);
     Ok(())
 }
 

@@ -44,7 +44,8 @@ pub(crate) fn is_for_engine(path: &str) -> bool {
     };
     match first {
         Some("containers" | "exec") => words.next().is_some(),
-        Some("nodes") => matches!(words.nth(1), Some("images" | "volumes")),
+        // A copy between nodes is an operation, which only the leader can begin.
+        Some("nodes") => matches!(words.nth(1), Some("images" | "volumes")) && words.ne(["copy"]),
         Some("tasks") => matches!(words.nth(1), Some("shell" | "port-forward")),
         Some(_) | None => false,
     }
@@ -239,6 +240,7 @@ mod tests {
             "/v1.41/",
             "/",
             "/nodes/images",
+            "/nodes/n/images/copy",
         ] {
             assert!(!is_for_engine(path), "{path}");
         }

@@ -8,9 +8,8 @@ use model::NodeId;
 use model::built_image::{
     EXPORT, IMPORT, ImageExport, ImageLayers, OFFER, PREFIX, PresentLayers, ReceivedImage,
 };
-use model::object::NodeState;
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use transport::client::encoded;
 use transport::image_archive::strings;
 
@@ -19,11 +18,7 @@ use super::error::{ApiError, ApiResult};
 use super::node_call::{self, NodeCall};
 use crate::sessions::{RequestBody, SAVE_PATH};
 
-/// Allows for gigabytes over a slow link.
-const COPY_TIMEOUT: Duration = Duration::from_secs(3_600);
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often a copy checks that both nodes are still there.
-const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The names of the built images of each node that responds.
 pub(crate) async fn list(
@@ -85,29 +80,6 @@ pub(crate) async fn provide(
 
 /// Sends `to` the layers of a built image that it lacks.
 pub(crate) async fn copy(
-    cluster: &dyn ClusterApi,
-    image: &str,
-    from: NodeId,
-    to: NodeId,
-) -> ApiResult<ReceivedImage> {
-    // A host that loses power closes no connection.
-    let lost = async {
-        while is_ready(cluster, from) && is_ready(cluster, to) {
-            sleep(LIVENESS_INTERVAL).await;
-        }
-    };
-    tokio::select! {
-        result = send_missing(cluster, image, from, to) => result,
-        () = lost => Err(ApiError::unavailable("a node was lost while the image was copied")),
-        () = sleep(COPY_TIMEOUT) => Err(ApiError::unavailable("copying the image took too long")),
-    }
-}
-
-fn is_ready(cluster: &dyn ClusterApi, node: NodeId) -> bool {
-    cluster.state().node(node).is_some_and(|node| node.status.state == NodeState::Ready)
-}
-
-async fn send_missing(
     cluster: &dyn ClusterApi,
     image: &str,
     from: NodeId,

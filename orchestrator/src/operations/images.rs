@@ -10,8 +10,8 @@ use orchestrator_core::command::{StepResult, VolumeChange};
 use orchestrator_core::upgrade::Feature;
 use tokio::time::timeout;
 
-use super::{begin, changed};
-use crate::backend::{ApiError, ApiResult, ClusterApi, image_transfer};
+use super::{begin, changed, queries};
+use crate::backend::{ApiError, ApiResult, ClusterApi};
 
 /// A manager that is cut off sees no change, and learns of that only by reading.
 const RECHECK: Duration = Duration::from_secs(5);
@@ -29,7 +29,8 @@ pub(crate) async fn copy(
         return Err(ApiError::bad_request(format!("{image:?} is not the name of a built image")));
     }
     if !cluster.state().has(Feature::Operations) {
-        return image_transfer::copy(cluster, image, from, to).await;
+        let sent = queries::copy_image(cluster, image, from, to).await;
+        return sent.map_err(|it| ApiError::unavailable(it.message));
     }
     let kind = OperationKind::ImageCopy { image: image.to_owned(), to: vec![to] };
     let number = begin(cluster, OperationSpec { node: from, ..kind.into() }, by).await?;

@@ -8,6 +8,7 @@ use axum::body::Body;
 use data_encoding::BASE64;
 use model::NodeId;
 use model::api::Backup;
+use model::built_image::{ReceivedImage, is_built};
 use model::object::{OperationStep, RepositoryAccess};
 use model::storage::VolumeName;
 use model::wire::agent_call::{INSPECT_COPIES, InspectedCopies};
@@ -26,6 +27,8 @@ use crate::backend::node_call::{NodeCall, fetch_each};
 use crate::backend::{ClusterApi, image_transfer, image_volumes};
 
 const JOB_TIMEOUT: Duration = Duration::from_secs(15);
+/// Allows for gigabytes over a slow link.
+const COPY_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The largest backup, in Base64.
 const MAX_RESPONSE: usize = 96 << 20;
 
@@ -97,7 +100,9 @@ pub(super) async fn answer(cluster: &dyn ClusterApi, query: &Query) -> Result<An
         Query::LaggingNodes(revision) => {
             Answer::Nodes(cluster.lagging_nodes(*revision).await.map_err(JobError::transient)?)
         }
-        Query::CopyImage { image, from, to } => copy_image(cluster, image, *from, *to).await?,
+        Query::CopyImage { image, from, to } => {
+            Answer::Image(copy_image(cluster, image, *from, *to).await?)
+        }
     })
 }
 
@@ -193,12 +198,15 @@ pub(crate) async fn copy_image(
     image: &str,
     from: NodeId,
     to: NodeId,
-) -> Result<Answer, JobError> {
+) -> Result<ReceivedImage, JobError> {
     let copy = async {
-        let copied = if model::built_image::is_built(image) {
-            image_transfer::copy(cluster, image, from, to).await.map(Answer::Image)
+        let copied = if is_built(image) {
+            let sent = timeout(COPY_TIMEOUT, image_transfer::copy(cluster, image, from, to)).await;
+            sent.map_err(|_| JobError::transient("copying the image took too long"))?
         } else {
-            image_transfer::provide(cluster, image, from, to).await.map(|()| Answer::Done)
+            image_transfer::provide(cluster, image, from, to)
+                .await
+                .map(|()| ReceivedImage::default())
         };
         copied.map_err(|error| {
             let state = cluster.state();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::api::{ACCESS_LOG_PAGE, AccessLogEntry, AccessLogPage, Service};
+use model::api::{ACCESS_LOG_PAGE, AccessLogEntry, AccessLogPage};
 
 use crate::client::{Client, encoded};
 use crate::commands::common::needs_newer_managers;
@@ -107,11 +107,7 @@ pub(super) async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> 
 /// The query parameters that all pages share.
 async fn filter(client: &Client, args: &LogsArgs) -> anyhow::Result<String> {
     let service = match &args.service {
-        Some(name) => {
-            let name = crate::service_name::resolve(client, name).await?;
-            let service: Service = client.get(&format!("/services/{}", encoded(&name))).await?;
-            Some(service.spec.name.clone())
-        }
+        Some(name) => Some(crate::commands::service::find(client, name).await?.spec.name.clone()),
         None => None,
     };
     let query = [

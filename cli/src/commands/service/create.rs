@@ -136,9 +136,7 @@ pub async fn create(
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
     crate::commands::old_leader::check(client, std::slice::from_ref(&spec), None).await?;
     let created: Created = client.post_with("/services/create", &headers, &spec).await?;
-    for warning in &created.warnings {
-        eprintln!("warning: {warning}");
-    }
+    crate::warnings::print(&created.warnings);
     Ok(created.id)
 }
 
