@@ -196,7 +196,8 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         (OrderStore::open(LocalStore::below(home.path())), SharedReports::default());
     let (applied, session_state) = (watch::Sender::default(), watch::Sender::default());
     let (farewell, stop) = (watch::Sender::new(None), CancellationToken::new());
-    let files = agent::engine::files::TaskFiles::below(home.path());
+    let data_dir = home.path().to_owned();
+    let files = agent::engine::files::TaskFiles::below(&data_dir);
     let agent = Agent {
         order_store: order_store.clone(),
         reports: reports.clone(),
@@ -225,6 +226,7 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         is_clone: false,
         host: Arc::new(host),
         files,
+        data_dir,
         identity: identity.subscribe(),
         order_store,
         reports,

@@ -199,6 +199,7 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
         is_clone: false,
         host: Arc::new(host),
         files: TaskFiles::below(home),
+        data_dir: home.to_owned(),
         identity: watch::Sender::new(Arc::new(Certs::below(home).load().expect("a certificate")))
             .subscribe(),
         order_store,

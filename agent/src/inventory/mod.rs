@@ -6,6 +6,7 @@
 
 mod inspection;
 mod probe;
+mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -32,6 +33,7 @@ use crate::engine::{Docker, EngineError};
 pub(crate) use inspection::inspect;
 use probe::Prober;
 pub(crate) use probe::has_content;
+use written::WrittenDirectories;
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Events within this time cause one scan.
@@ -49,14 +51,16 @@ pub(crate) fn spawn(
     engine: Arc<Docker>,
     mut orders: LatestOrders,
     changed: Arc<Notify>,
+    data_dir: PathBuf,
 ) -> watch::Receiver<Option<Inventory>> {
     let (sender, receiver) = watch::channel(None);
     runtime.spawn(async move {
         let work = async {
             let Some(first) = next_order(&mut orders, None).await else { return };
+            let written = WrittenDirectories::load(&data_dir).await;
             tokio::select! {
                 _ = watch_events(&engine, &changed) => {}
-                _ = keep_current(&engine, &mut orders, first, &changed, &sender) => {}
+                _ = keep_current(&engine, &mut orders, first, written, &changed, &sender) => {}
             }
         };
         tokio::select! {
@@ -85,13 +89,21 @@ async fn keep_current(
     engine: &Docker,
     orders: &mut LatestOrders,
     mut order: ScanOrder,
+    mut written: WrittenDirectories,
     changed: &Notify,
     sender: &watch::Sender<Option<Inventory>>,
 ) -> Option<Infallible> {
     let (mut prober, mut backoff) = (Prober::default(), ENGINE_BACKOFF);
     let mut engine_id = None;
     loop {
-        let inventory = scan(engine, engine_id, &mut prober, &order, orders).await;
+        written.add(&order.1).await;
+        let (cluster, mut wanted) =
+            (orders.borrow().as_ref().map(|it| it.cluster.id), order.clone());
+        wanted
+            .0
+            .directories
+            .extend(written.left_over(&mut prober, cluster.unwrap_or_default()).await);
+        let inventory = scan(engine, engine_id, &mut prober, &wanted, orders).await;
         engine_id = inventory.engine_id.clone();
         let pause = if engine_id.is_some() {
             backoff.reset();

@@ -195,6 +195,7 @@ impl RunningNode {
             applied: parts.net.applied(),
             description: description.subscribe(),
             files: parts.files.clone(),
+            data_dir: parts.config.data_dir.clone(),
             managers: address::managers(&member, role),
             session_state,
             farewell: node.farewell.subscribe(),

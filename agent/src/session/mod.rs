@@ -53,6 +53,7 @@ pub struct Session {
     pub host: Arc<HostServices>,
     /// Where renewed leases are written.
     pub files: TaskFiles,
+    pub data_dir: std::path::PathBuf,
     /// Managers known from joining, tried when none of those in the orders is the leader.
     pub managers: Vec<String>,
     /// Publishes the session's state.
@@ -125,6 +126,7 @@ impl Session {
             self.host.engine.clone(),
             self.order_store.latest(),
             self.reports.rescan.clone(),
+            self.data_dir.clone(),
         );
         loop {
             let wake = began + Duration::from_millis(core.wake_at().0);

@@ -42,6 +42,10 @@ empty_data() { # host: its volumes and directories stay, without their files
   on "$1" "find /var/lib/docker/volumes/*/_data $PWD/*/*/ -mindepth 1 -delete 2>/dev/null; true"
 }
 
+rename_data() { # host, service, old directory, new directory: leaves the service stopped
+  swarmctl scale "$2=0" && on "$1" "mv -T $3 $4"
+}
+
 add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }
 newest_snapshot() { # `cluster`, or a replica
   restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag "of=$1,complete" | jq -r 'last.id'

@@ -248,7 +248,11 @@ pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
         let (text, remedy) = generations::mismatch(state, it)?;
         Some((format!("{}: {text}.", service.spec.name), remedy))
     };
-    state.missing_volumes(service.id).filter_map(problem).collect()
+    state
+        .missing_volumes(service.id)
+        .filter(|it| it.dropped_at.is_none())
+        .filter_map(problem)
+        .collect()
 }
 
 /// A warning if the task started on other, empty volumes than its predecessor had.

@@ -23,7 +23,7 @@ pub(super) fn complete(
     now: Timestamp,
 ) -> Step<OperationPlan> {
     let all = source.backup.volumes.iter().chain(state.volumes().map(AsRef::as_ref));
-    let used = all.filter(|it| !it.claims.is_empty());
+    let used = all.filter(|it| !it.claims.is_empty() || it.generation.is_some());
     let found = source.facts.copies(used.map(|it| it.name.clone()).collect())?;
     let mut trial = Trial { state: state.clone(), found, now: now.max(state.clock()) };
     objects.into_iter().for_each(|it| trial.apply(it));

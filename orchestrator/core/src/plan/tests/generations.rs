@@ -553,8 +553,20 @@ fn recovered_service_waits_if_it_has_left_its_volume_since_the_backup() {
     assert_eq!(world.running("db"), "");
     let problem = plan(&world, &saved, begun(1, 2)).expect_err("no restore");
     assert!(problem.contains("db stopped using it"), "{problem}");
+    let left = world.state.volume(&name(), world.node("w1")).expect("a record");
+    assert_eq!(recovery::heirs::heir(&world.state, &saved, left, None), None);
 
     world.propose(Command::UseVolume { name: name(), node: world.node("w1") }).expect("chosen");
     list(&mut world, &copies);
     assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn copy_that_was_resumed_after_the_backup_is_not_dropped_again() {
+    let mut saved = lost_cluster();
+    saved.volumes[0].dropped_at = Some(saved.created_at.0);
+    let container = saved.services[0].spec.task_template.container_spec.as_mut();
+    container.expect("a container").mounts[0].source = "other".into();
+    let world = recovered(&saved, &[("w1", Some(begun(1, 3)))]);
+    assert!(matches!(order(&world, "w1"), Some(CopyOrder::Keep { dropped_at: None, .. })));
 }

@@ -58,6 +58,10 @@ impl State {
             {
                 (volume.forgotten, volume.last_written) = (false, None);
             }
+            // The former cluster may have gone back to it after its backup.
+            if let Some(found) = found.as_ref().filter(|it| !self.is_written_here(it)) {
+                volume.dropped_at = found.dropped_at;
+            }
             volume.lacks = self.lacked(known, found.as_ref());
             self.put_volume(volume);
         }

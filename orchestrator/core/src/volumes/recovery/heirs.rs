@@ -55,6 +55,7 @@ pub(crate) fn heir<'a>(
         });
         is_free
             && is_newest
+            && found.dropped_at.is_none()
             && lost.is_owned_by(&found.writer.owner)
             && displaced.all(|it| it.generation.as_ref().is_some_and(|it| replaces(found, it)))
             && rivals(state, copy).is_empty()

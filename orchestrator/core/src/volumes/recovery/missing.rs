@@ -86,7 +86,7 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
 }
 
 /// Names surviving data that a former cluster gave to a service only after the backup.
-fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
+pub(super) fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
     let found =
         copy.generation.as_ref().filter(|it| !it.is_retired && has_survived(state, copy))?;
     let service = state.service_named(&found.writer.owner.service)?;

@@ -67,6 +67,13 @@ pub fn plan(
         return Ok(DataPlan::Nothing);
     };
     check_gone(state, lost)?;
+    // The data may have been renamed, which `uncovered` says.
+    let mut written = state
+        .volumes()
+        .filter(|it| it.generation.as_ref().is_some_and(|it| it.writer.owner == *replica));
+    if written.any(|it| missing::mounted_later(state, backup, it).is_some()) {
+        return Ok(DataPlan::Nothing);
+    }
     let mut volumes = target.volumes.clone();
     volumes.retain(|name| claimed.iter().any(|it| it.name == *name));
     let node = if volumes == target.volumes { target.node } else { Some(lost.node) };
