@@ -133,7 +133,9 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
             );
             return Some((
                 summary(&what),
-                format!("Deploy the current file of {service} with --accept-data-loss. {go_on}"),
+                format!(
+                    "Deploy {service} with the mounts that it had last, and with --accept-data-loss. {go_on}"
+                ),
             ));
         }
         // As after an earlier recovery, or a drill. Going back to a snapshot would lose those writes.

@@ -1,7 +1,7 @@
 //! Keeps a recovery from older data while newer data may only be out of sight: in another
 //! repository, or on a disk that is not mounted.
 
-use model::api::BackupSnapshot;
+use model::api::{Backup, BackupSnapshot};
 use model::object::{OperationKind, OperationSpec};
 use model::wire::volumes::JobError;
 
@@ -28,6 +28,28 @@ pub fn check_not_retired(snapshot: &BackupSnapshot, url: &str) -> Result<(), Ref
         "the cluster stopped using {url} after its backup of {}, so newer data may be elsewhere. Recover from {others}. If there is nothing newer, add --accept-data-loss. Nothing was changed",
         snapshot.time.for_people()
     )))
+}
+
+/// Fails if a host's `/etc/fstab` has a disk for its saved data that is not mounted. Old files below
+/// the mount point would pass for that data, so no service may be created yet.
+pub(super) fn check_mounted(state: &State, backup: &Backup, facts: &Facts) -> Step<()> {
+    let mut problems = Vec::new();
+    for node in state.nodes().filter(|it| is_ready(state, it.id)) {
+        let host = &node.description.hostname;
+        let own =
+            backup.volumes.iter().filter(|it| it.hostname == *host && it.dropped_at.is_none());
+        let names = Vec::from_iter(own.map(|it| it.name.clone()));
+        if names.is_empty() {
+            continue;
+        }
+        problems.extend(facts.unmounted_disks(node.id, names, Vec::new())??.iter().map(|point| {
+            format!("{host} has no disk mounted at {point}, and that disk may have newer data. Mount it. If it is gone for good, take it out of /etc/fstab")
+        }));
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(Refusal::Conflict(format!("{}. Nothing was changed", problems.join("\n"))).into())
 }
 
 /// Why the restore must not begin, if the host that had the data, or that gets it, lacks a disk.

@@ -117,6 +117,7 @@ pub fn plan(
             return Ok((running.spec.clone(), plan));
         }
     } else {
+        guards::check_mounted(state, backup, facts)?;
         let mut batches = Vec::new();
         if spec.creates_objects {
             let prepared = prepared(source)?;

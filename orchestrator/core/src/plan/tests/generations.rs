@@ -508,11 +508,15 @@ fn other_directory_does_not_pass_for_moved_data_after_a_removal() {
 #[test]
 fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
     for (data, runs, later, is_named) in
-        [(2, 1, 1, true), (2, 1, 0, false), (1, 0, 1, false), (1, 1, 1, true)]
+        [(2, 1, 1, true), (2, 1, 0, false), (1, 0, 1, false), (1, 1, 1, true), (3, 1, 1, true)]
     {
         let mut world = database(|_| begun(1, 2));
         let mut found = begun(data, runs);
         let mut saved = lost_cluster();
+        if data == 3 {
+            found.writer.owner.service = "renamed".into();
+            saved.cluster_id = found.writer.cluster.to_string();
+        }
         found.writer.since = saved.created_at.0 + Millis(later);
         let other = VolumeName("other".to_owned());
         let inventory = Inventory {

@@ -89,7 +89,16 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
 pub(super) fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
     let found =
         copy.generation.as_ref().filter(|it| !it.is_retired && has_survived(state, copy))?;
-    let service = state.service_named(&found.writer.owner.service)?;
+    let service = &found.writer.owner.service;
+    let what = if state.service_named(service).is_some() {
+        "changed"
+    } else if found.writer.cluster.to_string() == backup.cluster_id
+        && backup.services.iter().all(|it| it.spec.name != *service)
+    {
+        "deployed or renamed"
+    } else {
+        return None;
+    };
     // A restored or copied volume has its source's writer until a task runs on it.
     let is_new = !state.is_written_here(found)
         && found.writer.since > backup.created_at.0
@@ -99,8 +108,7 @@ pub(super) fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Op
         && state.services_mounting(&copy.name).is_empty();
     is_new.then(|| {
         format!(
-            "{} was changed after the cluster's backup: it wrote to {} on {}, which it does not use now. Deploy its current file with --accept-data-loss. To give that data up: {}",
-            service.spec.name,
+            "{service} was {what} after the cluster's backup: it wrote to {} on {}, which no service uses now. Deploy a file that mounts it, with --accept-data-loss. To give that data up: {}",
             copy.name,
             copy.hostname,
             forget_command(copy)

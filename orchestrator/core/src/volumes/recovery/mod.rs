@@ -67,10 +67,16 @@ pub fn plan(
         return Ok(DataPlan::Nothing);
     };
     check_gone(state, lost)?;
-    // The data may have been renamed, which `uncovered` says.
-    let mut written = state
-        .volumes()
-        .filter(|it| it.generation.as_ref().is_some_and(|it| it.writer.owner == *replica));
+    if lost.generation.as_ref().is_some_and(|it| it.dropped_at.is_some())
+        && let Some((text, remedy)) = generations::mismatch(state, lost)
+    {
+        return Err(format!("{replica}: {text}. {remedy}"));
+    }
+    // The data or its service may have been renamed, which `uncovered` says.
+    let is_its = |it: &Generation| {
+        it.writer.owner == *replica || lost.expected().is_some_and(|own| it.includes(own))
+    };
+    let mut written = state.volumes().filter(|it| it.generation.as_ref().is_some_and(is_its));
     if written.any(|it| missing::mounted_later(state, backup, it).is_some()) {
         return Ok(DataPlan::Nothing);
     }
