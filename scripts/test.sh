@@ -44,9 +44,11 @@ if [ "${1:-}" = --idle-part ]; then
   sim=target/x86_64-unknown-linux-gnu/debug/sim
   # Beside the others, because it uses only one core.
   aside "$work/past" step "simulator: past failures" "$sim" --file tests/seeds.txt
-  step "simulator: short runs" "$sim" --from 1 --seeds 1000 --seconds 25 --jobs "$(nproc)"
-  step "simulator: long runs" "$sim" --from 1001 --seeds 56 --seconds 180 --jobs "$(nproc)"
-  step "simulator: large clusters" "$sim" --from 2001 --seeds 28 --seconds 180 --managers 5 --agents 50 --jobs "$(nproc)"
+  divisor=2
+  [ "${EXERCISES:-}" != all ] || divisor=1
+  step "simulator: short runs" "$sim" --from 1 --seeds $((1000 / divisor)) --seconds 25 --jobs "$(nproc)"
+  step "simulator: long runs" "$sim" --from 1001 --seeds $((56 / divisor)) --seconds 180 --jobs "$(nproc)"
+  step "simulator: large clusters" "$sim" --from 2001 --seeds $((28 / divisor)) --seconds 180 --managers 5 --agents 50 --jobs "$(nproc)"
   step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
   wait
   collect "the past failures" "$work/past"

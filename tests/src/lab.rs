@@ -188,6 +188,17 @@ pub fn make_images(directory: &Path, kinds: &[&str]) -> Option<String> {
     })
 }
 
+/// Makes an empty restic repository with the password `example-password`. Its key is derived with
+/// scrypt's N = 128 and r = p = 1; restic's own parameters cost half a second of CPU for each command.
+///
+/// # Panics
+/// When it cannot be written.
+pub fn make_repository(path: &Path) {
+    let empty = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/torture/repository");
+    let copied = Command::new("cp").args(["-rT", empty]).arg(path).status();
+    assert!(copied.is_ok_and(|it| it.success()), "cannot make {}", path.display());
+}
+
 /// A program of this workspace, built into the directory above the tests.
 ///
 /// # Panics

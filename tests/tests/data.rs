@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::cluster::{TestCluster, eventually};
+use cluster_tests::lab::make_repository;
 
 const SOON: Duration = Duration::from_secs(90);
 const DRILL: &str = include_str!("../../docs/disaster-recovery.md");
@@ -160,7 +161,7 @@ fn drill(cluster: &TestCluster, heading: &str, repository: &Path) {
     let section = DRILL.split("\n## ").find(|it| it.starts_with(heading)).expect("the section");
     let commands = Vec::from_iter(section.lines().filter(|it| it.starts_with("swarmctl ")));
     assert!(!commands.is_empty());
-    run(cluster, "m1", "echo correct-horse-battery >password; touch s3.env");
+    run(cluster, "m1", "echo example-password >password; touch s3.env");
     for command in commands {
         run(
             cluster,
@@ -312,6 +313,7 @@ mod on_real_hosts {
         std::fs::write(shared.path().join("compose.yml"), SAVED)?;
         let path = shared.path().display();
         run(&cluster, "m1", &format!("cp {path}/compose.yml .; docker load <$(ls {path}/*redis*)"));
+        make_repository(&shared.path().join("repository"));
         drill(&cluster, "Prepare", &shared.path().join("repository"));
         only_sound_and_whole_backups_count(&cluster);
         mount_point_is_restored_in_place(&cluster);
@@ -336,6 +338,7 @@ mod on_real_hosts {
             "m1",
             &format!("cp {path}/compose.yml .; swarmctl node update --availability pause m1"),
         );
+        make_repository(&repository);
         drill(&cluster, "Prepare", &repository);
         until(
             &cluster,
@@ -418,7 +421,7 @@ mod on_real_hosts {
         assert_eq!(listing(&new, "m1"), files);
         assert_eq!(
             run(&new, "m1", "swarmctl exec shop_files.1 cat /run/secrets/key"),
-            "correct-horse-battery"
+            "example-password"
         );
         let restic = format!("restic --no-cache --no-lock -r {} -p password", repository.display());
         run(

@@ -8,16 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_tests::cluster::{TestCluster, text_of};
-use cluster_tests::lab::{LabHost, program};
+use cluster_tests::lab::{LabHost, make_repository, program};
 use tempfile::TempDir;
 
 use crate::script::Script;
 use crate::services::{APP_SOURCE, compose_file};
 
 pub const FUNCTIONS: &str = include_str!("functions.sh");
-/// Made by `restic init`, but its key is derived with scrypt's N = 128 and r = p = 1. With restic's
-/// own parameters, opening it takes up to a sixth of a run's CPU time.
-const EMPTY_REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/torture/repository");
 
 /// Longer than any command's own timeout.
 pub const LINE_TIMEOUT: Duration = Duration::from_secs(420);
@@ -87,7 +84,7 @@ impl Shell {
         let mut shell =
             Self { cluster, hosts, down, partitioned, variables, home, checkout: "one".into() };
         shell.export_hosts();
-        shell.output(&format!("cp -r '{EMPTY_REPOSITORY}' $REPOSITORY"))?;
+        make_repository(&shared.join("repository"));
         shell.output("load_images $HOSTS_UP")?;
         Ok(shell)
     }
