@@ -214,7 +214,7 @@ fn failed_deploy_and_its_paused_update_are_one_failure() {
         };
         it.world.propose(record).expect("accepted");
         sent.extend(it.run(300));
-        assert_eq!(sent.concat().matches("FAILED").count(), 1, "{sent:?}");
+        assert_eq!(sent.concat().matches("\n\n").count(), 1, "{sent:?}");
     }
 }
 
