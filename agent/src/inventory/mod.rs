@@ -33,7 +33,7 @@ use crate::engine::{Docker, EngineError};
 pub(crate) use inspection::inspect;
 use probe::Prober;
 pub(crate) use probe::has_content;
-use written::WrittenDirectories;
+pub(crate) use written::WrittenDirectories;
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Events within this time cause one scan.

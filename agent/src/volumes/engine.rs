@@ -121,10 +121,13 @@ impl Engine {
         };
         let paths = Vec::from_iter(volumes.iter().map(place));
         blocking(move || {
-            // Any part of a path may be a link to the disk.
-            let paths = Vec::from_iter(paths.iter().flat_map(|it| it.ancestors()).map(resolve));
             let fstab = std::fs::read("/etc/fstab").unwrap_or_default();
-            Ok(crate::data_disks::unmounted(&String::from_utf8_lossy(&fstab), &paths, recorded))
+            Ok(crate::data_disks::unmounted(
+                &String::from_utf8_lossy(&fstab),
+                &paths,
+                recorded,
+                resolve,
+            ))
         })
         .await
     }

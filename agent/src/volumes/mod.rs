@@ -53,6 +53,7 @@ const CLEAN_UP_TIMEOUT: Millis = Millis::from_secs(20);
 pub struct VolumeService {
     engine: Engine,
     leader: LeaderLink,
+    data_dir: PathBuf,
     cache: PathBuf,
     jobs: jobs::Jobs,
     staged: staging::StagedDirectories,
@@ -80,6 +81,7 @@ impl VolumeService {
         VolumeService {
             engine: Engine(engine),
             leader,
+            data_dir: data_dir.to_owned(),
             cache: data_dir.join(CACHE),
             jobs: jobs::Jobs::default(),
             staged: staging::StagedDirectories::default(),
@@ -145,7 +147,10 @@ impl VolumeService {
                 tokio::spawn(work).await.map_err(permanent)??;
                 Value::Null
             }
-            VolumeCall::UnmountedDisks { volumes, recorded } => {
+            VolumeCall::UnmountedDisks { mut volumes, recorded } => {
+                // The data may have got another path after the backup that the managers go by.
+                volumes
+                    .extend(crate::inventory::WrittenDirectories::load(&self.data_dir).await.names);
                 json!(self.engine.unmounted_disks(&volumes, recorded).await?)
             }
             VolumeCall::Snapshots { access } => {

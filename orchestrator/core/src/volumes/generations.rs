@@ -138,6 +138,13 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
                 ),
             ));
         }
+        Some(found)
+            if let Some(point) = copy.disk().filter(|it| *it != found.writer.disk)
+                && lacks.passes_through(found.timeline.id) =>
+        {
+            let remedy = format!("Mount the disk that was at {point}.{restore} {go_on}");
+            return Some((summary("has files from before the data came to its disk"), remedy));
+        }
         // As after an earlier recovery, or a drill. Going back to a snapshot would lose those writes.
         Some(found) if found.data == lacks.data && !lacks.has_writes_of(found) => {
             let what = "has writes that the managers do not know of, and may lack others";

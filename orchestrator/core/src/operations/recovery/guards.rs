@@ -30,7 +30,7 @@ pub fn check_not_retired(snapshot: &BackupSnapshot, url: &str) -> Result<(), Ref
     )))
 }
 
-/// Fails if a host's `/etc/fstab` has a disk for its saved data that is not mounted. Old files below
+/// Fails if a host's `/etc/fstab` has a disk for its data that is not mounted. Old files below
 /// the mount point would pass for that data, so no service may be created yet.
 pub(super) fn check_mounted(state: &State, backup: &Backup, facts: &Facts) -> Step<()> {
     let mut problems = Vec::new();
@@ -39,9 +39,6 @@ pub(super) fn check_mounted(state: &State, backup: &Backup, facts: &Facts) -> St
         let own =
             backup.volumes.iter().filter(|it| it.hostname == *host && it.dropped_at.is_none());
         let names = Vec::from_iter(own.map(|it| it.name.clone()));
-        if names.is_empty() {
-            continue;
-        }
         problems.extend(facts.unmounted_disks(node.id, names, Vec::new())??.iter().map(|point| {
             format!("{host} has no disk mounted at {point}, and that disk may have newer data. Mount it. If it is gone for good, take it out of /etc/fstab")
         }));

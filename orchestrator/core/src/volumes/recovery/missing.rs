@@ -90,12 +90,12 @@ pub(super) fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Op
     let found =
         copy.generation.as_ref().filter(|it| !it.is_retired && has_survived(state, copy))?;
     let service = &found.writer.owner.service;
-    let what = if state.service_named(service).is_some() {
-        "changed"
+    let (what, then) = if state.service_named(service).is_some() {
+        ("changed", "")
     } else if found.writer.cluster.to_string() == backup.cluster_id
         && backup.services.iter().all(|it| it.spec.name != *service)
     {
-        "deployed or renamed"
+        ("deployed or renamed", ", and remove any service that it has replaced")
     } else {
         return None;
     };
@@ -108,7 +108,7 @@ pub(super) fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Op
         && state.services_mounting(&copy.name).is_empty();
     is_new.then(|| {
         format!(
-            "{service} was {what} after the cluster's backup: it wrote to {} on {}, which no service uses now. Deploy a file that mounts it, with --accept-data-loss. To give that data up: {}",
+            "{service} was {what} after the cluster's backup: it wrote to {} on {}, which no service uses now. Deploy a file that mounts it, with --accept-data-loss{then}. To give that data up: {}",
             copy.name,
             copy.hostname,
             forget_command(copy)
