@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::api::{IngressStatus, StackAction, StackReply};
+use model::api::{IngressStatus, Progress, StackAction, StackReply};
 use model::object::DeployOutcome;
 use model::spec::ServiceSpec;
 
@@ -48,7 +48,7 @@ pub(super) async fn with_way_back(
     reply: &StackReply,
     error: anyhow::Error,
 ) -> anyhow::Error {
-    if !error.is::<NotConverged>() {
+    if !error.is::<NotConverged>() || is_undone(client, reply).await {
         return error;
     }
     let revisions = revisions(client, stack).await.unwrap_or_default();
@@ -64,6 +64,21 @@ pub(super) async fn with_way_back(
         ),
         None => error,
     }
+}
+
+/// Whether every service of the deploy has completed a rollback.
+async fn is_undone(client: &Client, reply: &StackReply) -> bool {
+    for change in reply.changes.iter().filter(|it| it.kind == "service") {
+        let path = format!("/services/{}/progress", change.id);
+        let progress: Option<Progress> = client.get(&path).await.ok();
+        let update = progress.and_then(|it| it.update);
+        if change.action != StackAction::Update
+            || update.is_none_or(|it| it.state != "rollback_completed")
+        {
+            return false;
+        }
+    }
+    true
 }
 
 /// Points to `node loss` if the deploy has created a service with data.

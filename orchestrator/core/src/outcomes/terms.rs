@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use model::object::{DeployOutcome, DeployTerms, RolloutKind, Service, StackRevision, Task};
+use model::object::{
+    DeployOutcome, DeployTerms, IncidentEvidence, IncidentKind, RolloutKind, Service,
+    StackRevision, Task,
+};
 use model::{Millis, Timestamp};
 
 use super::Health;
@@ -18,6 +21,10 @@ const EARLY: Millis = Millis::from_secs(300);
 const RECOVERED_AFTER: Millis = Millis::from_secs(60);
 /// Answers are measured only during an update. After this time their cause may be gone.
 const ANSWERS_EXPIRE: Millis = Millis::from_secs(3_600);
+/// An outage that shows this soon after an update has come with it.
+const AT_ONCE: Millis = Millis::from_secs(30);
+/// The failure rate of a total outage. Its figures may include the old version's last answers.
+const TOTAL_FAILURE: f64 = 0.9;
 
 /// Adds what a deploy finds to the command that records its revision. `after` has its changes.
 pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], now: Timestamp) {
@@ -168,5 +175,17 @@ fn fails_since(state: &State, service: &Service, since: Timestamp, now: Timestam
     let mut tasks = state.wanted_tasks(service.id).peekable();
     is_established(state, service)
         && (answers.is_some_and(|it| it.are_worse() && it.has_only_errors())
+            || has_brought_outage(state, service, since)
             || (tasks.peek().is_some() && tasks.all(has_only_crashed)))
+}
+
+/// Whether a total outage began with the update at `since`, goes on, and is no node's fault.
+fn has_brought_outage(state: &State, service: &Service, since: Timestamp) -> bool {
+    let ended = service.rollout.as_ref().and_then(|it| it.ended_at).unwrap_or(since);
+    state.incident((service.id.0, IncidentKind::Errors)).is_some_and(|it| {
+        (since..=ended.min(since + EARLY) + AT_ONCE).contains(&it.since)
+            && it.suspects.is_empty()
+            && matches!(it.evidence, IncidentEvidence::Requests { outcomes, .. }
+                if outcomes.failure_rate() >= TOTAL_FAILURE)
+    })
 }

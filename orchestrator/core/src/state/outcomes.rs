@@ -3,25 +3,38 @@
 use std::sync::Arc;
 
 use model::object::{
-    AnswerBaseline, Answers, DeployOutcome, OperationKind, RollbackCause, RolloutKind,
-    RolloutState, Service, StackRevision, Version,
+    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, OperationKind, RollbackCause,
+    RolloutKind, RolloutState, Service, StackRevision, Task, Version,
 };
 use model::spec::{DependencyCondition, Mount, ServiceSpec, UpdateConfig};
 use model::{Millis, ServiceId, Timestamp};
 
-use super::State;
 use super::transaction::Transaction;
+use super::{State, template_for};
 use crate::released::level3;
 use crate::specs::{replicas, unscaled, with_defaults};
 
-/// What a new rollout takes over from the last one, if its answers have failed that.
+/// What a new rollout takes over from the last one, if that has failed by its answers or is
+/// replaced before they were found good.
 pub(super) fn first_answers(
     service: &Service,
     rollback: Option<RollbackCause>,
     now: Timestamp,
 ) -> Option<Answers> {
     let last = service.rollout.as_ref()?;
-    let bad = last.answers.as_deref().copied().filter(Answers::are_worse)?;
+    let bad = last.answers.as_deref().copied()?;
+    let is_unproven = match bad.verdict {
+        AnswerVerdict::Good => false,
+        // A pause may last for days, in which only the old version answers.
+        AnswerVerdict::Unobserved if bad.baseline == AnswerBaseline::Recent => {
+            last.state == RolloutState::Running
+        }
+        _ => true,
+    };
+    let is_superseded = rollback.is_none() && last.kind == RolloutKind::Update;
+    if !(bad.are_worse() || (is_unproven && is_superseded)) {
+        return None;
+    }
     let baseline = match (rollback, last.kind, last.state) {
         (Some(_), ..) => return Some(bad),
         (None, RolloutKind::Rollback, _) => AnswerBaseline::Since(last.ended_at.unwrap_or(now)),
@@ -91,11 +104,26 @@ impl State {
     /// Whether the service's last rollout is judged by its answers. A canary has its own trial.
     pub(crate) fn judges_answers(&self, service: &Service) -> bool {
         service.rollout.as_ref().is_some_and(|it| it.kind == RolloutKind::Update)
+            && self.measures_answers(service)
+    }
+
+    /// Whether the answers during its rollouts are recorded. Those of a rollback are only reported.
+    pub(crate) fn measures_answers(&self, service: &Service) -> bool {
+        // An automatic rollback reports why the update has failed.
+        service.rollout.as_ref().is_some_and(|it| it.cause != Some(RollbackCause::Failure))
             && service.settings.canary.is_none()
             && !level3::judges_by_convergence(self)
             && !service.settings.is_scheduled
             && !self.is_awaited(service)
             && !self.witnesses(service).is_empty()
+    }
+
+    /// Whether the task has the last version that has served.
+    pub(crate) fn has_previous_version(&self, service: &Service, task: &Task) -> bool {
+        let both = service.last_served_spec().zip(service.templates.get(&task.template));
+        both.is_some_and(|(spec, known)| {
+            *known.as_declared().as_ref().unwrap_or(known) == template_for(self, spec)
+        })
     }
 
     /// Whether another service waits for it to complete. It answers no request then.

@@ -4,8 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Service, Task};
-use model::wire::traffic::{RequestStats, ServiceTraffic, TrafficSteps};
+use model::object::{
+    AnswerBaseline, AnswerVerdict, Answers, IncidentKind, RolloutState, Service, Task,
+};
+use model::wire::traffic::{RequestOutcomes, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
 use super::analysis::{Finding, error_rate, test};
@@ -43,15 +45,24 @@ struct Window {
     warm: RequestStats,
     /// The part of `new` since the last round with too many errors.
     streak: RequestStats,
+    /// The responses that began well, in rounds in which no old task answered.
+    headers: u64,
+    /// How requests have ended for their clients in those rounds. A task's figures omit the body.
+    ended: RequestOutcomes,
 }
 
-/// The updates that are being judged, each with its start.
+/// What is on record for the service's update or rollback.
+fn recorded(service: &Service) -> Option<Answers> {
+    service.rollout.as_ref()?.answers.as_deref().copied()
+}
+
+/// The updates and rollbacks that are being measured, each with its start.
 pub(super) fn updates(state: &State) -> impl Iterator<Item = (&Service, Timestamp)> {
     state.updating().filter_map(move |id| {
         let service: &Service = state.live_service(id)?;
         let rollout = service.rollout.as_ref().filter(|it| it.state == RolloutState::Running)?;
-        let has_failed = service.answers().is_some_and(Answers::are_worse);
-        (state.judges_answers(service) && !has_failed).then_some((service, rollout.started_at))
+        let has_failed = recorded(service).is_some_and(|it| it.are_worse());
+        (state.measures_answers(service) && !has_failed).then_some((service, rollout.started_at))
     })
 }
 
@@ -77,7 +88,7 @@ impl Updates {
             let key = (service.id, started_at);
             let mut window =
                 before.remove(&key).unwrap_or(Window { began: now, ..Window::default() });
-            let stored = service.answers().copied().unwrap_or_default();
+            let stored = recorded(service).unwrap_or_default();
             let witnesses = state.witnesses(service);
             let nodes = witnesses.iter().filter_map(|it| past.get(it)).flatten();
             let nodes = Vec::from_iter(nodes.map(|(_, steps)| steps));
@@ -87,7 +98,11 @@ impl Updates {
             window.measure(state, service, traffic, now);
             let answers = window.judge(state, service, traffic, now);
             let gist = |it: Answers| (it.verdict, it.has_only_errors());
-            if gist(answers) != gist(stored) {
+            // An update that replaces this one needs its baseline.
+            let is_first = recorded(service).is_none()
+                && window.past.is_some()
+                && state.judges_answers(service);
+            if is_first || gist(answers) != gist(stored) {
                 commands.push(Command::RecordAnswers { service: service.id, started_at, answers });
             }
             // An update that is resumed starts afresh.
@@ -147,9 +162,22 @@ fn overdue(state: &State, service: &Service, counted: &[&ServiceTraffic]) -> u64
         .sum()
 }
 
+/// Whether requests failed before the update began. Only an incident tells that of stalled bodies.
+fn has_found_outage(state: &State, service: &Service) -> bool {
+    let began = service.rollout.as_ref().map(|it| it.started_at);
+    recorded(service).unwrap_or_default().baseline == AnswerBaseline::Recent
+        && state.witnesses(service).iter().any(|id| {
+            state
+                .incident((id.0, IncidentKind::Errors))
+                .is_some_and(|it| it.evidence.is_outage() && Some(it.since) < began)
+        })
+}
+
 impl Window {
     fn measure(&mut self, state: &State, service: &Service, traffic: &Traffic, now: Timestamp) {
         let (mut old, mut new) = (RequestStats::default(), RequestStats::default());
+        let stored = recorded(service).unwrap_or_default();
+        let mut is_mixed = false;
         let starts = Vec::from_iter(starts(state, service));
         // Which task was behind the answer of another service is unknown, so all have to be warm.
         let last_start = starts.iter().copied().max().flatten();
@@ -159,7 +187,12 @@ impl Window {
         {
             let is_own = task.service == service.id;
             if is_own && !service.is_current(task.template) {
-                old.add(stats, None);
+                is_mixed |= stats.requests > 0;
+                if stored.baseline == AnswerBaseline::Recent
+                    || state.has_previous_version(service, task)
+                {
+                    old.add(stats, None);
+                }
             } else if is_own || last_start.is_some() {
                 new.add(stats, None);
                 let since = if is_own { task.status.running_since } else { all_since };
@@ -170,7 +203,15 @@ impl Window {
         }
         self.new.add(&new, None);
         self.streak.add(&new, None);
-        let stored = service.answers().copied().unwrap_or_default();
+        if !is_mixed {
+            self.headers += new.requests.saturating_sub(new.errors);
+        }
+        if !is_mixed && self.headers > 0 {
+            for counted in state.witnesses(service).iter().filter_map(|it| traffic.services.get(it))
+            {
+                self.ended.add(counted.outcomes.unwrap_or_default(), None);
+            }
+        }
         if error_rate(&new) > allowed(&self.baseline(stored)) {
             self.streak = RequestStats::default();
         }
@@ -182,12 +223,14 @@ impl Window {
 
     /// The larger sample of the old version, unless its tasks have done worse during the update.
     fn baseline(&self, stored: Answers) -> RequestStats {
-        if stored.baseline == AnswerBaseline::Inherited {
-            let (requests, errors) = (stored.old_requests, stored.old_errors);
-            return RequestStats { requests, errors, ..RequestStats::default() };
-        }
+        let (requests, errors) = (stored.old_requests, stored.old_errors);
+        let inherited = RequestStats { requests, errors, ..RequestStats::default() };
         let past = self.past.as_ref().filter(|it| it.requests > self.old.requests);
-        let mut worst = past.unwrap_or(&self.old);
+        let mut worst = if stored.baseline == AnswerBaseline::Inherited {
+            &inherited
+        } else {
+            past.unwrap_or(&self.old)
+        };
         for it in [&self.old, &self.outage] {
             if it.errors >= MIN_OLD_ERRORS && error_rate(it) > error_rate(worst) {
                 worst = it;
@@ -203,7 +246,7 @@ impl Window {
         traffic: &Traffic,
         now: Timestamp,
     ) -> Answers {
-        let stored = service.answers().copied().unwrap_or_default();
+        let stored = recorded(service).unwrap_or_default();
         let old = &self.baseline(stored);
         let [all, warm] =
             [&self.new, &self.warm].map(|it| test(it, it.errors as f64, allowed(old)));
@@ -211,7 +254,13 @@ impl Window {
         let has_time = newest.is_some_and(|it| now < it.max(self.began) + MAX_DOUBT);
         let witnesses = state.witnesses(service);
         let counted = Vec::from_iter(witnesses.iter().filter_map(|it| traffic.services.get(it)));
-        let is_prompt = old.exceeded_by(old.requests / 100) < LONG_POLL;
+        // Inherited figures have no latencies.
+        let timed = self
+            .past
+            .as_ref()
+            .filter(|it| old.latency.is_empty() && error_rate(it) < 0.5)
+            .unwrap_or(old);
+        let is_prompt = timed.exceeded_by(timed.requests / 100) < LONG_POLL;
         let open =
             if is_prompt && newest.is_some() { overdue(state, service, &counted) } else { 0 };
         let begun = RequestStats {
@@ -225,7 +274,14 @@ impl Window {
             || is_silent
             || stored.verdict == AnswerVerdict::Doubtful;
         let is_cleared = warm.max(hanging) == Finding::Fine && self.streak.requests >= SAMPLE;
+        let stalls = self.ended.served < self.headers.div_ceil(10);
+        let ended = RequestStats {
+            requests: self.ended.total(),
+            errors: self.ended.failed(),
+            ..RequestStats::default()
+        };
         let new = match hanging {
+            Finding::Fine if stalls && warm != Finding::Worse => &ended,
             Finding::Fine if is_cleared => &self.streak,
             Finding::Fine if self.warm.requests > self.warm.errors => &self.warm,
             _ => &begun,
@@ -238,12 +294,15 @@ impl Window {
             ..stored
         };
         // A quiet site has too few requests for the test.
-        let never_answers =
-            answers.has_only_errors() && self.warm.errors + open > 0 && error_rate(old) < 0.5;
+        let has_lasted =
+            self.warm.errors + open > 0 || (stalls && !has_found_outage(state, service));
+        let never_answers = answers.has_only_errors() && has_lasted && error_rate(old) < 0.5;
+        let is_in_doubt = has_time && (stalls || (is_suspect && !is_cleared));
+        let may_fail = state.judges_answers(service);
         let verdict = match warm {
-            Finding::Worse => AnswerVerdict::Worse,
-            _ if is_suspect && !is_cleared && has_time => AnswerVerdict::Doubtful,
-            _ if never_answers || hanging == Finding::Worse => AnswerVerdict::Worse,
+            Finding::Worse if may_fail => AnswerVerdict::Worse,
+            _ if may_fail && is_in_doubt => AnswerVerdict::Doubtful,
+            _ if may_fail && (never_answers || hanging == Finding::Worse) => AnswerVerdict::Worse,
             _ if new.requests == 0 => AnswerVerdict::Unobserved,
             _ if error_rate(new) <= MARGIN => AnswerVerdict::Good,
             _ => AnswerVerdict::Poor,

@@ -1,7 +1,7 @@
 //! Tests of updates that are judged by the answers of their new tasks.
 
 use model::spec::ServiceMode;
-use model::wire::traffic::{NodeTraffic, RequestStats, TrafficSteps};
+use model::wire::traffic::{NodeTraffic, RequestOutcomes, RequestStats, TrafficSteps};
 
 use super::*;
 use crate::automation::rollouts::{RolloutAction, Trials};
@@ -140,6 +140,40 @@ fn bad_version_does_not_excuse_the_next() {
 }
 
 #[test]
+fn superseded_version_excuses_nothing_but_an_earlier_outage_does() {
+    for (before, rounds, state) in [(0, 1, "paused"), (0, 2, "paused"), (100, 1, "completed")] {
+        let mut world = updated("pause");
+        serve(&mut world, before, &vec![100; rounds]);
+        let superseded = world.newest("web", 1).id;
+        edit(&mut world, |spec| spec.task_template.force_update += 1);
+        let new = world.newest("web", 1).id;
+        let mut rounds = vec![(new, 0, 0), (superseded, 7, 7)];
+        rounds.extend([(new, 100, 100); 18]);
+        serve_tasks(&mut world, 100, &rounds);
+        expect(&world, state, Some(&format!("the old ones {before} of 100")));
+    }
+}
+
+#[test]
+fn response_counts_only_when_its_body_ends() {
+    for (timeouts, state, note) in [(5, "paused", "tasks failed"), (0, "completed", "no answer")] {
+        let (mut world, mut trials) = (updated("pause"), Trials::default());
+        let (id, node, task) = (service(&world).id, world.node("m1"), world.newest("web", 1).id);
+        let mut counted = NodeTraffic::default();
+        for round in 0..18 {
+            let own = counted.services.entry(id).or_default();
+            own.tasks.entry(task).or_default().requests += 5;
+            own.outcomes =
+                Some(RequestOutcomes { served: 0, errors: 0, timeouts: timeouts * round });
+            let traffic = vec![(node, counted.clone())];
+            control(&mut world, &mut trials, Findings { traffic, ..Findings::default() });
+            pass(&mut world, 2);
+        }
+        expect(&world, state, Some(note));
+    }
+}
+
+#[test]
 fn new_leader_measures_before_it_completes_an_update() {
     let mut world = updated("pause");
     pass(&mut world, 1);
@@ -185,5 +219,17 @@ fn app_without_a_route_is_judged_by_its_web_server() {
         serve(&mut world, 0, &[errors; 18]);
         let rollout = world.state.service_named("app").and_then(|it| it.rollout.as_ref());
         assert_eq!(rollout.expect("an update").docker_state(), state);
+    }
+}
+
+#[test]
+fn rollback_reports_its_errors_and_completes() {
+    for (errors, note) in [(0, None), (100, Some("failed 100 of 100"))] {
+        let mut world = updated("pause");
+        serve(&mut world, 0, &[0; 9]);
+        world.change("web", crate::command::ServiceChange::Rollback).expect("accepted");
+        world.settle();
+        serve(&mut world, 0, &[errors; 9]);
+        expect(&world, "rollback_completed", note);
     }
 }

@@ -370,3 +370,23 @@ fn cut_is_one_notice_and_hides_neither_a_later_effect_nor_another_alert() {
         site.expect_notice("the disk is full");
     }
 }
+
+#[test]
+fn version_has_only_failed_if_an_outage_came_with_it() {
+    use model::object::DeployOutcome::Failed;
+
+    use crate::command::ServiceChange::{Judged, Rollback};
+
+    for good_for in [0, 120] {
+        let mut site = Site::new("");
+        edit(&mut site.world, new_image);
+        site.run(good_for, GOOD);
+        site.run(70, BROKEN);
+        let world = &mut site.world;
+        let (id, version) = (service(world).id, service(world).meta.version);
+        world.propose(Command::RecordServed { service: id, version }).expect("accepted");
+        let change =
+            crate::outcomes::judged(&world.state, &service(world), Rollback, None, world.now);
+        assert_eq!(matches!(change, Judged { replaced: Failed, .. }), good_for == 0);
+    }
+}
