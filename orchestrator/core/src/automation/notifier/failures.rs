@@ -1,15 +1,15 @@
 //! The notices of failed deploys, updates and runs. Each is announced, even if it leaves no problem.
 //!
 //! A deploy and the updates that fail in it are one failure. A failure and the problem that it
-//! leaves are one cause, and the first to be known tells of it.
+//! leaves are one cause, and the first to be known tells of it. No outage goes unreported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::api::{ClusterProblem, ProblemTopic};
+use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
 use model::object::{
-    DeployOutcome, Notice, NoticeStatus, Rollout, RolloutState, RunProblemKind, Service,
-    StackHistory, StackRevision,
+    Answers, DeployOutcome, Incident, IncidentEvidence, IncidentKind, Notice, NoticeStatus,
+    Rollout, RolloutKind, RolloutState, RunProblemKind, Service, StackHistory, StackRevision,
 };
 use model::{Millis, ServiceId, Timestamp};
 
@@ -22,6 +22,8 @@ const RECENT: Millis = Millis::from_secs(86_400);
 const RECOVERY: Millis = Millis::from_secs(60);
 /// A failure tells of the problems that are due this soon. None can end and return in that time.
 const SAME_CAUSE: Millis = Millis::from_secs(60);
+/// Requests are counted at most this long after they have ended.
+const COUNTING: Millis = Millis::from_secs(10);
 
 /// The recent failures, each as it was announced if it is open.
 pub(super) fn recent(
@@ -47,24 +49,81 @@ pub(super) fn recent(
     found.into_iter().map(|it| open.get(&it.key).cloned().unwrap_or(it)).collect()
 }
 
-/// For each service whose failure has just been told, the key of that notice. What is wrong after a
-/// rollback or another update is news.
-pub(super) fn just_told(
+/// The key of the failure that tells of the problem. What is wrong after a rollback or another
+/// update is news.
+pub(super) fn told_by(
     state: &State,
     failures: &[Notice],
+    open: &BTreeMap<String, Notice>,
+    problem: &ClusterProblem,
     now: Timestamp,
-) -> BTreeMap<ServiceId, String> {
-    let mut told = BTreeMap::new();
-    for notice in failures.iter().filter(|it| it.told_by.is_none() && now.since(it.at) < SAME_CAUSE)
-    {
-        for id in &notice.services {
-            let rollout = state.service(*id).and_then(|it| it.rollout.as_ref());
-            if rollout.is_none_or(|it| !it.undid_itself && it.started_at <= notice.at) {
-                told.insert(*id, notice.key.clone());
-            }
+) -> Option<String> {
+    let service = state.service(harmed(problem)?)?;
+    let tells = |notice: &&Notice| {
+        let is_of_run = notice.key.rsplit('/').nth(1) == Some("run");
+        if problem.severity == ClusterHealth::Critical && !is_of_run {
+            return !open.contains_key(&notice.key) && notice.summary.contains(&problem.summary);
         }
+        // A pause can outlast the outage with which it was told.
+        now.since(notice.at) < SAME_CAUSE
+            || (problem.topic == ProblemTopic::HaltedUpdate
+                && open.values().any(|it| it.told_by.as_ref() == Some(&notice.key)))
+    };
+    let is_undone = service.rollout.as_ref().is_some_and(|it| it.undid_itself);
+    sent_for(service, failures).find(tells).filter(|_| !is_undone).map(|it| it.key.clone())
+}
+
+/// The service's failures that channels have heard of since its rollout began.
+fn sent_for<'a>(service: &'a Service, failures: &'a [Notice]) -> impl Iterator<Item = &'a Notice> {
+    failures.iter().filter(move |notice| {
+        notice.told_by.is_none()
+            && notice.services.contains(&service.id)
+            && service.rollout.as_ref().is_none_or(|it| it.started_at <= notice.at)
+    })
+}
+
+/// Whether these are failed requests that the notice of an update has reported, or soon may.
+pub(super) fn is_left_to_update(
+    state: &State,
+    failures: &[Notice],
+    problem: &ClusterProblem,
+    now: Timestamp,
+) -> bool {
+    let Some(service) = service_of(problem).and_then(|id| state.service(id)) else { return false };
+    let incident = state.incident((service.id.0, IncidentKind::Errors));
+    let Some((rollout, incident)) = service.rollout.as_ref().zip(incident) else { return false };
+    problem.key.ends_with(IncidentKind::Errors.name())
+        && accounts_for(rollout, incident, now)
+        && (!rollout.undid_itself || sent_for(service, failures).next().is_some())
+}
+
+/// Whether the update may yet be rolled back for these requests, or was, and none has failed since.
+pub(super) fn accounts_for(rollout: &Rollout, incident: &Incident, now: Timestamp) -> bool {
+    let IncidentEvidence::Requests { at, .. } = incident.evidence else { return false };
+    if rollout.kind == RolloutKind::Update {
+        return rollout.state == RolloutState::Running
+            && rollout.started_at <= incident.since
+            && now.since(incident.since) < SAME_CAUSE;
     }
-    told
+    // The figures are renewed each minute while requests fail, so a slow rollback hides nothing.
+    undone_for(rollout).is_some()
+        && rollout.state != RolloutState::Paused
+        && at.since(incident.since) < SAME_CAUSE
+        && rollout.ended_at.is_none_or(|end| at <= end + COUNTING)
+}
+
+/// The answers for which the update has rolled itself back.
+fn undone_for(rollout: &Rollout) -> Option<&Answers> {
+    rollout.answers.as_deref().filter(|it| rollout.undid_itself && it.are_worse())
+}
+
+/// Whether an update of the failure with this key is still paused.
+pub(super) fn is_paused(state: &State, key: &str) -> bool {
+    let Some(notice) = state.cluster().and_then(|it| it.notifications.open.get(key)) else {
+        return false;
+    };
+    let mut rollouts = notice.services.iter().filter_map(|id| state.service(*id)?.rollout.as_ref());
+    rollouts.any(|it| it.state == RolloutState::Paused && it.started_at <= notice.at)
 }
 
 /// The problem's service, if a failure can leave such a problem.
@@ -209,7 +268,9 @@ fn failed_rollout(service: &Service) -> Option<&Rollout> {
 fn update_sentence(service: &Service) -> String {
     let is_undone = service.rollout.as_ref().is_some_and(|it| it.undid_itself);
     let what = if is_undone { "failed and is rolled back" } else { "is paused" };
-    format!("An update of {} {what}.", service.spec.name)
+    let answers = service.rollout.as_ref().and_then(undone_for);
+    let why = answers.map(|it| format!(": {it}"));
+    format!("An update of {} {what}{}.", service.spec.name, why.unwrap_or_default())
 }
 
 /// Whether the service's update has failed as a part of this deploy, whose notice may be `told`.

@@ -140,6 +140,11 @@ impl Notifier {
             return None;
         }
         let mut notices = Vec::from_iter(channel.pending.values().cloned());
+        for notice in &mut notices {
+            // The end of an outage is not that of the deploy, so it goes under its own key.
+            let is_end = notice.status == NoticeStatus::Resolved;
+            notice.told_by.take_if(|key| is_end && failures::is_paused(state, key));
+        }
         if spec.kind == ChannelKind::Alertmanager {
             let open = state.cluster()?.notifications.open.values();
             notices.extend(
@@ -186,7 +191,7 @@ impl Notifier {
     ) -> Option<NotificationChange> {
         self.assess_at = now + Millis(state.tasks().len() as u64 / TASKS_PER_MILLI);
         let open = &state.cluster()?.notifications.open;
-        let notices::Current { notices: current, ongoing, incidents, .. } =
+        let notices::Current { notices: current, ongoing, incidents } =
             notices::current(state, problems, open, &self.told, now);
         self.told = incidents;
         // A problem that an outage hides has not ended.
@@ -211,7 +216,12 @@ impl Notifier {
         // An incident has lasted already.
         let lasting = BTreeSet::from_iter(self.told.values().map(|it| &it.key));
         begun.retain(|it| {
-            it.status == NoticeStatus::Failed || lasting.contains(&it.key) || goes(&it.key)
+            // An outage that a failure reports is recorded with it, to tell it from a later one.
+            let is_reported = it.critical && it.told_by.is_some();
+            it.status == NoticeStatus::Failed
+                || is_reported
+                || lasting.contains(&it.key)
+                || goes(&it.key)
         });
         ended.retain(goes);
         for key in begun.iter().map(|it| &it.key).chain(&ended) {

@@ -35,8 +35,6 @@ pub(super) struct Current {
     pub ongoing: BTreeSet<String>,
     /// By the key of each incident.
     pub incidents: BTreeMap<String, Told>,
-    /// See [`failures::just_told`].
-    failed: BTreeMap<ServiceId, String>,
 }
 
 /// `problems` come worst first. `told` is the last assessment's [`Current::incidents`].
@@ -48,9 +46,9 @@ pub(super) fn current(
     now: Timestamp,
 ) -> Current {
     let recent = failures::recent(state, problems, open, now);
-    let failed = failures::just_told(state, &recent, now);
-    let notices = recent.into_iter().map(|it| (it.key.clone(), it)).collect();
-    let mut current = Current { notices, failed, ..Current::default() };
+    let told_by = |it: &ClusterProblem| failures::told_by(state, &recent, open, it, now);
+    let notices = recent.iter().map(|it| (it.key.clone(), it.clone())).collect();
+    let mut current = Current { notices, ..Current::default() };
     // Without a record of what a notice has told, each problem needs its own.
     let has_record = !level3::omits_incidents(state);
     let mut groups = if has_record {
@@ -63,6 +61,13 @@ pub(super) fn current(
         it.severity >= ClusterHealth::Warning && it.topic != ProblemTopic::UndoneUpdate
     });
     for (cause, effects) in groups {
+        let is_known = told.contains_key(&cause.key) || open.contains_key(&key_of(cause));
+        if !is_known
+            && effects.is_empty()
+            && failures::is_left_to_update(state, &recent, cause, now)
+        {
+            continue;
+        }
         let is_of_cause =
             |it: &Notice| it.kind == cause.kind && (it.kind != "service" || it.name == cause.name);
         // An incident stays with the notice that told of it, unless it has become worse.
@@ -87,9 +92,9 @@ pub(super) fn current(
             });
             let key = match (telling(problem), of_cause) {
                 (Some(notice), _) => notice.key.clone(),
-                _ if is_news => current.add(problem, problem, now),
+                _ if is_news => current.add(problem, problem, told_by(problem), now),
                 (None, Some(notice)) => notice.key.clone(),
-                (None, None) => current.add(cause, problem, now),
+                (None, None) => current.add(cause, problem, told_by(problem), now),
             };
             if problem.since.is_some() {
                 let is_left_over = open.get(&key).is_some_and(|it| !is_of_cause(it));
@@ -114,8 +119,14 @@ pub(super) fn service_of(problem: &ClusterProblem) -> Option<ServiceId> {
 
 impl Current {
     /// Adds the problem to the notice of `cause`, and returns the key of that.
-    fn add(&mut self, cause: &ClusterProblem, problem: &ClusterProblem, at: Timestamp) -> String {
-        let told_by = failures::harmed(problem).and_then(|it| self.failed.get(&it));
+    fn add(
+        &mut self,
+        cause: &ClusterProblem,
+        problem: &ClusterProblem,
+        told_by: Option<String>,
+        at: Timestamp,
+    ) -> String {
+        let is_news = told_by.is_none();
         let notice = self.notices.entry(key_of(cause)).or_insert_with_key(|key| Notice {
             key: key.clone(),
             critical: cause.severity == ClusterHealth::Critical,
@@ -123,10 +134,10 @@ impl Current {
             name: cause.name.clone(),
             remedy: format!("{:.MAX_TEXT$}", cause.remedy),
             at,
-            told_by: told_by.cloned(),
+            told_by,
             ..Notice::default()
         });
-        if told_by.is_none() {
+        if is_news {
             notice.told_by = None;
         }
         // A lost node may take more services' tasks than a notice can list, but incidents must be named.

@@ -1,5 +1,9 @@
 //! Tests of what channels receive, and when.
 
+use model::object::{
+    AnswerVerdict, Answers, Incident, IncidentEvidence, IncidentKind, RolloutKind, RolloutState,
+};
+use model::wire::traffic::RequestOutcomes;
 use serde_json::{Value, json};
 
 use super::*;
@@ -240,4 +244,65 @@ fn failed_deploy_is_one_notice_and_what_it_leaves_has_one_end() {
         assert_eq!(statuses, expected, "{sent:#?}");
         assert!(sent.iter().all(|it| it["key"] == sent[0]["key"]), "{sent:#?}");
     }
+}
+
+/// A service whose update is paused while its old task runs.
+fn paused() -> (Watched, model::ServiceId) {
+    let mut it = Watched::new(ChannelKind::Webhook);
+    it.world.break_image("web:2", 1);
+    let web = json!({
+        "Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
+        "UpdateConfig": {"FailureAction": "pause", "Order": "start-first"},
+    });
+    let id = it.world.create(&web.to_string());
+    it.run(60);
+    it.world.update("web", |spec| {
+        let template = json!({"ContainerSpec": {"Image": "web:2"}});
+        spec.task_template = serde_json::from_value(template).expect("a template");
+    });
+    (it, id)
+}
+
+fn outage(since: Timestamp, at: Timestamp) -> Incident {
+    let outcomes = RequestOutcomes { errors: 17, ..RequestOutcomes::default() };
+    let evidence = IncidentEvidence::Requests { outcomes, span: at.since(since), at };
+    Incident { since, deploy: None, suspects: BTreeSet::new(), evidence }
+}
+
+#[test]
+fn paused_update_hides_no_outage_and_does_not_end_with_one() {
+    for head_start in [0, 15] {
+        let (mut it, id) = paused();
+        let mut sent = it.run(head_start);
+        let key = (id.0, IncidentKind::Errors);
+        let incident = Some(Box::new(outage(it.world.now, it.world.now)));
+        it.world.propose(Command::RecordIncident { key, incident }).expect("accepted");
+        sent.extend(it.run(15));
+        assert_eq!(sent.len(), if head_start == 0 { 1 } else { 2 }, "{sent:?}");
+        assert!(sent.concat().contains("17 of 17"), "{sent:?}");
+        it.world.propose(Command::RecordIncident { key, incident: None }).expect("accepted");
+        let end = it.run(120).concat();
+        assert!(end.contains("RESOLVED") && !end.contains("/update/"), "{end}");
+    }
+}
+
+#[test]
+fn failed_requests_are_left_to_an_update_unless_they_outlast_its_rollback() {
+    let (it, id) = paused();
+    let mut rollout = it.world.state.service(id).and_then(|it| it.rollout.clone()).expect("there");
+    let start = rollout.started_at;
+    let at = |seconds| start + Millis::from_secs(seconds);
+    let (first, renewed) = (outage(at(5), at(35)), outage(at(5), at(95)));
+    (rollout.state, rollout.ended_at) = (RolloutState::Running, None);
+    assert!(failures::accounts_for(&rollout, &first, at(40)));
+    assert!(!failures::accounts_for(&rollout, &first, at(65)), "no verdict in time");
+    (rollout.kind, rollout.undid_itself) = (RolloutKind::Rollback, true);
+    assert!(!failures::accounts_for(&rollout, &first, at(40)), "undone for another reason");
+    rollout.answers =
+        Some(Box::new(Answers { verdict: AnswerVerdict::Worse, ..Answers::default() }));
+    assert!(!failures::accounts_for(&rollout, &renewed, at(95)), "a slow rollback");
+    (rollout.state, rollout.ended_at) = (RolloutState::Completed, Some(at(40)));
+    assert!(failures::accounts_for(&rollout, &first, at(300)));
+    assert!(!failures::accounts_for(&rollout, &renewed, at(95)));
+    assert!(!failures::accounts_for(&rollout, &outage(at(45), at(75)), at(75)));
 }
