@@ -29,22 +29,28 @@ pub(crate) fn disk_of(directory: &Path) -> Option<String> {
     point.to_str().filter(|it| !is_memory && it.len() <= MAX_PATH).map(str::to_owned)
 }
 
-/// Of the `recorded` mount points, and of those in `fstab` that one of the paths is on or has inside.
-pub(crate) fn unmounted(
-    fstab: &str,
-    paths: &[PathBuf],
-    recorded: Vec<String>,
-    resolve: fn(&Path) -> PathBuf,
-) -> BTreeSet<String> {
+/// Follows a link as a mount does, also while its target is being replaced.
+pub(crate) fn resolve(path: &Path) -> PathBuf {
+    let dangling = |_| path.read_link().map(|target| path.with_file_name(target));
+    path.canonicalize().or_else(dangling).unwrap_or_else(|_| path.to_owned())
+}
+
+/// Of the `recorded` mount points, and of those in fstab that one of the paths is on or has inside.
+pub(crate) fn unmounted(paths: &[PathBuf], recorded: Vec<String>) -> BTreeSet<String> {
+    let fstab = std::fs::read("/etc/fstab").unwrap_or_default();
+    unmounted_in(&String::from_utf8_lossy(&fstab), paths, recorded)
+}
+
+fn unmounted_in(fstab: &str, paths: &[PathBuf], recorded: Vec<String>) -> BTreeSet<String> {
     // Any part of a path may be a link to the disk.
     let parts = Vec::from_iter(paths.iter().flat_map(|it| it.ancestors()).map(resolve));
     let wholes = Vec::from_iter(paths.iter().map(|it| resolve(it)));
     let entries = fstab.lines().filter(|it| !it.trim_start().starts_with('#'));
     let listed = entries.filter_map(|entry| {
         let point = entry.split_whitespace().nth(1)?.replace("\\040", " ");
-        // A directory such as /media has removable drives inside.
+        // Installers list an optical drive inside of /media.
         let is_inside =
-            !entry.contains("noauto") && wholes.iter().any(|it| Path::new(&point).starts_with(it));
+            !entry.contains("iso9660") && wholes.iter().any(|it| Path::new(&point).starts_with(it));
         (point != "/" && (is_inside || parts.iter().any(|it| it.starts_with(&point))))
             .then_some(point)
     });
@@ -60,10 +66,10 @@ mod tests {
         let fstab =
             "a / ext4\n#b /absent xfs\nc\t/absent/my\\040disk xfs\nd /absent/my xfs\ne none swap";
         let recorded = vec!["/proc".to_owned(), "/absent/old".to_owned()];
-        let found = unmounted(fstab, &["/absent/my disk/db".into()], recorded, Path::to_owned);
+        let found = unmounted_in(fstab, &["/absent/my disk/db".into()], recorded);
         assert_eq!(Vec::from_iter(found), ["/absent/my disk", "/absent/old"]);
-        let fstab = "a /absent/db xfs nofail\nb /absent/cdrom udf user,noauto";
-        let inside = unmounted(fstab, &["/absent".into()], Vec::new(), Path::to_owned);
+        let fstab = "a /absent/db xfs noauto\nb /absent/cdrom udf,iso9660 user,noauto";
+        let inside = unmounted_in(fstab, &["/absent".into()], Vec::new());
         assert_eq!(Vec::from_iter(inside), ["/absent/db"]);
         assert_eq!(disk_of(Path::new("/proc/self")).as_deref(), Some("/proc"));
         assert_eq!(disk_of(Path::new("/")), None);

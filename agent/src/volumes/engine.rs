@@ -14,6 +14,7 @@ use transport::backoff::Backoff;
 use transport::client::{HttpBody, encoded, full};
 
 use super::error::{Result, blocking, permanent, transient};
+use crate::data_disks::{resolve, unmounted};
 use crate::engine::http::read;
 use crate::engine::{Docker, EngineError, labels};
 
@@ -120,16 +121,7 @@ impl Engine {
             if it.is_directory() { PathBuf::from(&it.0) } else { root.join(&it.0).join("_data") }
         };
         let paths = Vec::from_iter(volumes.iter().map(place));
-        blocking(move || {
-            let fstab = std::fs::read("/etc/fstab").unwrap_or_default();
-            Ok(crate::data_disks::unmounted(
-                &String::from_utf8_lossy(&fstab),
-                &paths,
-                recorded,
-                resolve,
-            ))
-        })
-        .await
+        blocking(move || Ok(unmounted(&paths, recorded))).await
     }
 
     /// The managers know only of tasks, and not whether one that they gave up has stopped.
@@ -175,10 +167,4 @@ impl Engine {
 async fn json_of(response: Response<Incoming>) -> Result<Value> {
     let bytes = read(response).await?;
     Ok(if bytes.is_empty() { Value::Null } else { serde_json::from_slice(&bytes)? })
-}
-
-/// Follows a link as a mount does, also while its target is being replaced.
-fn resolve(path: &Path) -> PathBuf {
-    let dangling = |_| path.read_link().map(|target| path.with_file_name(target));
-    path.canonicalize().or_else(dangling).unwrap_or_else(|_| path.to_owned())
 }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::WorkerTools;
 use super::steps::StepError;
-use crate::{generations, inventory};
+use crate::{data_disks, generations, inventory};
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -55,15 +55,26 @@ async fn check(
     let (order, (sender, result)) = (orders.node.copies[name].clone(), oneshot::channel());
     let (cluster, node) = (orders.cluster.id, orders.node.id);
     let work = move || {
+        // A host may join a recovered cluster with its data disk unmounted, and old files in its place.
+        let found = generations::update(&path, |_| None).unwrap_or_default();
+        if found.is_some_and(|it| it.writer.cluster != cluster)
+            && let Some(point) =
+                data_disks::unmounted(std::slice::from_ref(&path), Vec::new()).first()
+        {
+            let _ = sender.send(Err(StepError::Refused(format!(
+                "no disk is mounted at {point}; mount it, or take it out of /etc/fstab"
+            ))));
+            return;
+        }
         let mut obstacle = None;
         // Where there can be no generation, the managers know of none either.
         let _ = generations::update(&path, |found| {
             let stamp = found.before_start(&order, (cluster, node), writes);
             stamp.map_err(|it| obstacle = Some(it)).ok()?
         });
-        let _ = sender.send(obstacle);
+        let _ = sender.send(Ok(obstacle));
     };
     let silent = || StepError::Unknown(format!("the file system of {name} does not answer"));
     std::thread::Builder::new().name("generation".to_owned()).spawn(work).map_err(|_| silent())?;
-    tokio::time::timeout(DISK_TIMEOUT, result).await.ok().and_then(Result::ok).ok_or_else(silent)
+    tokio::time::timeout(DISK_TIMEOUT, result).await.ok().and_then(Result::ok).ok_or_else(silent)?
 }

@@ -515,7 +515,6 @@ fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
         let mut saved = lost_cluster();
         if data == 3 {
             found.writer.owner.service = "renamed".into();
-            saved.cluster_id = found.writer.cluster.to_string();
         }
         found.writer.since = saved.created_at.0 + Millis(later);
         let other = VolumeName("other".to_owned());

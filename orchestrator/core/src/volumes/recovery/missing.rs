@@ -92,9 +92,7 @@ pub(super) fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Op
     let service = &found.writer.owner.service;
     let (what, then) = if state.service_named(service).is_some() {
         ("changed", "")
-    } else if found.writer.cluster.to_string() == backup.cluster_id
-        && backup.services.iter().all(|it| it.spec.name != *service)
-    {
+    } else if backup.services.iter().all(|it| it.spec.name != *service) {
         ("deployed or renamed", ", and remove any service that it has replaced")
     } else {
         return None;
