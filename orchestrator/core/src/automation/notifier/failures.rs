@@ -24,6 +24,8 @@ const RECOVERY: Millis = Millis::from_secs(60);
 const SAME_CAUSE: Millis = Millis::from_secs(60);
 /// Requests are counted at most this long after they have ended.
 const COUNTING: Millis = Millis::from_secs(10);
+/// What a notice says of an undone update. A colon and its answers follow if they were the reason.
+const UNDONE: &str = "failed and is rolled back";
 
 /// The recent failures, each as it was announced if it is open.
 pub(super) fn recent(
@@ -92,9 +94,22 @@ pub(super) fn is_left_to_update(
     let Some(service) = service_of(problem).and_then(|id| state.service(id)) else { return false };
     let incident = state.incident((service.id.0, IncidentKind::Errors));
     let Some((rollout, incident)) = service.rollout.as_ref().zip(incident) else { return false };
+    let is_of_rollout = accounts_for(rollout, incident, now)
+        && (!rollout.undid_itself || sent_for(service, failures).next().is_some());
     problem.key.ends_with(IncidentKind::Errors.name())
-        && accounts_for(rollout, incident, now)
-        && (!rollout.undid_itself || sent_for(service, failures).next().is_some())
+        && (is_of_rollout || failures.iter().any(|it| was_told_before(service, it, incident)))
+}
+
+/// Whether the notice of a rollback has reported these requests, and their figures are from before
+/// the next update. If requests go on failing, the figures are renewed within a minute.
+pub(super) fn was_told_before(service: &Service, notice: &Notice, incident: &Incident) -> bool {
+    let IncidentEvidence::Requests { at, .. } = incident.evidence else { return false };
+    let next = service.rollout.as_ref().filter(|it| it.kind == RolloutKind::Update);
+    next.is_some_and(|it| at <= it.started_at + COUNTING)
+        && at.since(incident.since) < SAME_CAUSE
+        && incident.since <= notice.at
+        && notice.told_by.is_none()
+        && notice.summary.contains(&format!(" {} {UNDONE}:", service.spec.name))
 }
 
 /// Whether the update may yet be rolled back for these requests, or was, and none has failed since.
@@ -267,7 +282,7 @@ fn failed_rollout(service: &Service) -> Option<&Rollout> {
 
 fn update_sentence(service: &Service) -> String {
     let is_undone = service.rollout.as_ref().is_some_and(|it| it.undid_itself);
-    let what = if is_undone { "failed and is rolled back" } else { "is paused" };
+    let what = if is_undone { UNDONE } else { "is paused" };
     let answers = service.rollout.as_ref().and_then(undone_for);
     let why = answers.map(|it| format!(": {it}"));
     format!("An update of {} {what}{}.", service.spec.name, why.unwrap_or_default())

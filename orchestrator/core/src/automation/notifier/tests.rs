@@ -196,13 +196,8 @@ fn first_deploy_that_keeps_failing_is_announced_once() {
 #[test]
 fn failed_deploy_and_its_paused_update_are_one_failure() {
     for head_start in [0, 30] {
-        let mut it = Watched::new(ChannelKind::Ntfy);
-        it.world.break_image("web:2", 1);
-        it.world.create(&crate::test_kit::web(1));
-        it.world.update("web", |spec| {
-            let template = json!({"ContainerSpec": {"Image": "web:2"}});
-            spec.task_template = serde_json::from_value(template).expect("a template");
-        });
+        let (mut it, _) = paused();
+        it.world.advance(Millis::from_secs(10));
         let web = it.world.state.service_named("web").expect("there").clone();
         let mut sent = it.run(head_start);
         let record = Command::RecordStack {
@@ -218,7 +213,9 @@ fn failed_deploy_and_its_paused_update_are_one_failure() {
         };
         it.world.propose(record).expect("accepted");
         sent.extend(it.run(300));
-        assert_eq!(sent.concat().matches("\n\n").count(), 1, "{sent:?}");
+        assert_eq!(sent.len(), 1, "{sent:?}");
+        let body: Value = sent[0].parse().expect("JSON");
+        assert_eq!(body["notifications"].as_array().map(Vec::len), Some(1), "{body}");
     }
 }
 
@@ -305,4 +302,22 @@ fn failed_requests_are_left_to_an_update_unless_they_outlast_its_rollback() {
     assert!(failures::accounts_for(&rollout, &first, at(300)));
     assert!(!failures::accounts_for(&rollout, &renewed, at(95)));
     assert!(!failures::accounts_for(&rollout, &outage(at(45), at(75)), at(75)));
+}
+
+#[test]
+fn next_update_repeats_no_outage_that_a_rollback_has_reported() {
+    let (it, id) = paused();
+    let service = it.world.state.service(id).expect("there");
+    let at = |seconds| it.world.now - Millis::from_secs(50) + Millis::from_secs(seconds);
+    for (why, since, last, is_told) in [
+        (": the new tasks failed", 5, 35, true),
+        (": the new tasks failed", 5, 95, false),
+        (": the new tasks failed", 45, 50, false),
+        (".", 5, 35, false),
+    ] {
+        let summary = format!("An update of web failed and is rolled back{why}");
+        let notice = Notice { summary, at: at(40), ..Notice::default() };
+        let incident = outage(at(since), at(last));
+        assert_eq!(failures::was_told_before(service, &notice, &incident), is_told);
+    }
 }

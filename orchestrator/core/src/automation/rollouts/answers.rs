@@ -49,6 +49,10 @@ struct Window {
     headers: u64,
     /// How requests have ended for their clients in those rounds. A task's figures omit the body.
     ended: RequestOutcomes,
+    /// The same for the rounds in which the old version answered.
+    shared: RequestOutcomes,
+    /// The part of `shared` that shows a stall of the old version, if any does.
+    old_stall: RequestStats,
 }
 
 /// What is on record for the service's update or rollback.
@@ -206,11 +210,18 @@ impl Window {
         if !is_mixed {
             self.headers += new.requests.saturating_sub(new.errors);
         }
-        if !is_mixed && self.headers > 0 {
-            for counted in state.witnesses(service).iter().filter_map(|it| traffic.services.get(it))
-            {
+        for counted in state.witnesses(service).iter().filter_map(|it| traffic.services.get(it)) {
+            if old.requests > 0 {
+                self.shared.add(counted.outcomes.unwrap_or_default(), None);
+            } else if !is_mixed && self.headers > 0 {
                 self.ended.add(counted.outcomes.unwrap_or_default(), None);
             }
+        }
+        // Outcomes name no task, but the new ones cannot have lost more requests than they got.
+        let errors = self.shared.timeouts.saturating_sub(self.new.requests);
+        if errors > self.shared.served.max(self.old_stall.errors) {
+            let requests = errors + self.shared.served;
+            self.old_stall = RequestStats { requests, errors, ..RequestStats::default() };
         }
         if error_rate(&new) > allowed(&self.baseline(stored)) {
             self.streak = RequestStats::default();
@@ -231,7 +242,7 @@ impl Window {
         } else {
             past.unwrap_or(&self.old)
         };
-        for it in [&self.old, &self.outage] {
+        for it in [&self.old, &self.outage, &self.old_stall] {
             if it.errors >= MIN_OLD_ERRORS && error_rate(it) > error_rate(worst) {
                 worst = it;
             }
@@ -274,7 +285,7 @@ impl Window {
             || is_silent
             || stored.verdict == AnswerVerdict::Doubtful;
         let is_cleared = warm.max(hanging) == Finding::Fine && self.streak.requests >= SAMPLE;
-        let stalls = self.ended.served < self.headers.div_ceil(10);
+        let stalls = self.ended.served < self.headers.div_ceil(2);
         let ended = RequestStats {
             requests: self.ended.total(),
             errors: self.ended.failed(),
@@ -293,16 +304,22 @@ impl Window {
             old_errors: old.errors,
             ..stored
         };
+        let is_new_stall = stalls && !has_found_outage(state, service);
+        let lost_bodies = ended.errors.saturating_sub(self.new.errors);
+        let loses_most = is_new_stall
+            && lost_bodies > self.ended.served
+            && test(&ended, lost_bodies as f64, allowed(old)) == Finding::Worse;
         // A quiet site has too few requests for the test.
-        let has_lasted =
-            self.warm.errors + open > 0 || (stalls && !has_found_outage(state, service));
+        let has_lasted = self.warm.errors + open > 0 || is_new_stall;
         let never_answers = answers.has_only_errors() && has_lasted && error_rate(old) < 0.5;
         let is_in_doubt = has_time && (stalls || (is_suspect && !is_cleared));
         let may_fail = state.judges_answers(service);
         let verdict = match warm {
             Finding::Worse if may_fail => AnswerVerdict::Worse,
             _ if may_fail && is_in_doubt => AnswerVerdict::Doubtful,
-            _ if may_fail && (never_answers || hanging == Finding::Worse) => AnswerVerdict::Worse,
+            _ if may_fail && (never_answers || loses_most || hanging == Finding::Worse) => {
+                AnswerVerdict::Worse
+            }
             _ if new.requests == 0 => AnswerVerdict::Unobserved,
             _ if error_rate(new) <= MARGIN => AnswerVerdict::Good,
             _ => AnswerVerdict::Poor,

@@ -174,6 +174,28 @@ fn response_counts_only_when_its_body_ends() {
 }
 
 #[test]
+fn stall_of_most_bodies_fails_an_update_unless_the_old_tasks_share_it() {
+    for (before, after, state) in [(0, 4, "paused"), (4, 4, "completed"), (6, 6, "completed")] {
+        let (mut world, mut trials) = (updated("pause"), Trials::default());
+        let (id, node, new) = (service(&world).id, world.node("m1"), world.newest("web", 1).id);
+        let old = world.state.tasks().find(|it| it.id != new).expect("on record").id;
+        let mut counted = NodeTraffic::default();
+        for round in 0..20 {
+            let (task, timeouts) = if round < 2 { (old, before) } else { (new, after) };
+            let own = counted.services.entry(id).or_default();
+            own.active = 1;
+            own.tasks.entry(task).or_default().requests += 6;
+            let ended = RequestOutcomes { served: 6 - timeouts, errors: 0, timeouts };
+            own.outcomes.get_or_insert_default().add(ended, None);
+            let traffic = vec![(node, counted.clone())];
+            control(&mut world, &mut trials, Findings { traffic, ..Findings::default() });
+            pass(&mut world, 2);
+        }
+        expect(&world, state, Some(&format!("the old ones {before} of 6")));
+    }
+}
+
+#[test]
 fn new_leader_measures_before_it_completes_an_update() {
     let mut world = updated("pause");
     pass(&mut world, 1);
