@@ -129,8 +129,11 @@ fn standing<'a>(state: &'a State, deploy: &DeploySpec) -> Result<&'a StackRevisi
         let mut specs = later.request.services.iter();
         if specs.any(|new| own.request.services.iter().any(|it| it.name == new.name && it != new)) {
             let by = later.number;
+            let is_undone =
+                own.outcome == Some(DeployOutcome::RolledBack) && later.rollback_to.is_none();
+            let undone = if is_undone { "was rolled back, and " } else { "" };
             return Err(format!(
-                "revision {revision} of stack {stack} was replaced by revision {by} meanwhile"
+                "revision {revision} of stack {stack} {undone}was replaced by revision {by} meanwhile"
             ));
         }
     }

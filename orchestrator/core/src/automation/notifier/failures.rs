@@ -195,7 +195,12 @@ impl Search<'_> {
             return None;
         }
         let changed = || services().filter(|it| it.meta.updated_at >= revision.at);
-        let what = if is_undone { "was rolled back" } else { "failed" };
+        let mut rollouts = updates.iter().filter_map(|it| it.rollout.as_ref());
+        let what = match (is_undone, rollouts.any(|it| it.state == RolloutState::Running)) {
+            (true, true) => "is being rolled back",
+            (true, false) => "was rolled back",
+            (false, _) => "failed",
+        };
         let by = revision.author.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
         notice.summary =
             format!("The deploy of {} (revision {}{by}) {what}.", stack.name, revision.number);
