@@ -16,8 +16,8 @@ use crate::services::{APP_SOURCE, compose_file};
 
 pub const FUNCTIONS: &str = include_str!("functions.sh");
 
-/// Longer than any command's own timeout.
-pub const LINE_TIMEOUT: Duration = Duration::from_secs(420);
+/// Longer than any command's own timeout. That of `recover`, five minutes, begins after its restores.
+pub const LINE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Room for the images, the data with its old copies, and a rehearsal.
 const DISK_SIZE: &str = "3G";
 
