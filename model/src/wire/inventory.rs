@@ -42,7 +42,7 @@ pub enum CopyOrder {
     Refuse,
 }
 
-/// A node's named volumes, and those of the ordered directories that exist.
+/// A node's named volumes, the ordered directories that exist, and those that a former cluster left.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
     /// That of the order.
