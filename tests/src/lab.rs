@@ -188,8 +188,9 @@ pub fn make_images(directory: &Path, kinds: &[&str]) -> Option<String> {
     })
 }
 
-/// Makes an empty restic repository with the password `example-password`. Its key is derived with
-/// scrypt's N = 128 and r = p = 1; restic's own parameters cost half a second of CPU for each command.
+/// Makes an empty restic repository with the password `example-password`. Its key and that of the
+/// nodes are derived with scrypt's N = 128 and r = p = 1; restic's own parameters cost half a second
+/// of CPU for each command.
 ///
 /// # Panics
 /// When it cannot be written.

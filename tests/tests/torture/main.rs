@@ -65,11 +65,16 @@ mod on_real_hosts {
             test_kit::skip(&missing);
             return Ok(());
         }
-        fs::remove_file(shared.path().join("swarm-demo-etcd-1.tar"))?;
         let (title, script) = match requested {
             Some(requested) => requested,
             None => ("regressions".into(), Script::parse(REGRESSIONS)?),
         };
+        // Every blank host loads all that remain.
+        for name in ["etcd", "postgres", "redis"] {
+            if !script.services.iter().any(|it| it.image().contains(name)) {
+                fs::remove_file(shared.path().join(format!("swarm-demo-{name}-1.tar")))?;
+            }
+        }
         let bins = path_from_env("SWARMCTL_BINS").unwrap_or_else(built_directory);
         let out =
             path_from_env("SWARMCTL_REPORT").unwrap_or_else(|| built_directory().join("torture"));
