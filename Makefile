@@ -104,6 +104,10 @@ test-deb: ## the Debian package on three clean roots: install, cluster, upgrade,
 test-postgres-ha: ## an app on specs/postgres-ha.yml, whose hosts die and are replaced in turn (as root)
 	@$(MAKE) --no-print-directory test-servers CASES=postgres
 
+.PHONY: test-balancer
+test-balancer: ## the HAProxy file of the manual, while a node is drained and switched off (as root)
+	@$(MAKE) --no-print-directory test-servers CASES=balancer
+
 .PHONY: test-servers
 test-servers: ## getting started, `cluster up` and `cluster upgrade` on blank Debian hosts (as root; CASES=guide,upgrade DIST=dist VM=1)
 	@scripts/install-deps.sh tests

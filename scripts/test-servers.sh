@@ -11,6 +11,7 @@
 #           upgrade   from release 11aa27a under load, first to a broken package
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
 #           postgres  alone: each host of an app on specs/postgres-ha.yml dies and is replaced
+#           balancer  alone: the HAProxy file of docs/load-balancer.md, through a drain
 #   BINS    the programs [default: the development build]
 #   DIST    what `make dist` has built, instead of BINS
 #   VM      1: the servers are virtual machines (scripts/qemu.sh); kvm or tcg: the same, with that as ACCEL
@@ -39,6 +40,7 @@ trap 'exit 130' INT TERM
 . tests/servers/machines.sh
 . tests/servers/cases.sh
 . tests/servers/postgres.sh
+. tests/servers/balancer.sh
 
 make_root
 make_switch
