@@ -252,7 +252,10 @@ fn remarks(first: &Progress, last: &Progress, goal: Goal) -> Vec<String> {
     if let Some(task) = new.filter(|_| !went_back(last)) {
         lines.push(format!("warning: {name}: task {} failed meanwhile: {}", task.name, task.text));
     }
-    if let (Some(answers), Goal::Spec) = (answers, goal) {
+    // An earlier automatic rollback keeps the answers of the update that it has undone.
+    let is_own =
+        matches!(goal, Goal::Spec | Goal::Rollback) || (goal == Goal::Restored && !went_back(last));
+    if let Some(answers) = answers.as_ref().filter(|_| is_own) {
         lines.push(format!("note: {name}: {answers}"));
     }
     lines
@@ -303,6 +306,10 @@ mod tests {
         let crashed = Progress { failures: vec![task], ..Progress::default() };
         assert!(remarks(&Progress::default(), &crashed, Goal::Spec)[0].contains("web.1 failed"));
         assert!(remarks(&crashed, &crashed, Goal::Spec).is_empty());
+        let poor = Progress { answers: Some("errors".to_owned()), ..Progress::default() };
+        for (goal, notes) in [(Goal::Rollback, 1), (Goal::Restored, 1), (Goal::Rest, 0)] {
+            assert_eq!(remarks(&poor, &poor, goal).len(), notes);
+        }
     }
 
     #[test]

@@ -62,7 +62,7 @@ fn gain(new: &ServiceTraffic, old: Option<&ServiceTraffic>) -> RequestStats {
         None if had_no_task => gained.requests,
         None => sum.errors,
     };
-    RequestStats { requests: gained.requests, errors, ..sum }
+    RequestStats { requests: gained.requests, errors, overdue: new.overdue.values().sum(), ..sum }
 }
 
 #[cfg(test)]

@@ -1,39 +1,77 @@
-//! Observes how a task's response ends after its headers.
+//! Observes how a task's response goes on after its headers.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper::body::{Body, Frame, SizeHint};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 
-/// How a body was when it was dropped.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct BodyEnd {
-    pub is_broken: bool,
-    /// How long the client had been waiting for bytes that the task had announced. A response
-    /// without a length may be a stream that has nothing to say.
-    pub stall: Option<Duration>,
+/// What happens to a body. One that is sent promptly only ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BodyEvent {
+    /// The client is ready for more, and the task has been silent for a while.
+    Stalled,
+    /// Bytes arrive after a stall, or for the first time long after the headers.
+    Flowing,
+    /// It was dropped, perhaps during a stall of this length.
+    Ended { is_broken: bool, stall: Option<Duration> },
 }
 
-/// A body that reports its end when it is dropped.
-pub(crate) struct ResponseBody<B, F: FnMut(BodyEnd)> {
+/// A body that reports its events.
+pub(crate) struct ResponseBody<B, F: FnMut(BodyEvent)> {
     body: B,
-    on_end: F,
+    report: F,
+    /// The silence that makes a stall. Without it only the end is reported.
+    patience: Option<Duration>,
+    /// From then on the next frame is reported.
+    flows_at: Option<Instant>,
+    silent_since: Option<Instant>,
+    timer: Option<Pin<Box<Sleep>>>,
+    is_stalled: bool,
     is_broken: bool,
-    stalled_since: Option<Instant>,
 }
 
-impl<B, F: FnMut(BodyEnd)> ResponseBody<B, F> {
-    pub fn new(body: B, on_end: F) -> Self {
-        ResponseBody { body, on_end, is_broken: false, stalled_since: None }
+impl<B, F: FnMut(BodyEvent)> ResponseBody<B, F> {
+    pub fn new(body: B, patience: Option<Duration>, report: F) -> Self {
+        ResponseBody {
+            body,
+            report,
+            patience,
+            flows_at: patience.map(|it| Instant::now() + it),
+            silent_since: None,
+            timer: None,
+            is_stalled: false,
+            is_broken: false,
+        }
+    }
+
+    /// Only a poll after the deadline proves a stall: nobody polls while a slow client is behind.
+    fn note_silence(&mut self, context: &mut Context<'_>) {
+        let Some(patience) = self.patience.filter(|_| !self.is_stalled) else { return };
+        let deadline = *self.silent_since.get_or_insert_with(Instant::now) + patience;
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+        if timer.deadline() != deadline {
+            timer.as_mut().reset(deadline);
+        }
+        if timer.as_mut().poll(context).is_ready() {
+            (self.is_stalled, self.flows_at) = (true, Some(deadline));
+            (self.report)(BodyEvent::Stalled);
+        }
+    }
+
+    fn note_frame(&mut self) {
+        (self.silent_since, self.is_stalled) = (None, false);
+        if self.flows_at.take_if(|at| *at <= Instant::now()).is_some() {
+            (self.report)(BodyEvent::Flowing);
+        }
     }
 }
 
 // Only the body is ever pinned.
-impl<B: Unpin, F: FnMut(BodyEnd)> Unpin for ResponseBody<B, F> {}
+impl<B: Unpin, F: FnMut(BodyEvent)> Unpin for ResponseBody<B, F> {}
 
-impl<B: Body + Unpin, F: FnMut(BodyEnd)> Body for ResponseBody<B, F> {
+impl<B: Body + Unpin, F: FnMut(BodyEvent)> Body for ResponseBody<B, F> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -42,11 +80,10 @@ impl<B: Body + Unpin, F: FnMut(BodyEnd)> Body for ResponseBody<B, F> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(context);
-        self.is_broken |= matches!(polled, Poll::Ready(Some(Err(_))));
-        if polled.is_pending() && self.body.size_hint().lower() > 0 {
-            self.stalled_since.get_or_insert_with(Instant::now);
-        } else {
-            self.stalled_since = None;
+        match &polled {
+            Poll::Pending => self.note_silence(context),
+            Poll::Ready(Some(Err(_))) => self.is_broken = true,
+            Poll::Ready(_) => self.note_frame(),
         }
         polled
     }
@@ -60,51 +97,29 @@ impl<B: Body + Unpin, F: FnMut(BodyEnd)> Body for ResponseBody<B, F> {
     }
 }
 
-impl<B, F: FnMut(BodyEnd)> Drop for ResponseBody<B, F> {
+impl<B, F: FnMut(BodyEvent)> Drop for ResponseBody<B, F> {
     fn drop(&mut self) {
-        let stall = self.stalled_since.map(|it| it.elapsed());
-        (self.on_end)(BodyEnd { is_broken: self.is_broken, stall });
+        let stall = self.silent_since.filter(|_| self.is_stalled).map(|it| it.elapsed());
+        (self.report)(BodyEvent::Ended { is_broken: self.is_broken, stall });
     }
 }
 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use futures_util::FutureExt as _;
-    use http_body_util::BodyExt as _;
+    use futures_util::{FutureExt as _, stream};
+    use http_body_util::{BodyExt as _, StreamBody};
 
     use super::*;
 
-    struct Silent(Option<u64>);
-
-    impl Body for Silent {
-        type Data = Bytes;
-        type Error = ();
-
-        fn poll_frame(
-            self: Pin<&mut Self>,
-            _: &mut Context<'_>,
-        ) -> Poll<Option<Result<Frame<Bytes>, ()>>> {
-            Poll::Pending
-        }
-
-        fn size_hint(&self) -> SizeHint {
-            self.0.map(SizeHint::with_exact).unwrap_or_default()
-        }
-    }
-
-    #[test]
-    fn only_a_wait_for_announced_bytes_is_a_stall() {
-        for (length, is_read, stalls) in
-            [(Some(9), true, true), (Some(9), false, false), (None, true, false)]
-        {
-            let mut end = BodyEnd::default();
-            let mut body = ResponseBody::new(Silent(length), |it| end = it);
-            if is_read {
-                assert!(body.frame().now_or_never().is_none());
-            }
-            drop(body);
-            assert_eq!(end.stall.is_some(), stalls);
-        }
+    #[tokio::test]
+    async fn silence_is_no_stall_while_the_client_does_not_read() {
+        let silent = StreamBody::new(stream::pending::<Result<Frame<Bytes>, ()>>());
+        let mut events = Vec::new();
+        let mut body =
+            ResponseBody::new(silent, Some(Duration::from_secs(60)), |it| events.push(it));
+        assert!(body.frame().now_or_never().is_none());
+        drop(body);
+        assert!(matches!(events[..], [BodyEvent::Ended { is_broken: false, stall: None }]));
     }
 }

@@ -14,7 +14,7 @@ use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use model::wire::traffic::{RequestOutcomes, ServiceTraffic};
 use model::{Millis, ServiceId, TaskId};
 use parking_lot::Mutex;
@@ -23,12 +23,11 @@ use tokio::time::{Instant, timeout};
 use transport::client::{BoxError, HttpBody};
 
 use crate::body::{Reply, RequestBody, Upload, reply, unavailable};
-use crate::continuation::Continuation;
 use crate::event_stream;
 use crate::headers::value;
 use crate::long_polls::LongPolls;
 use crate::pool::{Lease, Pool};
-use crate::response_body::{BodyEnd, ResponseBody};
+use crate::response_body::{BodyEvent, ResponseBody};
 use crate::shared::Shared;
 
 /// The pause after all tasks were tried; it doubles.
@@ -40,6 +39,8 @@ const MAX_ROUND: usize = 8;
 const PATIENCE: Duration = Duration::from_millis(1_500);
 /// After this long its request has failed even if the task serves others, though not the task.
 const LONG_WAIT: Duration = Duration::from_secs(4);
+/// A body that has been flowing may pause for this long before it is overdue.
+const LONG_PAUSE: Duration = Duration::from_secs(15);
 /// A task that has served others during a client's wait, or this long before it, does not hang.
 const RECENTLY: Millis = Millis::from_secs(5);
 
@@ -60,7 +61,7 @@ struct ServiceState {
     requests: u64,
     outcomes: RequestOutcomes,
     long_polls: LongPolls,
-    /// The attempts without a body that have no response yet, by their number.
+    /// The waits for a response or its next bytes, by their number, and when each is overdue.
     unanswered: BTreeMap<u64, (TaskId, Instant)>,
     /// Requests without a response so far.
     pending: u32,
@@ -92,37 +93,83 @@ impl SendOptions {
 pub(crate) struct InFlight {
     pub lease: Lease,
     slot: Slot,
-    continuation: Option<Arc<Continuation>>,
+    upload: Option<Arc<Upload>>,
     /// The end of the body decides whether the request was served.
     is_undecided: bool,
+    /// The task's figures get the attempt when its body ends or proves to be long.
+    is_uncounted: bool,
+    /// The milliseconds until the headers.
+    latency: f64,
+    /// Without a length, a body may be a stream that has nothing to say. A page rarely is.
+    has_length: bool,
+    is_page: bool,
+    /// Its number among the unanswered, during a stall.
+    number: Option<u64>,
 }
 
 impl InFlight {
     /// The response's body, which keeps this and `guard` alive until it has been sent or dropped.
     pub fn pass_on(mut self, body: Incoming, guard: impl Send + Sync + 'static) -> HttpBody {
-        let on_end = move |end: BodyEnd| {
+        let patience = self.is_undecided.then_some(PATIENCE);
+        let report = move |event: BodyEvent| {
             let _guard = &guard;
-            self.note_end(end);
+            self.note(event);
         };
-        ResponseBody::new(body, on_end).map_err(|error| -> BoxError { error.into() }).boxed()
+        ResponseBody::new(body, patience, report)
+            .map_err(|error| -> BoxError { error.into() })
+            .boxed()
     }
 
-    /// A task that has left the routing is expected to cut its endless responses.
-    fn note_end(&mut self, end: BodyEnd) {
-        let has_failed = end.is_broken || end.stall >= Some(LONG_WAIT);
-        let service = &self.slot.0;
-        if has_failed && self.is_undecided && service.has_task(self.lease.pool.backend.task) {
-            self.is_undecided = false;
-            let mut state = service.state.lock();
-            state.outcomes.errors += u64::from(end.is_broken);
-            state.outcomes.timeouts += u64::from(!end.is_broken);
+    fn note(&mut self, event: BodyEvent) {
+        let (service, task) = (&self.slot.0, self.lease.pool.backend.task);
+        if let Some(number) = self.number.take() {
+            service.state.lock().unanswered.remove(&number);
+        }
+        match event {
+            BodyEvent::Stalled if (self.has_length || self.is_page) && self.is_up_to_task() => {
+                let grace = if self.is_uncounted { Duration::ZERO } else { LONG_PAUSE };
+                self.number = Some(service.note_wait(task, grace));
+            }
+            BodyEvent::Stalled | BodyEvent::Flowing => self.count(AttemptOutcome::Success),
+            BodyEvent::Ended { is_broken: false, stall: None } => {}
+            BodyEvent::Ended { .. } if !self.is_up_to_task() => {}
+            BodyEvent::Ended { is_broken, stall }
+                if is_broken || (self.has_length && stall >= Some(LONG_WAIT)) =>
+            {
+                let (errors, timeouts) = (u64::from(is_broken), u64::from(!is_broken));
+                service
+                    .state
+                    .lock()
+                    .outcomes
+                    .add(RequestOutcomes { served: 0, errors, timeouts }, None);
+                self.is_undecided = false;
+                // A download can still fail, but a stream has to end somehow.
+                self.is_uncounted |= self.has_length;
+                self.count(AttemptOutcome::Failure);
+            }
+            BodyEvent::Ended { .. } => self.count(AttemptOutcome::Unfinished),
+        }
+    }
+
+    /// A task may wait for an upload, and cuts its endless responses when it has left the routing.
+    fn is_up_to_task(&self) -> bool {
+        self.is_undecided
+            && self.upload.as_ref().is_none_or(|it| it.client_error(true).is_none())
+            && self.slot.0.has_task(self.lease.pool.backend.task)
+    }
+
+    fn count(&mut self, outcome: AttemptOutcome) {
+        if std::mem::take(&mut self.is_uncounted) {
+            let (service, task) = (&self.slot.0, self.lease.pool.backend.task);
+            service.state.lock().balancer.count(task, outcome, self.latency, service.shared.now());
         }
     }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.continuation.iter().for_each(|it| it.close());
+        self.upload.iter().flat_map(|it| &it.continuation).for_each(|it| it.close());
+        self.count(AttemptOutcome::Success);
         self.slot.0.state.lock().outcomes.served += u64::from(self.is_undecided);
     }
 }
@@ -308,21 +355,22 @@ impl Service {
         self.state.lock().balancer.place(task).is_some()
     }
 
-    fn note_attempt(&self, task: TaskId) -> u64 {
+    fn note_wait(&self, task: TaskId, grace: Duration) -> u64 {
         let mut state = self.state.lock();
         let number = state.unanswered.last_key_value().map_or(0, |(last, _)| last + 1);
-        state.unanswered.insert(number, (task, Instant::now()));
+        state.unanswered.insert(number, (task, Instant::now() + grace));
         number
     }
 
     pub fn traffic(&self) -> ServiceTraffic {
         let state = self.state.lock();
-        let mut overdue = BTreeMap::<TaskId, u64>::new();
-        for (task, _) in state.unanswered.values().take_while(|(_, at)| at.elapsed() >= PATIENCE) {
+        let (mut overdue, now) = (BTreeMap::<TaskId, u64>::new(), Instant::now());
+        for (task, _) in state.unanswered.values().filter(|(_, due)| *due <= now) {
             *overdue.entry(*task).or_default() += 1;
         }
         ServiceTraffic {
             overdue,
+            failing_for: state.balancer.failing_for(self.shared.now()),
             requests: state.requests,
             active: self.active.load(Relaxed),
             tasks: state.balancer.stats(),
@@ -361,8 +409,8 @@ impl Service {
         let (slot, preference, mut hold) = self.admit(head, options.sticky)?;
         let began = Instant::now();
         let mut routed_at = began;
-        let continuation = body.upload().and_then(|upload| upload.continuation.clone());
-        let can_retry = head.method.is_idempotent() && body.upload().is_none();
+        let upload = body.upload();
+        let can_retry = head.method.is_idempotent() && upload.is_none();
         let (mut tried, mut retries, mut pause, mut waiter) = (Vec::new(), 0, FIRST_PAUSE, None);
         loop {
             let changed = self.changed.notified();
@@ -382,7 +430,7 @@ impl Service {
                 continue;
             };
             waiter = None;
-            let task = pool.backend.task;
+            let (task, sent_at) = (pool.backend.task, Instant::now());
             let result =
                 self.attempt(pool, head, &mut body, can_retry, options, is_cancelled).await;
             tried.push(task);
@@ -397,9 +445,23 @@ impl Service {
                 Ok((response, _))
                     if matches!(response.status().as_u16(), 502..=504) && take_retry(true) => {}
                 Ok((response, lease)) => {
-                    continuation.iter().for_each(|it| it.answered(response.status()));
+                    upload
+                        .iter()
+                        .flat_map(|it| &it.continuation)
+                        .for_each(|it| it.answered(response.status()));
                     let is_undecided = !is_failure(&response) && !is_stream(&response);
-                    return Ok((response, InFlight { lease, slot, continuation, is_undecided }));
+                    let in_flight = InFlight {
+                        lease,
+                        slot,
+                        upload,
+                        is_undecided,
+                        is_uncounted: is_undecided,
+                        latency: sent_at.elapsed().as_secs_f64() * 1e3,
+                        has_length: response.body().size_hint().lower() > 0,
+                        is_page: has_type(&response, "text/html"),
+                        number: None,
+                    };
+                    return Ok((response, in_flight));
                 }
                 Err(AttemptError::Unsent) => {}
                 Err(AttemptError::Broken) if take_retry(false) => {}
@@ -473,7 +535,7 @@ impl Service {
     ) -> Result<(Response<Incoming>, Lease), AttemptError> {
         let (task, upload) = (pool.backend.task, body.upload());
         let mut attempt = Attempt {
-            number: body.upload().is_none().then(|| self.note_attempt(task)),
+            number: body.upload().is_none().then(|| self.note_wait(task, PATIENCE)),
             service: self,
             task,
             wait: Wait::begin(head, body),
@@ -499,8 +561,10 @@ impl Service {
             Some(Ok(response)) => {
                 attempt.outcome = if is_failure(&response) {
                     AttemptOutcome::Failure
-                } else {
+                } else if is_stream(&response) {
                     AttemptOutcome::Success
+                } else {
+                    AttemptOutcome::Begun
                 };
                 return Ok((response, lease));
             }
@@ -552,8 +616,14 @@ fn is_failure(response: &Response<Incoming>) -> bool {
 
 /// A stream has served its client when it begins, however it ends.
 fn is_stream(response: &Response<Incoming>) -> bool {
-    let kind = response.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok()).unwrap_or("");
     response.status() == StatusCode::SWITCHING_PROTOCOLS
-        || kind.starts_with("text/event-stream")
-        || kind.starts_with("application/grpc")
+        || has_type(response, "text/event-stream")
+        || has_type(response, "application/grpc")
+}
+
+fn has_type(response: &Response<Incoming>, prefix: &str) -> bool {
+    response
+        .headers()
+        .get(CONTENT_TYPE)
+        .is_some_and(|it| it.as_bytes().starts_with(prefix.as_bytes()))
 }

@@ -41,14 +41,27 @@ pub(super) async fn ensure_current(
     }
 }
 
-/// Adds the rollback command to the failure of a revision that has not served.
+/// Adds the rollback command to the failure of a revision that has not served, unless the managers
+/// are going back already.
 pub(super) async fn with_way_back(
     client: &Client,
     stack: &str,
     reply: &StackReply,
     error: anyhow::Error,
 ) -> anyhow::Error {
-    if !error.is::<NotConverged>() || is_undone(client, reply).await {
+    if !error.is::<NotConverged>() {
+        return error;
+    }
+    let states = update_states(client, reply).await;
+    let error = match reply.operation.filter(|_| states.iter().any(|it| it == "rollback_started")) {
+        Some(id) => {
+            anyhow::anyhow!("{error:#}\nto follow the rollback: swarmctl operation wait {id}")
+        }
+        None => error,
+    };
+    if !states.is_empty()
+        && states.iter().all(|it| matches!(it.as_str(), "rollback_started" | "rollback_completed"))
+    {
         return error;
     }
     let revisions = revisions(client, stack).await.unwrap_or_default();
@@ -66,19 +79,17 @@ pub(super) async fn with_way_back(
     }
 }
 
-/// Whether every service of the deploy has completed a rollback.
-async fn is_undone(client: &Client, reply: &StackReply) -> bool {
-    for change in reply.changes.iter().filter(|it| it.kind == "service") {
+/// The state of the update of each service that the deploy has changed; empty where it has none.
+async fn update_states(client: &Client, reply: &StackReply) -> Vec<String> {
+    let mut states = Vec::new();
+    for change in
+        reply.changes.iter().filter(|it| it.kind == "service" && it.action != StackAction::Keep)
+    {
         let path = format!("/services/{}/progress", change.id);
         let progress: Option<Progress> = client.get(&path).await.ok();
-        let update = progress.and_then(|it| it.update);
-        if change.action != StackAction::Update
-            || update.is_none_or(|it| it.state != "rollback_completed")
-        {
-            return false;
-        }
+        states.push(progress.and_then(|it| it.update).map(|it| it.state).unwrap_or_default());
     }
-    true
+    states
 }
 
 /// Points to `node loss` if the deploy has created a service with data.
@@ -103,12 +114,17 @@ pub(super) async fn print_urls(client: &Client, reply: &StackReply) {
     let (mut warnings, mut lines) = (BTreeSet::new(), BTreeSet::new());
     for route in ingress.routes.iter().filter(|route| is_own(&route.service_id)) {
         let (name, rule) = (&route.service, &route.rule);
-        warnings.extend(
-            route.problems.iter().map(|problem| format!("{name}: route {rule}: {problem}")),
-        );
-        lines.extend(route.urls.iter().map(|url| if route.uncertified_urls.contains(url) {
- format!("{name} is not ready at {url}: it has no valid certificate (swarmctl ingress ls)")
-} else { format!("{name} is at {url}") }));
+        let current =
+            route.problems.iter().filter(|it| route.problem_before_update.as_ref() != Some(*it));
+        warnings.extend(current.map(|problem| format!("{name}: route {rule}: {problem}")));
+        for url in &route.urls {
+            lines.insert(if route.uncertified_urls.contains(url) {
+                let why = "it has no valid certificate (swarmctl ingress ls)";
+                format!("{name} is not ready at {url}: {why}")
+            } else {
+                format!("{name} is at {url}")
+            });
+        }
         if route.urls.is_empty() && route.problems.is_empty() {
             lines.insert(format!("{name} serves {rule}"));
         }

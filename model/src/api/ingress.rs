@@ -46,6 +46,9 @@ pub struct IngressRoute {
     /// Those of the URLs whose certificate is missing, expired or from a staging authority.
     #[serde(rename = "UncertifiedURLs", skip_serializing_if = "Vec::is_empty")]
     pub uncertified_urls: Vec<String>,
+    /// The one of its problems that the service's last update seems to have ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem_before_update: Option<String>,
 }
 
 /// One secret with a certificate.

@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::requests::RequestOutcomes;
 use crate::requests::rise;
-use crate::{ServiceId, TaskId};
+use crate::{Millis, ServiceId, TaskId};
 
+/// So many failed attempts in a row are an outage.
+pub const OUTAGE_ERRORS: u64 = 3;
 /// Buckets per doubling of the latency: a percentile is at most 19% too high.
 const BUCKETS_PER_DOUBLING: f64 = 4.0;
 
@@ -29,9 +31,12 @@ pub struct ServiceTraffic {
     /// Requests that wait or are in progress now, WebSockets included.
     pub active: u64,
     pub tasks: BTreeMap<TaskId, RequestStats>,
-    /// Requests without a body that each task has kept waiting for its response for a while now.
+    /// Requests that each task has kept waiting for a while now, for a response or its next bytes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub overdue: BTreeMap<TaskId, u64>,
+    /// For how long every attempt has failed, after the first [`OUTAGE_ERRORS`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_for: Option<Millis>,
     /// Older data planes do not count them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcomes: Option<RequestOutcomes>,
@@ -48,9 +53,15 @@ pub type TrafficSteps = BTreeMap<u64, RequestStats>;
 #[serde(default)]
 pub struct RequestStats {
     pub requests: u64,
-    /// No connection, a server error, or no response before the route or the client gave up; also if
-    /// a retry hid it from the client.
+    /// No connection, a server error, or no whole response before the task, the route or the client
+    /// gave up; also if a retry hid it from the client.
     pub errors: u64,
+    /// No errors, but their clients left during a stall of the body. Some services mean to pause.
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
+    pub unfinished: u64,
+    /// Only in a history: the sum of its readings of [`ServiceTraffic::overdue`].
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
+    pub overdue: u64,
     /// Attempts by the time until their response began; see [`RequestStats::upper_bound`].
     pub latency: BTreeMap<u8, u64>,
 }
@@ -62,6 +73,10 @@ impl ServiceTraffic {
         self.requests =
             self.requests.saturating_add(new.requests - old.map_or(0, |old| old.requests));
         self.active = self.active.saturating_add(new.active);
+        // A node without requests does not know whether its outage goes on.
+        if old.is_none_or(|old| old.ended() != new.ended()) {
+            self.failing_for = self.failing_for.max(new.failing_for);
+        }
         self.is_stalled |= new.is_stalled;
         self.outcomes.get_or_insert_default().add(new.ended(), old.map(ServiceTraffic::ended));
         for (task, count) in &new.overdue {
@@ -101,6 +116,8 @@ impl RequestStats {
     pub fn add(&mut self, new: &RequestStats, old: Option<&RequestStats>) {
         rise(&mut self.requests, new.requests, old.map(|old| old.requests));
         rise(&mut self.errors, new.errors, old.map(|old| old.errors));
+        rise(&mut self.unfinished, new.unfinished, old.map(|old| old.unfinished));
+        rise(&mut self.overdue, new.overdue, old.map(|old| old.overdue));
         for (bucket, count) in &new.latency {
             let old = old.and_then(|old| old.latency.get(bucket).copied());
             rise(self.latency.entry(*bucket).or_default(), *count, old);

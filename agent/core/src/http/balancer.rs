@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::wire::traffic::RequestStats;
+use model::wire::traffic::{OUTAGE_ERRORS, RequestStats};
 use model::{Millis, TaskId, Timestamp};
 
 use super::config::HttpService;
@@ -29,6 +29,9 @@ pub struct Balancer {
     /// In hundredths of a request. Counting, unlike chance, never exceeds the share.
     canary_credit: i32,
     retry_credit: u32,
+    /// The attempts that have failed in a row, at any tasks, and when they became an outage.
+    failures: u64,
+    outage_since: Timestamp,
 }
 
 #[derive(Debug)]
@@ -71,6 +74,10 @@ pub enum Choice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AttemptOutcome {
     Success,
+    /// Good headers. The attempt is counted when more is known of its body.
+    Begun,
+    /// The client left during a stall of the body that may have been meant.
+    Unfinished,
     /// A server error, a timeout or a broken connection.
     Failure,
     /// No connection; nothing was sent.
@@ -91,6 +98,8 @@ impl Balancer {
             turns: [turn; 2],
             canary_credit: 0,
             retry_credit: MAX_RETRY_CREDIT,
+            failures: 0,
+            outage_since: now,
         };
         balancer.update(service, now);
         balancer
@@ -225,6 +234,41 @@ impl Balancer {
         is_allowed
     }
 
+    /// For how long the outage has lasted, if there is one.
+    #[must_use]
+    pub fn failing_for(&self, now: Timestamp) -> Option<Millis> {
+        (self.failures >= OUTAGE_ERRORS).then(|| now.since(self.outage_since))
+    }
+
+    /// Adds an attempt to the figures, without an effect on the choice of tasks.
+    pub fn count(
+        &mut self,
+        task: TaskId,
+        outcome: AttemptOutcome,
+        milliseconds: f64,
+        now: Timestamp,
+    ) {
+        let Some(health) = self.tasks.get_mut(&task) else { return };
+        let is_starting = health.new_since.is_some_and(|since| now.since(since) < STARTUP);
+        let is_error = match outcome {
+            AttemptOutcome::Begun => return,
+            AttemptOutcome::Unreached if is_starting => return,
+            AttemptOutcome::Success | AttemptOutcome::Abandoned | AttemptOutcome::Unfinished => {
+                false
+            }
+            AttemptOutcome::Failure | AttemptOutcome::Unreached => true,
+            // A trial judges such waits by their latency.
+            AttemptOutcome::Unanswered => self.service.canary.is_empty(),
+        };
+        let is_unfinished = outcome == AttemptOutcome::Unfinished;
+        health.stats.record(milliseconds, is_error);
+        health.stats.unfinished += u64::from(is_unfinished);
+        self.failures = if is_error || is_unfinished { self.failures + 1 } else { 0 };
+        if self.failures == OUTAGE_ERRORS {
+            self.outage_since = now;
+        }
+    }
+
     /// Counts an attempt. Returns whether that ejected the task.
     pub fn record(
         &mut self,
@@ -233,21 +277,15 @@ impl Balancer {
         milliseconds: f64,
         now: Timestamp,
     ) -> bool {
+        self.count(task, outcome, milliseconds, now);
         let upstream = self.service.upstream;
         let Some(health) = self.tasks.get_mut(&task) else { return false };
         let is_unreached = outcome == AttemptOutcome::Unreached;
-        if !(is_unreached && health.new_since.is_some_and(|since| now.since(since) < STARTUP)) {
-            let is_error = match outcome {
-                AttemptOutcome::Success | AttemptOutcome::Abandoned => false,
-                AttemptOutcome::Failure | AttemptOutcome::Unreached => true,
-                // A trial judges such waits by their latency.
-                AttemptOutcome::Unanswered => self.service.canary.is_empty(),
-            };
-            health.stats.record(milliseconds, is_error);
-        }
         match outcome {
-            AttemptOutcome::Abandoned | AttemptOutcome::Unanswered => return false,
-            AttemptOutcome::Success => {
+            AttemptOutcome::Abandoned | AttemptOutcome::Unanswered | AttemptOutcome::Unfinished => {
+                return false;
+            }
+            AttemptOutcome::Success | AttemptOutcome::Begun => {
                 health.served_at = Some(now);
                 (health.new_since, health.failures, health.ejection) = (None, 0, None);
                 return false;

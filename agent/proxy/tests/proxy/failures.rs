@@ -156,4 +156,40 @@ async fn a_response_that_breaks_off_is_one_failed_request() {
     harness.expect("GET /", 200, &[]).await;
     let outcomes = harness.proxy.traffic().services[&SERVICE].outcomes.expect("counted");
     assert_eq!((outcomes.served, outcomes.errors), (1, 1));
+    assert_eq!(figures(&harness), [2, 1, 0, 0]);
+    for failures in 1..=3 {
+        harness.send("GET /broken").await;
+        assert_eq!(harness.proxy.traffic().services[&SERVICE].failing_for.is_some(), failures == 3);
+    }
+}
+
+/// The only task's requests, and its failed, unfinished and overdue ones.
+fn figures(harness: &Harness) -> [u64; 4] {
+    let traffic = &harness.proxy.traffic().services[&SERVICE];
+    let task = traffic.tasks.values().next().cloned().unwrap_or_default();
+    [task.requests, task.errors, task.unfinished, traffic.overdue.values().sum()]
+}
+
+async fn until_figures(harness: &Harness, wanted: [u64; 4]) {
+    let mut polls = tokio::time::interval(std::time::Duration::from_millis(10));
+    for _ in 0..3_000 {
+        if figures(harness) == wanted {
+            return;
+        }
+        polls.tick().await;
+    }
+    assert_eq!(figures(harness), wanted);
+}
+
+#[tokio::test]
+async fn a_silent_file_or_page_is_overdue_and_a_silent_stream_is_served() {
+    let harness = Harness::new(&[], &[1]);
+    let [_file, page, _lines, _events] =
+        ["length: 8", "type: text/html", "type: application/x-ndjson", "type: text/event-stream"]
+            .map(|it| tokio::spawn(harness.send(&format!("GET /pause\nx-content-{it}"))));
+    until_figures(&harness, [2, 0, 0, 2]).await;
+    page.abort();
+    until_figures(&harness, [3, 0, 1, 1]).await;
+    harness.tasks.release.notify_waiters();
+    until_figures(&harness, [4, 0, 1, 0]).await;
 }

@@ -229,6 +229,20 @@ async fn respond(
                 .header("content-type", "text/event-stream")
                 .body(BodyExt::boxed(events))?);
         }
+        (_, "/pause") => {
+            for name in ["content-type", "content-length"] {
+                if let Some(value) = request.headers().get(format!("x-{name}")) {
+                    response = response.header(name, value);
+                }
+            }
+            let half = || Ok::<_, BoxError>(Frame::data(Bytes::from("half")));
+            let first = futures_util::stream::iter([half()]);
+            let rest = futures_util::stream::once(async move {
+                tasks.release.notified().await;
+                half()
+            });
+            return Ok(response.body(BodyExt::boxed(StreamBody::new(first.chain(rest))))?);
+        }
         (_, "/broken") => {
             let first = futures_util::stream::iter([Ok(Frame::data(Bytes::from("half")))]);
             let rest = futures_util::stream::once(async {

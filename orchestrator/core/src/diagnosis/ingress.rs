@@ -69,6 +69,9 @@ pub fn status(
         );
         problems.extend(route.used_target().and_then(|(id, _)| incidents::of_route(state, id)));
         IngressRoute {
+            problem_before_update: route
+                .used_target()
+                .and_then(|(id, _)| incidents::before_update(state, id)),
             rule: route.summary.clone(),
             service: owner(state, route),
             service_id: route.owner.to_string(),

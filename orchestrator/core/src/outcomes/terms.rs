@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use model::object::{
-    DeployOutcome, DeployTerms, IncidentEvidence, IncidentKind, RolloutKind, Service,
-    StackRevision, Task,
+    AnswerVerdict, DeployOutcome, DeployTerms, IncidentEvidence, IncidentKind, RolloutKind,
+    Service, StackRevision, Task,
 };
 use model::{Millis, Timestamp};
 
@@ -180,11 +180,13 @@ fn fails_since(state: &State, service: &Service, since: Timestamp, now: Timestam
 }
 
 /// Whether a total outage began with the update at `since`, goes on, and is no node's fault.
+/// A version that was seen to answer well has not only failed.
 fn has_brought_outage(state: &State, service: &Service, since: Timestamp) -> bool {
     let ended = service.rollout.as_ref().and_then(|it| it.ended_at).unwrap_or(since);
     state.incident((service.id.0, IncidentKind::Errors)).is_some_and(|it| {
         (since..=ended.min(since + EARLY) + AT_ONCE).contains(&it.since)
             && it.suspects.is_empty()
+            && service.answers().is_none_or(|it| it.verdict != AnswerVerdict::Good)
             && matches!(it.evidence, IncidentEvidence::Requests { outcomes, .. }
                 if outcomes.failure_rate() >= TOTAL_FAILURE)
     })

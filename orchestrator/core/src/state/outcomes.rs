@@ -32,11 +32,13 @@ pub(super) fn first_answers(
         _ => true,
     };
     let is_superseded = rollback.is_none() && last.kind == RolloutKind::Update;
-    if !(bad.are_worse() || (is_unproven && is_superseded)) {
+    let has_undone = last.kind == RolloutKind::Rollback && bad.baseline != AnswerBaseline::Recent;
+    if !(bad.are_worse() || has_undone || (is_unproven && is_superseded)) {
         return None;
     }
     let baseline = match (rollback, last.kind, last.state) {
-        (Some(_), ..) => return Some(bad),
+        (Some(RollbackCause::Failure), ..) => return Some(bad),
+        (Some(_), ..) => AnswerBaseline::Since(now),
         (None, RolloutKind::Rollback, _) => AnswerBaseline::Since(last.ended_at.unwrap_or(now)),
         // Its errors were accepted.
         (None, RolloutKind::Update, RolloutState::Completed) => return None,

@@ -4,10 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{
-    AnswerBaseline, AnswerVerdict, Answers, IncidentKind, RolloutState, Service, Task,
-};
-use model::wire::traffic::{RequestOutcomes, RequestStats, ServiceTraffic, TrafficSteps};
+use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Service, Task};
+use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
 use super::analysis::{Finding, error_rate, test};
@@ -25,8 +23,6 @@ const LONG_POLL: f64 = 10_000.0;
 const MAX_DOUBT: Millis = Millis::from_secs(30);
 /// So many requests describe a version.
 const SAMPLE: u64 = 20;
-/// Fewer errors of the old tasks excuse nothing.
-const MIN_OLD_ERRORS: u64 = 3;
 
 /// What was measured of each update, by its service and its start. A new leader measures again.
 #[derive(Debug, Default)]
@@ -45,14 +41,6 @@ struct Window {
     warm: RequestStats,
     /// The part of `new` since the last round with too many errors.
     streak: RequestStats,
-    /// The responses that began well, in rounds in which no old task answered.
-    headers: u64,
-    /// How requests have ended for their clients in those rounds. A task's figures omit the body.
-    ended: RequestOutcomes,
-    /// The same for the rounds in which the old version answered.
-    shared: RequestOutcomes,
-    /// The part of `shared` that shows a stall of the old version, if any does.
-    old_stall: RequestStats,
 }
 
 /// What is on record for the service's update or rollback.
@@ -133,7 +121,7 @@ fn last_requests(
     }
     for stats in steps.values().rev() {
         if sum.requests < SAMPLE {
-            sum.add(stats, None);
+            sum.add(&strictly(stats), None);
         }
     }
     // Retries count as errors, but not as requests.
@@ -166,22 +154,22 @@ fn overdue(state: &State, service: &Service, counted: &[&ServiceTraffic]) -> u64
         .sum()
 }
 
-/// Whether requests failed before the update began. Only an incident tells that of stalled bodies.
-fn has_found_outage(state: &State, service: &Service) -> bool {
-    let began = service.rollout.as_ref().map(|it| it.started_at);
-    recorded(service).unwrap_or_default().baseline == AnswerBaseline::Recent
-        && state.witnesses(service).iter().any(|id| {
-            state
-                .incident((id.0, IncidentKind::Errors))
-                .is_some_and(|it| it.evidence.is_outage() && Some(it.since) < began)
-        })
+/// Whether every attempt has failed since before the update. The history is too coarse to tell.
+fn has_found_outage(service: &Service, counted: &ServiceTraffic, now: Timestamp) -> bool {
+    let age = service.rollout.as_ref().map(|it| now.since(it.started_at));
+    counted.failing_for > age
+        && recorded(service).unwrap_or_default().baseline == AnswerBaseline::Recent
+}
+
+/// Between two versions, an unfinished response counts as an error: pauses that are meant cancel out.
+fn strictly(stats: &RequestStats) -> RequestStats {
+    RequestStats { errors: stats.errors + stats.unfinished, ..stats.clone() }
 }
 
 impl Window {
     fn measure(&mut self, state: &State, service: &Service, traffic: &Traffic, now: Timestamp) {
         let (mut old, mut new) = (RequestStats::default(), RequestStats::default());
         let stored = recorded(service).unwrap_or_default();
-        let mut is_mixed = false;
         let starts = Vec::from_iter(starts(state, service));
         // Which task was behind the answer of another service is unknown, so all have to be warm.
         let last_start = starts.iter().copied().max().flatten();
@@ -189,9 +177,8 @@ impl Window {
         for (task, stats) in
             state.witnesses(service).into_iter().flat_map(|it| traffic.of_tasks(state, it))
         {
-            let is_own = task.service == service.id;
+            let (is_own, stats) = (task.service == service.id, &strictly(stats));
             if is_own && !service.is_current(task.template) {
-                is_mixed |= stats.requests > 0;
                 if stored.baseline == AnswerBaseline::Recent
                     || state.has_previous_version(service, task)
                 {
@@ -207,21 +194,13 @@ impl Window {
         }
         self.new.add(&new, None);
         self.streak.add(&new, None);
-        if !is_mixed {
-            self.headers += new.requests.saturating_sub(new.errors);
-        }
-        for counted in state.witnesses(service).iter().filter_map(|it| traffic.services.get(it)) {
-            if old.requests > 0 {
-                self.shared.add(counted.outcomes.unwrap_or_default(), None);
-            } else if !is_mixed && self.headers > 0 {
-                self.ended.add(counted.outcomes.unwrap_or_default(), None);
-            }
-        }
-        // Outcomes name no task, but the new ones cannot have lost more requests than they got.
-        let errors = self.shared.timeouts.saturating_sub(self.new.requests);
-        if errors > self.shared.served.max(self.old_stall.errors) {
-            let requests = errors + self.shared.served;
-            self.old_stall = RequestStats { requests, errors, ..RequestStats::default() };
+        let mut counted =
+            state.witnesses(service).into_iter().filter_map(|it| traffic.services.get(&it));
+        if self.outage.errors < OUTAGE_ERRORS
+            && [&old, &self.new].iter().all(|it| it.errors == it.requests)
+            && counted.any(|it| has_found_outage(service, it, now))
+        {
+            (self.outage.requests, self.outage.errors) = (OUTAGE_ERRORS, OUTAGE_ERRORS);
         }
         if error_rate(&new) > allowed(&self.baseline(stored)) {
             self.streak = RequestStats::default();
@@ -242,8 +221,8 @@ impl Window {
         } else {
             past.unwrap_or(&self.old)
         };
-        for it in [&self.old, &self.outage, &self.old_stall] {
-            if it.errors >= MIN_OLD_ERRORS && error_rate(it) > error_rate(worst) {
+        for it in [&self.old, &self.outage] {
+            if it.errors >= OUTAGE_ERRORS && error_rate(it) > error_rate(worst) {
                 worst = it;
             }
         }
@@ -271,7 +250,11 @@ impl Window {
             .as_ref()
             .filter(|it| old.latency.is_empty() && error_rate(it) < 0.5)
             .unwrap_or(old);
-        let is_prompt = timed.exceeded_by(timed.requests / 100) < LONG_POLL;
+        // The share of requests that the old version kept waiting too.
+        let past = self.past.as_ref().filter(|_| stored.baseline != AnswerBaseline::Inherited);
+        let usual =
+            past.map_or(0.0, |it| it.overdue as f64 / (it.requests + it.overdue + 1) as f64);
+        let is_prompt = usual < 0.5 && timed.exceeded_by(timed.requests / 100) < LONG_POLL;
         let open =
             if is_prompt && newest.is_some() { overdue(state, service, &counted) } else { 0 };
         let begun = RequestStats {
@@ -279,20 +262,19 @@ impl Window {
             errors: self.new.errors + open,
             ..RequestStats::default()
         };
-        let hanging = test(&begun, open as f64, allowed(old));
+        let [hanging, overall] =
+            [open, begun.errors].map(|it| test(&begun, it as f64, allowed(old) + usual));
+        // The errors of the warm-up count if they go on.
+        let lasting = self.warm.errors + open;
+        let keeps_failing =
+            overall == Finding::Worse && warm.max(hanging) != Finding::Fine && lasting > 1;
         let is_silent = self.new.requests == 0 && counted.iter().any(|it| it.active > 0);
         let is_suspect = all.max(warm).max(hanging) != Finding::Fine
             || is_silent
             || stored.verdict == AnswerVerdict::Doubtful;
         let is_cleared = warm.max(hanging) == Finding::Fine && self.streak.requests >= SAMPLE;
-        let stalls = self.ended.served < self.headers.div_ceil(2);
-        let ended = RequestStats {
-            requests: self.ended.total(),
-            errors: self.ended.failed(),
-            ..RequestStats::default()
-        };
         let new = match hanging {
-            Finding::Fine if stalls && warm != Finding::Worse => &ended,
+            Finding::Fine if keeps_failing && warm != Finding::Worse => &begun,
             Finding::Fine if is_cleared => &self.streak,
             Finding::Fine if self.warm.requests > self.warm.errors => &self.warm,
             _ => &begun,
@@ -304,22 +286,14 @@ impl Window {
             old_errors: old.errors,
             ..stored
         };
-        let is_new_stall = stalls && !has_found_outage(state, service);
-        let lost_bodies = ended.errors.saturating_sub(self.new.errors);
-        let loses_most = is_new_stall
-            && lost_bodies > self.ended.served
-            && test(&ended, lost_bodies as f64, allowed(old)) == Finding::Worse;
         // A quiet site has too few requests for the test.
-        let has_lasted = self.warm.errors + open > 0 || is_new_stall;
-        let never_answers = answers.has_only_errors() && has_lasted && error_rate(old) < 0.5;
-        let is_in_doubt = has_time && (stalls || (is_suspect && !is_cleared));
+        let never_answers = answers.has_only_errors() && lasting > 0 && error_rate(old) < 0.5;
+        let is_in_doubt = has_time && is_suspect && !is_cleared;
         let may_fail = state.judges_answers(service);
         let verdict = match warm {
             Finding::Worse if may_fail => AnswerVerdict::Worse,
             _ if may_fail && is_in_doubt => AnswerVerdict::Doubtful,
-            _ if may_fail && (never_answers || loses_most || hanging == Finding::Worse) => {
-                AnswerVerdict::Worse
-            }
+            _ if may_fail && (never_answers || keeps_failing) => AnswerVerdict::Worse,
             _ if new.requests == 0 => AnswerVerdict::Unobserved,
             _ if error_rate(new) <= MARGIN => AnswerVerdict::Good,
             _ => AnswerVerdict::Poor,

@@ -1,7 +1,7 @@
 //! Tests of updates that are judged by the answers of their new tasks.
 
 use model::spec::ServiceMode;
-use model::wire::traffic::{NodeTraffic, RequestOutcomes, RequestStats, TrafficSteps};
+use model::wire::traffic::{NodeTraffic, RequestStats, ServiceTraffic, TrafficSteps};
 
 use super::*;
 use crate::automation::rollouts::{RolloutAction, Trials};
@@ -154,44 +154,51 @@ fn superseded_version_excuses_nothing_but_an_earlier_outage_does() {
     }
 }
 
+/// The state of an update after rounds in which `count` adds to the figures of its new task.
+fn state_after(past: &RequestStats, count: impl Fn(&mut ServiceTraffic, model::TaskId)) -> String {
+    let (mut world, mut trials) = (updated("pause"), Trials::default());
+    let (id, node, task) = (service(&world).id, world.node("m1"), world.newest("web", 1).id);
+    let mut counted = NodeTraffic::default();
+    for _ in 0..18 {
+        count(counted.services.entry(id).or_default(), task);
+        let findings = Findings {
+            traffic: vec![(node, counted.clone())],
+            past_traffic: [(id, vec![(node, TrafficSteps::from([(0, past.clone())]))])].into(),
+            ..Findings::default()
+        };
+        control(&mut world, &mut trials, findings);
+        pass(&mut world, 2);
+    }
+    report(&world.state, &service(&world), Vec::new(), world.now).update.expect("an update").state
+}
+
 #[test]
-fn response_counts_only_when_its_body_ends() {
-    for (timeouts, state, note) in [(5, "paused", "tasks failed"), (0, "completed", "no answer")] {
-        let (mut world, mut trials) = (updated("pause"), Trials::default());
-        let (id, node, task) = (service(&world).id, world.node("m1"), world.newest("web", 1).id);
-        let mut counted = NodeTraffic::default();
-        for round in 0..18 {
-            let own = counted.services.entry(id).or_default();
-            own.tasks.entry(task).or_default().requests += 5;
-            own.outcomes =
-                Some(RequestOutcomes { served: 0, errors: 0, timeouts: timeouts * round });
-            let traffic = vec![(node, counted.clone())];
-            control(&mut world, &mut trials, Findings { traffic, ..Findings::default() });
-            pass(&mut world, 2);
-        }
-        expect(&world, state, Some(note));
+fn stall_of_a_third_of_the_bodies_fails_an_update_unless_it_is_usual() {
+    for (before, state) in [(0, "paused"), (40, "completed")] {
+        let prompt = RequestStats { requests: 100, ..RequestStats::default() };
+        let left =
+            state_after(&RequestStats { unfinished: before, ..prompt.clone() }, |own, task| {
+                let stats = own.tasks.entry(task).or_default();
+                stats.requests += 3;
+                stats.unfinished += 1;
+            });
+        let awaited = state_after(&RequestStats { overdue: before, ..prompt }, |own, task| {
+            own.tasks.entry(task).or_default().requests += 2;
+            *own.overdue.entry(task).or_default() += 1;
+        });
+        assert_eq!([left, awaited], [state; 2]);
     }
 }
 
 #[test]
-fn stall_of_most_bodies_fails_an_update_unless_the_old_tasks_share_it() {
-    for (before, after, state) in [(0, 4, "paused"), (4, 4, "completed"), (6, 6, "completed")] {
-        let (mut world, mut trials) = (updated("pause"), Trials::default());
-        let (id, node, new) = (service(&world).id, world.node("m1"), world.newest("web", 1).id);
-        let old = world.state.tasks().find(|it| it.id != new).expect("on record").id;
-        let mut counted = NodeTraffic::default();
-        for round in 0..20 {
-            let (task, timeouts) = if round < 2 { (old, before) } else { (new, after) };
-            let own = counted.services.entry(id).or_default();
-            own.active = 1;
-            own.tasks.entry(task).or_default().requests += 6;
-            let ended = RequestOutcomes { served: 6 - timeouts, errors: 0, timeouts };
-            own.outcomes.get_or_insert_default().add(ended, None);
-            let traffic = vec![(node, counted.clone())];
-            control(&mut world, &mut trials, Findings { traffic, ..Findings::default() });
-            pass(&mut world, 2);
-        }
-        expect(&world, state, Some(&format!("the old ones {before} of 6")));
+fn outage_that_began_just_before_fails_no_update() {
+    for (seconds, state) in [(0, "paused"), (15, "completed")] {
+        let past = RequestStats { requests: 100, ..RequestStats::default() };
+        let found = state_after(&past, |own, task| {
+            own.tasks.entry(task).or_default().record(20.0, true);
+            own.failing_for = Some(model::Millis::from_secs(seconds));
+        });
+        assert_eq!(found, state);
     }
 }
 
@@ -246,9 +253,11 @@ fn app_without_a_route_is_judged_by_its_web_server() {
 
 #[test]
 fn rollback_reports_its_errors_and_completes() {
-    for (errors, note) in [(0, None), (100, Some("failed 100 of 100"))] {
+    for (before, errors, note) in
+        [(0, 0, None), (100, 0, None), (0, 100, Some("failed 100 of 100"))]
+    {
         let mut world = updated("pause");
-        serve(&mut world, 0, &[0; 9]);
+        serve(&mut world, 0, &[before; 18]);
         world.change("web", crate::command::ServiceChange::Rollback).expect("accepted");
         world.settle();
         serve(&mut world, 0, &[errors; 9]);

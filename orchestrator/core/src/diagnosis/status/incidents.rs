@@ -2,7 +2,7 @@
 
 use model::api::ClusterHealth::{Critical, Warning};
 use model::api::{ClusterProblem, Moment};
-use model::object::{Incident, IncidentEvidence, IncidentKind, Node, Service};
+use model::object::{AnswerVerdict, Incident, IncidentEvidence, IncidentKind, Node, Service};
 use model::{NodeId, ServiceId};
 
 use super::{problem, remedy, with_log};
@@ -69,6 +69,16 @@ pub(super) fn flapping_peers(state: &State, node: &Node) -> impl Iterator<Item =
 /// A clause for the routes that lead to the service, if its requests fail.
 pub(crate) fn of_route(state: &State, service: ServiceId) -> Option<String> {
     state.incident((service.0, IncidentKind::Errors)).map(|it| figures(&it.evidence))
+}
+
+/// The same, if a later version has answered well and no newer figures contradict that.
+pub(crate) fn before_update(state: &State, service: ServiceId) -> Option<String> {
+    let incident = state.incident((service.0, IncidentKind::Errors))?;
+    let rollout = state.service(service)?.rollout.as_ref()?;
+    let is_past = incident.since < rollout.started_at
+        && rollout.answers.as_ref()?.verdict == AnswerVerdict::Good
+        && matches!(incident.evidence, IncidentEvidence::Requests { at, .. } if Some(at) <= rollout.ended_at);
+    is_past.then(|| figures(&incident.evidence))
 }
 
 fn figures(evidence: &IncidentEvidence) -> String {
