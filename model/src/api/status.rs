@@ -82,6 +82,8 @@ pub enum ProblemTopic {
     Cut,
     /// A service's tasks do not serve or complete.
     Tasks,
+    /// A service's requests fail.
+    Requests,
     /// An update or a rollback does not go on.
     HaltedUpdate,
     /// An update has rolled itself back.

@@ -113,6 +113,29 @@ pub struct Notice {
     /// From level 4 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told_by: Option<String>,
+    /// A failure keeps it until its problems have ended. From level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<NoticeCause>,
+    /// The services whose outage it reports. From level 4 on.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub outages: BTreeSet<ServiceId>,
+}
+
+impl Notice {
+    /// Whether it takes the place of the open notice with its key: that was left to another cause.
+    #[must_use]
+    pub fn replaces(&self, open: &Notice) -> bool {
+        self.status == NoticeStatus::Firing && open.told_by.is_some() && open.cause != self.cause
+    }
+}
+
+/// What a failure and its problems have in common.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NoticeCause {
+    Deploy { stack: String, revision: u64 },
+    Update { service: ServiceId, began: Timestamp },
+    Runs { service: ServiceId, last_success: Timestamp },
 }
 
 /// What has happened.

@@ -240,6 +240,9 @@ pub struct Rollout {
     /// An update that rolled back automatically. Its spec is not a rollback target.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub undid_itself: bool,
+    /// The start of the update that has rolled itself back. From level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undoes: Option<Timestamp>,
     /// Set for a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<RollbackCause>,

@@ -1,5 +1,7 @@
 //! Notification channels and their queues in the state.
 
+use std::collections::BTreeMap;
+
 use model::Timestamp;
 use model::object::{Channel, Notice, NoticeStatus, Notifications};
 
@@ -25,12 +27,22 @@ impl Transaction<'_> {
     }
 }
 
+/// Whether the channel has got the notice that tells of this one.
+fn was_told(channel: &Channel, notice: &Notice, open: &BTreeMap<String, Notice>) -> bool {
+    let first = notice.told_by.as_ref().and_then(|key| open.get(key));
+    first.is_some_and(|it| channel.created_at <= it.at && channel.spec.takes(it))
+}
+
+fn on_its_own(notice: &Notice) -> Notice {
+    Notice { told_by: None, ..notice.clone() }
+}
+
 fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
     let Notifications { channels, open, sequence } = all;
-    let mut enqueue = |channel: &mut Channel, notice: &Notice| {
-        if channel.spec.takes(notice) {
+    let mut enqueue = |channel: &mut Channel, notice: Notice| {
+        if channel.spec.takes(&notice) {
             *sequence += 1;
-            channel.pending.insert(*sequence, notice.clone());
+            channel.pending.insert(*sequence, notice);
         }
         if channel.pending.len() > MAX_PENDING {
             channel.pending.pop_first();
@@ -43,7 +55,7 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
                 let mut new = Channel { spec: spec.clone(), created_at: now, ..Channel::default() };
                 open.values()
                     .filter(|it| it.status == NoticeStatus::Firing)
-                    .for_each(|it| enqueue(&mut new, it));
+                    .for_each(|it| enqueue(&mut new, on_its_own(it)));
                 new
             });
             channel.pending.retain(|_, notice| spec.takes(notice));
@@ -52,26 +64,47 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
         NotificationChange::RemoveChannel(name) => drop(channels.remove(name)),
         NotificationChange::Announce { begun, ended } => {
             for notice in begun {
+                let old = open.get(&notice.key);
                 // A proposal whose outcome was unknown is repeated.
-                if !open.contains_key(&notice.key) {
-                    if notice.told_by.is_none() {
-                        channels.values_mut().for_each(|channel| enqueue(channel, notice));
-                    }
-                    open.insert(notice.key.clone(), notice.clone());
-                }
-            }
-            for key in ended {
-                let Some(mut end) = open.remove(key) else { continue };
-                // The problems that one failure has left end together.
-                let goes_on = end.told_by.is_some()
-                    && open
-                        .values()
-                        .any(|it| it.told_by == end.told_by && (it.critical || !end.critical));
-                if goes_on || end.status != NoticeStatus::Firing {
+                if old.is_some_and(|it| !notice.replaces(it)) {
                     continue;
                 }
+                for channel in channels.values_mut() {
+                    let is_told = |it: &Notice| was_told(channel, it, open);
+                    if !is_told(notice) && old.is_none_or(is_told) {
+                        enqueue(channel, on_its_own(notice));
+                    }
+                }
+                // The end of a problem says what has become of the update.
+                let first = notice.told_by.as_ref().and_then(|key| open.get_mut(key));
+                if let Some(first) = first.filter(|it| it.status == NoticeStatus::Firing) {
+                    first.summary = format!("{} {}", first.summary, notice.summary);
+                }
+                open.insert(notice.key.clone(), notice.clone());
+            }
+            for key in ended {
+                let is_firing = |it: &Notice| it.status == NoticeStatus::Firing;
+                let Some(mut end) = open.remove(key).filter(is_firing) else { continue };
                 (end.status, end.remedy, end.at) = (NoticeStatus::Resolved, String::new(), now);
-                channels.values_mut().for_each(|channel| enqueue(channel, &end));
+                // The problems that one failure has left end together.
+                let goes_on = open
+                    .values()
+                    .any(|it| it.told_by == end.told_by && (it.critical || !end.critical));
+                for channel in channels.values_mut() {
+                    if !was_told(channel, &end, open) {
+                        enqueue(channel, on_its_own(&end));
+                    } else if !goes_on {
+                        enqueue(channel, end.clone());
+                    }
+                }
+                // What returns after its end is news.
+                let is_over = !open.values().any(|it| is_firing(it) && it.cause == end.cause);
+                for failure in
+                    open.values_mut().filter(|it| !is_firing(it) && it.cause == end.cause)
+                {
+                    failure.outages.retain(|it| !end.outages.contains(it));
+                    failure.cause.take_if(|_| is_over);
+                }
             }
         }
         NotificationChange::Delivered { channel, through } => {

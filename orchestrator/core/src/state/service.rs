@@ -258,6 +258,9 @@ impl Transaction<'_> {
                 || (it.state == RolloutState::Paused && keeps_template && bad_answers.is_some());
             goes_on && is_open && !level3::omits_watched_changes(self)
         });
+        let undoes_itself = is_undone
+            && matches!(rollback, None | Some((RollbackCause::Failure, _)))
+            && !level3::omits_incidents(self);
         let begun = (outdated && service.job.is_none()).then(|| Rollout {
             kind: if rollback.is_some() { RolloutKind::Rollback } else { RolloutKind::Update },
             state: RolloutState::Running,
@@ -267,6 +270,7 @@ impl Transaction<'_> {
             last_batch_at: None,
             failures: 0,
             undid_itself: false,
+            undoes: service.rollout.as_ref().filter(|_| undoes_itself).map(|it| it.started_at),
             open_ports: self.open_ports(&service),
             cause: rollback.map(|(cause, _)| cause),
             answers: first_answers(&service, rollback.map(|(cause, _)| cause), self.now)

@@ -1,31 +1,25 @@
 //! The notices of failed deploys, updates and runs. Each is announced, even if it leaves no problem.
 //!
-//! A deploy and the updates that fail in it are one failure. A failure and the problem that it
-//! leaves are one cause, and the first to be known tells of it. No outage goes unreported.
+//! A deploy and the updates that fail in it are one failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
 use model::object::{
-    Answers, DeployOutcome, Incident, IncidentEvidence, IncidentKind, Notice, NoticeStatus,
-    Rollout, RolloutKind, RolloutState, RunProblemKind, Service, StackHistory, StackRevision,
+    DeployOutcome, Notice, NoticeCause, NoticeStatus, Rollout, RolloutState, RunProblemKind,
+    Service, StackHistory, StackRevision,
 };
 use model::{Millis, ServiceId, Timestamp};
 
-use super::notices::{LATE_EFFECT, MAX_TEXT, service_of};
+use super::causes::{self, harmed};
+use super::notices::{LATE_EFFECT, MAX_TEXT};
 use crate::{State, outcomes};
 
 /// A deploy that began earlier than this is not reported.
 const RECENT: Millis = Millis::from_secs(86_400);
 /// How long the tasks of a deploy may fail before it counts as failed.
 const RECOVERY: Millis = Millis::from_secs(60);
-/// A failure tells of the problems that are due this soon. None can end and return in that time.
-const SAME_CAUSE: Millis = Millis::from_secs(60);
-/// Requests are counted at most this long after they have ended.
-const COUNTING: Millis = Millis::from_secs(10);
-/// What a notice says of an undone update. A colon and its answers follow if they were the reason.
-const UNDONE: &str = "failed and is rolled back";
 
 /// The recent failures, each as it was announced if it is open.
 pub(super) fn recent(
@@ -51,87 +45,6 @@ pub(super) fn recent(
     found.into_iter().map(|it| open.get(&it.key).cloned().unwrap_or(it)).collect()
 }
 
-/// The key of the failure that tells of the problem. What is wrong after a rollback or another
-/// update is news.
-pub(super) fn told_by(
-    state: &State,
-    failures: &[Notice],
-    open: &BTreeMap<String, Notice>,
-    problem: &ClusterProblem,
-    now: Timestamp,
-) -> Option<String> {
-    let service = state.service(harmed(problem)?)?;
-    let tells = |notice: &&Notice| {
-        let is_of_run = notice.key.rsplit('/').nth(1) == Some("run");
-        if problem.severity == ClusterHealth::Critical && !is_of_run {
-            return !open.contains_key(&notice.key) && notice.summary.contains(&problem.summary);
-        }
-        // A pause can outlast the outage with which it was told.
-        now.since(notice.at) < SAME_CAUSE
-            || (problem.topic == ProblemTopic::HaltedUpdate
-                && open.values().any(|it| it.told_by.as_ref() == Some(&notice.key)))
-    };
-    let is_undone = service.rollout.as_ref().is_some_and(|it| it.undid_itself);
-    sent_for(service, failures).find(tells).filter(|_| !is_undone).map(|it| it.key.clone())
-}
-
-/// The service's failures that channels have heard of since its rollout began.
-fn sent_for<'a>(service: &'a Service, failures: &'a [Notice]) -> impl Iterator<Item = &'a Notice> {
-    failures.iter().filter(move |notice| {
-        notice.told_by.is_none()
-            && notice.services.contains(&service.id)
-            && service.rollout.as_ref().is_none_or(|it| it.started_at <= notice.at)
-    })
-}
-
-/// Whether these are failed requests that the notice of an update has reported, or soon may.
-pub(super) fn is_left_to_update(
-    state: &State,
-    failures: &[Notice],
-    problem: &ClusterProblem,
-    now: Timestamp,
-) -> bool {
-    let Some(service) = service_of(problem).and_then(|id| state.service(id)) else { return false };
-    let incident = state.incident((service.id.0, IncidentKind::Errors));
-    let Some((rollout, incident)) = service.rollout.as_ref().zip(incident) else { return false };
-    let is_of_rollout = accounts_for(rollout, incident, now)
-        && (!rollout.undid_itself || sent_for(service, failures).next().is_some());
-    problem.key.ends_with(IncidentKind::Errors.name())
-        && (is_of_rollout || failures.iter().any(|it| was_told_before(service, it, incident)))
-}
-
-/// Whether the notice of a rollback has reported these requests, and their figures are from before
-/// the next update. If requests go on failing, the figures are renewed within a minute.
-pub(super) fn was_told_before(service: &Service, notice: &Notice, incident: &Incident) -> bool {
-    let IncidentEvidence::Requests { at, .. } = incident.evidence else { return false };
-    let next = service.rollout.as_ref().filter(|it| it.kind == RolloutKind::Update);
-    next.is_some_and(|it| at <= it.started_at + COUNTING)
-        && at.since(incident.since) < SAME_CAUSE
-        && incident.since <= notice.at
-        && notice.told_by.is_none()
-        && notice.summary.contains(&format!(" {} {UNDONE}:", service.spec.name))
-}
-
-/// Whether the update may yet be rolled back for these requests, or was, and none has failed since.
-pub(super) fn accounts_for(rollout: &Rollout, incident: &Incident, now: Timestamp) -> bool {
-    let IncidentEvidence::Requests { at, .. } = incident.evidence else { return false };
-    if rollout.kind == RolloutKind::Update {
-        return rollout.state == RolloutState::Running
-            && rollout.started_at <= incident.since
-            && now.since(incident.since) < SAME_CAUSE;
-    }
-    // The figures are renewed each minute while requests fail, so a slow rollback hides nothing.
-    undone_for(rollout).is_some()
-        && rollout.state != RolloutState::Paused
-        && at.since(incident.since) < SAME_CAUSE
-        && rollout.ended_at.is_none_or(|end| at <= end + COUNTING)
-}
-
-/// The answers for which the update has rolled itself back.
-fn undone_for(rollout: &Rollout) -> Option<&Answers> {
-    rollout.answers.as_deref().filter(|it| rollout.undid_itself && it.are_worse())
-}
-
 /// Whether an update of the failure with this key is still paused.
 pub(super) fn is_paused(state: &State, key: &str) -> bool {
     let Some(notice) = state.cluster().and_then(|it| it.notifications.open.get(key)) else {
@@ -139,12 +52,6 @@ pub(super) fn is_paused(state: &State, key: &str) -> bool {
     };
     let mut rollouts = notice.services.iter().filter_map(|id| state.service(*id)?.rollout.as_ref());
     rollouts.any(|it| it.state == RolloutState::Paused && it.started_at <= notice.at)
-}
-
-/// The problem's service, if a failure can leave such a problem.
-pub(super) fn harmed(problem: &ClusterProblem) -> Option<ServiceId> {
-    let is_harm = matches!(problem.topic, ProblemTopic::Tasks | ProblemTopic::HaltedUpdate);
-    service_of(problem).filter(|_| is_harm || problem.since.is_some())
 }
 
 struct Search<'a> {
@@ -205,28 +112,25 @@ impl Search<'_> {
         notice.summary =
             format!("The deploy of {} (revision {}{by}) {what}.", stack.name, revision.number);
         for service in updates {
-            notice.summary = format!("{} {}", notice.summary, update_sentence(service));
-            notice.services.insert(service.id);
+            self.add_update(&mut notice, service);
         }
         notice.summary += &last_error(state, changed());
-        let left =
-            self.problems.iter().filter(|it| !is_undone || it.topic == ProblemTopic::HaltedUpdate);
+        let left = self.left(is_undone);
         let troubled = BTreeSet::from_iter(left.filter_map(harmed));
         notice.services.extend(changed().map(|it| it.id).filter(|it| troubled.contains(it)));
-        if !is_undone {
-            self.add_harm(&mut notice, revision.at);
-        }
+        self.add_harm(&mut notice, is_undone);
+        notice.cause =
+            Some(NoticeCause::Deploy { stack: stack.name.clone(), revision: revision.number });
         Some(shortened(notice))
     }
 
     fn update(&self, service: &Arc<Service>) -> Option<Notice> {
         let rollout = failed_rollout(service).filter(|it| it.started_at >= self.since)?;
         let mut notice = self.notice("service", &service.spec.name, "update", rollout.started_at);
-        notice.summary = update_sentence(service) + &last_error(self.state, [service]);
-        notice.services.insert(service.id);
-        if !rollout.undid_itself {
-            self.add_harm(&mut notice, rollout.started_at);
-        }
+        self.add_update(&mut notice, service);
+        notice.summary += &last_error(self.state, [service]);
+        self.add_harm(&mut notice, rollout.undid_itself);
+        notice.cause = Some(causes::of_rollout(service, rollout));
         Some(shortened(notice))
     }
 
@@ -236,8 +140,10 @@ impl Search<'_> {
             .run_problem()
             .filter(|it| it.at >= self.since && it.kind == RunProblemKind::Failed)?;
         let name = &service.spec.name;
-        let mut notice =
-            self.notice("service", name, "run", service.last_success().unwrap_or_default());
+        let last_success = service.last_success().unwrap_or_default();
+        let mut notice = self.notice("service", name, "run", last_success);
+        notice.cause = Some(NoticeCause::Runs { service: service.id, last_success });
+        notice.outages.insert(service.id);
         notice.summary = format!("A run of {name} failed: {}.", run.detail);
         notice.services.insert(service.id);
         Some(shortened(notice))
@@ -257,19 +163,49 @@ impl Search<'_> {
         }
     }
 
-    /// Says how its services are, and notes if their outage has been announced since it `began`.
-    fn add_harm(&self, notice: &mut Notice, began: Timestamp) {
-        for problem in self.problems.iter().filter(|it| it.topic != ProblemTopic::HaltedUpdate) {
-            if harmed(problem).is_some_and(|it| notice.services.contains(&it)) {
-                notice.summary = format!("{:.MAX_TEXT$} {}", notice.summary, problem.summary);
+    /// Says what has become of the service's update, and how its tasks have answered.
+    fn add_update(&self, notice: &mut Notice, service: &Service) {
+        let Some(rollout) = &service.rollout else { return };
+        let answers = rollout.answers.as_deref().filter(|it| it.are_worse());
+        let what = match (rollout.undid_itself, rollout.state, answers) {
+            (true, RolloutState::Running, Some(_)) => "failed and is being rolled back",
+            (true, ..) => "failed and is rolled back",
+            (false, ..) => "is paused",
+        };
+        let why = answers.map(|it| format!(": {it}")).unwrap_or_default();
+        // The errors of a few tasks in a paused update do not announce those of all.
+        let tasks = || self.state.wanted_tasks(service.id);
+        let new = tasks().filter(|it| service.is_current(it.template)).count();
+        let is_outage = answers.is_some_and(|it| it.errors * 2 >= it.requests)
+            && (rollout.undid_itself || new * 2 >= tasks().count());
+        let outages = self.state.witnesses(service).into_iter().filter(|_| is_outage);
+        say(notice, &format!("An update of {} {what}{why}.", service.spec.name), outages);
+        notice.services.insert(service.id);
+    }
+
+    /// The problems that a failure may have left. After a rollback, those of tasks are news.
+    fn left(&self, is_undone: bool) -> impl Iterator<Item = &ClusterProblem> {
+        self.problems.iter().filter(move |it| {
+            !is_undone || matches!(it.topic, ProblemTopic::HaltedUpdate | ProblemTopic::Requests)
+        })
+    }
+
+    /// Says how its services are.
+    fn add_harm(&self, notice: &mut Notice, is_undone: bool) {
+        for problem in self.left(is_undone).filter(|it| it.topic != ProblemTopic::HaltedUpdate) {
+            if let Some(id) = harmed(problem).filter(|it| notice.services.contains(it)) {
+                let is_outage = problem.severity == ClusterHealth::Critical;
+                say(notice, &problem.summary, is_outage.then_some(id));
             }
         }
-        let outages = notice.services.iter().map(|id| {
-            let mut sent = self.open.values().filter(|it| it.told_by.is_none() && it.at >= began);
-            sent.find(|it| it.critical && it.kind == "service" && it.services.contains(id))
-        });
-        let outages: Option<Vec<&Notice>> = outages.collect();
-        notice.told_by = outages.and_then(|all| all.first().map(|it| it.key.clone()));
+    }
+}
+
+/// Adds a sentence. It reports these outages only if it will not be cut off.
+fn say(notice: &mut Notice, sentence: &str, outages: impl IntoIterator<Item = ServiceId>) {
+    notice.summary = format!("{:.MAX_TEXT$} {sentence}", notice.summary).trim_start().to_owned();
+    if notice.summary.chars().count() <= MAX_TEXT {
+        notice.outages.extend(outages);
     }
 }
 
@@ -283,14 +219,6 @@ fn shortened(notice: Notice) -> Notice {
 
 fn failed_rollout(service: &Service) -> Option<&Rollout> {
     service.rollout.as_ref().filter(|it| it.undid_itself || it.state == RolloutState::Paused)
-}
-
-fn update_sentence(service: &Service) -> String {
-    let is_undone = service.rollout.as_ref().is_some_and(|it| it.undid_itself);
-    let what = if is_undone { UNDONE } else { "is paused" };
-    let answers = service.rollout.as_ref().and_then(undone_for);
-    let why = answers.map(|it| format!(": {it}"));
-    format!("An update of {} {what}{}.", service.spec.name, why.unwrap_or_default())
 }
 
 /// Whether the service's update has failed as a part of this deploy, whose notice may be `told`.

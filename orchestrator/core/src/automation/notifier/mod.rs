@@ -2,6 +2,7 @@
 //!
 //! A notice is in the state before it is sent, and leaves it after, so it arrives at least once.
 
+mod causes;
 pub(super) mod failures;
 mod formats;
 mod notices;
@@ -204,8 +205,9 @@ impl Notifier {
         };
         let mut ended = Vec::from_iter(open.values().filter(has_ended).map(|it| it.key.clone()));
         let mut begun = Vec::from_iter(current.into_values());
-        begun.retain(|it| !open.contains_key(&it.key));
-        begun.sort_by_key(|it| !it.critical);
+        begun.retain(|it| open.get(&it.key).is_none_or(|old| it.replaces(old)));
+        // A notice comes before those of which it tells.
+        begun.sort_by_key(|it| (!it.critical, it.told_by.is_some()));
         begun.truncate(MAX_OPEN.saturating_sub(open.len()));
         let before = std::mem::take(&mut self.differing);
         for key in begun.iter().map(|it| &it.key).chain(&ended) {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
-use model::object::Notice;
+use model::object::{Notice, NoticeCause};
 use model::{Millis, ServiceId, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::failures;
+use super::{causes, failures};
 use crate::State;
 use crate::released::level3;
 
@@ -46,7 +46,16 @@ pub(super) fn current(
     now: Timestamp,
 ) -> Current {
     let recent = failures::recent(state, problems, open, now);
-    let told_by = |it: &ClusterProblem| failures::told_by(state, &recent, open, it, now);
+    let failed = causes::failures(open, &recent);
+    let cause_of = |it: &ClusterProblem| causes::of_problem(state, &failed, open, it, now);
+    // Requests that outlast the failure that told of them count as unannounced.
+    let announced = |key: &String, problem: &ClusterProblem| {
+        open.get(key).filter(|it| {
+            it.told_by.is_none()
+                || problem.topic != ProblemTopic::Requests
+                || it.cause == cause_of(problem)
+        })
+    };
     let notices = recent.iter().map(|it| (it.key.clone(), it.clone())).collect();
     let mut current = Current { notices, ..Current::default() };
     // Without a record of what a notice has told, each problem needs its own.
@@ -61,20 +70,12 @@ pub(super) fn current(
         it.severity >= ClusterHealth::Warning && it.topic != ProblemTopic::UndoneUpdate
     });
     for (cause, effects) in groups {
-        let is_known = told.contains_key(&cause.key) || open.contains_key(&key_of(cause));
-        if !is_known
-            && effects.is_empty()
-            && failures::is_left_to_update(state, &recent, cause, now)
-        {
-            continue;
-        }
         let is_of_cause =
             |it: &Notice| it.kind == cause.kind && (it.kind != "service" || it.name == cause.name);
         // An incident stays with the notice that told of it, unless it has become worse.
         let telling = |problem: &ClusterProblem| {
             let last = told.get(&problem.key)?;
-            let notice = open
-                .get(&last.key)
+            let notice = announced(&last.key, problem)
                 .filter(|it| is_of_cause(it) || now.since(last.seen_at) < AFTERMATH);
             notice.filter(|it| it.critical || problem.severity < ClusterHealth::Critical)
         };
@@ -83,7 +84,7 @@ pub(super) fn current(
             .iter()
             .filter(|it| it.topic == ProblemTopic::Cut && it.severity == cause.severity);
         let mut views = [cause].into_iter().chain(cuts.copied());
-        let of_cause = telling(cause).or_else(|| views.find_map(|it| open.get(&key_of(it))));
+        let of_cause = telling(cause).or_else(|| views.find_map(|it| announced(&key_of(it), it)));
         for problem in [cause].into_iter().chain(effects.iter().copied()) {
             let is_news = of_cause.is_some_and(|notice| {
                 problem.since.is_some_and(|since| since.0 > notice.at + LATE_EFFECT)
@@ -92,9 +93,9 @@ pub(super) fn current(
             });
             let key = match (telling(problem), of_cause) {
                 (Some(notice), _) => notice.key.clone(),
-                _ if is_news => current.add(problem, problem, told_by(problem), now),
+                _ if is_news => current.add(problem, problem, cause_of(problem), now),
                 (None, Some(notice)) => notice.key.clone(),
-                (None, None) => current.add(cause, problem, told_by(problem), now),
+                (None, None) => current.add(cause, problem, cause_of(cause), now),
             };
             if problem.since.is_some() {
                 let is_left_over = open.get(&key).is_some_and(|it| !is_of_cause(it));
@@ -105,9 +106,13 @@ pub(super) fn current(
             current.ongoing.extend([key, key_of(problem)]);
         }
     }
-    if !has_record {
+    if has_record {
+        causes::leave_to_first(&mut current.notices, open);
+        let needed = failed.iter().filter(|it| causes::is_needed(it, open, now));
+        current.ongoing.extend(needed.map(|it| it.key.clone()));
+    } else {
         for notice in current.notices.values_mut() {
-            (notice.services, notice.told_by) = (BTreeSet::new(), None);
+            (notice.services, notice.outages, notice.cause) = Default::default();
         }
     }
     current
@@ -123,10 +128,9 @@ impl Current {
         &mut self,
         cause: &ClusterProblem,
         problem: &ClusterProblem,
-        told_by: Option<String>,
+        origin: Option<NoticeCause>,
         at: Timestamp,
     ) -> String {
-        let is_news = told_by.is_none();
         let notice = self.notices.entry(key_of(cause)).or_insert_with_key(|key| Notice {
             key: key.clone(),
             critical: cause.severity == ClusterHealth::Critical,
@@ -134,11 +138,11 @@ impl Current {
             name: cause.name.clone(),
             remedy: format!("{:.MAX_TEXT$}", cause.remedy),
             at,
-            told_by,
+            cause: origin,
             ..Notice::default()
         });
-        if is_news {
-            notice.told_by = None;
+        if notice.cause.is_some() && problem.severity == ClusterHealth::Critical {
+            notice.outages.extend(service_of(problem));
         }
         // A lost node may take more services' tasks than a notice can list, but incidents must be named.
         if problem.since.is_none() || notice.summary.len() + problem.name.len() < MAX_TEXT {

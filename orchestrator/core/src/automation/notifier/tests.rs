@@ -1,8 +1,6 @@
 //! Tests of what channels receive, and when.
 
-use model::object::{
-    AnswerVerdict, Answers, Incident, IncidentEvidence, IncidentKind, RolloutKind, RolloutState,
-};
+use model::object::{Incident, IncidentEvidence, IncidentKind};
 use model::wire::traffic::RequestOutcomes;
 use serde_json::{Value, json};
 
@@ -280,44 +278,5 @@ fn paused_update_hides_no_outage_and_does_not_end_with_one() {
         it.world.propose(Command::RecordIncident { key, incident: None }).expect("accepted");
         let end = it.run(120).concat();
         assert!(end.contains("RESOLVED") && !end.contains("/update/"), "{end}");
-    }
-}
-
-#[test]
-fn failed_requests_are_left_to_an_update_unless_they_outlast_its_rollback() {
-    let (it, id) = paused();
-    let mut rollout = it.world.state.service(id).and_then(|it| it.rollout.clone()).expect("there");
-    let start = rollout.started_at;
-    let at = |seconds| start + Millis::from_secs(seconds);
-    let (first, renewed) = (outage(at(5), at(35)), outage(at(5), at(95)));
-    (rollout.state, rollout.ended_at) = (RolloutState::Running, None);
-    assert!(failures::accounts_for(&rollout, &first, at(40)));
-    assert!(!failures::accounts_for(&rollout, &first, at(65)), "no verdict in time");
-    (rollout.kind, rollout.undid_itself) = (RolloutKind::Rollback, true);
-    assert!(!failures::accounts_for(&rollout, &first, at(40)), "undone for another reason");
-    rollout.answers =
-        Some(Box::new(Answers { verdict: AnswerVerdict::Worse, ..Answers::default() }));
-    assert!(!failures::accounts_for(&rollout, &renewed, at(95)), "a slow rollback");
-    (rollout.state, rollout.ended_at) = (RolloutState::Completed, Some(at(40)));
-    assert!(failures::accounts_for(&rollout, &first, at(300)));
-    assert!(!failures::accounts_for(&rollout, &renewed, at(95)));
-    assert!(!failures::accounts_for(&rollout, &outage(at(45), at(75)), at(75)));
-}
-
-#[test]
-fn next_update_repeats_no_outage_that_a_rollback_has_reported() {
-    let (it, id) = paused();
-    let service = it.world.state.service(id).expect("there");
-    let at = |seconds| it.world.now - Millis::from_secs(50) + Millis::from_secs(seconds);
-    for (why, since, last, is_told) in [
-        (": the new tasks failed", 5, 35, true),
-        (": the new tasks failed", 5, 95, false),
-        (": the new tasks failed", 45, 50, false),
-        (".", 5, 35, false),
-    ] {
-        let summary = format!("An update of web failed and is rolled back{why}");
-        let notice = Notice { summary, at: at(40), ..Notice::default() };
-        let incident = outage(at(since), at(last));
-        assert_eq!(failures::was_told_before(service, &notice, &incident), is_told);
     }
 }

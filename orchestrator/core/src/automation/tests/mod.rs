@@ -6,6 +6,7 @@ mod autoscaler;
 mod hot_nodes;
 mod incidents;
 mod levels;
+mod notices;
 mod port_check;
 mod rebalancer;
 mod request_scaling;

@@ -3,6 +3,8 @@
 use model::api::ClusterHealth::{Critical, Warning};
 use model::api::{ClusterProblem, Moment};
 use model::object::{AnswerVerdict, Incident, IncidentEvidence, IncidentKind, Node, Service};
+use model::api::{ClusterProblem, Moment, ProblemTopic};
+use model::object::{Incident, IncidentEvidence, IncidentKind, Node, Service};
 use model::{NodeId, ServiceId};
 
 use super::{problem, remedy, with_log};
@@ -22,7 +24,8 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<ClusterProblem
             let remedy = format!(
                 "Read its log: `swarmctl logs {name}`. If a deploy is the cause, roll it back; `swarmctl {back}` lists them. Several successful requests over 30 s clear this."
             );
-            return worded(kind, incident, &format!("{name}: {figures}"), remedy);
+            let found = worded(kind, incident, &format!("{name}: {figures}"), remedy);
+return ClusterProblem { topic: ProblemTopic::Requests, ..found };
         }
         let failed = state.last_exit(service.id).map(|it| &**it);
         let why = failed.map(|it| format!(", last with {}", describe::failure(it)));

@@ -1,0 +1,144 @@
+//! One cause is one notification. Each notice records its cause and the outages that it reports.
+//! It is not sent if an earlier one has the same cause and has reported those outages.
+
+use std::collections::BTreeMap;
+
+use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
+use model::object::NoticeStatus::{Failed, Firing};
+use model::object::{
+    AnswerBaseline, IncidentEvidence, IncidentKind, Notice, NoticeCause, Rollout, RolloutKind,
+    RolloutState, Service,
+};
+use model::{Millis, ServiceId, Timestamp};
+
+use super::notices::{LATE_EFFECT, service_of};
+use crate::State;
+
+/// How long after a version was withdrawn its last requests may end and be counted.
+const LAST_REQUESTS: Millis = Millis::from_secs(30);
+
+/// By key.
+type Notices = BTreeMap<String, Notice>;
+
+/// Marks the notices of which another tells, and drops the problems of which an open one does.
+pub(super) fn leave_to_first(notices: &mut Notices, open: &Notices) {
+    let mut sent = Vec::from_iter(open.values().filter(|it| it.told_by.is_none()).cloned());
+    for new in notices.values_mut().filter(|it| it.status == Failed && !open.contains_key(&it.key))
+    {
+        let first = sent.iter().find(|it| it.status == Firing && it.cause == new.cause);
+        new.told_by = first.map(|it| it.key.clone());
+        sent.extend(new.told_by.is_none().then(|| new.clone()));
+    }
+    notices.retain(|key, new| {
+        let telling =
+            sent.iter().filter(|it| it.cause == new.cause && it.outages.is_superset(&new.outages));
+        let first = telling.min_by_key(|it| it.at).filter(|it| it.cause.is_some());
+        let Some(first) = first.filter(|_| new.status == Firing) else { return true };
+        // A problem ends under the key with which it began.
+        let began_as = open.get(key).and_then(|it| it.told_by.as_ref());
+        new.told_by = Some(began_as.unwrap_or(&first.key).clone());
+        first.status == Failed
+    });
+}
+
+/// The open and the new failures, oldest first.
+pub(super) fn failures<'a>(open: &'a Notices, recent: &'a [Notice]) -> Vec<&'a Notice> {
+    let mut all = Vec::from_iter(open.values().chain(recent).filter(|it| it.status == Failed));
+    all.sort_by_key(|it| it.at);
+    all
+}
+
+/// Whether the failure stays on record for its problems, also after the next update.
+pub(super) fn is_needed(failure: &Notice, open: &Notices, now: Timestamp) -> bool {
+    has_effect(failure, open, now, |_| true)
+        || open.values().any(|it| it.told_by.as_ref() == Some(&failure.key))
+}
+
+/// Whether the failure has such an open problem, or may yet get one.
+fn has_effect(
+    failure: &Notice,
+    open: &Notices,
+    now: Timestamp,
+    is_such: impl Fn(&Notice) -> bool,
+) -> bool {
+    let mut left = open.values().filter(|it| it.status == Firing && it.cause == failure.cause);
+    failure.cause.is_some() && (now < failure.at + LATE_EFFECT || left.any(is_such))
+}
+
+/// The last failure that explains the problem, or else the change that is under way.
+pub(super) fn of_problem(
+    state: &State,
+    failures: &[&Notice],
+    open: &Notices,
+    problem: &ClusterProblem,
+    now: Timestamp,
+) -> Option<NoticeCause> {
+    let service = state.service(harmed(problem)?)?;
+    let (id, is_of_requests) = (service.id, problem.topic == ProblemTopic::Requests);
+    let is_current = |failure: &Notice| match state
+        .incident((id.0, IncidentKind::Errors))
+        .map(|it| &it.evidence)
+    {
+        Some(IncidentEvidence::Requests { at, .. }) if is_of_requests => {
+            let mut failed = failure.services.iter().filter_map(|it| state.service(*it));
+            failed.any(|it| withdrawn_at(it, failure).is_none_or(|end| *at <= end + LAST_REQUESTS))
+        }
+        _ => {
+            failure.services.contains(&id)
+                && service
+                    .rollout
+                    .as_ref()
+                    .is_none_or(|it| !it.undid_itself && it.started_at <= failure.at)
+        }
+    };
+    let is_as_bad =
+        |it: &Notice| problem.severity < ClusterHealth::Critical || it.outages.contains(&id);
+    let explaining = failures.iter().rfind(|it| {
+        (it.services.contains(&id) || it.outages.contains(&id))
+            && problem.since.is_none_or(|since| since.0 <= it.at + LATE_EFFECT)
+            && has_effect(it, open, now, is_as_bad)
+            && is_current(it)
+    });
+    if let Some(failure) = explaining {
+        return failure.cause.clone();
+    }
+    let updating =
+        state.updating().take_while(|_| is_of_requests).filter_map(|it| state.service(it));
+    let behind = updating.filter(|it| state.witnesses(it).contains(&id));
+    let change = [service].into_iter().chain(behind).find_map(|it| under_way(state, it))?;
+    failures.iter().all(|it| it.cause.as_ref() != Some(&change)).then_some(change)
+}
+
+/// The problem's service, if a failure can leave such a problem.
+pub(super) fn harmed(problem: &ClusterProblem) -> Option<ServiceId> {
+    let is_harm = matches!(problem.topic, ProblemTopic::Tasks | ProblemTopic::HaltedUpdate);
+    service_of(problem).filter(|_| is_harm || problem.since.is_some())
+}
+
+/// An update and its automatic rollback are one cause.
+pub(super) fn of_rollout(service: &Service, rollout: &Rollout) -> NoticeCause {
+    NoticeCause::Update { service: service.id, began: rollout.undoes.unwrap_or(rollout.started_at) }
+}
+
+fn under_way(state: &State, service: &Service) -> Option<NoticeCause> {
+    if let Some(stack) = service.spec.stack().and_then(|name| state.stack(name))
+        && let Some(pending) = stack.pending().filter(|it| it.at <= service.meta.updated_at)
+    {
+        return Some(NoticeCause::Deploy { stack: stack.name.clone(), revision: pending.number });
+    }
+    let running = service.rollout.as_ref().filter(|it| it.state == RolloutState::Running);
+    running.map(|it| of_rollout(service, it))
+}
+
+/// When the version that failed ceased to serve; `None` while it does.
+fn withdrawn_at(service: &Service, failure: &Notice) -> Option<Timestamp> {
+    let Some(rollout) = &service.rollout else {
+        return Some(service.meta.updated_at).filter(|it| *it > failure.at);
+    };
+    match (rollout.kind, rollout.answers.as_ref().map(|it| it.baseline)) {
+        (RolloutKind::Update, _) if rollout.started_at < failure.at => None,
+        (RolloutKind::Rollback, _) | (_, Some(AnswerBaseline::Inherited)) => rollout.ended_at,
+        (_, Some(AnswerBaseline::Since(end))) => Some(end),
+        _ => Some(rollout.started_at),
+    }
+}

@@ -1,0 +1,208 @@
+//! Seeded histories of errors, verdicts, rollbacks, further updates and changes of leader.
+//! Each outage is announced within two minutes, each cause once, and each `firing` has its end.
+
+use model::object::NoticeStatus::{Failed, Firing, Resolved};
+use model::object::{AnswerVerdict, Answers, ChannelSpec, Notice, NoticeStatus};
+use model::wire::traffic::{NodeTraffic, RequestOutcomes};
+use serde_json::json;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::*;
+use crate::Command;
+use crate::automation::Controllers;
+use crate::command::NotificationChange;
+use crate::diagnosis::status;
+
+const SEEDS: u64 = 100;
+/// Rounds of 5 s. One more delivers the notice.
+const DEADLINE: u64 = 23;
+
+struct History {
+    seed: u64,
+    draws: u64,
+    world: TestCluster,
+    controllers: Controllers,
+    counted: RequestOutcomes,
+    round: u64,
+    new_leader_at: u64,
+    /// The rounds in a row in which requests have failed.
+    failing: u64,
+    /// The number of the first message that may be about the version that serves.
+    of_version: usize,
+}
+
+impl History {
+    fn new(seed: u64) -> History {
+        let mut spec = routed_spec(1, "", "");
+        let monitor = [5, 40, 150][seed as usize % 3] * 1_000_000_000_u64;
+        spec.rollback_config = serde_json::from_value(json!({"Monitor": monitor})).expect("valid");
+        let mut world = TestCluster::with_workers(0);
+        world.create(&serde_json::to_string(&spec).expect("JSON"));
+        let (controllers, counted) = Default::default();
+        let [draws, round, new_leader_at, failing] = [0; 4];
+        let mut it = History {
+            seed,
+            draws,
+            world,
+            controllers,
+            counted,
+            round,
+            new_leader_at,
+            failing,
+            of_version: 0,
+        };
+        it.add_channel("ops");
+        it.run(3, false);
+        it
+    }
+
+    fn below(&mut self, limit: u64) -> u64 {
+        self.draws += 1;
+        xxh3_64_with_seed(&self.draws.to_le_bytes(), self.seed) % limit
+    }
+
+    fn add_channel(&mut self, name: &str) {
+        pass(&mut self.world, 1);
+        let spec = ChannelSpec {
+            name: name.into(),
+            url: "https://a.test/".into(),
+            ..ChannelSpec::default()
+        };
+        let change = Box::new(NotificationChange::SetChannel(spec));
+        self.world.client(Command::Notifications(change)).expect("accepted");
+    }
+
+    /// Nothing is delivered, so the queue has all messages.
+    fn messages(&self, channel: &str) -> Vec<&Notice> {
+        let channels = self.world.state.channels().filter(|it| it.spec.name == channel);
+        channels.flat_map(|it| it.pending.values()).collect()
+    }
+
+    /// Whether a message from this number on has the status, and no end.
+    fn has_open(&self, channel: &str, status: NoticeStatus, from: usize) -> bool {
+        let all = self.messages(channel);
+        all.iter().enumerate().skip(from).any(|(index, start)| {
+            let mut ends = all[index..].iter().filter(|it| it.status == Resolved);
+            start.status == status
+                && !ends.any(|it| *it.told_by.as_ref().unwrap_or(&it.key) == start.key)
+        })
+    }
+
+    fn starts(&self) -> usize {
+        self.messages("ops").iter().filter(|it| it.status != Resolved).count()
+    }
+
+    #[track_caller]
+    fn check(&self, holds: bool, rule: &str) {
+        assert!(
+            holds,
+            "seed {}, round {}: {rule}: {:#?}",
+            self.seed,
+            self.round,
+            self.messages("ops")
+        );
+    }
+
+    fn run(&mut self, rounds: u64, fails: bool) {
+        for _ in 0..rounds {
+            self.round += 1;
+            if self.round == self.new_leader_at {
+                self.controllers = Controllers::default();
+            }
+            pass(&mut self.world, 5);
+            // Errors outnumber a minute's other requests, so no warning becomes critical later.
+            let (served, errors) = if fails { (0, 2_000) } else { (50, 0) };
+            self.counted
+                .add(RequestOutcomes { served, errors, ..RequestOutcomes::default() }, None);
+            let mut traffic = NodeTraffic::default();
+            traffic.services.entry(service(&self.world).id).or_default().outcomes =
+                Some(self.counted);
+            let findings =
+                Findings { traffic: vec![(self.world.node("m1"), traffic)], ..Findings::default() };
+            control(&mut self.world, &mut self.controllers.incidents, findings);
+            let found =
+                status::assess(&self.world.state, &Default::default(), &[], None, self.world.now);
+            let findings = Findings { problems: Some(found.problems), ..Findings::default() };
+            control(&mut self.world, &mut self.controllers.notifier, findings);
+
+            self.failing = if fails { self.failing + 1 } else { 0 };
+            let is_announced =
+                self.has_open("ops", Firing, 0) || self.has_open("ops", Failed, self.of_version);
+            self.check(self.failing < DEADLINE || is_announced, "an outage is announced");
+        }
+    }
+
+    /// From now on a version that is gone answers for no error. The leader may change soon.
+    fn begin_cause(&mut self) {
+        if !service(&self.world).has_open_rollout() {
+            (self.of_version, self.failing) = (self.messages("ops").len(), 0);
+        }
+        self.new_leader_at = self.round + self.below(40);
+    }
+
+    fn update(&mut self) {
+        let action = if self.below(3) == 0 { "pause" } else { "rollback" };
+        let image = format!("web:v{}", self.draws);
+        edit(&mut self.world, |spec| {
+            spec.task_template.container_spec.get_or_insert_default().image = image;
+            spec.update_config.get_or_insert_default().failure_action = action.to_owned();
+        });
+    }
+
+    fn judge(&mut self, verdict: AnswerVerdict) {
+        let web = service(&self.world);
+        let rollout = web.rollout.as_ref().expect("an update");
+        let stored = rollout.answers.as_deref().copied().unwrap_or_default();
+        let answers = Answers { verdict, requests: 100, errors: 100, ..stored };
+        let record =
+            Command::RecordAnswers { service: web.id, started_at: rollout.started_at, answers };
+        self.world.propose(record).expect("accepted");
+        self.world.settle();
+    }
+
+    fn bad_update(&mut self) {
+        self.begin_cause();
+        self.update();
+        self.judge(AnswerVerdict::Doubtful);
+        let (longest, onset) = (if self.below(2) == 0 { 6 } else { 30 }, self.below(4));
+        let (verdict, next) = (1 + self.below(longest), 1 + self.below(30));
+        self.run(onset, false);
+        self.run(verdict, true);
+        self.judge(AnswerVerdict::Worse);
+        for _ in 0..next {
+            self.run(1, service(&self.world).has_open_rollout());
+        }
+    }
+
+    fn good_update(&mut self) {
+        self.update();
+        let rounds = 2 + self.below(12);
+        self.run(rounds, false);
+    }
+}
+
+#[test]
+fn each_outage_is_announced_and_each_cause_once() {
+    for seed in 0..SEEDS {
+        let mut it = History::new(seed);
+        for causes in 1..=3 {
+            it.bad_update();
+            if it.below(2) == 0 {
+                it.add_channel("late");
+            }
+            if it.below(3) == 0 || (causes == 3 && service(&it.world).has_open_rollout()) {
+                it.good_update();
+            }
+            it.check(it.starts() == causes, "a bad update is announced once");
+        }
+        // Requests fail although no bad version serves.
+        let other_causes = it.below(2);
+        it.begin_cause();
+        it.run(30 * other_causes, true);
+        it.run(24, false);
+        it.check(it.starts() as u64 <= 3 + other_causes, "nothing is repeated");
+        for channel in ["ops", "late"] {
+            it.check(!it.has_open(channel, Firing, 0), "what fires is resolved");
+        }
+    }
+}
