@@ -116,7 +116,8 @@ fn start(path: PathBuf) -> Walk {
 /// Counts allocated bytes, as `du -sx` does.
 fn disk_usage(root: &Path) -> io::Result<DiskUsage> {
     let top = fs::metadata(root)?;
-    let (mut blocks, mut linked, mut last_write) = (top.blocks(), BTreeSet::new(), None);
+    let (mut blocks, mut linked) = (top.blocks(), BTreeSet::new());
+    let mut last_write = top.modified().ok().filter(|_| top.is_file()).map(Timestamp::from);
     let mut directories = if top.is_dir() { vec![root.to_owned()] } else { Vec::new() };
     // A running task deletes files during the walk.
     while let Some(directory) = directories.pop() {
@@ -157,6 +158,7 @@ mod tests {
         let found = disk_usage(root)?;
         assert!((once..once + 65_536).contains(&found.bytes));
         assert_eq!(found.last_write, Some(fs::metadata(&file)?.modified()?.into()));
+        assert_eq!(disk_usage(&file)?.last_write, found.last_write);
         assert!(disk_usage(&root.join("missing")).is_err());
         Ok(())
     }

@@ -24,7 +24,8 @@ pub struct RecoverArgs {
     /// Also restore jobs without a schedule, which runs them again
     #[arg(long)]
     jobs: bool,
-    /// Use the repository even if the cluster had removed it, or replaced its address
+    /// Use a repository that is retired or out of date. In a repeated recovery, also do without
+    /// the data that no snapshot can have
     #[arg(long)]
     accept_data_loss: bool,
     /// Show the changes without applying them

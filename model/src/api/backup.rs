@@ -5,11 +5,13 @@ use serde::{Deserialize, Serialize};
 use serde_with::apply;
 
 use super::{Moment, StackChange};
+use crate::Timestamp;
 use crate::object::{StackData, StackHistory, Volume};
 use crate::spec::{
     Availability, ClusterSpec, ConfigSpec, Labels, NetworkSpec, Role, SecretSpec, ServiceSpec,
     nullable,
 };
+use crate::storage::VolumeName;
 
 /// The backup format that this program writes and reads.
 pub const BACKUP_FORMAT: u32 = 1;
@@ -49,6 +51,9 @@ pub struct Backup {
     /// The hosts on which services have written data; not the data itself.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Volume>,
+    /// The other data that services had. Only a backup in a repository lists it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unsaved: Vec<UnsavedData>,
     /// By `SERVICE.SLOT`, for those without a good backup since their last restore.
     #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub restored: std::collections::BTreeMap<String, crate::object::RestoredSnapshot>,
@@ -60,6 +65,32 @@ pub struct Backup {
     pub identity_providers: Vec<crate::access::IdentityProvider>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<crate::access::StackGrants>,
+}
+
+/// Content that a service had on a host, and that no snapshot includes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct UnsavedData {
+    pub service: String,
+    pub hostname: String,
+    /// A volume or a path of the host. Of an anonymous volume, its path in the container.
+    pub name: VolumeName,
+    pub kind: UnsavedKind,
+    /// When the file or directory itself was created, which tells it from a new one in its place.
+    pub created: Option<Timestamp>,
+    /// The time of its newest file.
+    pub last_write: Option<Timestamp>,
+}
+
+/// How a service had mounted unsaved data.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum UnsavedKind {
+    Read,
+    Written,
+    Anonymous,
 }
 
 /// A node's settings in a backup.

@@ -64,7 +64,8 @@ pub struct RecoveryRequest {
     pub snapshot: String,
     /// Also restore jobs without a schedule, which runs them again.
     pub jobs: bool,
-    /// Use the repository even if the cluster had removed it, or replaced its address.
+    /// Use a repository that is retired or out of date. In a repeated recovery, also do without
+    /// the data that no snapshot can have.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub accept_data_loss: bool,
     pub dry_run: bool,

@@ -142,6 +142,15 @@ pub struct RecoverySpec {
     pub creates_objects: bool,
     /// Whether jobs without a schedule are restored, which runs them again.
     pub runs_jobs: bool,
+    /// It has ended after it came to the data, so a repeated recovery creates nothing.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub has_objects: bool,
+    /// When the cluster's backup was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_at: Option<Timestamp>,
+    /// A user does without the data that no service waits for.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub accepts_loss: bool,
     /// The volumes whose records it has restored. Services wait for those until a user gives them up.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited: BTreeSet<VolumeName>,

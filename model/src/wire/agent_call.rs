@@ -50,6 +50,9 @@ pub type InspectedCopies = BTreeMap<VolumeName, InspectedCopy>;
 pub struct InspectedCopy {
     pub content: VolumeContent,
     pub generation: Option<Generation>,
+    /// When the directory or single file itself was created, if its file system says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created: Option<Timestamp>,
     /// `None` if it could not be measured in time.
     pub usage: Option<DiskUsage>,
 }

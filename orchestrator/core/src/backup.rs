@@ -7,20 +7,17 @@
 //! operations page.) API tokens are absent too, because a restore would bring revoked ones back.
 
 use model::api::{BACKUP_FORMAT, Backup, BackupNode, BackupService, Moment};
-use model::object::{Service, Volume};
+use model::object::Service;
 use model::spec::ServiceSpec;
 
 use crate::State;
-use crate::released::Lower;
 
 /// Everything that clients have written.
 #[must_use]
 pub fn take(state: &State) -> Backup {
     let networks = state.live_networks().filter(|n| !n.spec.ingress);
     let services = state.live_services().filter(|s| s.one_off.is_none());
-    let used = state
-        .volumes()
-        .filter(|it| it.holds_data() && (it.last_written.is_some() || is_only_read(state, it)));
+    let used = state.volumes().filter(|it| it.holds_data() && it.last_written.is_some());
     Backup {
         format: BACKUP_FORMAT,
         cluster_id: state.cluster().map(|c| c.id.to_string()).unwrap_or_default(),
@@ -60,15 +57,8 @@ pub fn take(state: &State) -> Backup {
             .filter_map(|it| Some((it.replica.to_string(), it.record(state)?.restored.clone()?)))
             .collect(),
         volumes: used.map(|it| crate::volumes::slots::noted(state, it, |_| true)).collect(),
+        unsaved: Vec::new(),
     }
-    .lowered(state)
-}
-
-/// Such a volume is listed only so that a recovery can tell that it had content.
-fn is_only_read(state: &State, copy: &Volume) -> bool {
-    !copy.name.is_directory()
-        && !copy.claims.is_empty()
-        && state.volumes_named(&copy.name).all(|it| it.last_written.is_none())
 }
 
 /// The spec with ids replaced by names.

@@ -6,19 +6,21 @@ use std::time::Duration;
 
 use axum::body::Body;
 use data_encoding::BASE64;
+use futures_util::{StreamExt as _, stream};
 use model::NodeId;
-use model::api::Backup;
+use model::api::{Backup, UnsavedData};
 use model::built_image::{ReceivedImage, is_built};
-use model::object::{OperationStep, RepositoryAccess};
+use model::object::{OperationKind, OperationPhase, OperationStep, RepositoryAccess};
 use model::storage::VolumeName;
 use model::wire::agent_call::{INSPECT_COPIES, InspectedCopies};
 use model::wire::volumes::{CALL, JobError, JobStatus, VolumeCall};
-use orchestrator_core::backup;
 use orchestrator_core::operations::{Answer, Facts, Pending, Query, Step};
 use orchestrator_core::volumes::operations::{hostname, jobs};
+use orchestrator_core::volumes::recovery::unsaved::Census;
+use orchestrator_core::{State, backup};
 use serde::de::DeserializeOwned;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use transport::sealed;
 
 use super::relay::lost;
@@ -27,18 +29,11 @@ use crate::backend::node_call::{NodeCall, fetch_each};
 use crate::backend::{ClusterApi, image_transfer, image_volumes};
 
 const JOB_TIMEOUT: Duration = Duration::from_secs(15);
+const PARALLEL_CALLS: usize = 16;
 /// Allows for gigabytes over a slow link.
 const COPY_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The largest backup, in Base64.
 const MAX_RESPONSE: usize = 96 << 20;
-
-const KEYS: jobs::Keys = jobs::Keys {
-    node_password,
-    seal: |state, password| {
-        let plain = serde_json::to_vec(&backup::take(state)).map_err(JobError::permanent)?;
-        Ok(BASE64.encode(&sealed::seal(&plain, password).map_err(JobError::permanent)?))
-    },
-};
 
 /// Deriving it is slow on purpose, and each step of a backup needs it, so the last one is kept.
 fn node_password(password: &str) -> String {
@@ -117,12 +112,33 @@ pub(crate) async fn inspect_copies(
     fetch_each(cluster, &state, nodes, limit, call).await.0.into_iter().collect()
 }
 
+/// Asks the nodes for the data that a cluster's backup can only list.
+async fn unsaved_data(cluster: &dyn ClusterApi) -> Vec<UnsavedData> {
+    let (state, deadline) = (cluster.state(), Instant::now() + JOB_TIMEOUT);
+    let census = Census::of(&state);
+    let calls = stream::iter(census.containers()).map(|(task, node, container)| async move {
+        let asked =
+            call::<Vec<String>>(cluster, node, VolumeCall::WrittenImageVolumes { container });
+        Some((task, timeout_at(deadline, asked).await.ok()?.ok()?))
+    });
+    let written: Vec<_> = calls.buffer_unordered(PARALLEL_CALLS).collect().await;
+    let found = inspect_copies(cluster, &census.copies(), JOB_TIMEOUT).await;
+    census.list(&state, &found, &written.into_iter().flatten().collect())
+}
+
 async fn job(
     cluster: &dyn ClusterApi,
     number: u64,
     step: OperationStep,
     starts: bool,
 ) -> Result<JobStatus, JobError> {
+    let saves_cluster = starts
+        && step.phase == OperationPhase::Copying
+        && cluster
+            .state()
+            .operation(number)
+            .is_some_and(|it| matches!(it.spec.kind, OperationKind::ClusterBackup { .. }));
+    let unsaved = if saves_cluster { unsaved_data(cluster).await } else { Vec::new() };
     // A deposed leader must not start what its successor has given up.
     let state =
         if starts { cluster.read().await.map_err(JobError::transient)? } else { cluster.state() };
@@ -130,7 +146,14 @@ async fn job(
         return Ok(JobStatus::Unknown);
     };
     let (node, token) = (operation.spec.node, operation.token.clone());
-    let build = move || jobs::build(&state, &operation, KEYS).map(Box::new);
+    let build = move || {
+        let seal = |state: &State, password: &str| -> Result<String, JobError> {
+            let backup = Backup { unsaved: unsaved.clone(), ..backup::take(state) };
+            let plain = serde_json::to_vec(&backup).map_err(JobError::permanent)?;
+            Ok(BASE64.encode(&sealed::seal(&plain, password).map_err(JobError::permanent)?))
+        };
+        jobs::build(&state, &operation, jobs::Keys { node_password, seal: &seal }).map(Box::new)
+    };
     let job = match starts.then(|| spawn_blocking(build)) {
         Some(built) => Some(built.await.map_err(JobError::permanent)??),
         None => None,

@@ -19,7 +19,7 @@ use orchestrator_core::volumes::operations::jobs::{self, Keys};
 
 use super::world::{Broken, SimCluster};
 
-const KEYS: Keys = Keys { node_password: str::to_owned, seal: |_, _| Ok(String::new()) };
+const KEYS: Keys = Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) };
 
 /// By the name of the volume.
 pub(super) type Content = BTreeMap<String, u64>;

@@ -46,6 +46,11 @@ rename_data() { # host, service, old directory, new directory: leaves the servic
   swarmctl scale "$2=0" && on "$1" "mv -T $3 $4"
 }
 
+create_writer() { # service, host, volume
+  swarmctl service create --no-resolve-image --name "$1" --constraint "node.hostname==$2" --mount "src=$3,dst=/data" \
+    --init swarm-demo/python:1 sh -c 'date >>/data/starts; exec sleep 1000'
+}
+
 add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }
 newest_snapshot() { # `cluster`, or a replica
   restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag "of=$1,complete" | jq -r 'last.id'

@@ -230,6 +230,7 @@ impl Transaction<'_> {
         if let OperationKind::Recovery(recovery) = &mut new.spec.kind
             && new.step.phase.is_final()
         {
+            recovery.has_objects = phase >= OperationPhase::Restoring;
             let url = std::mem::take(&mut recovery.access.url);
             recovery.access = RepositoryAccess { url, ..RepositoryAccess::default() };
         }

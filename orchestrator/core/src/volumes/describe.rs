@@ -149,6 +149,9 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
 
 /// A summary and a remedy if this copy may not be the newest.
 fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
+    if let Some(later) = super::recovery::describe_later(state, own) {
+        return Some(later);
+    }
     if let Some(doubt) = generations::doubt(state, own).filter(|_| !has_vanished(state, own)) {
         return Some(doubt);
     }

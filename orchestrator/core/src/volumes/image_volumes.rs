@@ -10,7 +10,7 @@ use crate::State;
 use crate::english::few;
 
 /// Stands for the paths that an older agent or cluster does not tell.
-const UNKNOWN_PATH: &str = "the image's VOLUME";
+pub(super) const UNKNOWN_PATH: &str = "the image's VOLUME";
 
 /// Where the task has anonymous volumes that the managers have not named.
 pub(crate) fn paths<'a>(service: &'a Service, task: &'a Task) -> Vec<&'a str> {

@@ -94,6 +94,10 @@ pub(crate) fn of<'a>(
             search.by_name(&mount);
         }
     }
+    if let Some(later) = super::recovery::later_data(state, service, number) {
+        let (copies, nodes) = (vec![later], BTreeSet::new());
+        search.found.required.push(Requirement { copies, nodes, is_shared: false });
+    }
     search.found
 }
 

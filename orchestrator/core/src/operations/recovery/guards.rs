@@ -1,14 +1,61 @@
 //! Keeps a recovery from older data while newer data may only be out of sight: in another
 //! repository, or on a disk that is not mounted.
 
-use model::api::{Backup, BackupSnapshot};
+use std::collections::BTreeMap;
+
+use model::api::{Backup, BackupSnapshot, Moment};
 use model::object::{OperationKind, OperationSpec};
+use model::wire::agent_call::InspectedCopies;
 use model::wire::volumes::JobError;
+use model::{Millis, NodeId, Timestamp};
 
 use crate::State;
 use crate::admission::Refusal;
 use crate::operations::{Facts, Step};
 use crate::volumes::operations::is_ready;
+
+/// Backups that are missing for less than this may have been retried, or under way.
+const BACKUP_DELAY: Millis = Millis::from_secs(3_600);
+
+/// Checks that the repository at `url` has the lost cluster's last backups. Its age alone proves
+/// nothing, because the cluster may have been down since.
+///
+/// # Errors
+/// If it lacks two that were due while a host shows the cluster at work. A copy must have those
+/// that were due until now.
+pub(crate) fn check_current(
+    backup: &Backup,
+    listed: &[BackupSnapshot],
+    url: &str,
+    found: &BTreeMap<NodeId, InspectedCopies>,
+    now: Timestamp,
+) -> Result<(), Refusal> {
+    let evidence = || {
+        let own = listed.iter().filter(|it| it.cluster_id == backup.cluster_id);
+        let newest = own.max_by_key(|it| it.time.0)?;
+        let original = backup.repositories.iter().find(|it| it.name == newest.repository)?;
+        let timetable = original.timetable().ok()?;
+        let due = timetable.next_after(timetable.next_after(newest.time.0)?)? + BACKUP_DELAY;
+        let writes = found.values().flat_map(|it| it.values()).filter_map(|copy| {
+            let writer = &copy.generation.as_ref()?.writer;
+            let last = copy.usage.and_then(|it| it.last_write).max(Some(writer.since));
+            last.filter(|_| writer.cluster.to_string() == backup.cluster_id)
+        });
+        let original = original.access.url.trim_end_matches('/');
+        let why = match writes.max().filter(|at| *at > due) {
+            Some(at) => format!("its services still wrote at {}", Moment(at).for_people()),
+            None if now > due && original != url.trim_end_matches('/') => {
+                format!("it saved to {original}")
+            }
+            None => return None,
+        };
+        Some(format!(
+            "{url} may be an old copy: it lacks the backups that the cluster had scheduled after {}, and {why}. Recover from the current repository. If there is nothing newer, add --accept-data-loss. Nothing was changed",
+            newest.time.for_people()
+        ))
+    };
+    evidence().map_or(Ok(()), |it| Err(Refusal::Conflict(it)))
+}
 
 /// Checks a cluster's snapshot that was read at `url`.
 ///

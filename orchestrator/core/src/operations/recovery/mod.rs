@@ -7,10 +7,12 @@ mod guards;
 mod preview;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
+use model::api::{
+    Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply, UnsavedKind,
+};
 use model::built_image::is_built;
 use model::object::{
     Operation, OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica, Volume,
@@ -20,17 +22,19 @@ use model::spec::ServiceSpec;
 use model::wire::volumes::{CLUSTER_SUBJECT, JobError};
 use model::{Millis, NodeId};
 
+pub(crate) use guards::check_current;
 pub use guards::check_not_retired;
 
 use super::{Facts, Pending, Step, begin_child, check_attempts, converged, record};
 use crate::admission::stack::{Jobs, RestoreMode, RestorePlan, restore};
 use crate::admission::{Admitted, Context, Refusal};
 use crate::command::{Command, StepResult, VolumeChange};
+use crate::specs::is_job;
 use crate::upgrade::Feature;
 use crate::volumes::backups::{self, BackupTarget};
 use crate::volumes::operations::{is_ready, schedule};
 use crate::volumes::recovery::strays::{Snapshots, Stray};
-use crate::volumes::recovery::{self, DataPlan, heirs};
+use crate::volumes::recovery::{self, DataPlan, heirs, unsaved};
 use crate::volumes::{location, requests, restores, unlisted_hosts};
 use crate::{Batch, State};
 
@@ -104,10 +108,15 @@ pub fn plan(
         snapshot: Some(snapshot.clone()),
         ..OperationPlan::default()
     };
+    let is_repeated = is_repeated(state, &snapshot.id);
     let spec = RecoverySpec {
         access: request.access.clone(),
         snapshot: snapshot.id.clone(),
-        creates_objects: !has_services(state, backup),
+        creates_objects: !is_repeated && !has_services(state, backup),
+        has_objects: false,
+        saved_at: Some(backup.created_at.0),
+        // The consent to a repository gives up no data that the user has yet to hear of.
+        accepts_loss: request.accept_data_loss && is_repeated,
         runs_jobs: request.jobs,
         awaited: BTreeSet::new(),
     };
@@ -141,6 +150,11 @@ pub fn plan(
             batches.extend(admitted.into_iter().map(Admitted::into_batch));
         }
         plan = preview::complete(plan, state, batches, source, context.now)?;
+        if !request.accept_data_loss && !plan.planned.is_empty() {
+            let found = preview::copies(state, source)?;
+            let listed = facts.snapshots(manager, &spec.access)??;
+            check_current(backup, listed, &spec.access.url, found, context.now)?;
+        }
     }
     Ok((schedule::on_manager(OperationKind::Recovery(Box::new(spec)), manager), plan))
 }
@@ -152,11 +166,17 @@ fn active(state: &State) -> Option<(&Arc<Operation>, &RecoverySpec)> {
     })
 }
 
+/// Whether an earlier recovery has brought the snapshot's services. Users may have removed some since.
+fn is_repeated(state: &State, snapshot: &str) -> bool {
+    state.live_services().next().is_some()
+        && state.operations().any(|it| {
+            matches!(&it.spec.kind, OperationKind::Recovery(spec) if spec.snapshot == snapshot && spec.has_objects)
+        })
+}
+
 /// Jobs may have been left out.
 fn has_services(state: &State, backup: &Backup) -> bool {
     let is_present = |it: &ServiceSpec| state.service_named(&it.name).is_some();
-    let is_job =
-        |it: &ServiceSpec| it.mode.replicated_job.is_some() || it.mode.global_job.is_some();
     let saved = || backup.services.iter().map(|it| &it.spec);
     saved().any(is_present) && saved().all(|it| is_present(it) || is_job(it))
 }
@@ -288,8 +308,10 @@ fn restore_data(
     }
     inherit_backups(state, source)?;
     let mut found = survey(state, source, Some(operation.number))?;
-    if operation.step.phase == OperationPhase::Starting {
-        found.problems.extend(recovery::unfilled(state, source.backup));
+    let has_started = operation.step.phase == OperationPhase::Starting;
+    let is_over = found.under_way == 0 && found.restores.is_empty();
+    if is_over && (has_started || !found.problems.is_empty()) {
+        found.problems.extend(unawaited(state, source, has_started)?);
     }
     // One at a time, so that each finds a node with the others in mind.
     match recovery::next_restore(state, &found.restores).cloned() {
@@ -301,6 +323,26 @@ fn restore_data(
             Err(JobError { message, is_transient: found.is_transient }.into())
         }
     }
+}
+
+/// Names the data that is not back, although no service waits for it.
+fn unawaited(state: &State, source: Source<'_>, has_started: bool) -> Step<Vec<String>> {
+    if source.spec.accepts_loss {
+        return Ok(Vec::new());
+    }
+    // An image may yet fill a volume that is only read.
+    let all = source
+        .backup
+        .unsaved
+        .iter()
+        .filter(|it| has_started || it.kind != UnsavedKind::Read || it.name.is_directory());
+    let names = all.clone().filter(|it| it.kind != UnsavedKind::Anonymous);
+    let (names, nothing) = (BTreeSet::from_iter(names.map(|it| it.name.clone())), BTreeMap::new());
+    let found = if names.is_empty() { &nothing } else { source.facts.copies(names)? };
+    let mut problems = recovery::abandoned(state, source.backup);
+    problems.extend(all.filter_map(|it| unsaved::problem(state, it, found)));
+    let way_out = ". To do without it, recover a second time, with --accept-data-loss";
+    Ok(problems.into_iter().map(|it| it + way_out).collect())
 }
 
 /// Whether a node lacks only its keys for a restored service's encrypted network.
@@ -353,7 +395,7 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
     }
     found.problems.extend(recovery::uncovered(state, backup));
     // Also the refusal of a cluster with other services asks, and that has none of the backup's.
-    if parent.is_some() || has_services(state, backup) {
+    if parent.is_some() || !source.spec.creates_objects || has_services(state, backup) {
         add_strays(&mut found, state, source)?;
     }
     for Volume { name, hostname, .. } in recovery::preempted(state, backup) {

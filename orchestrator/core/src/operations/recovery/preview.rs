@@ -8,7 +8,7 @@ use model::wire::agent_call::InspectedCopies;
 use model::wire::inventory::Inventory;
 use model::{NodeId, Timestamp};
 
-use super::{Source, next_heir, snapshots_of, survey};
+use super::{Source, next_heir, snapshots_of, survey, unawaited};
 use crate::operations::Step;
 use crate::volumes::operations::describe;
 use crate::volumes::{backups, generations, recovery};
@@ -22,9 +22,7 @@ pub(super) fn complete(
     source: Source<'_>,
     now: Timestamp,
 ) -> Step<OperationPlan> {
-    let all = source.backup.volumes.iter().chain(state.volumes().map(AsRef::as_ref));
-    let used = all.filter(|it| !it.claims.is_empty() || it.generation.is_some());
-    let found = source.facts.copies(used.map(|it| it.name.clone()).collect())?;
+    let found = copies(state, source)?;
     let mut trial = Trial { state: state.clone(), found, now: now.max(state.clock()) };
     objects.into_iter().for_each(|it| trial.apply(it));
     trial.answer_scans();
@@ -76,7 +74,18 @@ pub(super) fn complete(
             plan.problems.push(format!("{} of {} is in no snapshot", it.volume, it.replica));
         }
     }
+    plan.problems.extend(unawaited(state, source, false)?);
     Ok(plan)
+}
+
+/// What the hosts have of the data that the backup or this cluster knows.
+pub(super) fn copies<'a>(
+    state: &State,
+    source: Source<'a>,
+) -> Step<&'a BTreeMap<NodeId, InspectedCopies>> {
+    let all = source.backup.volumes.iter().chain(state.volumes().map(AsRef::as_ref));
+    let used = all.filter(|it| !it.claims.is_empty() || it.generation.is_some());
+    source.facts.copies(used.map(|it| it.name.clone()).collect())
 }
 
 /// The snapshot with which the operation replaces the copy.

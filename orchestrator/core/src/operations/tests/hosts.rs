@@ -14,7 +14,7 @@ use crate::operations::{Answer, Query};
 use crate::volumes::mounts;
 use crate::volumes::operations::jobs::{self, Keys};
 
-const KEYS: Keys = Keys { node_password: str::to_owned, seal: |_, _| Ok(String::new()) };
+const KEYS: Keys = Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) };
 
 /// The number of writes that each volume has.
 type Content = BTreeMap<VolumeName, u64>;
@@ -73,8 +73,12 @@ impl Hosts {
                 images: vec!["app:1".into()],
             },
             Query::Copies(_) => {
-                let copy =
-                    InspectedCopy { content: VolumeContent::Data, generation: None, usage: None };
+                let copy = InspectedCopy {
+                    content: VolumeContent::Data,
+                    generation: None,
+                    created: None,
+                    usage: None,
+                };
                 let names = |node| self.disks.get(&node).into_iter().flat_map(|it| it.keys());
                 let copies = |node| names(node).map(|it| (it.clone(), copy.clone())).collect();
                 Answer::Copies(state.nodes().map(|it| (it.id, copies(it.id))).collect())

@@ -388,7 +388,7 @@ fn only_copies_in_doubt_are_measured() {
     let wanted = volumes::to_measure(&world.state, &problems);
     assert_eq!(wanted, ["w1", "w2"].map(|it| (world.node(it), [name()].into())).into());
     let usage = Some(DiskUsage { bytes: 39 << 20, last_write: Some(model::Timestamp(0)) });
-    let found = [(name(), InspectedCopy { content: Data, generation: None, usage })];
+    let found = [(name(), InspectedCopy { content: Data, generation: None, created: None, usage })];
     volumes::add_measurements(
         &world.state,
         &mut problems,

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use model::api::{Backup, BackupSnapshot, Moment, OperationPlan, RecoveryRequest};
+use model::api::{
+    Backup, BackupSnapshot, Moment, OperationPlan, RecoveryRequest, UnsavedData, UnsavedKind,
+};
 use model::object::OperationPhase::{
     Copying, Done, Installing, Queued, Restoring, Starting, Stopping,
 };
@@ -22,7 +24,7 @@ use crate::command::VolumeChange;
 use crate::operations::{Answer, Effect, Facts, Pending, Query, Runner, recovery};
 use crate::test_kit::TestCluster;
 use crate::volumes::recovery::strays::Snapshots;
-use crate::volumes::recovery::{DataPlan, preempted, unfilled};
+use crate::volumes::recovery::{DataPlan, preempted, unsaved};
 
 const LAST_WRITE: Timestamp = Timestamp(5);
 
@@ -54,6 +56,7 @@ struct Disaster<'a> {
     newest: Generation,
     foreign: Option<BackupSnapshot>,
     copies: &'a [Held],
+    accept_data_loss: bool,
 }
 
 impl Disaster<'_> {
@@ -62,7 +65,7 @@ impl Disaster<'_> {
             Backup { cluster_id: "lost".into(), ..backup::take(&database(|_| first(8)).state) };
         let mut world = new_cluster(&[]);
         list(&mut world, copies);
-        Disaster { world, saved, newest: first(5), foreign: None, copies }
+        Disaster { world, saved, newest: first(5), foreign: None, copies, accept_data_loss: false }
     }
 
     /// After a recovery on blank hosts, which has left these copies.
@@ -103,6 +106,7 @@ impl Disaster<'_> {
                     let copy = |it: &Held| InspectedCopy {
                         content: Data,
                         generation: it.1.clone(),
+                        created: None,
                         usage,
                     };
                     (self.world.node(host), own.map(|it| (name(), copy(it))).collect())
@@ -118,8 +122,14 @@ impl Disaster<'_> {
     /// Begins the recovery.
     fn plan(&mut self) -> OperationPlan {
         let access = self.saved.repositories[0].access.clone();
-        let (request, mut facts) =
-            (RecoveryRequest { access, ..Default::default() }, Facts::default());
+        let (request, mut facts) = (
+            RecoveryRequest {
+                access,
+                accept_data_loss: self.accept_data_loss,
+                ..Default::default()
+            },
+            Facts::default(),
+        );
         let (manager, context) = (self.world.node("m1"), Context::simulated(self.world.now));
         loop {
             match recovery::plan(&self.world.state, &request, manager, &facts, context) {
@@ -159,6 +169,13 @@ impl Disaster<'_> {
     fn finish(&mut self) -> (String, Option<String>) {
         let end = self.run_until(|it| it.parent.is_none() && it.step.phase.is_final());
         (self.world.running("db").replace("1 running ", ""), end.error)
+    }
+
+    /// The error of one more recovery.
+    fn repeat(&mut self) -> Option<String> {
+        self.plan();
+        let number = self.world.state.operations().map(|it| it.number).max();
+        self.run_until(|it| Some(it.number) == number && it.step.phase.is_final()).error
     }
 
     /// That host, which the plan must have named; or else the error.
@@ -409,25 +426,131 @@ fn restore_does_not_vouch_for_data_that_was_begun_afterwards() {
 }
 
 #[test]
-fn volume_that_is_only_read_is_named_if_it_is_empty() {
-    let task = serde_json::json!({"ContainerSpec": {"Image": "app:1", "Mounts": [volume(true)]}});
-    let reading = |found: &[_]| {
-        let mut world = new_cluster(found);
-        world.create(&serde_json::json!({"Name": "site", "TaskTemplate": task}).to_string());
-        scan(&mut world, found);
-        world.state
-    };
-    let filled = reading(&[("w1", "data", Data)]);
-    let saved = backup::take(&filled);
-    assert_eq!((unfilled(&filled, &saved).len(), unfilled(&reading(&[]), &saved).len()), (0, 1));
+fn data_without_a_record_is_found_again_or_named() {
+    // The backup saw a directory from time 1, with a file from time 5.
+    for (is_read_only, created, written, is_back) in [
+        (false, 1, 9, true),
+        (false, 7, 5, true),
+        (false, 7, 9, false),
+        (true, 7, 9, true),
+        (true, 7, 2, false),
+    ] {
+        let mut world = new_cluster(&[]);
+        let task = serde_json::json!({"ContainerSpec": {"Image": "app:1", "Mounts": [volume(is_read_only)]}});
+        let spec =
+            serde_json::json!({"Name": "site", "Mode": {"Global": {}}, "TaskTemplate": task});
+        world.create(&spec.to_string());
+        scan(&mut world, &[]);
+        let found = |created, written| {
+            let usage = Some(DiskUsage { bytes: 1, last_write: Some(Timestamp(written)) });
+            let copy = InspectedCopy {
+                content: Data,
+                generation: None,
+                created: Some(Timestamp(created)),
+                usage,
+            };
+            let mut all = BTreeMap::from(["m1", "w2"].map(|it| (world.node(it), BTreeMap::new())));
+            all.insert(world.node("w1"), BTreeMap::from([(name(), copy)]));
+            all
+        };
+        let (state, census) = (&world.state, unsaved::Census::of(&world.state));
+        assert_eq!(census.list(state, &BTreeMap::new(), &BTreeMap::new()).len(), 3, "no answers");
+        let saved = census.list(state, &found(1, 5), &BTreeMap::new());
+        assert_eq!(saved.len(), 1);
+        assert_eq!(unsaved::problem(state, &saved[0], &found(created, written)).is_none(), is_back);
+        assert!(unsaved::problem(state, &saved[0], &BTreeMap::new()).is_some());
+    }
+}
 
-    let (mut world, mode) = (new_cluster(&[]), serde_json::json!({"Replicated": {"Replicas": 0}}));
-    world.create(
-        &serde_json::json!({"Name": "site", "Mode": mode, "TaskTemplate": task}).to_string(),
-    );
-    assert_eq!(unfilled(&world.state, &saved).len(), 1, "also while its reader is stopped");
-    scan(&mut world, &[("w1", "data", Data)]);
-    assert_eq!(unfilled(&world.state, &saved), [""; 0]);
+#[test]
+fn anonymous_volume_is_listed_only_if_it_may_be_written() {
+    let mut world = database(|_| first(8));
+    let task = world.newest("db", 1);
+    world.describe(&task, |it| it.anonymous_volumes = vec!["/notes".into()]);
+    for (answer, count) in [(None, 1), (Some(vec![]), 0), (Some(vec!["/notes".to_owned()]), 1)] {
+        let written = BTreeMap::from_iter(answer.map(|it| (task.id, it)));
+        let saved =
+            unsaved::Census::of(&world.state).list(&world.state, &BTreeMap::new(), &written);
+        assert_eq!(saved.len(), count);
+    }
+}
+
+#[test]
+fn loss_is_accepted_only_after_it_was_named() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    disaster.saved.unsaved.push(UnsavedData {
+        service: "db".into(),
+        hostname: "w1".into(),
+        name: name(),
+        kind: UnsavedKind::Anonymous,
+        created: None,
+        last_write: None,
+    });
+    for (accepts, is_named) in [(true, true), (false, true), (true, false)] {
+        disaster.accept_data_loss = accepts;
+        assert_eq!(disaster.repeat().is_some(), is_named);
+    }
+}
+
+#[test]
+fn recovery_is_repeated_after_a_service_was_replaced() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    assert_eq!(disaster.repeat(), None);
+    disaster.world.create(&crate::test_kit::web(1));
+    disaster.world.remove("db");
+    list(&mut disaster.world, &copies);
+    assert_eq!(disaster.repeat(), None);
+    assert!(disaster.world.state.service_named("db").is_none());
+}
+
+#[test]
+fn service_waits_while_a_host_has_data_that_it_got_after_the_backup() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    disaster.plan();
+    disaster.run_until(|it| it.step.phase == Restoring);
+    let (mut later, world) = (begun(2, 1), &mut disaster.world);
+    later.writer.since = disaster.saved.created_at.0 + model::Millis(1);
+    let (other, node) = (model::storage::VolumeName("other".into()), world.node("w2"));
+    let inventory = model::wire::inventory::Inventory {
+        scan: world.state.volume_scan().number,
+        engine_id: Some("w2".to_owned()),
+        volumes: [(other.clone(), Data.into())].into(),
+        generations: [(other, Some(later))].into(),
+    };
+    let command = world.state.inventory_changes(node, &inventory);
+    world.propose(command.expect("a change")).expect("written");
+    super::inventory::report(world, "m1", &[]);
+    super::inventory::report(world, "w1", &[("w1", "data", Data)]);
+    world.advance(model::Millis::from_secs(15));
+    let remedy = crate::volumes::remedy(&world.state, &world.newest("db", 1));
+    assert!(remedy.is_some_and(|it| it.contains("volume forget other")));
+    list(world, &copies);
+    assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn old_repository_is_refused_if_it_is_a_copy_or_a_host_has_later_writes() {
+    let Disaster { world, mut saved, .. } = Disaster::of(&[]);
+    saved.cluster_id = first(8).writer.cluster.to_string();
+    saved.repositories[0].schedule = "@daily".into();
+    let listed =
+        [BackupSnapshot { cluster_id: saved.cluster_id.clone(), ..saved_in("vault", 1, first(5)) }];
+    let day = |number: u64| Timestamp(number * 86_400_000);
+    for (url, written, now, passes) in [
+        ("/backups", 1, 9, true),
+        ("/backups", 3, 9, false),
+        ("/copy", 1, 2, true),
+        ("/copy", 1, 3, false),
+    ] {
+        let usage = Some(DiskUsage { bytes: 1, last_write: Some(day(written)) });
+        let copy =
+            InspectedCopy { content: Data, generation: Some(first(8)), created: None, usage };
+        let found = BTreeMap::from([(world.node("w1"), BTreeMap::from([(name(), copy)]))]);
+        assert_eq!(recovery::check_current(&saved, &listed, url, &found, day(now)).is_ok(), passes);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! Today's rules build today's forms, and lower them where they are sent or stored.
 
-use model::api::{Backup, StackRequest};
+use model::api::StackRequest;
 use model::object::{HostConditions, NodeDescription, Operation, Volume};
 use model::wire::mesh::Mesh;
 use model::wire::orders::{ClusterOrder, NodeOrder};
@@ -33,7 +33,6 @@ macro_rules! without {
 }
 
 without! {
-    it: Backup { level3 => it.volumes.retain(|copy| copy.last_written.is_some()); }
     it: ClusterOrder { level3 => it.records_anonymous_volumes = false; }
     it: NodeDescription {
         level2 => it.conditions = HostConditions::default();

@@ -262,7 +262,7 @@ fn snapshot_of_a_removed_service_fills_only_new_volumes() {
 fn job_at(world: &mut TestCluster, phase: OperationPhase) -> VolumeJob {
     begin(world, backup);
     run_until(world, phase);
-    let keys = jobs::Keys { node_password: str::to_owned, seal: |_, _| Ok(String::new()) };
+    let keys = jobs::Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) };
     jobs::build(&world.state, &last(world), keys).expect("a job")
 }
 
@@ -461,7 +461,7 @@ fn restore_must_fill_the_directory_in_which_the_database_looks() {
         let container = spec.task_template.container_spec.as_mut().expect("a container");
         container.env = vec!["PGDATA=/data/pg".into()];
     });
-    let keys = jobs::Keys { node_password: str::to_owned, seal: |_, _| Ok(String::new()) };
+    let keys = jobs::Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) };
     let Ok(VolumeJob::Fetch(job)) = jobs::build(&world.state, &last(&world), keys) else {
         panic!("another job")
     };

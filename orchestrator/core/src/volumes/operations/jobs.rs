@@ -27,13 +27,15 @@ const CHANGED: &str = "its x-backup was changed meanwhile";
 /// A backup's own limit may be short, to bound its service's pause. A verification reads all data.
 const MIN_VERIFY_TIMEOUT: Millis = Millis::from_secs(12 * 3_600);
 
+type Seal<'a> = &'a dyn Fn(&State, &str) -> Result<String, JobError>;
+
 /// The core has no cryptography.
 #[derive(Clone, Copy)]
-pub struct Keys {
+pub struct Keys<'a> {
     /// The password that nodes get instead of the user's, with which the cluster's backup is sealed.
     pub node_password: fn(&str) -> String,
     /// Seals the state's backup with a password, in Base64.
-    pub seal: fn(&State, &str) -> Result<String, JobError>,
+    pub seal: Seal<'a>,
 }
 
 /// The operation's volumes without those inside of another, each with the name that its data has
@@ -65,7 +67,7 @@ pub fn destinations(spec: &OperationSpec) -> Vec<(VolumeName, VolumeName)> {
 ///
 /// # Errors
 /// If its repository, service or task is gone.
-pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJob, JobError> {
+pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<VolumeJob, JobError> {
     let (spec, phase, number) = (&operation.spec, operation.step.phase, operation.number);
     let volumes = Vec::from_iter(destinations(spec).into_iter().map(|(_, name)| name));
     let repository = spec.kind.repository().unwrap_or_default();

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use model::Timestamp;
 use model::api::{Backup, VolumeNodeState};
 use model::automation::BACKUP;
+use model::object::generation::Generation;
 use model::object::{
-    Node, Operation, OperationKind, OperationPhase, Volume, VolumeClaim, VolumeContent,
+    Node, Operation, OperationKind, OperationPhase, Service, Slot, Volume, VolumeClaim,
 };
 use model::spec::ServiceSpec;
 use model::storage::VolumeName;
@@ -13,6 +15,7 @@ use model::storage::VolumeName;
 use super::present::{continues, describe_put_back, is_from, passed_over, was_put_back};
 use super::{check_gone, forget_command, has_survived, is_alias, is_free, is_lost};
 use crate::State;
+use crate::specs::is_job;
 use crate::volumes::backups::targets;
 use crate::volumes::{catalog, generations, mounts};
 
@@ -85,33 +88,77 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
     problems
 }
 
-/// Names surviving data that a former cluster gave to a service only after the backup.
-pub(super) fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
-    let found =
-        copy.generation.as_ref().filter(|it| !it.is_retired && has_survived(state, copy))?;
-    let service = &found.writer.owner.service;
-    let (what, then) = if state.service_named(service).is_some() {
-        ("changed", "")
-    } else if backup.services.iter().all(|it| it.spec.name != *service) {
-        ("deployed or renamed", ", and remove any service that it has replaced")
-    } else {
-        return None;
-    };
+/// The generation of surviving data that a former cluster gave to a service only after `saved_at`.
+fn written_after<'a>(
+    state: &State,
+    saved_at: Timestamp,
+    copy: &'a Volume,
+) -> Option<&'a Generation> {
     // A restored or copied volume has its source's writer until a task runs on it.
-    let is_new = !state.is_written_here(found)
-        && found.writer.since > backup.created_at.0
-        && found.timeline.runs > 0
-        && !found.is_copied
-        && found.dropped_at.or(copy.dropped_at).is_none()
-        && state.services_mounting(&copy.name).is_empty();
-    is_new.then(|| {
-        format!(
-            "{service} was {what} after the cluster's backup: it wrote to {} on {}, which no service uses now. Deploy a file that mounts it, with --accept-data-loss{then}. To give that data up: {}",
-            copy.name,
-            copy.hostname,
-            forget_command(copy)
-        )
+    copy.generation.as_ref().filter(|found| {
+        !found.is_retired
+            && has_survived(state, copy)
+            && !state.is_written_here(found)
+            && found.writer.since > saved_at
+            && found.timeline.runs > 0
+            && !found.is_copied
+            && found.dropped_at.or(copy.dropped_at).is_none()
+            && state.services_mounting(&copy.name).is_empty()
     })
+}
+
+/// Names such data.
+pub(super) fn mounted_later(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
+    let service = &written_after(state, backup.created_at.0, copy)?.writer.owner.service;
+    let is_left_out = state.service_named(service).is_none()
+        && backup.services.iter().any(|it| it.spec.name == *service && is_job(&it.spec));
+    let (text, remedy) = later_problem(state, service, copy);
+    (!is_left_out).then(|| format!("{text}. {remedy}"))
+}
+
+fn later_problem(state: &State, service: &str, copy: &Volume) -> (String, String) {
+    let (what, then) = match state.service_named(service) {
+        Some(_) => ("changed", ""),
+        None => ("deployed or renamed", ", and remove any service that it has replaced"),
+    };
+    let (Volume { name, hostname, .. }, forget) = (copy, forget_command(copy));
+    (
+        format!(
+            "{service} was {what} after the cluster's backup: it wrote to {name} on {hostname}, which no service uses now"
+        ),
+        format!(
+            "Deploy a file that mounts it, with --accept-data-loss{then}. To give that data up: {forget}"
+        ),
+    )
+}
+
+/// The time of the newest backup that this cluster was recovered from.
+fn recovered_from(state: &State) -> Option<Timestamp> {
+    let times = state.operations().filter_map(|it| match &it.spec.kind {
+        OperationKind::Recovery(spec) => spec.saved_at,
+        _ => None,
+    });
+    times.max()
+}
+
+/// Such data of a slot that has yet to start. It waits, because its saved mounts are out of date.
+pub(crate) fn later_data<'a>(state: &'a State, service: &Service, slot: u64) -> Option<&'a Volume> {
+    if state.tasks_in(service.id, Slot::Replica(slot)).any(|it| it.node.is_some()) {
+        return None;
+    }
+    let saved_at = recovered_from(state)?;
+    state.volumes().map(|it| &**it).find(|copy| {
+        let owner = written_after(state, saved_at, copy).map(|it| &it.writer.owner);
+        copy.claims.is_empty()
+            && owner.is_some_and(|it| it.service == service.spec.name && it.slot == slot)
+    })
+}
+
+/// A summary and a remedy if a slot waits because of this copy.
+pub(crate) fn describe_later(state: &State, copy: &Volume) -> Option<(String, String)> {
+    let copy = Some(copy).filter(|it| it.claims.is_empty())?;
+    let found = written_after(state, recovered_from(state)?, copy)?;
+    Some(later_problem(state, &found.writer.owner.service, copy))
 }
 
 /// The saved data that services go without because they were deployed, and not recovered.
@@ -138,39 +185,31 @@ pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume
     all.collect()
 }
 
-/// The problems of volumes that services only read, and that had content. Ask once those have
-/// started, because the engine fills some from their image.
-pub(crate) fn unfilled(state: &State, backup: &Backup) -> Vec<String> {
-    let is_filled = |name: &VolumeName| {
-        let used = state.volumes_named(name).filter(|it| it.claims.iter().any(|it| it.in_use));
-        let (filled, empty): (Vec<_>, Vec<_>) =
-            used.partition(|it| matches!(it.content, VolumeContent::Data | VolumeContent::Shared));
-        if filled.is_empty() && empty.is_empty() {
-            // Its readers are stopped, or run on a schedule.
-            let is_needed = state.services_mounting(name).into_iter().any(|(service, _)| {
-                mounts::of_service(service).get(name).is_some_and(|it| it.device.is_none())
-            });
-            let is_kept = state
-                .volumes_named(name)
-                .any(|it| it.holds_data() || it.content == VolumeContent::Shared);
-            return is_kept || !is_needed || name.is_directory();
-        }
-        empty.is_empty()
-            || filled.len() >= backup.volumes.iter().filter(|it| it.name == *name).count()
+/// Names the saved data that is nowhere, and whose service was removed since the recovery began.
+pub(crate) fn abandoned(state: &State, backup: &Backup) -> Vec<String> {
+    let problem = |saved: &Volume| {
+        let service = &saved.writers().find(|it| was_removed(state, backup, &it.service))?.service;
+        let is_same = |it: &Volume| {
+            it.name == saved.name
+                || it.expected().zip(saved.expected()).is_some_and(|(a, b)| a.data == b.data)
+        };
+        state.volumes().all(|it| !is_same(it)).then(|| {
+            format!(
+                "{} is not back, because {service} was removed. Deploy that, and recover again",
+                saved.name
+            )
+        })
     };
-    let read = backup.volumes.iter().filter(|it| {
-        it.content == VolumeContent::Data
-            && state.services_mounting(&it.name).iter().all(|(_, writes)| !writes)
-    });
-    let problem = |Volume { name, hostname, .. }: &Volume| {
-        format!(
-            "{name} had content on {hostname}, and is empty now. Services only read it, so fill it again"
-        )
-    };
-    read.filter(|it| !is_filled(&it.name)).map(problem).collect()
+    backup.volumes.iter().filter_map(problem).collect()
 }
 
-/// Lost data that only jobs write to, which the recovery has not created.
+/// Jobs may only have been left out.
+pub(super) fn was_removed(state: &State, backup: &Backup, service: &str) -> bool {
+    state.service_named(service).is_none()
+        && backup.services.iter().any(|it| it.spec.name == service && !is_job(&it.spec))
+}
+
+/// Lost data that only absent services write to, such as jobs that the recovery has not created.
 fn left_out(state: &State, backup: &Backup, copy: &Volume) -> Option<String> {
     let is_unused = copy.writers().all(|it| state.service_named(&it.service).is_none());
     let job = copy

@@ -9,6 +9,7 @@ pub(crate) mod heirs;
 mod missing;
 mod present;
 pub(crate) mod strays;
+pub mod unsaved;
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use model::object::{
 use model::storage::VolumeName;
 
 pub use missing::uncovered;
-pub(crate) use missing::{preempted, unfilled};
+pub(crate) use missing::{abandoned, describe_later, later_data, preempted};
 
 use crate::State;
 use crate::refusal::Refusal;

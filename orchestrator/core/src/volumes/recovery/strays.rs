@@ -9,6 +9,7 @@ use model::object::generation::Generation;
 use model::object::{OperationPhase, Replica, Slot, Volume};
 use model::storage::VolumeName;
 
+use super::missing::was_removed;
 use super::{is_lost, restores, saved_generations};
 use crate::State;
 use crate::volumes::restores::replica_of;
@@ -60,7 +61,12 @@ impl Snapshots<'_> {
             let problem = format!(
                 "{saved} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
             );
-            return (is_later && !is_declined && !is_own).then_some(Stray { problem, holds: None });
+            let is_listed = |name: &String| backup.volumes.iter().any(|it| it.name.0 == *name);
+            // The backup's own records account for the data of a service that a user has removed.
+            let is_new = is_later
+                && !(was_removed(state, backup, &saved.service)
+                    && snapshot.volumes.keys().all(is_listed));
+            return (is_new && !is_declined && !is_own).then_some(Stray { problem, holds: None });
         };
         let planned = self.planned.iter().find(|it| it.subject == replica.to_string());
         let is_covered = planned.is_some_and(|it| {

@@ -1,0 +1,171 @@
+//! Accounts for the data that has no record, and that no snapshot can have: single files, what
+//! services only read, the data of global services, and anonymous volumes.
+//!
+//! A cluster's backup lists each that has content. A recovery finds it again, or names it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::api::{UnsavedData, UnsavedKind};
+use model::object::{Service, Slot, Task, Volume, VolumeContent};
+use model::storage::VolumeName;
+use model::wire::agent_call::{InspectedCopies, InspectedCopy};
+use model::{NodeId, TaskId};
+
+use crate::State;
+use crate::volumes::mounts::{self, DataMount};
+use crate::volumes::operations::{hostname, is_ready};
+use crate::volumes::{Policy, image_volumes};
+
+/// What nodes have to look at for a cluster's backup.
+#[derive(Default)]
+pub struct Census<'a> {
+    mounts: Vec<(&'a Service, NodeId, DataMount)>,
+    /// Those with anonymous volumes.
+    tasks: Vec<(&'a Service, NodeId, &'a Task)>,
+}
+
+impl<'a> Census<'a> {
+    /// Leaves out the services that declare their data disposable.
+    #[must_use]
+    pub fn of(state: &'a State) -> Self {
+        let mut census = Self::default();
+        for service in state.live_services().map(|it| &**it) {
+            let policy = Policy::of(&service.spec.labels);
+            if service.one_off.is_some() || policy.is_some_and(Policy::leaves_data) {
+                continue;
+            }
+            let mut all = Vec::new();
+            for (node, task) in placed(state, service) {
+                all.extend(mounts::of_task(state, task).into_iter().map(|it| (node, it)));
+                if service.job.is_none() && !image_volumes::paths(service, task).is_empty() {
+                    census.tasks.push((service, node, task));
+                }
+            }
+            // The data of a service that is stopped, or between two runs, may be on any node.
+            if let Some(template) = service.templates.get(&service.template)
+                && placed(state, service).next().is_none()
+            {
+                for node in state.nodes().filter(|it| is_ready(state, it.id)) {
+                    let own = mounts::of(service, template, Slot::Replica(1), Some(&**node));
+                    all.extend(own.into_iter().map(|it| (node.id, it)));
+                }
+            }
+            all.retain(|(node, it)| it.device.is_none() && !has_record(state, *node, &it.name));
+            census.mounts.extend(all.into_iter().map(|(node, it)| (service, node, it)));
+        }
+        census
+    }
+
+    /// The volumes and paths to inspect.
+    #[must_use]
+    pub fn copies(&self) -> BTreeMap<NodeId, BTreeSet<VolumeName>> {
+        let mut wanted = BTreeMap::<_, BTreeSet<_>>::new();
+        for (_, node, mount) in &self.mounts {
+            wanted.entry(*node).or_default().insert(mount.name.clone());
+        }
+        wanted
+    }
+
+    /// The containers that may have written to their anonymous volumes.
+    #[must_use]
+    pub fn containers(&self) -> Vec<(TaskId, NodeId, String)> {
+        Vec::from_iter(self.tasks.iter().filter_map(|(_, node, task)| {
+            Some((task.id, *node, task.status.container.as_ref()?.id.clone()))
+        }))
+    }
+
+    /// The list for the backup. What a node has not answered for counts as data.
+    #[must_use]
+    pub fn list(
+        &self,
+        state: &State,
+        found: &BTreeMap<NodeId, InspectedCopies>,
+        written: &BTreeMap<TaskId, Vec<String>>,
+    ) -> Vec<UnsavedData> {
+        let entry = |service: &Service, node: NodeId, name: &str, kind| UnsavedData {
+            service: service.spec.name.clone(),
+            hostname: hostname(state, node).to_owned(),
+            name: VolumeName(name.to_owned()),
+            kind,
+            created: None,
+            last_write: None,
+        };
+        let mut all = BTreeSet::new();
+        for &(service, node, ref mount) in &self.mounts {
+            let copy = found.get(&node).and_then(|it| it.get(&mount.name));
+            let has_content = copy.map_or(!found.contains_key(&node), |it| {
+                matches!(it.content, VolumeContent::Data | VolumeContent::Unknown)
+            });
+            let kind = if mount.writes { UnsavedKind::Written } else { UnsavedKind::Read };
+            all.extend(has_content.then(|| UnsavedData {
+                created: copy.and_then(|it| it.created),
+                last_write: copy.and_then(|it| it.usage?.last_write),
+                ..entry(service, node, &mount.name.0, kind)
+            }));
+        }
+        for &(service, node, task) in &self.tasks {
+            for path in image_volumes::paths(service, task) {
+                let is_it = |it: &String| it == path || path == image_volumes::UNKNOWN_PATH;
+                if written.get(&task.id).is_none_or(|all| all.iter().any(is_it)) {
+                    all.insert(entry(service, node, path, UnsavedKind::Anonymous));
+                }
+            }
+        }
+        all.into_iter().collect()
+    }
+}
+
+fn placed<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = (NodeId, &'a Task)> {
+    state.wanted_tasks(service.id).filter_map(|it| Some((it.node?, it)))
+}
+
+/// Whether a replica writes to it, or to a directory around it.
+fn has_record(state: &State, node: NodeId, name: &VolumeName) -> bool {
+    let is_written = |it: &Volume| it.claims.iter().any(|it| it.writes);
+    state.volumes_named(name).any(|it| is_written(it))
+        || state.volumes_on(node).any(|it| is_written(it) && it.name.contains(name))
+}
+
+/// Why the service goes without that data, if it does. `found` is what the nodes have now.
+pub(crate) fn problem(
+    state: &State,
+    saved: &UnsavedData,
+    found: &BTreeMap<NodeId, InspectedCopies>,
+) -> Option<String> {
+    let UnsavedData { service, hostname: host, name, kind, .. } = saved;
+    let holders = found.iter().filter(|(_, all)| all.get(name).is_some_and(|it| has(it, saved)));
+    let holders = Vec::from_iter(holders.map(|it| *it.0));
+    let tasks = state.service_named(service).into_iter().flat_map(|it| placed(state, it));
+    let mut used = Vec::from_iter(tasks.map(|it| it.0));
+    // Each host may have other files there.
+    if let Some(own) = used.iter().copied().find(|it| hostname(state, *it) == host.as_str()) {
+        used = vec![own];
+    }
+    if holders.iter().any(|it| used.is_empty() || used.contains(it)) {
+        return None;
+    }
+    let remedy = match (kind, holders.first()) {
+        (UnsavedKind::Anonymous, _) => "It was an anonymous volume; mount a named one".to_owned(),
+        (_, Some(node)) => format!("Copy it from {}, or run it there", hostname(state, *node)),
+        (_, None) => "Put it back with its files' times, and restart the service".to_owned(),
+    };
+    Some(format!(
+        "{service} lacks what it had in {} on {host}, which no snapshot has. {remedy}",
+        name.0
+    ))
+}
+
+fn has(copy: &InspectedCopy, saved: &UnsavedData) -> bool {
+    let is_same = saved.created.is_some() && copy.created == saved.created;
+    let last_write = copy.usage.and_then(|it| it.last_write);
+    let is_as_good = match saved.kind {
+        UnsavedKind::Anonymous => return false,
+        // Newer files may be those of a service that has started empty.
+        UnsavedKind::Written => last_write.is_some() && last_write == saved.last_write,
+        // An engine fills a new volume with the image's files, which keep their times.
+        UnsavedKind::Read => {
+            saved.name.is_directory() || copy.usage.is_none() || last_write >= saved.last_write
+        }
+    };
+    matches!(copy.content, VolumeContent::Data | VolumeContent::Shared) && (is_same || is_as_good)
+}
