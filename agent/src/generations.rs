@@ -44,7 +44,7 @@ pub(crate) fn update(
     };
     let mut decided = decide(&found);
     if let Some(stamp) = &mut decided {
-        stamp.generation.writer.disk = crate::data_disks::disk_of(path).unwrap_or_default();
+        stamp.generation.writer.disks = crate::data_disks::for_stamp(path);
     }
     let written = decided.filter(|stamp| {
         let result = write(&directory, stamp);

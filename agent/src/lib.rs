@@ -21,6 +21,7 @@ pub mod local_store;
 pub mod membership;
 pub mod metrics;
 pub mod monitor;
+mod mount_table;
 pub mod orders;
 pub mod probes;
 pub mod session;

@@ -2,7 +2,7 @@
 //!
 //! It looks when the orders or the worker ask for it, and when the engine reports a change of a volume.
 //! Files change without an event, so it also looks once a minute. On its way it records the
-//! generations that the orders ask for, and marks those whose files have changed.
+//! generations that the orders ask for, marks those whose files have changed, and lists their disks.
 
 mod inspection;
 mod probe;
@@ -10,7 +10,7 @@ mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,12 +28,12 @@ use tokio::time::{sleep, timeout};
 use transport::backoff::Backoff;
 use transport::client::{encoded, full};
 
+use crate::data_disks;
 use crate::engine::http::{if_found, request};
 use crate::engine::{Docker, EngineError};
 pub(crate) use inspection::inspect;
-use probe::Prober;
-pub(crate) use probe::has_content;
-pub(crate) use written::WrittenDirectories;
+pub(crate) use probe::{Prober, has_content};
+use written::WrittenDirectories;
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Events within this time cause one scan.
@@ -57,10 +57,9 @@ pub(crate) fn spawn(
     runtime.spawn(async move {
         let work = async {
             let Some(first) = next_order(&mut orders, None).await else { return };
-            let written = WrittenDirectories::load(&data_dir).await;
             tokio::select! {
                 _ = watch_events(&engine, &changed) => {}
-                _ = keep_current(&engine, &mut orders, first, written, &changed, &sender) => {}
+                _ = keep_current(&engine, &mut orders, first, &data_dir, &changed, &sender) => {}
             }
         };
         tokio::select! {
@@ -89,12 +88,12 @@ async fn keep_current(
     engine: &Docker,
     orders: &mut LatestOrders,
     mut order: ScanOrder,
-    mut written: WrittenDirectories,
+    data_dir: &Path,
     changed: &Notify,
     sender: &watch::Sender<Option<Inventory>>,
 ) -> Option<Infallible> {
     let (mut prober, mut backoff) = (Prober::default(), ENGINE_BACKOFF);
-    let mut engine_id = None;
+    let (mut engine_id, mut written) = (None, WrittenDirectories::load(data_dir).await);
     loop {
         written.add(&order.1).await;
         let (cluster, mut wanted) =
@@ -103,7 +102,7 @@ async fn keep_current(
             .0
             .directories
             .extend(written.left_over(&mut prober, cluster.unwrap_or_default()).await);
-        let inventory = scan(engine, engine_id, &mut prober, &wanted, orders).await;
+        let inventory = scan(engine, engine_id, &mut prober, &wanted, orders, data_dir).await;
         engine_id = inventory.engine_id.clone();
         let pause = if engine_id.is_some() {
             backoff.reset();
@@ -160,15 +159,38 @@ async fn scan(
     prober: &mut Prober,
     (order, copies): &ScanOrder,
     orders: &LatestOrders,
+    data_dir: &Path,
 ) -> Inventory {
     let (engine_id, listed) =
         timeout(ENGINE_TIMEOUT, list(engine, engine_id)).await.ok().flatten().unzip();
     let named = listed.as_ref().map(named_volumes).unwrap_or_default();
-    let (volumes, mut places) = look(prober, named, &order.directories).await;
+    let (mut volumes, mut places) = look(prober, named, &order.directories).await;
     let ordered = copies.keys().filter(|it| it.is_directory());
     places.extend(ordered.map(|name| (name.0.clone(), name.clone())));
+    let mut kept = places.clone();
+    kept.retain(|_, name| matches!(copies.get(name), Some(CopyOrder::Keep { .. })));
+    list_disks(prober, kept.into_keys().collect(), data_dir.join(data_disks::LIST)).await;
     let generations = update_generations(prober, places, orders).await;
+    let unused = Vec::from_iter(volumes.iter().filter_map(|(name, it)| {
+        let is_used = copies.contains_key(name) || matches!(generations.get(name), Some(Some(_)));
+        (name.is_directory() && it.content == VolumeContent::Data && !is_used)
+            .then(|| name.0.clone())
+    }));
+    for (path, digest) in prober.visit(unused, |_, path| probe::digest(path.as_ref())).await {
+        volumes.entry(VolumeName(path)).and_modify(|it| it.digest = digest.flatten());
+    }
     Inventory { scan: order.scan, engine_id, volumes, generations }
+}
+
+async fn list_disks(prober: &mut Prober, paths: Vec<String>, list: PathBuf) {
+    let found =
+        prober.visit(paths, |mounts, path| Ok(data_disks::mounted(mounts, path.as_ref()))).await;
+    let points = BTreeSet::from_iter(found.into_values().flatten().flatten());
+    if let Ok(Err(error)) =
+        tokio::task::spawn_blocking(move || data_disks::add(&list, &points)).await
+    {
+        tracing::warn!(%error, "cannot list the data disks");
+    }
 }
 
 /// Reports those that exist. Also returns the names that can have a generation, by their paths.

@@ -1,9 +1,9 @@
 //! Looks into directories without ever waiting long for a file system.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,9 @@ use model::wire::inventory::VolumeReport;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use walkdir::WalkDir;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::mount_table::MountTable;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Entries of a directory whose times are read.
@@ -21,32 +24,12 @@ const MAX_ENTRIES: usize = 64;
 /// Bounds on the search for a changed file.
 const MAX_SEARCHED: usize = 10_000;
 const SEARCH_TIME: Duration = Duration::from_secs(1);
-/// File systems that several hosts mount. `fuse.` is left out of the names.
-const NETWORK_FILE_SYSTEMS: &[&str] = &[
-    "beegfs",
-    "ceph",
-    "ceph-fuse",
-    "cifs",
-    "gcsfuse",
-    "gfs2",
-    "glusterfs",
-    "gpfs",
-    "juicefs",
-    "lustre",
-    "mfs",
-    "nfs",
-    "nfs4",
-    "ocfs2",
-    "rclone",
-    "s3fs",
-    "seaweedfs",
-    "smb3",
-    "sshfs",
-];
+/// Bounds the content that one digest reads.
+const MAX_DIGESTED_BYTES: u64 = 8 << 20;
 
 /// Probes on threads of its own: a blocked thread of the runtime would hold up the agent's exit.
 #[derive(Default)]
-pub(super) struct Prober {
+pub(crate) struct Prober {
     /// A path is not probed again while a thread hangs in it.
     hung: BTreeMap<String, JoinHandle<()>>,
 }
@@ -60,7 +43,7 @@ impl Prober {
     }
 
     /// Omits paths that are not directories. `None` for one that times out or cannot be read.
-    pub(super) async fn visit<T: Send + 'static>(
+    pub(crate) async fn visit<T: Send + 'static>(
         &mut self,
         mut paths: Vec<String>,
         work: impl Fn(&MountTable, &str) -> io::Result<T> + Clone + Send + 'static,
@@ -75,8 +58,7 @@ impl Prober {
             let (sender, mut results) = mpsc::channel(paths.len());
             let (queue, work) = (paths.clone(), work.clone());
             let work = move || {
-                let mounts = std::fs::read("/proc/self/mounts").unwrap_or_default();
-                let mounts = MountTable::parse(&String::from_utf8_lossy(&mounts));
+                let mounts = MountTable::of("self");
                 for path in queue.iter().rev() {
                     if sender.try_send(work(&mounts, path)).is_err() {
                         break;
@@ -155,27 +137,34 @@ pub(super) fn has_changed(path: &Path, since: Timestamp) -> Option<bool> {
     Some(false)
 }
 
-/// Whether each mount point is of a network file system.
-pub(super) struct MountTable(BTreeMap<PathBuf, bool>);
-
-impl MountTable {
-    fn parse(text: &str) -> MountTable {
-        let mut mounts = BTreeMap::new();
-        for line in text.lines() {
-            let mut fields = line.split(' ').skip(1);
-            if let (Some(point), Some(kind)) = (fields.next(), fields.next()) {
-                let is_shared = NETWORK_FILE_SYSTEMS.contains(&kind.trim_start_matches("fuse."));
-                // A host that boots from the network has its root for itself.
-                mounts
-                    .insert(PathBuf::from(point.replace("\\040", " ")), is_shared && point != "/");
-            }
+/// Equal for directories with the same files. A file that is too large to read counts by its size
+/// and time, as for rsync. `None` if there are too many.
+pub(super) fn digest(path: &Path) -> io::Result<Option<u64>> {
+    let (mut digest, mut budget) = (0, MAX_DIGESTED_BYTES);
+    let all = WalkDir::new(path).min_depth(1).sort_by_file_name().into_iter();
+    // Two clones of one commit differ in `.git`.
+    let all = all.filter_entry(|it| {
+        it.file_name() != ".git" && is_content(&it.file_name().to_string_lossy())
+    });
+    for (count, entry) in all.enumerate() {
+        if count >= MAX_SEARCHED {
+            return Ok(None);
         }
-        MountTable(mounts)
+        let entry = entry?;
+        let (metadata, mut content) = (entry.metadata()?, Vec::new());
+        if metadata.is_symlink() {
+            content = entry.path().read_link()?.into_os_string().into_encoded_bytes();
+        } else if metadata.is_file() && metadata.len() <= budget {
+            budget -= metadata.len();
+            std::fs::File::open(entry.path())?.take(metadata.len()).read_to_end(&mut content)?;
+        } else if metadata.is_file() {
+            content = format!("{} {}", metadata.len(), metadata.mtime()).into_bytes();
+        }
+        let name = entry.path().strip_prefix(path).map_err(io::Error::other)?;
+        digest = xxh3_64_with_seed(name.as_os_str().as_encoded_bytes(), digest);
+        digest = xxh3_64_with_seed(&content, digest);
     }
-
-    fn is_shared(&self, path: &Path) -> bool {
-        path.ancestors().find_map(|point| self.0.get(point)).is_some_and(|is_shared| *is_shared)
-    }
+    Ok(Some(digest))
 }
 
 #[cfg(test)]
@@ -183,14 +172,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nearest_mount_decides_whether_path_is_shared() {
-        let mounts = MountTable::parse(
-            "a / ext4 rw\nb /mnt/my\\040nas autofs rw\nb /mnt/my\\040nas nfs4 rw\n\
-             c /mnt/my\\040nas/ssd xfs rw\nd /g fuse.glusterfs rw",
-        );
-        let paths = ["/srv", "/mnt/my nas/db", "/mnt/my nas/ssd/db", "/g", "/gx"];
-        let shared = paths.map(|path| mounts.is_shared(Path::new(path)));
-        assert_eq!(shared, [false, true, false, true, false]);
+    fn digest_goes_by_names_and_content() -> io::Result<()> {
+        let of = |name: &str, content: &str| -> io::Result<Option<u64>> {
+            let home = tempfile::tempdir()?;
+            std::fs::create_dir(home.path().join("conf"))?;
+            std::fs::write(home.path().join("conf").join(name), content)?;
+            digest(home.path())
+        };
+        assert_eq!(of("a", "1")?, of("a", "1")?);
+        assert_ne!(of("a", "1")?, of("a", "2")?);
+        assert_ne!(of("a", "1")?, of("b", "1")?);
+        Ok(())
     }
 
     #[test]

@@ -16,15 +16,15 @@ use super::probe::Prober;
 const FILE: &str = "data-directories.json";
 const MAX_DIRECTORIES: usize = 1_000;
 
-pub(crate) struct WrittenDirectories {
+pub(super) struct WrittenDirectories {
     file: PathBuf,
     /// The oldest first.
-    pub(crate) names: Vec<VolumeName>,
+    names: Vec<VolumeName>,
     is_saved: bool,
 }
 
 impl WrittenDirectories {
-    pub(crate) async fn load(data_dir: &Path) -> Self {
+    pub(super) async fn load(data_dir: &Path) -> Self {
         let file = data_dir.join(FILE);
         let bytes = tokio::fs::read(&file).await.unwrap_or_default();
         Self { file, names: serde_json::from_slice(&bytes).unwrap_or_default(), is_saved: true }

@@ -86,6 +86,11 @@ impl LocalStore {
         LocalStore { orders: Arc::new(Mutex::new(OrdersFile::new(&directory))), directory }
     }
 
+    /// A file of the agent's data directory, which stays when the node leaves.
+    pub(crate) fn beside(&self, name: &str) -> PathBuf {
+        self.directory.with_file_name(name)
+    }
+
     /// Call before reading anything, because unreadable files count as missing.
     ///
     /// # Errors

@@ -6,6 +6,7 @@
 mod clock_skew;
 mod forwarding;
 mod host;
+mod late_disks;
 mod relays;
 
 use std::collections::BTreeMap;
@@ -70,6 +71,7 @@ pub struct Monitor {
 struct SamplerState {
     relays: relays::RelayCheck,
     forwarding: forwarding::ForwardingCheck,
+    late_disks: late_disks::LateDiskCheck,
     skew: clock_skew::SkewCheck,
     engine_root: Option<PathBuf>,
     engine_failures: u32,
@@ -140,12 +142,15 @@ impl Monitor {
         raised.extend(self.socket_alert.borrow().clone());
         let desired = self.net.desired();
         let probes = forward_probe::probes(&desired.orders, &desired.local);
+        let running = Vec::from_iter(desired.local.iter().map(|it| it.task));
+        let engine_root = state.engine_root.as_deref();
         let found = tokio::join!(
+            state.late_disks.alert(&self.engine, engine_root, &desired.orders, running),
             state.forwarding.alert(probes),
             state.relays.alert(&desired.orders),
             state.skew.alert(&self.leader)
         );
-        raised.extend(<[_; 3]>::from(found).into_iter().flatten());
+        raised.extend(<[_; 4]>::from(found).into_iter().flatten());
         let threshold = disks.first().and_then(|disk| state.disk_thresholds[&disk.device]);
         let conditions = HostConditions {
             engine_down: state.engine_failures >= ENGINE_FAILURES,

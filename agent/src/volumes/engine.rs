@@ -14,7 +14,7 @@ use transport::backoff::Backoff;
 use transport::client::{HttpBody, encoded, full};
 
 use super::error::{Result, blocking, permanent, transient};
-use crate::data_disks::{resolve, unmounted};
+use crate::data_disks::{in_fstab, listed, place_of, resolve, unmounted};
 use crate::engine::http::read;
 use crate::engine::{Docker, EngineError, labels};
 
@@ -114,14 +114,18 @@ impl Engine {
         &self,
         volumes: &[VolumeName],
         recorded: Vec<String>,
+        list: PathBuf,
     ) -> Result<BTreeSet<String>> {
         let info = self.get("/info").await?;
-        let root = Path::new(info["DockerRootDir"].as_str().unwrap_or_default()).join("volumes");
-        let place = |it: &VolumeName| {
-            if it.is_directory() { PathBuf::from(&it.0) } else { root.join(&it.0).join("_data") }
-        };
-        let paths = Vec::from_iter(volumes.iter().map(place));
-        blocking(move || Ok(unmounted(&paths, recorded))).await
+        let root = Path::new(info["DockerRootDir"].as_str().unwrap_or_default());
+        let paths = Vec::from_iter(volumes.iter().map(|it| place_of(it, root)));
+        blocking(move || {
+            let mut points = unmounted(in_fstab(), &paths);
+            points.extend(listed(&list)?.into_iter().chain(recorded));
+            // Wherever they are: the data may have got another path after the cluster's backup.
+            Ok(unmounted(points, &["/".into()]))
+        })
+        .await
     }
 
     /// The managers know only of tasks, and not whether one that they gave up has stopped.

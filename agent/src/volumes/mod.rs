@@ -147,11 +147,9 @@ impl VolumeService {
                 tokio::spawn(work).await.map_err(permanent)??;
                 Value::Null
             }
-            VolumeCall::UnmountedDisks { mut volumes, recorded } => {
-                // The data may have got another path after the backup that the managers go by.
-                volumes
-                    .extend(crate::inventory::WrittenDirectories::load(&self.data_dir).await.names);
-                json!(self.engine.unmounted_disks(&volumes, recorded).await?)
+            VolumeCall::UnmountedDisks { volumes, recorded } => {
+                let list = self.data_dir.join(crate::data_disks::LIST);
+                json!(self.engine.unmounted_disks(&volumes, recorded, list).await?)
             }
             VolumeCall::Snapshots { access } => {
                 json!(backup::whole_snapshots(&Restic::new(&access, &self.cache)?).await?)

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 
 use agent_core::generations::{FoundCopy, Stamp};
 use model::object::generation::Generation;
-use walkdir::WalkDir;
 
 use super::error::{Result, blocking, permanent};
 use super::staging::{Staging, check_space, flush, has_content};
 use super::{rsync, survey};
 use crate::data_disks::is_mount_root;
 use crate::generations;
+use crate::mount_table::MountTable;
 
 /// Says that the former files are aside and on disk.
 const KEPT: &str = "kept";
@@ -25,12 +25,11 @@ pub(super) fn is_mount_point(path: &Path, staging: &Staging) -> bool {
     is_mount_root(path) || device(path).is_some_and(|it| Some(it) != device(&staging.0))
 }
 
-/// Overwriting would also empty whatever is mounted below, which others may use.
-pub(super) async fn check_single_disk(path: &Path) -> Result<()> {
-    let mut entries = WalkDir::new(path).min_depth(1).into_iter().flatten();
-    let find = move || Ok(entries.find(|it| !it.path_is_symlink() && is_mount_root(it.path())));
-    blocking(find).await?.map_or(Ok(()), |it| {
-        let (inner, outer) = (it.path().display(), path.display());
+/// Overwriting would empty whatever is mounted inside, and a rename would take it along.
+pub(super) fn check_single_disk(path: &Path) -> Result<()> {
+    let mounts = MountTable::of("self");
+    mounts.inside(path).next().map_or(Ok(()), |it| {
+        let (inner, outer) = (it.point.display(), path.display());
         Err(permanent(format!("{inner} is mounted inside of {outer}; unmount it first")))
     })
 }

@@ -170,11 +170,11 @@ pub(super) async fn install(
                 )));
             }
             context.engine.check_unused(name).await?;
-            if let Some(old) = context.engine.locate(name).await?.filter(|_| !has_begun)
-                && is_mount_point(&old.path, staging)
-            {
-                mount_point::check_single_disk(&old.path).await?;
-                mount_point::check_room(&old.path, staging).await?;
+            if let Some(old) = context.engine.locate(name).await?.filter(|_| !has_begun) {
+                mount_point::check_single_disk(&old.path)?;
+                if is_mount_point(&old.path, staging) {
+                    mount_point::check_room(&old.path, staging).await?;
+                }
             }
         }
         check_absent(context, if has_begun { &[] } else { absent }).await

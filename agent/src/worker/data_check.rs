@@ -1,10 +1,10 @@
-//! Checks the generations of a container's data before it starts, and counts the start on them.
+//! Checks the disks and generations of a container's data before it starts, and counts the start.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use agent_core::generations::StartObstacle;
-use model::storage::{VolumeName, data_path};
+use model::storage::VolumeName;
 use model::wire::orders::{Orders, TaskOrder};
 use tokio::sync::oneshot;
 
@@ -19,11 +19,13 @@ pub(super) async fn run(
     orders: &Orders,
     task: &TaskOrder,
 ) -> Result<(), StepError> {
+    for name in Vec::from_iter(task.spec.mounts().filter_map(data_disks::guarded_data)) {
+        if orders.node.copies.contains_key(&name) {
+            check_disks(tools, &name, orders).await?;
+        }
+    }
     for mount in task.spec.mounts() {
-        let name = match data_path(&mount.source).filter(|it| it.has_root()) {
-            Some(path) => VolumeName(path.to_string_lossy().into_owned()),
-            None => VolumeName(mount.source.clone()),
-        };
+        let name = data_disks::name_of(&mount.source);
         if !orders.node.copies.contains_key(&name) {
             continue;
         }
@@ -45,36 +47,57 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// On a thread of its own: a blocked thread of the runtime would hold up the agent's exit.
+async fn check_disks(
+    tools: &WorkerTools,
+    name: &VolumeName,
+    orders: &Orders,
+) -> Result<(), StepError> {
+    let Some(path) = inventory::directory_of(&tools.engine, name).await? else { return Ok(()) };
+    let (list, cluster) = (tools.local_store.beside(data_disks::LIST), orders.cluster.id);
+    on_thread(name, move || {
+        let file = list.display();
+        let mut points = data_disks::listed(&list)
+            .map_err(|error| StepError::Refused(format!("cannot read {file}: {error}")))?;
+        let found = generations::update(&path, |_| None).unwrap_or_default();
+        if found.is_some_and(|it| it.writer.cluster != cluster) {
+            points.extend(data_disks::in_fstab());
+        }
+        let Some(point) = data_disks::unmounted(points, &[path]).pop_first() else { return Ok(()) };
+        Err(StepError::Refused(format!(
+            "no disk is mounted at {point}; mount it, or if it is gone for good, take it out of {file} and /etc/fstab"
+        )))
+    })
+    .await?
+}
+
 async fn check(
     path: PathBuf,
     name: &VolumeName,
     orders: &Orders,
     writes: bool,
 ) -> Result<Option<StartObstacle>, StepError> {
-    let (order, (sender, result)) = (orders.node.copies[name].clone(), oneshot::channel());
+    let order = orders.node.copies[name].clone();
     let (cluster, node) = (orders.cluster.id, orders.node.id);
-    let work = move || {
-        // A host may join a recovered cluster with its data disk unmounted, and old files in its place.
-        let found = generations::update(&path, |_| None).unwrap_or_default();
-        if found.is_some_and(|it| it.writer.cluster != cluster)
-            && let Some(point) =
-                data_disks::unmounted(std::slice::from_ref(&path), Vec::new()).first()
-        {
-            let _ = sender.send(Err(StepError::Refused(format!(
-                "no disk is mounted at {point}; mount it, or take it out of /etc/fstab"
-            ))));
-            return;
-        }
+    on_thread(name, move || {
         let mut obstacle = None;
         // Where there can be no generation, the managers know of none either.
         let _ = generations::update(&path, |found| {
             let stamp = found.before_start(&order, (cluster, node), writes);
             stamp.map_err(|it| obstacle = Some(it)).ok()?
         });
-        let _ = sender.send(Ok(obstacle));
-    };
+        obstacle
+    })
+    .await
+}
+
+/// A blocked thread of the runtime would hold up the agent's exit.
+async fn on_thread<T: Send + 'static>(
+    name: &VolumeName,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, StepError> {
+    let (sender, result) = oneshot::channel();
+    let work = move || drop(sender.send(work()));
     let silent = || StepError::Unknown(format!("the file system of {name} does not answer"));
     std::thread::Builder::new().name("generation".to_owned()).spawn(work).map_err(|_| silent())?;
-    tokio::time::timeout(DISK_TIMEOUT, result).await.ok().and_then(Result::ok).ok_or_else(silent)?
+    tokio::time::timeout(DISK_TIMEOUT, result).await.ok().and_then(Result::ok).ok_or_else(silent)
 }

@@ -25,6 +25,9 @@ pub struct Volume {
     /// The time of its newest file when it was found, by the host's clock. A missing copy
     /// may keep it from a former node or cluster.
     pub modified: Option<Timestamp>,
+    /// Of the files in a directory that no task has written to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<u64>,
     /// When it got content that no task wrote: someone copied data there.
     pub copied_at: Option<Timestamp>,
     /// A user gave it up, so no task waits for it.
@@ -121,10 +124,15 @@ impl Volume {
         self.lacks.as_ref().or(self.generation.as_ref())
     }
 
-    /// The mount point of the disk that had that generation, unless it was the root disk.
+    /// The mount points of the disks that had that generation, the outermost first.
+    pub fn disks(&self) -> impl Iterator<Item = &String> {
+        self.expected().into_iter().flat_map(|it| &it.writer.disks)
+    }
+
+    /// The first of them.
     #[must_use]
     pub fn disk(&self) -> Option<&str> {
-        self.expected().map(|it| it.writer.disk.as_str()).filter(|it| !it.is_empty())
+        self.disks().next().map(String::as_str)
     }
 
     /// The record once a user has chosen this copy as it is. An old copy's node may have retired it

@@ -62,10 +62,13 @@ pub struct VolumeReport {
     /// The time of its newest top-level entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub modified: Option<Timestamp>,
+    /// Of the files in a directory that no task has written to, unless they are too many.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<u64>,
 }
 
 impl From<VolumeContent> for VolumeReport {
     fn from(content: VolumeContent) -> VolumeReport {
-        VolumeReport { content, modified: None }
+        VolumeReport { content, modified: None, digest: None }
     }
 }

@@ -64,8 +64,8 @@ pub enum VolumeCall {
         cluster: String,
         successors: Vec<String>,
     },
-    /// Returns the mount points that lack their disk: of `recorded`, and of those that fstab has
-    /// for the volumes.
+    /// Returns the mount points that lack their disk: of `recorded`, of the host's own list, and
+    /// of those that fstab has for the volumes.
     UnmountedDisks {
         volumes: Vec<VolumeName>,
         recorded: Vec<String>,

@@ -9,7 +9,7 @@ use model::NodeId;
 use model::api::{ClusterProblem, Moment};
 use model::exclusive::exclusive_mounts;
 use model::object::generation::Generation;
-use model::object::{Replica, Volume, VolumeContent};
+use model::object::{Replica, Service, Slot, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::agent_call::{DiskUsage, InspectedCopies};
 use model::wire::inventory::CopyOrder;
@@ -35,7 +35,7 @@ pub(crate) fn rivals<'a>(state: &'a State, own: &Volume) -> Vec<&'a Volume> {
 fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
     let is_unused = own.claims.is_empty() && own.last_written.is_none();
     let Some(theirs) = &other.generation else {
-        return is_unused && has_one_writer(state, own, other);
+        return is_unused && needs_choice(state, own, other);
     };
     let was_given_up = state.is_written_here(theirs)
         && state.cluster().is_some_and(|it| it.given_up_nodes.contains(&theirs.writer.node));
@@ -50,10 +50,13 @@ fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
         && own.generation.as_ref().is_none_or(|it| !it.has_writes_of(theirs))
 }
 
-/// Whether a single replica could start on either, and would write to it. Directories count only
-/// for a database: others, such as configuration that is on every host, are often equal.
-fn has_one_writer(state: &State, one: &Volume, other: &Volume) -> bool {
-    state.services_mounting(&one.name).into_iter().any(|(service, _)| {
+/// Whether a service could write to either, and would leave files behind that may be newer.
+/// `other` has no generation.
+fn needs_choice(state: &State, one: &Volume, other: &Volume) -> bool {
+    let writers = state.services_mounting(&one.name).into_iter().filter(|(it, writes)| {
+        *writes && !Policy::of(&it.spec.labels).is_some_and(Policy::leaves_data)
+    });
+    writers.map(|it| it.0).any(|service| {
         let selects = |copy: &Volume| {
             let wanted = location::requirements_of(state, service).zip(state.node(copy.node));
             wanted.is_some_and(|(wanted, node)| wanted.selects(node))
@@ -61,16 +64,32 @@ fn has_one_writer(state: &State, one: &Volume, other: &Volume) -> bool {
         let is_its_data = |source: &str| {
             mounts::directory(source).map_or(source == one.name.0, |it| it == one.name)
         };
-        mounts::replicas(service) <= Some(1)
-            && !Policy::of(&service.spec.labels).is_some_and(Policy::leaves_data)
-            && (exclusive_mounts(service.task()).any(|it| is_its_data(&it.source))
-                || service
-                    .task()
-                    .mounts()
-                    .any(|it| it.is_local_volume() && !it.read_only && it.source == one.name.0))
+        // Other directories are often code or configuration that was put on every host.
+        let is_state = !one.name.is_directory()
+            || exclusive_mounts(service.task()).any(|it| is_its_data(&it.source));
+        let is_equal = one.digest.is_some() && one.digest == other.digest;
+        let copies =
+            state.volumes_named(&one.name).filter(|it| it.node == one.node || it.is_spare());
+        let takers = takers(service, &one.name);
+        let may_be_newer =
+            if one.generation.is_some() { is_state && takers == 1 } else { is_state || !is_equal };
+        may_be_newer
             && selects(one)
             && selects(other)
+            && copies.filter(|it| selects(it)).count() as u64 > takers
     })
+}
+
+/// How many copies of this name the service's replicas can take.
+fn takers(service: &Service, name: &VolumeName) -> u64 {
+    let is_mounted_by = |slot| {
+        service.templates.get(&service.template).is_some_and(|template| {
+            mounts::of(service, template, Slot::Replica(slot), None)
+                .iter()
+                .any(|it| it.name == *name)
+        })
+    };
+    mounts::replicas(service).filter(|_| is_mounted_by(1) && is_mounted_by(2)).unwrap_or(1).max(1)
 }
 
 /// Whether the copy's writers take whatever data they find.
@@ -139,7 +158,7 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
             ));
         }
         Some(found)
-            if let Some(point) = copy.disk().filter(|it| *it != found.writer.disk)
+            if let Some(point) = copy.disks().find(|it| !found.writer.disks.contains(it))
                 && lacks.passes_through(found.timeline.id) =>
         {
             let remedy = format!("Mount the disk that was at {point}.{restore} {go_on}");
@@ -188,6 +207,9 @@ fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
     let places = Vec::from_iter(all.iter().map(describe)).join(" and ");
     let choices = String::from_iter(all.iter().filter(|it| is_there(state, it)).map(choice));
     let mut remedy = format!("Compare them.{choices} No file is deleted.");
+    if all.len() > 2 {
+        remedy.push_str(" To keep one for each replica, `swarmctl volume forget` the others.");
+    }
     if !users(state, own).is_empty() {
         remedy.push_str(" To change the copy, first scale its services to 0.");
     }

@@ -243,6 +243,7 @@ pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
         last_used: None,
         last_written: None,
         modified: None,
+        digest: None,
         copied_at: None,
         forgotten: false,
         superseded: false,

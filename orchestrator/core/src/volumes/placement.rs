@@ -8,7 +8,7 @@ use model::object::{Service, Slot, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
 
 use crate::State;
-use crate::released::{level2, task_volumes};
+use crate::released::{level2, level3, task_volumes};
 use crate::volumes::location::{self, Location};
 use crate::volumes::{Policy, mounts};
 
@@ -119,11 +119,13 @@ impl DataPlacement<'_> {
             }
             nodes.retain(|node| !refused.contains(node));
         }
-        // Among copies that the cluster cannot tell apart, a writer takes the one with the newest files.
+        // Among copies that the cluster cannot tell apart, a writer takes one that tasks use already.
         let writes = service.task().mounts().any(|mount| mount.is_writable_data());
         let copies =
             location.required.first().filter(|_| writes).into_iter().flat_map(|it| &it.copies);
-        let modified: BTreeMap<_, _> = copies.map(|it| (it.node, it.modified)).collect();
+        let ranks = BTreeMap::from_iter(copies.map(|it| {
+            (it.node, level3::rank_by_date(state, it).unwrap_or(u64::from(!it.claims.is_empty())))
+        }));
         let mut nodes = Vec::from_iter(nodes);
         nodes.sort_by_cached_key(|node| {
             let (siblings, tasks) = self.room.load(*node);
@@ -131,7 +133,7 @@ impl DataPlacement<'_> {
                 refused.iter().filter(|other| *other == node).count(),
                 !location.preferred.contains(node),
                 siblings,
-                Reverse(modified.get(node).copied().flatten()),
+                Reverse(ranks.get(node).copied().unwrap_or(0)),
                 tasks,
             )
         });

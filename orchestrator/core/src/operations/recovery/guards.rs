@@ -4,6 +4,9 @@
 use std::collections::BTreeMap;
 
 use model::api::{Backup, BackupSnapshot, Moment};
+use std::collections::BTreeSet;
+
+use model::api::{Backup, BackupSnapshot};
 use model::object::{OperationKind, OperationSpec};
 use model::wire::agent_call::InspectedCopies;
 use model::wire::volumes::JobError;
@@ -77,17 +80,20 @@ pub fn check_not_retired(snapshot: &BackupSnapshot, url: &str) -> Result<(), Ref
     )))
 }
 
-/// Fails if a host's `/etc/fstab` has a disk for its data that is not mounted. Old files below
+/// Fails if a host knows of a disk for its data that is not mounted. Old files below
 /// the mount point would pass for that data, so no service may be created yet.
 pub(super) fn check_mounted(state: &State, backup: &Backup, facts: &Facts) -> Step<()> {
     let mut problems = Vec::new();
+    let hosts = BTreeSet::from_iter(state.nodes().map(|it| &it.description.hostname));
     for node in state.nodes().filter(|it| is_ready(state, it.id)) {
         let host = &node.description.hostname;
-        let own =
-            backup.volumes.iter().filter(|it| it.hostname == *host && it.dropped_at.is_none());
+        // A host that is missing may be this one, under another name.
+        let own = backup.volumes.iter().filter(|it| {
+            it.dropped_at.is_none() && (it.hostname == *host || !hosts.contains(&it.hostname))
+        });
         let names = Vec::from_iter(own.map(|it| it.name.clone()));
         problems.extend(facts.unmounted_disks(node.id, names, Vec::new())??.iter().map(|point| {
-            format!("{host} has no disk mounted at {point}, and that disk may have newer data. Mount it. If it is gone for good, take it out of /etc/fstab")
+            format!("{host} has no disk mounted at {point}, and that disk may have newer data. Mount it. If it is gone for good, take it out of /var/lib/swarmctl/data-disks and /etc/fstab there")
         }));
     }
     if problems.is_empty() {
@@ -112,7 +118,7 @@ pub(super) fn missing_disk(
         if own.is_empty() && node.id != spec.node {
             continue;
         }
-        let recorded = own.iter().filter_map(|it| it.disk()).map(str::to_owned).collect();
+        let recorded = own.iter().flat_map(|it| it.disks()).cloned().collect();
         let (why, is_transient) = match facts.unmounted_disks(
             node.id,
             spec.volumes.clone(),

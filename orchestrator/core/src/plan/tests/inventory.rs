@@ -34,7 +34,9 @@ pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     world.propose(Command::DescribeNode { node, description }).expect("described");
     let own = found.iter().filter(|it| it.0 == host);
     let modified = |content| (content == Data).then_some(world.now);
-    let report = |content| VolumeReport { content, modified: modified(content) };
+    let digest = |content| (content == Data).then_some(1);
+    let report =
+        |content| VolumeReport { content, modified: modified(content), digest: digest(content) };
     let inventory = Inventory {
         scan: world.state.inventory_order().expect("an order").scan,
         engine_id: Some(host.to_owned()),
@@ -107,6 +109,37 @@ fn first_task_waits_for_inventories_then_goes_to_directory() {
         assert!(why(&world).starts_with("waiting for the list of volumes on "));
         scan(&mut world, &[(host, "/shop", Data)]);
         assert_eq!(world.running("db"), format!("1 running {host}"));
+    }
+}
+
+#[test]
+fn writer_waits_only_if_it_would_leave_a_different_directory_behind() {
+    for (replicas, read_only, digests, waits) in [
+        (1, false, [Some(1), Some(1), Some(1)], false),
+        (1, false, [Some(1), Some(1), Some(2)], true),
+        (1, false, [None; 3], true),
+        (1, true, [Some(1), Some(2), None], false),
+        (2, false, [Some(1), Some(2), None], true),
+        (3, false, [Some(1), Some(2), None], false),
+    ] {
+        let (mut world, mut mount) = (cluster(), directory());
+        mount["ReadOnly"] = json!(read_only);
+        create(&mut world, "db", replicas, mount, &[]);
+        for (host, digest) in HOSTS.into_iter().zip(digests) {
+            let copy = VolumeReport { digest, ..Data.into() };
+            let inventory = Inventory {
+                scan: world.state.volume_scan().number,
+                volumes: [(VolumeName("/shop".to_owned()), copy)].into(),
+                ..Inventory::default()
+            };
+            let command = world.state.inventory_changes(world.node(host), &inventory);
+            world.propose(command.expect("news")).expect("written");
+        }
+        world.advance(Millis::from_secs(15));
+        assert_eq!(world.running("db").is_empty(), waits, "{replicas} on {digests:?}");
+        assert!(!waits || why(&world).contains("has different copies"));
+        scan(&mut world, &HOSTS.map(|host| (host, "/shop", Data)));
+        assert!(world.running("db").starts_with("1 running"), "once they are equal");
     }
 }
 
@@ -334,7 +367,7 @@ fn cluster_with_newer_files_on_w2() -> TestCluster {
     world.advance(Millis::from_secs(600));
     for (host, age) in [("w1", 100), ("w2", 10)] {
         let modified = Some(world.state.clock() + Millis::from_secs(600 - age));
-        let copy = model::wire::inventory::VolumeReport { content: Data, modified };
+        let copy = model::wire::inventory::VolumeReport { content: Data, modified, digest: None };
         let changes = Box::new(Inventory {
             scan: 0,
             engine_id: Some(host.to_owned()),

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use model::Timestamp;
-use model::object::{DeployOutcome, Node, Service};
+use model::object::{DeployOutcome, Node, Service, Volume};
 use model::spec::ServiceSpec;
 
 use super::AtLevel;
@@ -37,6 +37,11 @@ omissions! {
 /// Whether the cluster or the node's agent is too old to verify a backup.
 pub(crate) fn cannot_verify(state: &State, node: &Node) -> bool {
     applies(state) || applies(&node.description)
+}
+
+/// A writer takes the copy with the newest top-level files. `None` leaves it to today's rule.
+pub(crate) fn rank_by_date(state: &State, copy: &Volume) -> Option<u64> {
+    applies(state).then(|| copy.modified.map_or(0, |it| it.0))
 }
 
 /// Any change but scaling replaces what was deployed. `None` leaves it to today's rule.

@@ -28,6 +28,8 @@ impl State {
         let engine_id = inventory.engine_id.as_ref().or(status.map(|it| &it.engine_id))?;
         let changed = inventory.volumes.iter().filter_map(|(name, report)| {
             let known = self.volume(name, node);
+            let digest = report.digest.filter(|_| !level3::omits_generations(self));
+            let is_same = |it: &Arc<Volume>| it.content == report.content && it.digest == digest;
             let report = match (known.map(|it| it.content), report.content) {
                 // Agents of 0.2.0 took a placeholder for data. It never had more than that.
                 (Some(VolumeContent::Data), VolumeContent::Empty)
@@ -49,8 +51,8 @@ impl State {
                     VolumeContent::Data.into()
                 }
                 (_, VolumeContent::Unknown | VolumeContent::Missing) => return None,
-                (known, content) if known == Some(content) => return None,
-                _ => *report,
+                _ if known.is_some_and(is_same) => return None,
+                _ => VolumeReport { digest, ..*report },
             };
             Some((name.clone(), report))
         });
@@ -306,6 +308,7 @@ impl Transaction<'_> {
                     copied_at.filter(|_| is_unused && report.content == VolumeContent::Data);
             }
             (volume.content, volume.modified) = (report.content, report.modified);
+            volume.digest = report.digest;
             if self.state.is_abandoned_copy(&volume) {
                 (volume.forgotten, volume.superseded) = (true, true);
             }
@@ -388,7 +391,8 @@ impl Transaction<'_> {
     pub(crate) fn restore_volumes(&mut self, volumes: &[Volume]) -> CommandResult {
         self.note_awaited(volumes);
         for saved in volumes {
-            let mut volume = Volume { was_stopped: false, ..saved.clone() }.lowered(self.state);
+            let mut volume =
+                Volume { was_stopped: false, digest: None, ..saved.clone() }.lowered(self.state);
             volume.claims.retain(|claim| claim.since.is_some());
             for claim in &mut volume.claims {
                 claim.owner = self.state.service_named(&claim.service).map(|service| service.id);
