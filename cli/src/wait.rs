@@ -21,7 +21,7 @@ use model::object::{Goal, OperationPhase};
 use model::wait::{OVERTAKEN, ServiceStatus, Tracker, WaitState, went_back};
 use model::{Millis, Timestamp};
 
-pub(crate) use self::failure::{NotConverged, last_lines, log_tail};
+pub(crate) use self::failure::{NotConverged, last_lines};
 use crate::client::{Client, encoded, is_transient};
 use failure::explained;
 use progress::ProgressDisplay;

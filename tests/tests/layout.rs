@@ -32,6 +32,7 @@ const RULES: &[Rule] = &[
     ("telemetry", &["model", "transport"], None),
     ("compose", &["model"], None),
     ("templates", &[], Some(&["gotmpl", "thiserror"])),
+    ("traefik", &["model", "transport", "compose"], None),
     (
         "orchestrator/core",
         &["model", "compose", "templates"],
@@ -39,7 +40,15 @@ const RULES: &[Rule] = &[
     ),
     (
         "orchestrator",
-        &["model", "transport", "telemetry", "compose", "orchestrator-core", "build-version"],
+        &[
+            "model",
+            "transport",
+            "telemetry",
+            "compose",
+            "traefik-import",
+            "orchestrator-core",
+            "build-version",
+        ],
         None,
     ),
     ("agent/core", &["model"], Some(&["etherparse", "hickory-proto", "serde", "thiserror"])),
@@ -64,7 +73,11 @@ const RULES: &[Rule] = &[
     ("agent/wireguard", &[], None),
     ("cli/output", &[], None),
     ("cli/lab", &["output"], None),
-    ("cli", &["model", "transport", "compose", "output", "lab", "build-version"], None),
+    (
+        "cli",
+        &["model", "transport", "compose", "traefik-import", "output", "lab", "build-version"],
+        None,
+    ),
     ("sample-services", &["transport"], None),
     ("sample-services/shop", &["transport", "sample-services"], None),
 ];
@@ -75,6 +88,7 @@ const OURS: &[&str] = &[
     "telemetry",
     "compose",
     "templates",
+    "traefik-import",
     "orchestrator-core",
     "orchestrator",
     "agent-core",

@@ -101,7 +101,7 @@ async fn forward(
 }
 
 /// Connects to a port on the loopback of a task's container.
-pub(super) async fn connect(
+async fn connect(
     client: &Client,
     task: &str,
     port: u16,

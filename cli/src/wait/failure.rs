@@ -119,12 +119,7 @@ fn short_name<'a>(name: &'a str, id: &str) -> &'a str {
 
 /// The tail of a task's log; empty if it cannot be fetched in time.
 pub(crate) async fn last_lines(client: &Client, task: &str) -> Vec<String> {
-    log_tail(client, task, LOG_TAIL_LINES).await
-}
-
-/// Up to `count` lines; none if the log cannot be read.
-pub(crate) async fn log_tail(client: &Client, task: &str, count: usize) -> Vec<String> {
-    let path = format!("/tasks/{task}/logs?stdout=1&stderr=1&tail={count}");
+    let path = format!("/tasks/{task}/logs?stdout=1&stderr=1&tail={LOG_TAIL_LINES}");
     let read = async {
         let response = client.open(Method::GET, &path).await.ok()?;
         let mut buffer = BytesMut::from(&response.into_body().collect().await.ok()?.to_bytes()[..]);

@@ -1,5 +1,10 @@
 //! HTTP routes and their certificates as users set and see them.
 
+use axum::http::StatusCode;
+use axum::routing::any;
+use axum::{Json, Router};
+use serde_json::json;
+
 use crate::world::TestCluster;
 
 fn file(routes: &str) -> String {
@@ -93,4 +98,37 @@ async fn deploy_ends_with_the_urls() {
     world.write("compose.yml", &file("[{host: a.org, path: /api, port: 80, tls: true}]"));
     let parts = ["shop_app is not ready at https://a.org/api", "no certificate for a.org"];
     expect(&world, "deploy shop --verify 0", true, &parts).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_is_the_same_in_the_leader_and_with_an_old_manager() {
+    let mut reports = Vec::new();
+    // Without the first route the client cannot write the settings itself.
+    for missing in ["/swarm/update", "/ingress/import"] {
+        let world = TestCluster::start(0);
+        let stack = json!({"services": {
+            "traefik": {"image": "demo/web:1", "command": ["--providers.swarm"], "ports": ["80:80"]},
+            "app": {"image": "demo/web:1", "deploy": {"labels": {
+                "traefik.http.routers.a.rule": "Host(`a.org`)",
+                "traefik.http.services.a.loadbalancer.server.port": "80",
+            }}},
+        }});
+        world.write("compose.yml", &stack.to_string());
+        world.ok("deploy s --verify 0").await;
+        let socket = world.path("host.sock");
+        let listener = tokio::net::UnixListener::bind(&socket).expect("a socket");
+        let refuse =
+            || async { (StatusCode::NOT_FOUND, Json(json!({"message": "page not found"}))) };
+        let router: Router =
+            Router::new().route(missing, any(refuse)).fallback_service(world.api.router());
+        let server = tokio::spawn(async move { axum::serve(listener, router).await });
+        let import = format!("--host unix://{} ingress import --no-verify", socket.display());
+        expect(&world, &format!("{import} s_app --apply"), false, &["nothing was imported"]).await;
+        expect(&world, &format!("{import} s_traefik"), true, &["a.org", "1 the same"]).await;
+        assert_eq!(world.get("/ingress").await["TraefikLabels"], false);
+        reports.push(world.ok(&format!("{import} s_traefik --apply")).await);
+        expect(&world, "ingress ls", true, &["a.org"]).await;
+        server.abort();
+    }
+    assert_eq!(reports[0], reports[1]);
 }

@@ -76,3 +76,60 @@ pub struct RetriedOrders {
     /// The names whose orders had failed, and are now repeated.
     pub hosts: Vec<String>,
 }
+
+/// The body of `POST /ingress/import`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImportRequest {
+    /// The name or id of the service that runs Traefik 2 or 3.
+    pub service: String,
+    /// Stores the result instead of only reporting it.
+    pub apply: bool,
+    /// Skips the check against a copy of Traefik, which may expose routers that Traefik has disabled.
+    pub no_verify: bool,
+}
+
+/// The response to `POST /ingress/import`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImportReport {
+    /// The name of Traefik's service.
+    pub service: String,
+    pub routers: Vec<ImportedRouter>,
+    /// Each begins with the name of its service.
+    pub ineffective_labels: Vec<String>,
+    /// What changes for all routers.
+    pub differences: Vec<String>,
+    /// How many Traefik has.
+    pub certificates: usize,
+    /// The certificates that could not be stored.
+    pub warnings: Vec<String>,
+}
+
+/// How the ingress serves one of Traefik's routers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImportedRouter {
+    pub name: String,
+    /// The service whose labels define it, or `Traefik`.
+    pub defined_by: String,
+    pub rule: String,
+    /// What a client meets, such as `open`, `redirect` or `password`.
+    #[serde(rename = "HTTP")]
+    pub http: String,
+    #[serde(rename = "HTTPS")]
+    pub https: String,
+    pub result: ImportResult,
+    /// Why it is different or refused.
+    pub reasons: Vec<String>,
+}
+
+/// A router of the ingress, compared with Traefik's. The requests of a refused one get 503.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ImportResult {
+    Same,
+    Different,
+    #[default]
+    Refused,
+}

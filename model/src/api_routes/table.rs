@@ -112,6 +112,7 @@ routes! {
     SwarmInfo: Get "/_swarm/info", ClusterViewer, "cluster info", DenyReadOnly;
     IngressLogs: Get "/ingress/logs", Deployer, "cluster ingress logs", Dashboard;
     IngressRetry: Post "/ingress/retry", Admin, "cluster ingress retry";
+    IngressImport: Post "/ingress/import", Admin, "cluster ingress import";
     Ingress: Get "/ingress", Viewer, "cluster ingress", Dashboard;
     Rebalance: Post "/rebalance", Admin, "cluster rebalance", Dashboard, DryRun;
     Backup: Get "/backup", Admin, "cluster backup", AuditAlways;

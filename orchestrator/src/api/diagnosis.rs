@@ -2,17 +2,16 @@
 //! [`orchestrator_core::diagnosis`].
 
 use axum::extract::Path;
-use model::api::{ClusterStatus, IngressStatus};
+use model::api::IngressStatus;
 use model::object::{Revision, Service};
 use orchestrator_core::access::views;
-use orchestrator_core::automation::acme::Renewals;
 use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, ingress, progress, status};
 use orchestrator_core::{State, volumes};
-use transport::certificate::validity;
 
 use super::request::Params;
 use super::response::{ApiError, ApiResult, ok};
-use super::{Api, ClusterApi, caller, lookup, node_call, render, tasks};
+use super::{Api, caller, lookup, node_call, render, tasks};
+use crate::backend::health::assess;
 use crate::host::clock;
 use crate::operations::queries;
 
@@ -25,23 +24,6 @@ pub(super) async fn status(api: Api) -> ApiResult {
     let found = queries::inspect_copies(api.cluster(), &in_doubt, node_call::TIMEOUT).await;
     volumes::add_measurements(&state, &mut shown.problems, &found);
     ok(&shown)
-}
-
-/// The status with all problems.
-pub(crate) async fn assess(
-    cluster: &dyn ClusterApi,
-    renewals: Renewals,
-) -> ApiResult<ClusterStatus> {
-    let (state, members) = (cluster.read().await?, cluster.members());
-    let now = clock().max(state.clock());
-    // It visits every task, which must not hold up other requests.
-    let status = tokio::task::spawn_blocking(move || {
-        let ca = state.cluster().and_then(|cluster| validity(cluster.ca.cert_pem.as_bytes()));
-        let routes =
-            ingress::status(&state, &renewals, crate::site_certificates::parse, clock()).routes;
-        status::assess(&state, &members, &routes, ca.map(|(_, expiry)| expiry), now)
-    });
-    status.await.map_err(ApiError::internal)
 }
 
 pub(super) async fn ingress(api: Api) -> ApiResult {

@@ -4,6 +4,7 @@
 //! in memory. A follower forwards its requests to the leader below this trait.
 
 mod error;
+pub(crate) mod health;
 pub(crate) mod image_transfer;
 pub(crate) mod image_volumes;
 pub(crate) mod node_call;

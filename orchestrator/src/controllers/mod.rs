@@ -94,7 +94,7 @@ impl ControllerDriver {
         });
         let assessment = async {
             let renewals = inquiry.problems.then(|| self.controllers.borrow().renewals.clone())?;
-            Some(crate::api::diagnosis::assess(&*self.cluster, renewals).await.ok()?.problems)
+            Some(crate::backend::health::assess(&*self.cluster, renewals).await.ok()?.problems)
         };
         let past =
             inquiry.past_traffic.iter().map(|id| self.past_traffic(&inquiry.traffic.nodes, *id));

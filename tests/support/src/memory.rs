@@ -539,7 +539,7 @@ impl ClusterApi for Memory {
             if let Some(stream) = archive(&request, body).await? {
                 return Ok(stream);
             }
-            if let Some(stream) = exec(&request) {
+            if let Some(stream) = exec(&self.state(), &request) {
                 return Ok(stream);
             }
             let container = request.path.split('/').nth(2).unwrap_or_default();
@@ -555,13 +555,20 @@ impl ClusterApi for Memory {
 
 /// Simulates an engine's container and exec responses. The command echoes its input, prints `bye`
 /// at EOF, and exits with code 7.
-fn exec(request: &StreamRequest) -> Option<NodeStream> {
+fn exec(state: &State, request: &StreamRequest) -> Option<NodeStream> {
     let path = request.path.split('?').next().unwrap_or_default();
     let words: Vec<&str> = path.split('/').skip(1).collect();
     let (status, text) = match (request.method.as_str(), &words[..]) {
         ("GET", ["containers", id, "json"]) => {
-            let state = r#"{"Status":"running","Running":true}"#;
-            (200, format!(r#"{{"Id":"{id}","State":{state},"Config":{{"Tty":false}}}}"#))
+            let task = state.tasks_with_container(id).next();
+            let service = task.and_then(|it| state.service(it.service));
+            let spec = service.and_then(|it| it.spec.task_template.container_spec.as_ref());
+            let inspection = serde_json::json!({
+                "Id": id,
+                "State": {"Status": "running", "Running": true, "StartedAt": "2026-01-01T00:00:00Z"},
+                "Config": {"Tty": false, "Cmd": spec.map(|it| &it.args)},
+            });
+            (200, inspection.to_string())
         }
         // A registry that shows digests only to those with a login.
         ("GET", ["distribution", .., "json"]) => match request.header("x-registry-auth") {

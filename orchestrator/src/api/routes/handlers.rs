@@ -15,9 +15,9 @@ use super::openapi;
 use super::operation::{Operation, Parameter, flag, number, one_of, serve, text, undocumented};
 use crate::api::{
     access, access_log, audit, backup, compose_files, containers, dashboard, diagnosis, events,
-    files, history, impact, login, logs, networks, node_storage, nodes, notifications, one_off,
-    operations, port_forward, rebalance, repositories, rollouts, services, shell, stacks, swarm,
-    tasks, upgrade, usage, volume_operations, volumes, watch,
+    files, history, impact, ingress_import, login, logs, networks, node_storage, nodes,
+    notifications, one_off, operations, port_forward, rebalance, repositories, rollouts, services,
+    shell, stacks, swarm, tasks, upgrade, usage, volume_operations, volumes, watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -282,6 +282,11 @@ fn operation(name: RouteName) -> Option<Operation> {
         }
         IngressRetry => serve(diagnosis::retry_orders, "Repeat failed orders of certificates now")
             .returns::<api::RetriedOrders>(),
+        IngressImport => {
+            serve(ingress_import::run, "Import the configuration of a running Traefik")
+                .takes::<api::ImportRequest>()
+                .returns::<api::ImportReport>()
+        }
         Ingress => serve(diagnosis::ingress, "HTTP routes and their certificates")
             .returns::<api::IngressStatus>(),
         Rebalance => serve(rebalance::run, "Spread tasks over the nodes again")

@@ -2,19 +2,18 @@
 
 use std::io::Read as _;
 
-use anyhow::{Context as _, anyhow, bail};
-use http::Method;
+use anyhow::{Context as _, bail};
+use http::StatusCode;
 use serde::Deserialize;
+use transport::client::encoded;
 
-use crate::client::{Client, encoded};
+use crate::client::{Client, Refused};
 
-/// The most that one file or directory may hold, in bytes. `acme.json` has 10 KB for a certificate.
-const MAX_BYTES: usize = 64 << 20;
 const MAX_LINKS: usize = 8;
 
 /// A running container.
 pub(super) struct Container<'a> {
-    client: &'a Client,
+    client: Client<'a>,
     id: String,
     /// Its program and arguments.
     pub command: Vec<String>,
@@ -52,7 +51,7 @@ enum Entry {
 }
 
 impl<'a> Container<'a> {
-    pub async fn inspect(client: &'a Client, id: String) -> anyhow::Result<Container<'a>> {
+    pub async fn inspect(client: Client<'a>, id: String) -> anyhow::Result<Container<'a>> {
         let Inspection { config, state } = client.get(&format!("/containers/{id}/json")).await?;
         Ok(Container {
             client,
@@ -112,15 +111,12 @@ impl<'a> Container<'a> {
 
     async fn entries(&self, path: &str) -> anyhow::Result<Vec<(String, Entry)>> {
         let url = format!("/containers/{}/archive?path={}", self.id, encoded(path));
-        let response = match self.client.open(Method::GET, &url).await {
-            Err(error) if error.is_not_found() => return Ok(Vec::new()),
-            response => {
-                response.with_context(|| format!("cannot read {path} in Traefik's container"))?
+        let archive = match self.client.bytes(&url).await {
+            Err(error) if Refused::status_of(&error) == Some(StatusCode::NOT_FOUND) => {
+                return Ok(Vec::new());
             }
+            read => read.with_context(|| format!("cannot read {path} in Traefik's container"))?,
         };
-        let archive = transport::client::read(response.into_body(), MAX_BYTES).await;
-        let archive = archive
-            .map_err(|error| anyhow!("cannot read {path} in Traefik's container: {error}"))?;
         let mut entries = Vec::new();
         for entry in tar::Archive::new(&archive[..]).entries()? {
             let mut entry = entry?;

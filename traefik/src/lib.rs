@@ -1,6 +1,13 @@
-//! `ingress import`: reads a running Traefik's whole configuration, and makes it the ingress's.
+//! Reads a running Traefik's whole configuration, and makes it the ingress's.
+//!
+//! The leader runs this for `POST /ingress/import`. It needs only the API, so the client runs the same
+//! code against managers of 0.2.0, which lack that route.
+//!
+//! `container` and `config` read, `settings` and `certificates` translate, `dry_run` and `exposure`
+//! check the result against a copy of Traefik, and `report` describes it.
 
 mod certificates;
+mod client;
 mod config;
 mod container;
 mod differences;
@@ -13,19 +20,18 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, bail, ensure};
 use http::StatusCode;
-use model::api::{IngressStatus, Service};
+use model::api::{ImportReport, ImportRequest, IngressStatus, Service, Task};
 use model::routing::{
     INGRESS_PREFIX, IngressSettings, Route, RouteTable, RoutedService, TRAEFIK_PREFIX, is_routed,
 };
 use model::spec::{Labels, ServiceSpec};
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+use transport::client::encoded;
 
-use super::cluster_labels::ClusterLabels;
-use crate::client::{CallError, Client, encoded};
-use crate::commands::target;
-use crate::names::{self, NameKind};
-use crate::output::print;
 use certificates::Certificate;
+use client::Client;
+pub use client::{Refused, Transport};
 use config::Config;
 use container::Container;
 use dry_run::DryRun;
@@ -33,54 +39,44 @@ use settings::{IngressPorts, Translation};
 
 const EXTENSIONS: [&str; 3] = [".toml", ".yaml", ".yml"];
 
-/// `swarmctl ingress import`
-#[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Traefik keeps its ports, and goes on serving until you remove it.\n\nExamples:\n  \
-    swarmctl ingress import proxy_traefik\n  \
-    swarmctl ingress import proxy_traefik --apply"
-)]
-pub struct ImportArgs {
-    /// The service that runs Traefik 2 or 3
-    #[arg(add = names::of(NameKind::Service))]
-    service: String,
-    /// Apply the import instead of only reporting it
-    #[arg(long)]
-    apply: bool,
-    /// Skip the check against a copy of Traefik; may expose routers that Traefik has disabled
-    #[arg(long)]
-    no_verify: bool,
-}
-
-pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()> {
-    let name = crate::service_name::resolve(client, &args.service).await?;
-    let traefik: Service = client.get(&format!("/services/{}", encoded(&name))).await?;
+/// Imports, or only reports. `cancel` ends it unless it has begun to store its result.
+///
+/// # Errors
+/// When a call fails, or the ingress would serve what Traefik refuses. It is safe to repeat.
+pub async fn run(
+    api: &dyn Transport,
+    request: &ImportRequest,
+    cancel: &CancellationToken,
+) -> anyhow::Result<ImportReport> {
+    let client = Client(api);
+    let traefik: Service = client.get(&format!("/services/{}", encoded(&request.service))).await?;
     let mut services: Vec<Service> = client.get("/services?status=true").await?;
     services.retain(|service| service.id != traefik.id);
     let others = services.iter().filter_map(|it| Some((it.id.parse().ok()?, &*it.spec)));
     let others: Vec<(model::ServiceId, &ServiceSpec)> = others.collect();
-    let mut cluster = ClusterLabels::read(client).await?;
-    let old = IngressSettings::of(&cluster.labels);
+    let mut cluster: Value = client.get("/swarm").await?;
+    let labels: Option<Labels> = serde_json::from_value(cluster["Spec"]["Labels"].take())?;
+    let mut labels = labels.unwrap_or_default();
+    let old = IngressSettings::of(&labels);
     let are_free = !others.iter().any(|(_, spec)| is_routed(&spec.labels, false));
     let ports = IngressPorts { http: old.http_port, https: old.https_port, are_free };
 
-    let (_, task) = target::find_task(client, &name).await?.context("the service is gone")?;
-    let container =
-        Container::inspect(client, target::find(client, &task.id).await?.container).await?;
+    let (node, container) = running_container(client, &traefik).await?;
+    let container = Container::inspect(client, container).await?;
     let config = static_config(&container).await.context("nothing was imported")?;
     let read = read(&container, config.lowercased(), &traefik.spec, &others, ports).await;
     let (mut translation, certificates) = read.context("nothing was imported")?;
-    translation.limit_trust(&cluster.labels);
-    merge(&mut cluster.labels, &mut translation);
-    let (settings, errors) = IngressSettings::read(&cluster.labels);
+    translation.limit_trust(&labels);
+    merge(&mut labels, &mut translation);
+    let (settings, errors) = IngressSettings::read(&labels);
     let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
     ensure!(errors.is_empty(), "nothing was imported: {}", errors.join("; "));
     let routed = others.iter().map(|(id, spec)| RoutedService::new(*id, spec, &settings));
     let routed: Vec<_> = routed.filter(|service| is_routed(&service.labels, true)).collect();
     let table = RouteTable::new(&routed, &settings.imported());
-    if !args.no_verify {
-        let (spec, node, command) = (&*traefik.spec, &*task.node_id, &*container.command);
-        let copy = DryRun { client, spec, node, command, config: &config };
+    if !request.no_verify {
+        let (spec, node, command) = (&*traefik.spec, &*node, &*container.command);
+        let copy = DryRun { client, cancel, spec, node, command, config: &config };
         verify(&copy, &services, &table, &mut translation).await?;
     }
     ensure!(
@@ -88,24 +84,37 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
         "nothing was imported, because the ingress would serve what Traefik refuses:\n  {}\nCorrect or remove what is named, and import again.",
         translation.objections.join("\n  ")
     );
-    print(&report::render(&others, &table, &settings, &translation))?;
-    print(&format!("Certificates: {}.\n\n", certificates.len()))?;
-
-    let name = &traefik.spec.name;
-    if !args.apply {
-        return print(&format!(
-            "Nothing was changed. To import: swarmctl ingress import {name} --apply\n"
-        ));
+    let mut report = ImportReport {
+        service: traefik.spec.name.clone(),
+        certificates: certificates.len(),
+        ..report::of(&others, &table, &settings, &translation)
+    };
+    ensure!(!cancel.is_cancelled(), "nothing was imported: interrupted");
+    if !request.apply {
+        return Ok(report);
     }
     // Before the settings, which would have them ordered anew.
     let is_sni_strict = table.routes().iter().any(|route| route.is_sni_strict);
-    if let Some(host) = store(client, &certificates, is_sni_strict).await? {
-        cluster.labels.entry(format!("{INGRESS_PREFIX}default_certificate")).or_insert(host);
+    if let Some(host) = store(client, &certificates, is_sni_strict, &mut report.warnings).await? {
+        labels.entry(format!("{INGRESS_PREFIX}default_certificate")).or_insert(host);
     }
-    cluster.write(client).await?;
-    print(&format!(
-        "Imported. The ingress takes the ports when Traefik stops: swarmctl service rm {name}\n"
-    ))
+    cluster["Spec"]["Labels"] = serde_json::to_value(labels)?;
+    let update = format!("/swarm/update?version={}", cluster["Version"]["Index"]);
+    client.post(&update, &cluster["Spec"]).await?;
+    Ok(report)
+}
+
+/// The ids of the node and the container of the service's first running task.
+async fn running_container(
+    client: Client<'_>,
+    service: &Service,
+) -> anyhow::Result<(String, String)> {
+    let mut tasks: Vec<Task> = client.list("tasks", "service", &service.id).await?;
+    tasks.retain(|it| it.desired_state == "running" && it.status.state == "running");
+    let (first, name) = (tasks.into_iter().min_by_key(|it| it.slot), &service.spec.name);
+    first.and_then(|it| Some((it.node_id, it.status.container_status?.container_id))).with_context(
+        || format!("no task of {name} is running (why: swarmctl explain service {name})"),
+    )
 }
 
 /// Objects to each route that would lead to a service while Traefik's router does not.
@@ -131,7 +140,6 @@ async fn verify(
             routes.push((&*spec.name, route));
         }
     }
-    eprintln!("Asking a temporary copy of Traefik which routers it serves");
     let found = copy.objections(|config| config.objections(&routes, translation)).await;
     let found =
         found.context("nothing was imported: cannot ask the copy (--no-verify skips that)")?;
@@ -251,22 +259,24 @@ fn merge(labels: &mut Labels, translation: &mut Translation) {
 
 /// Returns a host of the default certificate.
 async fn store(
-    client: &Client,
+    client: Client<'_>,
     certificates: &[Certificate],
     is_sni_strict: bool,
+    warnings: &mut Vec<String>,
 ) -> anyhow::Result<Option<String>> {
     for Certificate { secret, .. } in certificates {
-        match client.post::<_, Value>("/secrets/create", secret).await {
-            Ok(_) | Err(CallError::Refused { status: StatusCode::CONFLICT, .. }) => {}
-            Err(CallError::Refused { status: StatusCode::BAD_REQUEST, message }) => {
+        let Err(error) = client.post("/secrets/create", secret).await else { continue };
+        match Refused::status_of(&error) {
+            Some(StatusCode::CONFLICT) => {}
+            Some(StatusCode::BAD_REQUEST) => {
                 ensure!(
                     !is_sni_strict,
-                    "the settings were not imported, because sniStrict would refuse the hosts of the certificate {}: {message}\nReplace or remove that certificate, and import again.",
+                    "the settings were not imported, because sniStrict would refuse the hosts of the certificate {}: {error}\nReplace or remove that certificate, and import again.",
                     secret.name
                 );
-                eprintln!("warning: the certificate {} is not imported: {message}", secret.name);
+                warnings.push(format!("the certificate {} is not imported: {error}", secret.name));
             }
-            Err(error) => return Err(error.into()),
+            _ => return Err(error),
         }
     }
     let Some(default) = certificates.iter().find(|it| it.is_default) else { return Ok(None) };

@@ -1,9 +1,9 @@
 //! Says for each router how the ingress will serve it, by the route table that nodes will build.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use model::ServiceId;
+use model::api::{ImportReport, ImportResult, ImportedRouter};
 use model::routing::{
     IngressSettings, Middleware, Route, RouteTable, Tls, has_traefik_labels, host_matches,
     ineffective_labels,
@@ -11,22 +11,14 @@ use model::routing::{
 use model::spec::ServiceSpec;
 
 use super::settings::Translation;
-use crate::output::Table;
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
-    Same,
-    Different,
-    Refused,
-}
 
 /// `services` are all but Traefik's.
-pub(super) fn render(
+pub(super) fn of(
     services: &[(ServiceId, &ServiceSpec)],
     table: &RouteTable,
     settings: &IngressSettings,
     translation: &Translation,
-) -> String {
+) -> ImportReport {
     let owner = |route: &Route| {
         services.iter().find(|it| it.0 == route.owner).map_or("Traefik", |it| &it.1.name)
     };
@@ -34,50 +26,40 @@ pub(super) fn render(
     for route in table.routes().iter().filter(|route| route.is_traefik) {
         routers.entry((owner(route), &route.name)).or_default().push(route);
     }
-    let mut list = Table::new(&["ROUTER", "DEFINED BY", "RULE", "HTTP", "HTTPS", "RESULT"]);
-    let (mut details, mut verdicts) = (String::new(), Vec::new());
-    for ((service, name), routes) in &routers {
-        let (verdict, reasons) = judge(routes, table, translation);
-        let result = ["same", "different", "refused"][verdict as usize];
-        let [http, https] = [false, true].map(|is_tls| behaviour(routes, is_tls));
-        list.row([name, *service, &routes[0].summary, &http, &https, result]);
-        for reason in reasons {
-            let _ = writeln!(details, "{name} ({service}): {reason}");
-        }
-        verdicts.push(verdict);
+    let mut report = ImportReport::default();
+    for ((service, name), routes) in routers {
+        let (result, reasons) = judge(&routes, table, translation);
+        report.routers.push(ImportedRouter {
+            name: name.clone(),
+            defined_by: service.to_owned(),
+            rule: routes[0].summary.clone(),
+            http: behaviour(&routes, false),
+            https: behaviour(&routes, true),
+            result,
+            reasons: Vec::from_iter(reasons),
+        });
     }
     for (_, spec) in services.iter().filter(|(_, spec)| has_traefik_labels(spec)) {
         for warning in ineffective_labels(spec, &settings.traefik) {
-            let _ = writeln!(details, "{}: {warning}", spec.name);
+            report.ineffective_labels.push(format!("{}: {warning}", spec.name));
         }
     }
-    let mut text = format!(
-        "{}\n{details}{}For all routers:\n",
-        list.render(),
-        if details.is_empty() { "" } else { "\n" }
-    );
     let mut seen = BTreeSet::new();
-    let general = translation.differences.iter().map(String::as_str);
-    for difference in general.filter(|it| seen.insert(*it)) {
-        let _ = writeln!(text, "- {difference}");
-    }
-    let count = |wanted| verdicts.iter().filter(|it| **it == wanted).count();
-    let [same, different, refused] =
-        [Verdict::Same, Verdict::Different, Verdict::Refused].map(count);
-    text + &format!(
-        "\nRouters: {same} the same, {different} different, {refused} refused with 503.\n"
-    )
+    report
+        .differences
+        .extend(translation.differences.iter().filter(|it| seen.insert(*it)).cloned());
+    report
 }
 
 fn judge(
     routes: &[&Route],
     table: &RouteTable,
     translation: &Translation,
-) -> (Verdict, BTreeSet<String>) {
+) -> (ImportResult, BTreeSet<String>) {
     let errors: BTreeSet<String> =
         routes.iter().flat_map(|it| &it.errors).map(ToString::to_string).collect();
     if !errors.is_empty() {
-        return (Verdict::Refused, errors);
+        return (ImportResult::Refused, errors);
     }
     let mut reasons: BTreeSet<String> =
         routes.iter().flat_map(|it| it.differences.clone()).collect();
@@ -128,7 +110,7 @@ fn judge(
             format!("plain HTTP is redirected for what the router {} guards over HTTPS", other.name)
         }));
     }
-    (if reasons.is_empty() { Verdict::Same } else { Verdict::Different }, reasons)
+    (if reasons.is_empty() { ImportResult::Same } else { ImportResult::Different }, reasons)
 }
 
 fn only_redirects(route: &Route) -> bool {

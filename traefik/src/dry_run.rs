@@ -4,29 +4,30 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, bail};
 use data_encoding::BASE64;
-use futures_util::FutureExt as _;
 use http::Request;
+use hyper_util::rt::TokioIo;
 use model::api::Task;
+use model::log_stream::{LogLine, Splitter};
 use model::spec::{ContainerSpec, EngineOptions, LOCAL_VOLUMES_LABEL, ServiceSpec};
 use serde_json::{Value, json};
-use transport::client::{full, read, send};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use transport::client::{boxed, full, send};
 
 use super::config::Config;
 use super::exposure::RuntimeConfig;
-use crate::client::Client;
-use crate::commands::port_forward;
-use crate::wait;
+use crate::client::{Client, body_of};
 
 /// Begins the names of the service and its secret, and is the label that marks them as ours.
 const NAME: &str = "swarmctl-traefik-import";
+/// More parts than any of Traefik's keys has. It bounds the recursion over a key.
+const MAX_DEPTH: usize = 16;
 const API_PORT: u16 = 8080;
-/// In bytes; a router takes about 500.
-const MAX_RESPONSE: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(90);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-const EXIT_INTERRUPTED: i32 = 130;
+const INTERVAL: Duration = Duration::from_millis(250);
 /// An older copy is that of an import which was killed.
 const ABANDONED_AFTER: Duration = Duration::from_secs(120);
 /// Providers deliver one by one, and Traefik does not say when all have. An answer counts when it has
@@ -35,7 +36,8 @@ const SETTLED: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
 
 /// The running Traefik that is copied.
 pub(super) struct DryRun<'a> {
-    pub client: &'a Client,
+    pub client: Client<'a>,
+    pub cancel: &'a CancellationToken,
     pub spec: &'a ServiceSpec,
     pub node: &'a str,
     pub command: &'a [String],
@@ -50,28 +52,16 @@ impl DryRun<'_> {
         judge: impl Fn(&RuntimeConfig) -> Vec<String>,
     ) -> anyhow::Result<Vec<String>> {
         let name = format!("{NAME}-{:x}", jiff::Timestamp::now().subsec_nanosecond());
-        let interrupted = crate::signals::interrupted().boxed().shared();
-        // The first poll installs the handlers.
-        let _ = interrupted.clone().now_or_never();
         let outcome = async {
             // Not cut short, because a create could then take effect after the clean-up.
             let service = self.start(&name).await?;
             tokio::select! {
-                () = interrupted.clone() => bail!("interrupted"),
+                () = self.cancel.cancelled() => bail!("interrupted"),
                 outcome = self.ask(&service, judge) => outcome,
             }
         };
         let outcome = outcome.await;
         self.remove(&name).await.with_context(|| format!("cannot remove {name}"))?;
-        if interrupted.clone().now_or_never().is_some() {
-            eprintln!("Interrupted. Nothing was imported.");
-            std::process::exit(EXIT_INTERRUPTED);
-        }
-        // The handlers stay for the life of the process, so they must now end it.
-        tokio::spawn(interrupted.map(|()| {
-            eprintln!("Interrupted. An --apply may have stored a part; repeat it to finish.");
-            std::process::exit(EXIT_INTERRUPTED)
-        }));
         outcome
     }
 
@@ -121,14 +111,16 @@ impl DryRun<'_> {
         judge: impl Fn(&RuntimeConfig) -> Vec<String>,
     ) -> anyhow::Result<Vec<String>> {
         let (mut last, mut since, mut trouble) = (None, Instant::now(), anyhow!("it has no task"));
-        wait::until(Some(TIMEOUT), async |waiter| {
-            let mut tasks: Vec<Task> = self.client.list("/tasks", &[("service", service)]).await?;
-            ensure!(!waiter.is_late(), "no answer within {} s: {trouble:#}", TIMEOUT.as_secs());
-            let Some(task) = tasks.pop() else { return Ok(None) };
+        let deadline = since + TIMEOUT;
+        while Instant::now() < deadline {
+            sleep(INTERVAL).await;
+            let tasks = self.client.list::<Task>("tasks", "service", service).await;
+            let Ok(mut tasks) = tasks.map_err(|error| trouble = error) else { continue };
+            let Some(task) = tasks.pop() else { continue };
             if matches!(&*task.status.state, "failed" | "rejected" | "complete") {
                 bail!("it has ended: {}\n{}", task.status.err, self.errors(&task).await.join("\n"));
             }
-            let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.runtime_config(&task)).await;
+            let answer = timeout(REQUEST_TIMEOUT, self.runtime_config(&task)).await;
             match answer.context("its API does not answer").flatten() {
                 Err(error) => trouble = error,
                 Ok(config) if last.as_ref() != Some(&config) => {
@@ -137,27 +129,33 @@ impl DryRun<'_> {
                 }
                 Ok(config) => match judge(&config) {
                     found if since.elapsed() < SETTLED[usize::from(!found.is_empty())] => {}
-                    found if found.is_empty() => return Ok(Some(found)),
-                    found => return Ok(Some([found, self.errors(&task).await].concat())),
+                    found if found.is_empty() => return Ok(found),
+                    found => return Ok([found, self.errors(&task).await].concat()),
                 },
             }
-            Ok(None)
-        })
-        .await
+        }
+        bail!("no answer within {} s: {trouble:#}", TIMEOUT.as_secs())
     }
 
     async fn runtime_config(&self, task: &Task) -> anyhow::Result<RuntimeConfig> {
-        let stream = port_forward::connect(self.client, &task.id, API_PORT).await?;
+        let forward = Request::post(format!("/tasks/{}/port-forward?port={API_PORT}", task.id));
+        let forward = forward.header("connection", "Upgrade").header("upgrade", "tcp");
+        let stream = hyper::upgrade::on(self.client.send(forward, Vec::new()).await?).await?;
         let request = Request::get("/api/rawdata").header("host", "localhost").body(full(""))?;
-        let body = read(send(stream, request).await?.into_body(), MAX_RESPONSE).await;
-        Ok(serde_json::from_slice(&body.map_err(|error| anyhow!(error))?)?)
+        let response = send(TokioIo::new(stream), request).await?;
+        Ok(serde_json::from_slice(&body_of(response.map(boxed)).await?)?)
     }
 
     /// Why it skips services or files. Errors of routers are left out: they may have passed.
     async fn errors(&self, task: &Task) -> Vec<String> {
-        let lines = wait::log_tail(self.client, &task.id, 1_000).await;
-        let describe = |line: &String| {
-            let entry = serde_json::from_str(line).unwrap_or_else(|_| json!({"error": line}));
+        let path = format!("/tasks/{}/logs?stdout=1&stderr=1&tail=1000", task.id);
+        let Ok(Ok(log)) = timeout(REQUEST_TIMEOUT, self.client.bytes(&path)).await else {
+            return Vec::new();
+        };
+        let lines = Splitter::framed().push(&log).unwrap_or_default();
+        let describe = |line: &LogLine| {
+            let line = String::from_utf8_lossy(line.text.trim_ascii_end());
+            let entry = serde_json::from_str(&line).unwrap_or_else(|_| json!({"error": line}));
             let parts = ["container", "message", "msg", "error"].map(|key| entry[key].as_str());
             let text = Vec::from_iter(parts.into_iter().flatten()).join(": ");
             let is_left_out = entry.get("entryPointName").is_some()
@@ -178,10 +176,9 @@ impl DryRun<'_> {
             object["Spec"]["Name"] == name || created.is_some_and(|at: jiff::Timestamp| at < limit)
         };
         for kind in ["services", "secrets"] {
-            let found: Vec<Value> =
-                self.client.list(&format!("/{kind}"), &[("label", NAME)]).await?;
+            let found: Vec<Value> = self.client.list(kind, "label", NAME).await?;
             for id in found.iter().filter(is_due).filter_map(|it| it["ID"].as_str()) {
-                self.client.delete(&format!("/{kind}/{id}")).await?;
+                self.client.send(Request::delete(format!("/{kind}/{id}")), Vec::new()).await?;
             }
         }
         Ok(())
@@ -193,7 +190,7 @@ fn static_config(original: &Config) -> Value {
     let mut config = json!({});
     for (key, value) in &original.0 {
         let lower = key.to_lowercase();
-        let mut path: Vec<&str> = lower.split('.').collect();
+        let mut path: Vec<&str> = lower.splitn(MAX_DEPTH, '.').collect();
         let value = match path[..] {
             ["entrypoints", _, "http", "middlewares"] if value.is_empty() => continue,
             ["entrypoints", _, "address"] if value.ends_with("/udp") => json!("127.0.0.1:0/udp"),
