@@ -55,6 +55,8 @@ pub mod labels {
     pub const CREATED_DIRECTORIES: &str = "swarmctl.created-directories";
     /// Which named generic resources the container holds.
     pub const RESOURCES: &str = "swarmctl.resources";
+    /// On a staging volume or helper container: the token of the operation that it was made for.
+    pub const OPERATION: &str = "swarmctl.operation";
 }
 
 /// An event for one of our containers, which should be inspected.

@@ -18,6 +18,7 @@ use super::program::{Priority, keep_tail, summary};
 use super::relay::reader_of;
 use super::staging::check_space;
 use super::{Context, image_volumes, process_group};
+use crate::engine::labels::OPERATION;
 
 /// Runs `$0` so that it fails with any of its parts. Older versions of dash lack `pipefail`.
 const STRICT: &str = r#"if command -v bash >/dev/null; then exec bash -eo pipefail -c "$0"; fi
@@ -136,10 +137,8 @@ pub(super) async fn dump(
     }
 }
 
-pub(super) const CONTAINER_PREFIX: &str = "swarmctl-restore-";
-
 fn container_name(context: &Context) -> String {
-    format!("{CONTAINER_PREFIX}{}", context.token)
+    format!("swarmctl-restore-{}", context.token)
 }
 
 /// Returns the image's volumes to which the command has written. The container has no network, so
@@ -165,7 +164,7 @@ async fn run(
     let container = json!({
         "Image": run.image, "User": run.user, "Env": run.env, "WorkingDir": run.directory,
         "Entrypoint": ["sh", "-c", format!("exec <{input}\n{STRICT}"), run.command],
-        "Healthcheck": {"Test": ["NONE"]},
+        "Healthcheck": {"Test": ["NONE"]}, "Labels": {OPERATION: context.token},
         "HostConfig": {
             "NetworkMode": "none", "SecurityOpt": ["label=disable"],
             "LogConfig": {"Type": "json-file", "Config": {"max-size": "1m"}},

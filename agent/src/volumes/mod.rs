@@ -31,7 +31,6 @@ use std::sync::Arc;
 use model::Millis;
 use model::api::TransferProgress;
 use model::object::{OperationOutcome, RepositoryAccess};
-use model::storage::STAGING_PREFIX;
 use model::wire::volumes::{VolumeCall, VolumeJob};
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
@@ -41,7 +40,7 @@ use self::engine::Engine;
 use self::error::{Result, blocking, permanent};
 use self::restic::Restic;
 pub use self::rsync::{RSYNC_SHELL, run_rsync_shell};
-use crate::engine::Docker;
+use crate::engine::{Docker, labels};
 use crate::transport::LeaderLink;
 
 /// In the agent's data directory.
@@ -98,11 +97,11 @@ impl VolumeService {
     async fn abandon_jobs(&self) -> Result<()> {
         self.jobs.stop_all().await;
         let containers = self.engine.get("/containers/json?all=1").await?;
-        for token in tokens(&containers, "/Names/0", commands::CONTAINER_PREFIX) {
+        for token in tokens(&containers) {
             commands::remove_container(&self.context(token)).await?;
         }
         let volumes = self.engine.get("/volumes").await?;
-        for token in tokens(&volumes["Volumes"], "/Name", STAGING_PREFIX) {
+        for token in tokens(&volumes["Volumes"]) {
             staging::remove(&self.context(token), &[]).await?;
         }
         let directories = std::mem::take(&mut *self.staged.lock());
@@ -167,13 +166,10 @@ impl VolumeService {
     }
 }
 
-/// Those of the operations that the engine's objects are named after.
-fn tokens(objects: &Value, name: &str, prefix: &str) -> Vec<String> {
-    let names =
-        objects.as_array().into_iter().flatten().filter_map(|it| it.pointer(name)?.as_str());
-    let rests = names.filter_map(|it| it.trim_start_matches('/').strip_prefix(prefix));
-    // A stack's name may begin alike, but its objects have an underscore.
-    rests.filter(|it| it.chars().all(|c| c.is_ascii_alphanumeric())).map(str::to_owned).collect()
+/// Those of the operations that have made these objects. A user's may have a name like theirs.
+fn tokens(objects: &Value) -> Vec<String> {
+    let all = objects.as_array().into_iter().flatten();
+    all.filter_map(|it| it["Labels"][labels::OPERATION].as_str()).map(str::to_owned).collect()
 }
 
 async fn within(limit: Millis, what: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
@@ -222,5 +218,19 @@ impl Context {
     fn report(&self, done: u64, total: u64) {
         let now = TransferProgress { done, total };
         self.progress.send_if_modified(|known| std::mem::replace(known, now.clone()) != now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_an_operation_has_made_is_cleaned_up() {
+        let volumes = json!([
+            {"Name": "swarmctl-staging-db", "Labels": null},
+            {"Name": "swarmctl-staging-a1", "Labels": {labels::OPERATION: "a1"}},
+        ]);
+        assert_eq!(tokens(&volumes), ["a1"]);
     }
 }

@@ -19,6 +19,7 @@ use model::storage::{STAGING_PREFIX, VolumeName};
 use super::Context;
 use super::error::{Result, blocking, permanent, transient};
 use super::mount_point::{self, is_mount_point};
+use crate::engine::labels::OPERATION;
 
 /// Bytes that are left free for the host's services.
 const RESERVE: u64 = 256 << 20;
@@ -46,7 +47,8 @@ fn staging_volume(context: &Context) -> VolumeName {
 
 /// A private directory in the operation's volume.
 pub(super) async fn scratch(context: &Context, name: &str) -> Result<PathBuf> {
-    let path = context.engine.ensure(&staging_volume(context), &Labels::new()).await?.join(name);
+    let labels = Labels::from([(OPERATION.to_owned(), context.token.clone())]);
+    let path = context.engine.ensure(&staging_volume(context), &labels).await?.join(name);
     DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
     Ok(path)
 }
