@@ -60,14 +60,13 @@ pub(crate) fn find(
     if is_running_with(state, old, &will_be.task) {
         return Vec::new();
     }
-    let accepted = new.labels.get(ACCEPT_DATA_LOSS_LABEL).map_or("", String::as_str);
     let mut losses = Vec::new();
     for mount in was.task.mounts().filter(|it| it.is_writable_data()) {
         let change =
             MountChange { state, old, mount, was, will_be: &will_be.task, is_renamed, follows };
         let Some(instead) = change.displacement(&str::to_owned) else { continue };
         let mut copies = change.lost_copies();
-        copies.retain(|name, _| accepted.split(',').all(|it| it.trim() != name.0));
+        copies.retain(|name, _| !is_accepted(new, name));
         if !copies.is_empty() {
             let is_mounted = will_be.task.mounts().any(|it| it.source == mount.source);
             let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
@@ -106,19 +105,92 @@ pub(crate) fn of_renamed(
     judged.min_by_key(|(_, losses)| losses.len())
 }
 
+/// The refusal for a service that was removed, and is created again without data that it had.
+/// Its former spec is gone, but its claims have outlived it.
+pub(crate) fn of_recreated(
+    before: &State,
+    after: &State,
+    name: &str,
+    follows: Follows<'_>,
+) -> Option<String> {
+    let new = after.service_named(name).filter(|it| {
+        !level3::lets_data_go(before) && Policy::of(&it.spec.labels) == Some(Policy::Stay)
+    })?;
+    let template = new.templates.get(&new.template)?;
+    let mut lost = BTreeMap::new();
+    for slot in before.claiming_slots(name) {
+        let claims = before.claims_of(name, slot);
+        // What its last task did not write to, it had given up before.
+        let own = claims.iter().filter(|(copy, _)| copy.writers().all(|it| it.is_of(name, slot)));
+        let end = own.filter_map(|(copy, _)| copy.last_written).max();
+        for (copy, claim) in claims {
+            let node = before.node(copy.node).map(AsRef::as_ref);
+            let is_kept =
+                volumes::names(new, template, Slot::Replica(slot), node).iter().any(|it| {
+                    it.contains(&copy.name)
+                        || copy.name.contains(it)
+                        || copy.name.is_directory()
+                            && follows(Path::new(&copy.name.0), Path::new(&it.0))
+                });
+            let was_used = claim.resumes
+                && claim.writes
+                && copy.dropped_at.is_none()
+                && copy.last_written >= end;
+            let has_data =
+                copy.content == VolumeContent::Data && copy.holds_data() && !is_as_given(copy);
+            if was_used
+                && has_data
+                && !is_kept
+                && !after.is_mounted_writable(&copy.name)
+                && !is_accepted(&new.spec, &copy.name)
+            {
+                lost.insert(copy.name.0.as_str(), format!("{} on {}", copy.name, copy.hostname));
+            }
+        }
+    }
+    let (names, copies): (Vec<_>, Vec<_>) = lost.into_iter().unzip();
+    (!names.is_empty()).then(|| {
+        format!(
+            "{name} would start without the data in {}, which it had until it was removed. To keep \
+             it, mount it as before\n{}",
+            few(&copies),
+            how_to_accept(name, &names)
+        )
+    })
+}
+
 /// The lines of the refusal, for the losses of each service. The harmless way comes first.
 pub(crate) fn describe(services: &[(String, Vec<Loss>)]) -> Vec<String> {
     let mut lines = Vec::new();
     for (service, losses) in services.iter().filter(|it| !it.1.is_empty()) {
         lines.extend(losses.iter().map(|loss| loss.describe(service)));
         let names = Vec::from_iter(losses.iter().flat_map(|it| it.copies.keys()).map(|it| &*it.0));
-        lines.push(format!(
-            "If you have copied that data, or {service} can do without it, pass --accept-data-loss \
-             (other clients: give the service the label {ACCEPT_DATA_LOSS_LABEL}={}). No file is deleted",
-            names.join(",")
-        ));
+        lines.push(how_to_accept(service, &names));
     }
     lines
+}
+
+fn how_to_accept(service: &str, names: &[&str]) -> String {
+    format!(
+        "If you have copied that data, or {service} can do without it, pass --accept-data-loss \
+         (other clients: give the service the label {ACCEPT_DATA_LOSS_LABEL}={}). No file is deleted",
+        names.join(",")
+    )
+}
+
+fn is_accepted(spec: &ServiceSpec, name: &VolumeName) -> bool {
+    let label = spec.labels.get(ACCEPT_DATA_LOSS_LABEL);
+    label.is_some_and(|all| all.split(',').any(|it| it.trim() == name.0))
+}
+
+/// Whether it is a directory that came with its files, and they have not changed since.
+fn is_as_given(copy: &Volume) -> bool {
+    copy.name.is_directory()
+        && copy.writers().all(|it| !it.began_empty)
+        && copy
+            .generation
+            .as_ref()
+            .is_none_or(|it| it.timeline.marks == 0 && it.ancestors.is_empty())
 }
 
 impl Loss {
@@ -315,11 +387,8 @@ impl MountChange<'_> {
         let is_prepared = |new: &Mount| new.r#type != "volume" && !creates_source(new);
         let record = self.old.spec.stack().and_then(|it| self.state.stack_data(it));
         let mut recorded = record.iter().flat_map(|it| it.directories.values());
-        let generation = copy.generation.as_ref();
-        let is_configuration = copy.name.is_directory()
+        let is_configuration = is_as_given(copy)
             && !recorded.any(|it| it.path == copy.name.0 && it.since.is_none())
-            && copy.writers().all(|it| !it.began_empty)
-            && generation.is_none_or(|it| it.timeline.marks == 0 && it.ancestors.is_empty())
             && self.replacement().is_none_or(is_prepared)
             && self.old.settings.backup.is_none()
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);

@@ -42,6 +42,10 @@ impl DryRun {
             let new = &self.state.service(old.id)?.spec;
             Some((name.clone(), data_loss::find(before, old, new, &follows)))
         });
-        self.problems = data_loss::describe(&Vec::from_iter(losses));
+        let mut problems = data_loss::describe(&Vec::from_iter(losses));
+        for spec in created {
+            problems.extend(data_loss::of_recreated(before, &self.state, &spec.name, &follows));
+        }
+        self.problems = problems;
     }
 }

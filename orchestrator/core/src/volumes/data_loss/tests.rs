@@ -190,6 +190,33 @@ fn stopped_service_keeps_its_data_too() {
 }
 
 #[test]
+fn removed_service_comes_back_only_with_its_data() {
+    for (old, data, new, passes) in [
+        ("app a:/d", "a", "app b:/d", false),
+        ("app a:/d b:/e", "a", "app b:/e", false),
+        ("app /a+:/d", "/a", "app b:/d", false),
+        ("redis", "db.1.anonymous.data", "redis a:/data", false),
+        ("redis", "db.1.anonymous.data", "redis", true),
+        ("app a:/d", "a", "app:2 a:/d b:/e", true),
+        ("app /given:/conf", "/given", "app /next:/conf", true),
+    ] {
+        let mut world = running(FeatureLevel::LATEST, old);
+        report(&mut world, data, VolumeContent::Data);
+        let (case, new) = (format!("{old} -> {new}"), [spec("db", new)]);
+        // Consent is asked for once.
+        for passes in [passes, true] {
+            let plan = stack::remove(&world.state, "s", Context::simulated(world.now));
+            let batch = plan.expect("valid").batch.expect("a batch").into_batch();
+            assert!(world.entry(batch).responses.iter().all(Result::is_ok));
+            world.advance(LONG);
+            let deployed = deploy(&mut world, &new, &DeployOptions::default());
+            assert_eq!(deployed.is_ok(), passes, "{case}: {deployed:?}");
+            deploy(&mut world, &new, &accepting()).expect(&case);
+        }
+    }
+}
+
+#[test]
 fn mount_of_a_database_that_never_started_can_be_corrected() {
     let mut world = running(FeatureLevel::LATEST, "postgres:18 a:PG/data PGDATA=PG/data");
     report(&mut world, "a", VolumeContent::Empty);
