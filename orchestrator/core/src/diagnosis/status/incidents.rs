@@ -1,10 +1,8 @@
 //! Words for the recorded incidents. `status`, `explain` and `ingress ls` all use them.
 
 use model::api::ClusterHealth::{Critical, Warning};
-use model::api::{ClusterProblem, Moment};
-use model::object::{AnswerVerdict, Incident, IncidentEvidence, IncidentKind, Node, Service};
 use model::api::{ClusterProblem, Moment, ProblemTopic};
-use model::object::{Incident, IncidentEvidence, IncidentKind, Node, Service};
+use model::object::{AnswerVerdict, Incident, IncidentEvidence, IncidentKind, Node, Service};
 use model::{NodeId, ServiceId};
 
 use super::{problem, remedy, with_log};

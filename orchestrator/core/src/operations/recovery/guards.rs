@@ -1,12 +1,9 @@
 //! Keeps a recovery from older data while newer data may only be out of sight: in another
 //! repository, or on a disk that is not mounted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, BackupSnapshot, Moment};
-use std::collections::BTreeSet;
-
-use model::api::{Backup, BackupSnapshot};
 use model::object::{OperationKind, OperationSpec};
 use model::wire::agent_call::InspectedCopies;
 use model::wire::volumes::JobError;
