@@ -21,6 +21,8 @@ cd "$(dirname "$0")/.."
 
 bins=${DIST:-${BINS:-target/x86_64-unknown-linux-gnu/debug}}
 store=$PWD/target/test-servers
+# Its mirror has a package more, which must not outdate the root of the other cases.
+[ "${CASES:-}" != balancer ] || store+=-balancer
 name=ssrv$$
 hosts=(laptop a b c d e f g h)
 declare -A address=([laptop]=10.251.7.2)

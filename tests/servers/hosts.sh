@@ -1,7 +1,8 @@
 # The laptop and the blank servers of scripts/test-servers.sh.
 
 make_root() {
-  local root=$store/root mirrored='docker.io nftables restic rsync ca-certificates apparmor curl haproxy pebble ufw linux-image-cloud-amd64 zstd'
+  local root=$store/root mirrored='docker.io nftables restic rsync ca-certificates apparmor curl pebble ufw linux-image-cloud-amd64 zstd'
+  [ "${CASES:-}" != balancer ] || mirrored+=' haproxy'
   [ "$(cat "$store/root.list" 2>/dev/null)" != "$mirrored" ] || return 0
   say "making a Debian root"
   rm -rf --one-file-system "$store"

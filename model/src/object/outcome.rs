@@ -63,6 +63,9 @@ pub struct Answers {
     pub errors: u64,
     pub old_requests: u64,
     pub old_errors: u64,
+    /// The share of requests that the old version kept waiting.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub old_overdue_percent: u64,
     pub baseline: AnswerBaseline,
 }
 

@@ -18,6 +18,8 @@ const MAX_CANARY_DEBT: i32 = 100 * 100;
 const MAX_DOUBLINGS: u32 = 4;
 /// A task without a health check is in use before it listens. For so long that is no error of its version.
 const STARTUP: Millis = Millis::from_secs(30);
+/// Failures that are further apart are not one outage.
+const MAX_FAILURE_GAP: Millis = Millis::from_secs(60);
 
 /// One node's view of a service.
 #[derive(Debug)]
@@ -32,6 +34,7 @@ pub struct Balancer {
     /// The attempts that have failed in a row, at any tasks, and when they became an outage.
     failures: u64,
     outage_since: Timestamp,
+    counted_at: Timestamp,
 }
 
 #[derive(Debug)]
@@ -100,6 +103,7 @@ impl Balancer {
             retry_credit: MAX_RETRY_CREDIT,
             failures: 0,
             outage_since: now,
+            counted_at: now,
         };
         balancer.update(service, now);
         balancer
@@ -237,7 +241,8 @@ impl Balancer {
     /// For how long the outage has lasted, if there is one.
     #[must_use]
     pub fn failing_for(&self, now: Timestamp) -> Option<Millis> {
-        (self.failures >= OUTAGE_ERRORS).then(|| now.since(self.outage_since))
+        (self.failures >= OUTAGE_ERRORS && now.since(self.counted_at) <= MAX_FAILURE_GAP)
+            .then(|| now.since(self.outage_since))
     }
 
     /// Adds an attempt to the figures, without an effect on the choice of tasks.
@@ -263,10 +268,18 @@ impl Balancer {
         let is_unfinished = outcome == AttemptOutcome::Unfinished;
         health.stats.record(milliseconds, is_error);
         health.stats.unfinished += u64::from(is_unfinished);
+        if now.since(std::mem::replace(&mut self.counted_at, now)) > MAX_FAILURE_GAP {
+            self.failures = 0;
+        }
         self.failures = if is_error || is_unfinished { self.failures + 1 } else { 0 };
         if self.failures == OUTAGE_ERRORS {
             self.outage_since = now;
         }
+    }
+
+    /// Turns an attempt that was counted as a success into an error.
+    pub fn count_late_error(&mut self, task: TaskId) {
+        self.tasks.entry(task).and_modify(|health| health.stats.errors += 1);
     }
 
     /// Counts an attempt. Returns whether that ejected the task.

@@ -136,3 +136,14 @@ fn sticky_clients_move_to_the_canary_by_its_share_and_stay() {
     }
     assert_eq!(cookies.iter().filter(|task| **task == canary).count(), 10);
 }
+
+#[test]
+fn failures_of_long_ago_are_no_part_of_an_outage() {
+    let (mut balancer, task) = (balancer(0, false), TaskId(Id(0)));
+    (0..3).for_each(|_| balancer.count(task, Failure, 1.0, Timestamp(0)));
+    assert_eq!(balancer.failing_for(Timestamp(9_000)), Some(Millis(9_000)));
+    let later = Timestamp(3_600_000);
+    assert_eq!(balancer.failing_for(later), None);
+    balancer.count(task, Failure, 1.0, later);
+    assert_eq!(balancer.failing_for(later), None);
+}

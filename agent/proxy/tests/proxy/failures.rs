@@ -193,3 +193,13 @@ async fn a_silent_file_or_page_is_overdue_and_a_silent_stream_is_served() {
     harness.tasks.release.notify_waiters();
     until_figures(&harness, [4, 0, 1, 0]).await;
 }
+
+#[tokio::test]
+async fn a_chunked_body_that_is_cut_after_a_pause_is_one_error() {
+    let harness = Harness::new(&[], &[1]);
+    let _clients = ["application/json; charset=utf-8", "application/jsonl"]
+        .map(|it| tokio::spawn(harness.send(&format!("GET /pause?cut\nx-content-type: {it}"))));
+    until_figures(&harness, [1, 0, 0, 1]).await;
+    harness.tasks.release.notify_waiters();
+    until_figures(&harness, [2, 2, 0, 0]).await;
+}

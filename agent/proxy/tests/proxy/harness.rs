@@ -235,11 +235,12 @@ async fn respond(
                     response = response.header(name, value);
                 }
             }
+            let breaks = request.uri().query() == Some("cut");
             let half = || Ok::<_, BoxError>(Frame::data(Bytes::from("half")));
             let first = futures_util::stream::iter([half()]);
             let rest = futures_util::stream::once(async move {
                 tasks.release.notified().await;
-                half()
+                if breaks { Err(BoxError::from("crash")) } else { half() }
             });
             return Ok(response.body(BodyExt::boxed(StreamBody::new(first.chain(rest))))?);
         }

@@ -158,7 +158,11 @@ fn overdue(state: &State, service: &Service, counted: &[&ServiceTraffic]) -> u64
 fn has_found_outage(service: &Service, counted: &ServiceTraffic, now: Timestamp) -> bool {
     let age = service.rollout.as_ref().map(|it| now.since(it.started_at));
     counted.failing_for > age
-        && recorded(service).unwrap_or_default().baseline == AnswerBaseline::Recent
+        && match recorded(service).unwrap_or_default().baseline {
+            AnswerBaseline::Recent => true,
+            AnswerBaseline::Since(end) => counted.failing_for < Some(now.since(end)),
+            AnswerBaseline::Inherited => false,
+        }
 }
 
 /// Between two versions, an unfinished response counts as an error: pauses that are meant cancel out.
@@ -197,7 +201,7 @@ impl Window {
         let mut counted =
             state.witnesses(service).into_iter().filter_map(|it| traffic.services.get(&it));
         if self.outage.errors < OUTAGE_ERRORS
-            && [&old, &self.new].iter().all(|it| it.errors == it.requests)
+            && [&old, &self.old, &self.new].iter().all(|it| it.errors >= it.requests)
             && counted.any(|it| has_found_outage(service, it, now))
         {
             (self.outage.requests, self.outage.errors) = (OUTAGE_ERRORS, OUTAGE_ERRORS);
@@ -250,10 +254,11 @@ impl Window {
             .as_ref()
             .filter(|it| old.latency.is_empty() && error_rate(it) < 0.5)
             .unwrap_or(old);
-        // The share of requests that the old version kept waiting too.
         let past = self.past.as_ref().filter(|_| stored.baseline != AnswerBaseline::Inherited);
-        let usual =
-            past.map_or(0.0, |it| it.overdue as f64 / (it.requests + it.overdue + 1) as f64);
+        let old_overdue_percent = past.map_or(stored.old_overdue_percent, |it| {
+            100 * it.overdue / (it.requests + it.overdue + 1)
+        });
+        let usual = old_overdue_percent as f64 / 100.0;
         let is_prompt = usual < 0.5 && timed.exceeded_by(timed.requests / 100) < LONG_POLL;
         let open =
             if is_prompt && newest.is_some() { overdue(state, service, &counted) } else { 0 };
@@ -280,10 +285,12 @@ impl Window {
             _ => &begun,
         };
         let answers = Answers {
-            requests: new.requests,
+            // A long response may fail in a later round than it was counted in.
+            requests: new.requests.max(new.errors),
             errors: new.errors,
-            old_requests: old.requests,
+            old_requests: old.requests.max(old.errors),
             old_errors: old.errors,
+            old_overdue_percent,
             ..stored
         };
         // A quiet site has too few requests for the test.

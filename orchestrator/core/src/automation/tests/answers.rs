@@ -156,20 +156,60 @@ fn superseded_version_excuses_nothing_but_an_earlier_outage_does() {
 
 /// The state of an update after rounds in which `count` adds to the figures of its new task.
 fn state_after(past: &RequestStats, count: impl Fn(&mut ServiceTraffic, model::TaskId)) -> String {
-    let (mut world, mut trials) = (updated("pause"), Trials::default());
-    let (id, node, task) = (service(&world).id, world.node("m1"), world.newest("web", 1).id);
+    state_in(&mut updated("pause"), 18, past, count)
+}
+
+fn state_in(
+    world: &mut TestCluster,
+    rounds: u64,
+    past: &RequestStats,
+    count: impl Fn(&mut ServiceTraffic, model::TaskId),
+) -> String {
+    let mut trials = Trials::default();
+    let (id, node, task) = (service(world).id, world.node("m1"), world.newest("web", 1).id);
     let mut counted = NodeTraffic::default();
-    for _ in 0..18 {
+    for _ in 0..rounds {
         count(counted.services.entry(id).or_default(), task);
         let findings = Findings {
             traffic: vec![(node, counted.clone())],
             past_traffic: [(id, vec![(node, TrafficSteps::from([(0, past.clone())]))])].into(),
             ..Findings::default()
         };
-        control(&mut world, &mut trials, findings);
-        pass(&mut world, 2);
+        control(world, &mut trials, findings);
+        pass(world, 2);
     }
-    report(&world.state, &service(&world), Vec::new(), world.now).update.expect("an update").state
+    report(&world.state, &service(world), Vec::new(), world.now).update.expect("an update").state
+}
+
+#[test]
+fn usual_pauses_are_inherited_from_a_superseded_update() {
+    let mut world = updated("pause");
+    let past = RequestStats { requests: 100, overdue: 40, ..RequestStats::default() };
+    state_in(&mut world, 1, &past, |_, _| {});
+    edit(&mut world, |spec| spec.task_template.force_update += 1);
+    let state = state_in(&mut world, 18, &past, |own, task| {
+        own.tasks.entry(task).or_default().requests += 2;
+        *own.overdue.entry(task).or_default() += 1;
+    });
+    assert_eq!(state, "completed");
+}
+
+#[test]
+fn outage_excuses_an_update_only_if_it_began_after_the_last_rollback() {
+    for (seconds, state) in [(15, "completed"), (600, "paused")] {
+        let mut world = updated("rollback");
+        serve(&mut world, 0, &[100; 18]);
+        pass(&mut world, 60);
+        edit(&mut world, |spec| {
+            spec.task_template.force_update += 1;
+            spec.update_config.get_or_insert_default().failure_action = "pause".to_owned();
+        });
+        let found = state_in(&mut world, 18, &RequestStats::default(), |own, task| {
+            own.tasks.entry(task).or_default().record(20.0, true);
+            own.failing_for = Some(model::Millis::from_secs(seconds));
+        });
+        assert_eq!(found, state);
+    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Gets a response from some task of a service: waits for one, moves on to the next, retries.
 
+mod in_flight;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -13,22 +15,20 @@ use agent_core::net::routes::{BackendLocation, IngressBackend};
 use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
-use http_body_util::BodyExt as _;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Incoming;
 use model::wire::traffic::{RequestOutcomes, ServiceTraffic};
 use model::{Millis, ServiceId, TaskId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
-use transport::client::{BoxError, HttpBody};
 
 use crate::body::{Reply, RequestBody, Upload, reply, unavailable};
 use crate::event_stream;
 use crate::headers::value;
 use crate::long_polls::LongPolls;
 use crate::pool::{Lease, Pool};
-use crate::response_body::{BodyEvent, ResponseBody};
 use crate::shared::Shared;
+pub(crate) use in_flight::InFlight;
 
 /// The pause after all tasks were tried; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
@@ -39,8 +39,6 @@ const MAX_ROUND: usize = 8;
 const PATIENCE: Duration = Duration::from_millis(1_500);
 /// After this long its request has failed even if the task serves others, though not the task.
 const LONG_WAIT: Duration = Duration::from_secs(4);
-/// A body that has been flowing may pause for this long before it is overdue.
-const LONG_PAUSE: Duration = Duration::from_secs(15);
 /// A task that has served others during a client's wait, or this long before it, does not hang.
 const RECENTLY: Millis = Millis::from_secs(5);
 
@@ -86,91 +84,6 @@ pub(crate) struct SendOptions {
 impl SendOptions {
     pub fn to(port: u16) -> SendOptions {
         SendOptions { port, h2c: false, timeout: None, sticky: None, passes_host: true }
-    }
-}
-
-/// What a response occupies until its end.
-pub(crate) struct InFlight {
-    pub lease: Lease,
-    slot: Slot,
-    upload: Option<Arc<Upload>>,
-    /// The end of the body decides whether the request was served.
-    is_undecided: bool,
-    /// The task's figures get the attempt when its body ends or proves to be long.
-    is_uncounted: bool,
-    /// The milliseconds until the headers.
-    latency: f64,
-    /// Without a length, a body may be a stream that has nothing to say. A page rarely is.
-    has_length: bool,
-    is_page: bool,
-    /// Its number among the unanswered, during a stall.
-    number: Option<u64>,
-}
-
-impl InFlight {
-    /// The response's body, which keeps this and `guard` alive until it has been sent or dropped.
-    pub fn pass_on(mut self, body: Incoming, guard: impl Send + Sync + 'static) -> HttpBody {
-        let patience = self.is_undecided.then_some(PATIENCE);
-        let report = move |event: BodyEvent| {
-            let _guard = &guard;
-            self.note(event);
-        };
-        ResponseBody::new(body, patience, report)
-            .map_err(|error| -> BoxError { error.into() })
-            .boxed()
-    }
-
-    fn note(&mut self, event: BodyEvent) {
-        let (service, task) = (&self.slot.0, self.lease.pool.backend.task);
-        if let Some(number) = self.number.take() {
-            service.state.lock().unanswered.remove(&number);
-        }
-        match event {
-            BodyEvent::Stalled if (self.has_length || self.is_page) && self.is_up_to_task() => {
-                let grace = if self.is_uncounted { Duration::ZERO } else { LONG_PAUSE };
-                self.number = Some(service.note_wait(task, grace));
-            }
-            BodyEvent::Stalled | BodyEvent::Flowing => self.count(AttemptOutcome::Success),
-            BodyEvent::Ended { is_broken: false, stall: None } => {}
-            BodyEvent::Ended { .. } if !self.is_up_to_task() => {}
-            BodyEvent::Ended { is_broken, stall }
-                if is_broken || (self.has_length && stall >= Some(LONG_WAIT)) =>
-            {
-                let (errors, timeouts) = (u64::from(is_broken), u64::from(!is_broken));
-                service
-                    .state
-                    .lock()
-                    .outcomes
-                    .add(RequestOutcomes { served: 0, errors, timeouts }, None);
-                self.is_undecided = false;
-                // A download can still fail, but a stream has to end somehow.
-                self.is_uncounted |= self.has_length;
-                self.count(AttemptOutcome::Failure);
-            }
-            BodyEvent::Ended { .. } => self.count(AttemptOutcome::Unfinished),
-        }
-    }
-
-    /// A task may wait for an upload, and cuts its endless responses when it has left the routing.
-    fn is_up_to_task(&self) -> bool {
-        self.is_undecided
-            && self.upload.as_ref().is_none_or(|it| it.client_error(true).is_none())
-            && self.slot.0.has_task(self.lease.pool.backend.task)
-    }
-
-    fn count(&mut self, outcome: AttemptOutcome) {
-        if std::mem::take(&mut self.is_uncounted) {
-            let (service, task) = (&self.slot.0, self.lease.pool.backend.task);
-            service.state.lock().balancer.count(task, outcome, self.latency, service.shared.now());
-        }
-    }
-}
-
-impl Drop for InFlight {
-    fn drop(&mut self) {
-        self.upload.iter().flat_map(|it| &it.continuation).for_each(|it| it.close());
-        self.count(AttemptOutcome::Success);
-        self.slot.0.state.lock().outcomes.served += u64::from(self.is_undecided);
     }
 }
 
@@ -449,18 +362,7 @@ impl Service {
                         .iter()
                         .flat_map(|it| &it.continuation)
                         .for_each(|it| it.answered(response.status()));
-                    let is_undecided = !is_failure(&response) && !is_stream(&response);
-                    let in_flight = InFlight {
-                        lease,
-                        slot,
-                        upload,
-                        is_undecided,
-                        is_uncounted: is_undecided,
-                        latency: sent_at.elapsed().as_secs_f64() * 1e3,
-                        has_length: response.body().size_hint().lower() > 0,
-                        is_page: has_type(&response, "text/html"),
-                        number: None,
-                    };
+                    let in_flight = InFlight::new(&response, lease, slot, upload, sent_at);
                     return Ok((response, in_flight));
                 }
                 Err(AttemptError::Unsent) => {}
@@ -616,14 +518,13 @@ fn is_failure(response: &Response<Incoming>) -> bool {
 
 /// A stream has served its client when it begins, however it ends.
 fn is_stream(response: &Response<Incoming>) -> bool {
+    let kind = media_type(response);
     response.status() == StatusCode::SWITCHING_PROTOCOLS
-        || has_type(response, "text/event-stream")
-        || has_type(response, "application/grpc")
+        || kind == "text/event-stream"
+        || kind.starts_with("application/grpc")
 }
 
-fn has_type(response: &Response<Incoming>, prefix: &str) -> bool {
-    response
-        .headers()
-        .get(CONTENT_TYPE)
-        .is_some_and(|it| it.as_bytes().starts_with(prefix.as_bytes()))
+fn media_type(response: &Response<Incoming>) -> &str {
+    let header = response.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    header.and_then(|it| it.split([';', ',', ' ']).next()).unwrap_or("")
 }
