@@ -30,7 +30,7 @@ impl Transaction<'_> {
 /// Whether the channel has got the notice that tells of this one.
 fn was_told(channel: &Channel, notice: &Notice, open: &BTreeMap<String, Notice>) -> bool {
     let first = notice.told_by.as_ref().and_then(|key| open.get(key));
-    first.is_some_and(|it| channel.created_at <= it.at && channel.spec.takes(it))
+    first.is_some_and(|it| channel.created_at <= it.at)
 }
 
 fn on_its_own(notice: &Notice) -> Notice {

@@ -1,5 +1,5 @@
 //! One cause is one notification. Each notice records its cause and the outages that it reports.
-//! It is not sent if an earlier one has the same cause and has reported those outages.
+//! It is not sent if an earlier one has the same cause and has reported as much.
 
 use std::collections::BTreeMap;
 
@@ -20,19 +20,27 @@ const LAST_REQUESTS: Millis = Millis::from_secs(30);
 /// By key.
 type Notices = BTreeMap<String, Notice>;
 
+/// A failure speaks for its whole cause, and a problem only for the services that it names.
+fn tells_of(first: &Notice, new: &Notice) -> bool {
+    let names_all = !new.services.is_empty() && first.services.is_superset(&new.services);
+    first.cause.is_some()
+        && first.cause == new.cause
+        && (first.critical || !new.critical)
+        && first.outages.is_superset(&new.outages)
+        && (first.status == Failed || names_all)
+}
+
 /// Marks the notices of which another tells, and drops the problems of which an open one does.
 pub(super) fn leave_to_first(notices: &mut Notices, open: &Notices) {
     let mut sent = Vec::from_iter(open.values().filter(|it| it.told_by.is_none()).cloned());
     for new in notices.values_mut().filter(|it| it.status == Failed && !open.contains_key(&it.key))
     {
-        let first = sent.iter().find(|it| it.status == Firing && it.cause == new.cause);
+        let first = sent.iter().find(|it| it.status == Firing && tells_of(it, new));
         new.told_by = first.map(|it| it.key.clone());
         sent.extend(new.told_by.is_none().then(|| new.clone()));
     }
     notices.retain(|key, new| {
-        let telling =
-            sent.iter().filter(|it| it.cause == new.cause && it.outages.is_superset(&new.outages));
-        let first = telling.min_by_key(|it| it.at).filter(|it| it.cause.is_some());
+        let first = sent.iter().filter(|it| tells_of(it, new)).min_by_key(|it| it.at);
         let Some(first) = first.filter(|_| new.status == Firing) else { return true };
         // A problem ends under the key with which it began.
         let began_as = open.get(key).and_then(|it| it.told_by.as_ref());

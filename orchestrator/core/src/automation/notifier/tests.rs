@@ -280,3 +280,30 @@ fn paused_update_hides_no_outage_and_does_not_end_with_one() {
         assert!(end.contains("RESOLVED") && !end.contains("/update/"), "{end}");
     }
 }
+
+#[test]
+fn problem_tells_of_nothing_worse_and_of_no_other_service() {
+    use NoticeStatus::{Failed, Firing};
+
+    let mut it = Watched::new(ChannelKind::Webhook);
+    it.deploy("web:1", "pause");
+    let ids = Vec::from_iter(it.world.state.live_services().map(|it| it.id));
+    let notices = |key: &str, status, critical, service: usize| {
+        let cause = Some(model::object::NoticeCause::Deploy { stack: "shop".into(), revision: 1 });
+        let services = BTreeSet::from([ids[service]]);
+        let notice =
+            Notice { key: key.into(), status, critical, services, cause, ..Notice::default() };
+        BTreeMap::from([(key.to_owned(), notice)])
+    };
+    for (was_critical, status, service, is_sent) in [
+        (true, Failed, 0, false),
+        (false, Failed, 0, true),
+        (true, Failed, 1, true),
+        (true, Firing, 0, false),
+        (true, Firing, 1, true),
+    ] {
+        let mut new = notices("new", status, status == Failed, service);
+        causes::leave_to_first(&mut new, &notices("first", Firing, was_critical, 0));
+        assert_eq!(new.values().any(|it| it.told_by.is_none()), is_sent, "{new:?}");
+    }
+}

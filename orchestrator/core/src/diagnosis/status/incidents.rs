@@ -23,7 +23,7 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<ClusterProblem
                 "Read its log: `swarmctl logs {name}`. If a deploy is the cause, roll it back; `swarmctl {back}` lists them. Several successful requests over 30 s clear this."
             );
             let found = worded(kind, incident, &format!("{name}: {figures}"), remedy);
-return ClusterProblem { topic: ProblemTopic::Requests, ..found };
+            return ClusterProblem { topic: ProblemTopic::Requests, ..found };
         }
         let failed = state.last_exit(service.id).map(|it| &**it);
         let why = failed.map(|it| format!(", last with {}", describe::failure(it)));
