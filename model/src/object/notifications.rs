@@ -119,6 +119,10 @@ pub struct Notice {
     /// The services whose outage it reports. From level 4 on.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub outages: BTreeSet<ServiceId>,
+    /// The services whose failed requests it reports. A failure has them only if they are its
+    /// whole reason. From level 4 on.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub requests: BTreeSet<ServiceId>,
 }
 
 impl Notice {

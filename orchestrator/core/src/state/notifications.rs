@@ -30,7 +30,7 @@ impl Transaction<'_> {
 /// Whether the channel has got the notice that tells of this one.
 fn was_told(channel: &Channel, notice: &Notice, open: &BTreeMap<String, Notice>) -> bool {
     let first = notice.told_by.as_ref().and_then(|key| open.get(key));
-    first.is_some_and(|it| channel.created_at <= it.at)
+    first.is_some_and(|it| channel.created_at <= it.at && channel.spec.takes(it))
 }
 
 fn on_its_own(notice: &Notice) -> Notice {
@@ -79,6 +79,7 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
                 let first = notice.told_by.as_ref().and_then(|key| open.get_mut(key));
                 if let Some(first) = first.filter(|it| it.status == NoticeStatus::Firing) {
                     first.summary = format!("{} {}", first.summary, notice.summary);
+                    first.services.extend(&notice.services);
                 }
                 open.insert(notice.key.clone(), notice.clone());
             }

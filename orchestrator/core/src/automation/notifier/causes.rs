@@ -21,13 +21,16 @@ const LAST_REQUESTS: Millis = Millis::from_secs(30);
 type Notices = BTreeMap<String, Notice>;
 
 /// A failure speaks for its whole cause, and a problem only for the services that it names.
+/// Failed requests also speak for the verdict on them.
 fn tells_of(first: &Notice, new: &Notice) -> bool {
     let names_all = !new.services.is_empty() && first.services.is_superset(&new.services);
-    first.cause.is_some()
-        && first.cause == new.cause
-        && (first.critical || !new.critical)
+    let says_as_much = (first.critical || !new.critical)
         && first.outages.is_superset(&new.outages)
-        && (first.status == Failed || names_all)
+        && (first.status == Failed || names_all);
+    let is_verdict = new.status == Failed
+        && !new.requests.is_empty()
+        && first.requests.is_superset(&new.requests);
+    first.cause.is_some() && first.cause == new.cause && (says_as_much || is_verdict)
 }
 
 /// Marks the notices of which another tells, and drops the problems of which an open one does.

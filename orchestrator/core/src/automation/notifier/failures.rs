@@ -190,8 +190,15 @@ impl Search<'_> {
         })
     }
 
-    /// Says how its services are.
+    /// Says how its services are, and notes the requests for which they have failed.
     fn add_harm(&self, notice: &mut Notice, is_undone: bool) {
+        let judged = notice.services.iter().map(|id| {
+            let service = self.state.service(*id)?;
+            let answers = service.rollout.as_ref()?.answers.as_deref()?;
+            answers.are_worse().then(|| self.state.witnesses(service))
+        });
+        let judged: Option<Vec<Vec<ServiceId>>> = judged.collect();
+        notice.requests.extend(judged.unwrap_or_default().concat());
         for problem in self.left(is_undone).filter(|it| it.topic != ProblemTopic::HaltedUpdate) {
             if let Some(id) = harmed(problem).filter(|it| notice.services.contains(it)) {
                 let is_outage = problem.severity == ClusterHealth::Critical;

@@ -144,6 +144,9 @@ impl Current {
         if notice.cause.is_some() && problem.severity == ClusterHealth::Critical {
             notice.outages.extend(service_of(problem));
         }
+        if notice.cause.is_some() && problem.topic == ProblemTopic::Requests {
+            notice.requests.extend(service_of(problem));
+        }
         // A lost node may take more services' tasks than a notice can list, but incidents must be named.
         if problem.since.is_none() || notice.summary.len() + problem.name.len() < MAX_TEXT {
             notice.services.extend(service_of(problem));
