@@ -74,10 +74,11 @@ pub(super) async fn serve(host: &HostServices, path: &str, body: &[u8]) -> io::R
             to_vec(&VolumeSizes::from_iter(sizes.into_iter().map(|(name, it)| (name, it.bytes))))
         }
         INSPECT_COPIES => {
-            let names = from_slice(body)?;
+            let [names, unmeasured]: [std::collections::BTreeSet<_>; 2] = from_slice(body)?;
             let mut found = crate::inventory::inspect(engine, &names).await?;
             let local = found.iter().filter(|(_, it)| it.content != VolumeContent::Shared);
-            let local = local.map(|(name, _)| name.clone()).collect();
+            let local =
+                local.map(|(name, _)| name.clone()).filter(|it| !unmeasured.contains(it)).collect();
             let sizes = super::volume_sizes::measure(engine, local).await.unwrap_or_default();
             found.iter_mut().for_each(|(name, it)| it.usage = sizes.get(name).copied());
             to_vec(&found)

@@ -34,7 +34,8 @@ pub const MESH_PATHS: &str = "/_swarm/mesh-paths";
 pub const CONNECT: &str = "/_swarm/connect";
 /// Takes a list of [`VolumeName`]; responds with [`VolumeSizes`].
 pub const VOLUME_SIZES: &str = "/_swarm/volume-sizes";
-/// Takes a list of [`VolumeName`]; responds with [`InspectedCopies`].
+/// Takes a list of [`VolumeName`], and those of them that need no measuring; responds with
+/// [`InspectedCopies`].
 pub const INSPECT_COPIES: &str = "/_swarm/inspect-copies";
 /// Takes a list of [`PathPair`]; responds with a [`PathComparison`] for each.
 pub const COMPARE_PATHS: &str = "/_swarm/compare-paths";

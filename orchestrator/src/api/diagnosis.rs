@@ -21,7 +21,9 @@ pub(super) async fn status(api: Api) -> ApiResult {
     let state = api.cluster().state();
     let mut shown = status::abridge(views::status(&state, &caller::current().permissions, whole));
     let in_doubt = volumes::to_measure(&state, &shown.problems);
-    let found = queries::inspect_copies(api.cluster(), &in_doubt, node_call::TIMEOUT).await;
+    let found =
+        queries::inspect_copies(api.cluster(), &in_doubt, &Default::default(), node_call::TIMEOUT)
+            .await;
     volumes::add_measurements(&state, &mut shown.problems, &found);
     ok(&shown)
 }

@@ -90,7 +90,7 @@ pub(super) async fn answer(cluster: &dyn ClusterApi, query: &Query) -> Result<An
         }
         Query::Copies(names) => {
             let wanted = cluster.state().nodes().map(|it| (it.id, names.clone())).collect();
-            Answer::Copies(inspect_copies(cluster, &wanted, JOB_TIMEOUT).await)
+            Answer::Copies(inspect_copies(cluster, &wanted, &BTreeSet::new(), JOB_TIMEOUT).await)
         }
         Query::LaggingNodes(revision) => {
             Answer::Nodes(cluster.lagging_nodes(*revision).await.map_err(JobError::transient)?)
@@ -105,10 +105,11 @@ pub(super) async fn answer(cluster: &dyn ClusterApi, query: &Query) -> Result<An
 pub(crate) async fn inspect_copies(
     cluster: &dyn ClusterApi,
     wanted: &BTreeMap<NodeId, BTreeSet<VolumeName>>,
+    unmeasured: &BTreeSet<VolumeName>,
     limit: Duration,
 ) -> BTreeMap<NodeId, InspectedCopies> {
     let (state, nodes) = (cluster.state(), wanted.keys().copied().collect());
-    let call = |node| NodeCall::post(INSPECT_COPIES, &wanted[&node]);
+    let call = |node| NodeCall::post(INSPECT_COPIES, &[&wanted[&node], unmeasured]);
     fetch_each(cluster, &state, nodes, limit, call).await.0.into_iter().collect()
 }
 
@@ -116,13 +117,23 @@ pub(crate) async fn inspect_copies(
 async fn unsaved_data(cluster: &dyn ClusterApi) -> Vec<UnsavedData> {
     let (state, deadline) = (cluster.state(), Instant::now() + JOB_TIMEOUT);
     let census = Census::of(&state);
-    let calls = stream::iter(census.containers()).map(|(task, node, container)| async move {
-        let asked =
-            call::<Vec<String>>(cluster, node, VolumeCall::WrittenImageVolumes { container });
-        Some((task, timeout_at(deadline, asked).await.ok()?.ok()?))
+    // In turn on each node, so that one that hangs holds up no other.
+    let mut containers = BTreeMap::<_, Vec<_>>::new();
+    for (task, node, container) in census.containers() {
+        containers.entry(node).or_default().push((task, container));
+    }
+    let calls = stream::iter(containers).map(|(node, own)| async move {
+        let mut written = Vec::new();
+        for (task, container) in own {
+            let asked =
+                call::<Vec<String>>(cluster, node, VolumeCall::WrittenImageVolumes { container });
+            let Ok(paths) = timeout_at(deadline, asked).await else { break };
+            written.extend(paths.ok().map(|it| (task, it)));
+        }
+        written
     });
     let written: Vec<_> = calls.buffer_unordered(PARALLEL_CALLS).collect().await;
-    let found = inspect_copies(cluster, &census.copies(), JOB_TIMEOUT).await;
+    let found = inspect_copies(cluster, &census.copies(), &census.unmeasured(), JOB_TIMEOUT).await;
     census.list(&state, &found, &written.into_iter().flatten().collect())
 }
 

@@ -154,10 +154,18 @@ impl Transaction<'_> {
             parent: parent.map(|it| it.number),
         };
         let is_copy = |it: &OperationSpec| matches!(it.kind, OperationKind::ImageCopy { .. });
+        // Services may wait for as long as the last recovery is known.
+        let recoveries = self
+            .state
+            .operations
+            .values()
+            .filter(|it| matches!(it.spec.kind, OperationKind::Recovery(_)));
+        let kept = recoveries.map(|it| it.number).max();
         // A parent decides by what has become of its children.
         let ended = self.state.operations.values().rev().filter(|it| {
             let parent = it.parent.and_then(|number| self.state.operation(number));
             it.is_cleaned_up
+                && Some(it.number) != kept
                 && it.spec.kind.concerns_data() == concerns_data
                 && is_copy(&it.spec) == is_copy(spec)
                 && parent.is_none_or(|it| it.is_cleaned_up)

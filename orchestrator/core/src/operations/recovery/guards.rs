@@ -36,14 +36,14 @@ pub(crate) fn check_current(
         let original = backup.repositories.iter().find(|it| it.name == newest.repository)?;
         let timetable = original.timetable().ok()?;
         let due = timetable.next_after(timetable.next_after(newest.time.0)?)? + BACKUP_DELAY;
-        let writes = found.values().flat_map(|it| it.values()).filter_map(|copy| {
+        // Files prove nothing, because containers outlive their managers.
+        let starts = found.values().flat_map(|it| it.values()).filter_map(|copy| {
             let writer = &copy.generation.as_ref()?.writer;
-            let last = copy.usage.and_then(|it| it.last_write).max(Some(writer.since));
-            last.filter(|_| writer.cluster.to_string() == backup.cluster_id)
+            (writer.cluster.to_string() == backup.cluster_id).then_some(writer.since)
         });
         let original = original.access.url.trim_end_matches('/');
-        let why = match writes.max().filter(|at| *at > due) {
-            Some(at) => format!("its services still wrote at {}", Moment(at).for_people()),
+        let why = match starts.max().filter(|at| *at > due) {
+            Some(at) => format!("it still started a task at {}", Moment(at).for_people()),
             None if now > due && original != url.trim_end_matches('/') => {
                 format!("it saved to {original}")
             }

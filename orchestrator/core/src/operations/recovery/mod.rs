@@ -115,8 +115,7 @@ pub fn plan(
         creates_objects: !is_repeated && !has_services(state, backup),
         has_objects: false,
         saved_at: Some(backup.created_at.0),
-        // The consent to a repository gives up no data that the user has yet to hear of.
-        accepts_loss: request.accept_data_loss && is_repeated,
+        accepts_loss: request.accept_data_loss,
         runs_jobs: request.jobs,
         awaited: BTreeSet::new(),
     };
@@ -327,9 +326,6 @@ fn restore_data(
 
 /// Names the data that is not back, although no service waits for it.
 fn unawaited(state: &State, source: Source<'_>, has_started: bool) -> Step<Vec<String>> {
-    if source.spec.accepts_loss {
-        return Ok(Vec::new());
-    }
     // An image may yet fill a volume that is only read.
     let all = source
         .backup
@@ -340,8 +336,20 @@ fn unawaited(state: &State, source: Source<'_>, has_started: bool) -> Step<Vec<S
     let (names, nothing) = (BTreeSet::from_iter(names.map(|it| it.name.clone())), BTreeMap::new());
     let found = if names.is_empty() { &nothing } else { source.facts.copies(names)? };
     let mut problems = recovery::abandoned(state, source.backup);
-    problems.extend(all.filter_map(|it| unsaved::problem(state, it, found)));
-    let way_out = ". To do without it, recover a second time, with --accept-data-loss";
+    for saved in all {
+        problems.extend(unsaved::problem(state, saved, source.backup.created_at.0, found)?);
+    }
+    // A user can give up only what an earlier recovery has named, in a problem's first sentence.
+    let was_named = |problem: &str| {
+        let what = problem.split(". ").next().unwrap_or(problem);
+        state.operations().any(|it| {
+            matches!(&it.spec.kind, OperationKind::Recovery(spec) if spec.snapshot == source.spec.snapshot)
+                && it.step.phase == OperationPhase::Failed
+                && it.error.as_ref().is_some_and(|it| it.lines().any(|line| line.starts_with(what)))
+        })
+    };
+    problems.retain(|it| !(source.spec.accepts_loss && was_named(it)));
+    let way_out = ". To go on with what is there, recover a second time, with --accept-data-loss";
     Ok(problems.into_iter().map(|it| it + way_out).collect())
 }
 

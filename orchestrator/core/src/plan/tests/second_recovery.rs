@@ -433,7 +433,8 @@ fn data_without_a_record_is_found_again_or_named() {
         (false, 1, 9, true),
         (false, 7, 5, true),
         (false, 7, 9, false),
-        (true, 7, 9, true),
+        (true, 7, 5, true),
+        (true, 7, 9, false),
         (true, 7, 2, false),
     ] {
         let mut world = new_cluster(&[]);
@@ -443,7 +444,7 @@ fn data_without_a_record_is_found_again_or_named() {
         world.create(&spec.to_string());
         scan(&mut world, &[]);
         let found = |created, written| {
-            let usage = Some(DiskUsage { bytes: 1, last_write: Some(Timestamp(written)) });
+            let usage = Some(DiskUsage { bytes: 1, last_write: Some(Timestamp(written * 1_000)) });
             let copy = InspectedCopy {
                 content: Data,
                 generation: None,
@@ -458,8 +459,14 @@ fn data_without_a_record_is_found_again_or_named() {
         assert_eq!(census.list(state, &BTreeMap::new(), &BTreeMap::new()).len(), 3, "no answers");
         let saved = census.list(state, &found(1, 5), &BTreeMap::new());
         assert_eq!(saved.len(), 1);
-        assert_eq!(unsaved::problem(state, &saved[0], &found(created, written)).is_none(), is_back);
-        assert!(unsaved::problem(state, &saved[0], &BTreeMap::new()).is_some());
+        let now = found(created, written);
+        let passes = |it: &UnsavedData| {
+            unsaved::problem(state, it, Timestamp(6), &now).expect("answered").is_none()
+        };
+        assert_eq!(passes(&saved[0]), is_back);
+        let unseen = UnsavedData { created: None, last_write: None, ..saved[0].clone() };
+        assert_eq!(passes(&unseen), created == 1);
+        assert!(unsaved::problem(state, &saved[0], Timestamp(6), &BTreeMap::new()).is_err());
     }
 }
 
@@ -492,6 +499,18 @@ fn loss_is_accepted_only_after_it_was_named() {
         disaster.accept_data_loss = accepts;
         assert_eq!(disaster.repeat().is_some(), is_named);
     }
+    disaster.saved.unsaved[0].hostname = "w2".into();
+    assert!(disaster.repeat().is_some(), "another loss");
+}
+
+#[test]
+fn replica_vouches_for_a_global_services_volume_only_on_its_node() {
+    let mut world = database(|_| first(8));
+    let task = serde_json::json!({"ContainerSpec": {"Image": "app:1", "Mounts": [volume(false)]}});
+    let spec = serde_json::json!({"Name": "spool", "Mode": {"Global": {}}, "TaskTemplate": task});
+    world.create(&spec.to_string());
+    let asked = unsaved::Census::of(&world.state).copies();
+    assert_eq!(["w1", "w2"].map(|it| asked.contains_key(&world.node(it))), [false, true]);
 }
 
 #[test]
@@ -533,22 +552,24 @@ fn service_waits_while_a_host_has_data_that_it_got_after_the_backup() {
 }
 
 #[test]
-fn old_repository_is_refused_if_it_is_a_copy_or_a_host_has_later_writes() {
+fn old_repository_is_refused_if_it_is_a_copy_or_a_host_saw_a_later_start() {
     let Disaster { world, mut saved, .. } = Disaster::of(&[]);
     saved.cluster_id = first(8).writer.cluster.to_string();
     saved.repositories[0].schedule = "@daily".into();
     let listed =
         [BackupSnapshot { cluster_id: saved.cluster_id.clone(), ..saved_in("vault", 1, first(5)) }];
     let day = |number: u64| Timestamp(number * 86_400_000);
-    for (url, written, now, passes) in [
+    for (url, started, now, passes) in [
         ("/backups", 1, 9, true),
         ("/backups", 3, 9, false),
         ("/copy", 1, 2, true),
         ("/copy", 1, 3, false),
     ] {
-        let usage = Some(DiskUsage { bytes: 1, last_write: Some(day(written)) });
+        let usage = Some(DiskUsage { bytes: 1, last_write: Some(day(now)) });
+        let mut generation = first(8);
+        generation.writer.since = day(started);
         let copy =
-            InspectedCopy { content: Data, generation: Some(first(8)), created: None, usage };
+            InspectedCopy { content: Data, generation: Some(generation), created: None, usage };
         let found = BTreeMap::from([(world.node("w1"), BTreeMap::from([(name(), copy)]))]);
         assert_eq!(recovery::check_current(&saved, &listed, url, &found, day(now)).is_ok(), passes);
     }

@@ -17,7 +17,7 @@ use super::{check_gone, forget_command, has_survived, is_alias, is_free, is_lost
 use crate::State;
 use crate::specs::is_job;
 use crate::volumes::backups::targets;
-use crate::volumes::{catalog, generations, mounts};
+use crate::volumes::{Policy, catalog, generations};
 
 /// The problems of data that no `x-backup` of this cluster covers.
 #[must_use]
@@ -143,7 +143,9 @@ fn recovered_from(state: &State) -> Option<Timestamp> {
 
 /// Such data of a slot that has yet to start. It waits, because its saved mounts are out of date.
 pub(crate) fn later_data<'a>(state: &'a State, service: &Service, slot: u64) -> Option<&'a Volume> {
-    if state.tasks_in(service.id, Slot::Replica(slot)).any(|it| it.node.is_some()) {
+    if Policy::of(&service.spec.labels).is_some_and(Policy::leaves_data)
+        || state.tasks_in(service.id, Slot::Replica(slot)).any(|it| it.node.is_some())
+    {
         return None;
     }
     let saved_at = recovered_from(state)?;

@@ -9,7 +9,8 @@ use model::api::{UnsavedData, UnsavedKind};
 use model::object::{Service, Slot, Task, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::agent_call::{InspectedCopies, InspectedCopy};
-use model::{NodeId, TaskId};
+use model::wire::volumes::JobError;
+use model::{NodeId, TaskId, Timestamp};
 
 use crate::State;
 use crate::volumes::mounts::{self, DataMount};
@@ -50,7 +51,9 @@ impl<'a> Census<'a> {
                     all.extend(own.into_iter().map(|it| (node.id, it)));
                 }
             }
-            all.retain(|(node, it)| it.device.is_none() && !has_record(state, *node, &it.name));
+            all.retain(|(node, it)| {
+                it.device.is_none() && !has_record(state, service, *node, &it.name)
+            });
             census.mounts.extend(all.into_iter().map(|(node, it)| (service, node, it)));
         }
         census
@@ -64,6 +67,18 @@ impl<'a> Census<'a> {
             wanted.entry(*node).or_default().insert(mount.name.clone());
         }
         wanted
+    }
+
+    /// Those of them whose files' times do not matter. They may be whole media libraries.
+    #[must_use]
+    pub fn unmeasured(&self) -> BTreeSet<VolumeName> {
+        let all = || self.mounts.iter().map(|it| &it.2);
+        let written = BTreeSet::from_iter(all().filter(|it| it.writes).map(|it| &it.name));
+        all()
+            .map(|it| &it.name)
+            .filter(|it| it.is_directory() && !written.contains(it))
+            .cloned()
+            .collect()
     }
 
     /// The containers that may have written to their anonymous volumes.
@@ -120,20 +135,33 @@ fn placed<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = (N
 }
 
 /// Whether a replica writes to it, or to a directory around it.
-fn has_record(state: &State, node: NodeId, name: &VolumeName) -> bool {
+fn has_record(state: &State, service: &Service, node: NodeId, name: &VolumeName) -> bool {
     let is_written = |it: &Volume| it.claims.iter().any(|it| it.writes);
-    state.volumes_named(name).any(|it| is_written(it))
+    // Replicas follow the writers to their node, but global tasks have a copy each.
+    (mounts::replicas(service).is_some() && state.volumes_named(name).any(|it| is_written(it)))
         || state.volumes_on(node).any(|it| is_written(it) && it.name.contains(name))
 }
 
 /// Why the service goes without that data, if it does. `found` is what the nodes have now.
+///
+/// # Errors
+/// While a ready node of the service does not say what it has.
 pub(crate) fn problem(
     state: &State,
     saved: &UnsavedData,
+    saved_at: Timestamp,
     found: &BTreeMap<NodeId, InspectedCopies>,
-) -> Option<String> {
+) -> Result<Option<String>, JobError> {
     let UnsavedData { service, hostname: host, name, kind, .. } = saved;
-    let holders = found.iter().filter(|(_, all)| all.get(name).is_some_and(|it| has(it, saved)));
+    let is_same = |node: NodeId, copy: &InspectedCopy| match saved.created {
+        Some(_) => copy.created == saved.created,
+        None => {
+            hostname(state, node) == host.as_str() && copy.created.is_some_and(|at| at <= saved_at)
+        }
+    };
+    let holders = found
+        .iter()
+        .filter(|(node, all)| all.get(name).is_some_and(|it| has(it, saved, is_same(**node, it))));
     let holders = Vec::from_iter(holders.map(|it| *it.0));
     let tasks = state.service_named(service).into_iter().flat_map(|it| placed(state, it));
     let mut used = Vec::from_iter(tasks.map(|it| it.0));
@@ -142,29 +170,32 @@ pub(crate) fn problem(
         used = vec![own];
     }
     if holders.iter().any(|it| used.is_empty() || used.contains(it)) {
-        return None;
+        return Ok(None);
+    }
+    let silent = used.iter().find(|it| is_ready(state, **it) && !found.contains_key(*it));
+    if let Some(node) = silent.filter(|_| *kind != UnsavedKind::Anonymous) {
+        let (host, name) = (hostname(state, *node), &name.0);
+        return Err(JobError::transient(format!("{host} has not said whether it has {name}")));
     }
     let remedy = match (kind, holders.first()) {
         (UnsavedKind::Anonymous, _) => "It was an anonymous volume; mount a named one".to_owned(),
         (_, Some(node)) => format!("Copy it from {}, or run it there", hostname(state, *node)),
-        (_, None) => "Put it back with its files' times, and restart the service".to_owned(),
+        (_, None) => "If it is missing, put it back and restart the service".to_owned(),
     };
-    Some(format!(
-        "{service} lacks what it had in {} on {host}, which no snapshot has. {remedy}",
-        name.0
-    ))
+    let name = &name.0;
+    Ok(Some(format!(
+        "{service} may lack what it had in {name} on {host}, which no snapshot has. {remedy}"
+    )))
 }
 
-fn has(copy: &InspectedCopy, saved: &UnsavedData) -> bool {
-    let is_same = saved.created.is_some() && copy.created == saved.created;
-    let last_write = copy.usage.and_then(|it| it.last_write);
+fn has(copy: &InspectedCopy, saved: &UnsavedData, is_same: bool) -> bool {
+    let times = copy.usage.and_then(|it| it.last_write).zip(saved.last_write);
     let is_as_good = match saved.kind {
         UnsavedKind::Anonymous => return false,
-        // Newer files may be those of a service that has started empty.
-        UnsavedKind::Written => last_write.is_some() && last_write == saved.last_write,
-        // An engine fills a new volume with the image's files, which keep their times.
-        UnsavedKind::Read => {
-            saved.name.is_directory() || copy.usage.is_none() || last_write >= saved.last_write
+        UnsavedKind::Read if saved.name.is_directory() => true,
+        // Other files may be the image's, or those of a fresh start. Archives keep whole seconds.
+        UnsavedKind::Read | UnsavedKind::Written => {
+            times.is_some_and(|(a, b)| a.0 / 1_000 == b.0 / 1_000)
         }
     };
     matches!(copy.content, VolumeContent::Data | VolumeContent::Shared) && (is_same || is_as_good)
