@@ -19,7 +19,7 @@ use crate::mount_table::MountTable;
 /// In the agent's data directory.
 pub(crate) const LIST: &str = "data-disks";
 /// Keeps a generation within one extended attribute.
-const MAX_STAMPED_BYTES: usize = 512;
+const MAX_PATH: usize = 512;
 
 /// Also that of a bind mount. Kernels before 5.8 never say so.
 pub(crate) fn is_mount_root(path: &Path) -> bool {
@@ -62,20 +62,34 @@ pub(crate) fn place_of(name: &VolumeName, engine_root: &Path) -> PathBuf {
     engine_root.join("volumes").join(&name.0).join("_data")
 }
 
-/// The mount points of the directory's disks, the outermost first.
-pub(crate) fn mounted(mounts: &MountTable, directory: &Path) -> Vec<String> {
-    let disks = mounts.disks_of(&resolve(directory)).into_iter();
+/// The mount points of the disks that the directory is on or contains.
+pub(crate) fn mounted(directory: &Path) -> BTreeSet<String> {
+    let disks = MountTable::of("self").disks_of(&resolve(directory)).into_iter();
     disks.filter(|it| is_mounted(&it.point)).map(|it| it.point.display().to_string()).collect()
 }
 
-/// As many of them as a generation has room for. It tells the managers, who outlive a reinstalled host.
-pub(crate) fn for_stamp(directory: &Path) -> Vec<String> {
-    let (mut points, mut bytes) = (mounted(&MountTable::of("self"), directory), 0);
-    points.retain(|it| {
-        bytes += it.len() + r#""","#.len();
-        bytes <= MAX_STAMPED_BYTES
-    });
-    points
+/// The mount point of the disk that it is on. `None` for the root disk.
+pub(crate) fn disk_of(mounts: &MountTable, directory: &Path) -> Option<String> {
+    let path = resolve(directory);
+    let disk = mounts.disks_of(&path).into_iter().find(|it| path.starts_with(&it.point))?;
+    let point = disk.point.display().to_string();
+    (point.len() <= MAX_PATH && is_mounted(&disk.point)).then_some(point)
+}
+
+/// Those of the listed mount points that a start needs. `is_ours` says whether this cluster wrote
+/// the directory's generation, if it has one.
+pub(crate) fn needed(
+    listed: BTreeSet<String>,
+    fstab: &BTreeSet<String>,
+    is_ours: Option<bool>,
+    is_exclusive: bool,
+) -> BTreeSet<String> {
+    match is_ours {
+        Some(false) => &listed | fstab,
+        // The directory itself is there, and a disk inside of it may have been a USB stick.
+        Some(true) if !is_exclusive => &listed & fstab,
+        _ => listed,
+    }
 }
 
 pub(crate) fn listed(list: &Path) -> io::Result<BTreeSet<String>> {
@@ -85,6 +99,8 @@ pub(crate) fn listed(list: &Path) -> io::Result<BTreeSet<String>> {
 }
 
 pub(crate) fn add(list: &Path, points: &BTreeSet<String>) -> io::Result<()> {
+    static WRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _held = WRITING.lock();
     let known = listed(list)?;
     if points.is_subset(&known) {
         return Ok(());
@@ -131,6 +147,22 @@ mod tests {
         assert_eq!(Vec::from_iter(found), ["/absent/my disk"]);
         let fstab = "a /absent/db xfs noauto\nb /absent/cdrom udf,iso9660 noauto\nc /proc proc";
         assert_eq!(Vec::from_iter(unmounted(parse_fstab(fstab), &["/".into()])), ["/absent/db"]);
+    }
+
+    #[test]
+    fn removable_disk_holds_only_a_database_and_data_that_is_not_recognised() {
+        let set = |points: [&str; 2]| BTreeSet::from(points.map(str::to_owned));
+        let of = |is_ours, is_exclusive| {
+            String::from_iter(needed(
+                set(["/a", "/usb"]),
+                &set(["/a", "/b"]),
+                is_ours,
+                is_exclusive,
+            ))
+        };
+        assert_eq!(of(Some(true), false), "/a");
+        assert_eq!([of(Some(true), true), of(None, false)], ["/a/usb"; 2]);
+        assert_eq!(of(Some(false), false), "/a/b/usb");
     }
 
     #[test]

@@ -44,7 +44,9 @@ pub(crate) fn update(
     };
     let mut decided = decide(&found);
     if let Some(stamp) = &mut decided {
-        stamp.generation.writer.disks = crate::data_disks::for_stamp(path);
+        let mounts = crate::mount_table::MountTable::of("self");
+        stamp.generation.writer.disk =
+            crate::data_disks::disk_of(&mounts, path).unwrap_or_default();
     }
     let written = decided.filter(|stamp| {
         let result = write(&directory, stamp);

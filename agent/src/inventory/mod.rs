@@ -176,7 +176,9 @@ async fn scan(
         (name.is_directory() && it.content == VolumeContent::Data && !is_used)
             .then(|| name.0.clone())
     }));
-    for (path, digest) in prober.visit(unused, |_, path| probe::digest(path.as_ref())).await {
+    for (path, digest) in
+        prober.visit(unused, |mounts, path| probe::digest(mounts, path.as_ref())).await
+    {
         volumes.entry(VolumeName(path)).and_modify(|it| it.digest = digest.flatten());
     }
     Inventory { scan: order.scan, engine_id, volumes, generations }
@@ -184,7 +186,7 @@ async fn scan(
 
 async fn list_disks(prober: &mut Prober, paths: Vec<String>, list: PathBuf) {
     let found =
-        prober.visit(paths, |mounts, path| Ok(data_disks::mounted(mounts, path.as_ref()))).await;
+        prober.visit(paths, |mounts, path| Ok(data_disks::disk_of(mounts, path.as_ref()))).await;
     let points = BTreeSet::from_iter(found.into_values().flatten().flatten());
     if let Ok(Err(error)) =
         tokio::task::spawn_blocking(move || data_disks::add(&list, &points)).await

@@ -138,8 +138,12 @@ pub(super) fn has_changed(path: &Path, since: Timestamp) -> Option<bool> {
 }
 
 /// Equal for directories with the same files. A file that is too large to read counts by its size
-/// and time, as for rsync. `None` if there are too many.
-pub(super) fn digest(path: &Path) -> io::Result<Option<u64>> {
+/// and time, as for rsync. `None` if there are too many, or something is mounted among them.
+pub(super) fn digest(mounts: &MountTable, path: &Path) -> io::Result<Option<u64>> {
+    if mounts.inside(&path.canonicalize()?).next().is_some() {
+        return Ok(None);
+    }
+    let began = Instant::now();
     let (mut digest, mut budget) = (0, MAX_DIGESTED_BYTES);
     let all = WalkDir::new(path).min_depth(1).sort_by_file_name().into_iter();
     // Two clones of one commit differ in `.git`.
@@ -147,7 +151,7 @@ pub(super) fn digest(path: &Path) -> io::Result<Option<u64>> {
         it.file_name() != ".git" && is_content(&it.file_name().to_string_lossy())
     });
     for (count, entry) in all.enumerate() {
-        if count >= MAX_SEARCHED {
+        if count >= MAX_SEARCHED || began.elapsed() > PROBE_TIMEOUT / 2 {
             return Ok(None);
         }
         let entry = entry?;
@@ -177,10 +181,11 @@ mod tests {
             let home = tempfile::tempdir()?;
             std::fs::create_dir(home.path().join("conf"))?;
             std::fs::write(home.path().join("conf").join(name), content)?;
-            digest(home.path())
+            digest(&MountTable::of("self"), home.path())
         };
         assert_eq!(of("a", "1")?, of("a", "1")?);
         assert_ne!(of("a", "1")?, of("a", "2")?);
+        assert_eq!(digest(&MountTable::of("self"), Path::new("/"))?, None);
         assert_ne!(of("a", "1")?, of("b", "1")?);
         Ok(())
     }

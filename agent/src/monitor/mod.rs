@@ -144,8 +144,9 @@ impl Monitor {
         let probes = forward_probe::probes(&desired.orders, &desired.local);
         let running = Vec::from_iter(desired.local.iter().map(|it| it.task));
         let engine_root = state.engine_root.as_deref();
+        let list = self.data_dir.join(crate::data_disks::LIST);
         let found = tokio::join!(
-            state.late_disks.alert(&self.engine, engine_root, &desired.orders, running),
+            state.late_disks.alert(&self.engine, engine_root, list, &desired.orders, running),
             state.forwarding.alert(probes),
             state.relays.alert(&desired.orders),
             state.skew.alert(&self.leader)

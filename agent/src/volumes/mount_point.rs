@@ -30,7 +30,7 @@ pub(super) fn check_single_disk(path: &Path) -> Result<()> {
     let mounts = MountTable::of("self");
     mounts.inside(path).next().map_or(Ok(()), |it| {
         let (inner, outer) = (it.point.display(), path.display());
-        Err(permanent(format!("{inner} is mounted inside of {outer}; unmount it first")))
+        Err(permanent(format!("{inner} is mounted inside of {outer}; unmount it, take it out of /var/lib/swarmctl/data-disks and /etc/fstab, and try again. Then move its share of the files onto it")))
     })
 }
 

@@ -64,6 +64,7 @@ impl Staging {
         index: usize,
     ) -> Result<Staging> {
         let current = context.engine.locate(name).await?.map(|it| it.path);
+        current.as_deref().map_or(Ok(()), mount_point::check_single_disk)?;
         let path = match current.as_ref().filter(|_| name.is_directory()) {
             Some(directory) => {
                 let path = beside(context, directory, index);
@@ -172,11 +173,10 @@ pub(super) async fn install(
                 )));
             }
             context.engine.check_unused(name).await?;
-            if let Some(old) = context.engine.locate(name).await?.filter(|_| !has_begun) {
-                mount_point::check_single_disk(&old.path)?;
-                if is_mount_point(&old.path, staging) {
-                    mount_point::check_room(&old.path, staging).await?;
-                }
+            if let Some(old) = context.engine.locate(name).await?.filter(|_| !has_begun)
+                && is_mount_point(&old.path, staging)
+            {
+                mount_point::check_room(&old.path, staging).await?;
             }
         }
         check_absent(context, if has_begun { &[] } else { absent }).await

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agent_core::generations::StartObstacle;
+use model::exclusive::exclusive_mounts;
 use model::storage::VolumeName;
 use model::wire::orders::{Orders, TaskOrder};
 use tokio::sync::oneshot;
@@ -19,12 +20,13 @@ pub(super) async fn run(
     orders: &Orders,
     task: &TaskOrder,
 ) -> Result<(), StepError> {
-    for name in Vec::from_iter(task.spec.mounts().filter_map(data_disks::guarded_data)) {
-        if orders.node.copies.contains_key(&name) {
-            check_disks(tools, &name, orders).await?;
-        }
-    }
     for mount in task.spec.mounts() {
+        if let Some(name) = data_disks::guarded_data(mount)
+            && orders.node.copies.contains_key(&name)
+        {
+            let is_exclusive = exclusive_mounts(&task.spec).any(|it| it.source == mount.source);
+            check_disks(tools, &name, orders, is_exclusive).await?;
+        }
         let name = data_disks::name_of(&mount.source);
         if !orders.node.copies.contains_key(&name) {
             continue;
@@ -47,21 +49,25 @@ pub(super) async fn run(
     Ok(())
 }
 
+/// Also lists the disks that the container starts with.
 async fn check_disks(
     tools: &WorkerTools,
     name: &VolumeName,
     orders: &Orders,
+    is_exclusive: bool,
 ) -> Result<(), StepError> {
     let Some(path) = inventory::directory_of(&tools.engine, name).await? else { return Ok(()) };
     let (list, cluster) = (tools.local_store.beside(data_disks::LIST), orders.cluster.id);
     on_thread(name, move || {
         let file = list.display();
-        let mut points = data_disks::listed(&list)
+        if let Err(error) = data_disks::add(&list, &data_disks::mounted(&path)) {
+            tracing::warn!(%error, "cannot list the data disks");
+        }
+        let listed = data_disks::listed(&list)
             .map_err(|error| StepError::Refused(format!("cannot read {file}: {error}")))?;
         let found = generations::update(&path, |_| None).unwrap_or_default();
-        if found.is_some_and(|it| it.writer.cluster != cluster) {
-            points.extend(data_disks::in_fstab());
-        }
+        let is_ours = found.map(|it| it.writer.cluster == cluster);
+        let points = data_disks::needed(listed, &data_disks::in_fstab(), is_ours, is_exclusive);
         let Some(point) = data_disks::unmounted(points, &[path]).pop_first() else { return Ok(()) };
         Err(StepError::Refused(format!(
             "no disk is mounted at {point}; mount it, or if it is gone for good, take it out of {file} and /etc/fstab"

@@ -66,9 +66,9 @@ pub struct DataWriter {
     pub node: NodeId,
     /// By the host's clock. It is shown to users, and orders nothing.
     pub since: Timestamp,
-    /// The mount points of the disks that the copy is on or contains, except the root disk.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub disks: Vec<String>,
+    /// The mount point of the copy's disk. Empty for the root disk.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub disk: String,
 }
 
 impl Generation {

@@ -124,15 +124,10 @@ impl Volume {
         self.lacks.as_ref().or(self.generation.as_ref())
     }
 
-    /// The mount points of the disks that had that generation, the outermost first.
-    pub fn disks(&self) -> impl Iterator<Item = &String> {
-        self.expected().into_iter().flat_map(|it| &it.writer.disks)
-    }
-
-    /// The first of them.
+    /// The mount point of the disk that had that generation, unless it was the root disk.
     #[must_use]
     pub fn disk(&self) -> Option<&str> {
-        self.disks().next().map(String::as_str)
+        self.expected().map(|it| it.writer.disk.as_str()).filter(|it| !it.is_empty())
     }
 
     /// The record once a user has chosen this copy as it is. An old copy's node may have retired it

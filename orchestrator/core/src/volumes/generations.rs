@@ -26,14 +26,21 @@ pub(crate) fn rivals<'a>(state: &'a State, own: &Volume) -> Vec<&'a Volume> {
     if level3::omits_generations(state) || leaves_data(state, own) {
         return Vec::new();
     }
-    let others = state.volumes_named(&own.name).map(AsRef::as_ref).filter(|it| {
-        it.node != own.node && it.is_spare() && it.claims.is_empty() && it.last_written.is_none()
-    });
+    let others = state
+        .volumes_named(&own.name)
+        .map(AsRef::as_ref)
+        .filter(|it| it.node != own.node && it.is_spare() && is_unused(it));
     Vec::from_iter(others.filter(|it| is_rival(state, own, it)))
 }
 
+/// A reader takes any copy without a generation, so its claim says nothing for that copy.
+fn is_unused(copy: &Volume) -> bool {
+    copy.last_written.is_none()
+        && copy.claims.iter().all(|it| !it.writes && copy.generation.is_none())
+}
+
 fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
-    let is_unused = own.claims.is_empty() && own.last_written.is_none();
+    let is_unused = is_unused(own);
     let Some(theirs) = &other.generation else {
         return is_unused && needs_choice(state, own, other);
     };
@@ -158,7 +165,7 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
             ));
         }
         Some(found)
-            if let Some(point) = copy.disks().find(|it| !found.writer.disks.contains(it))
+            if let Some(point) = copy.disk().filter(|it| *it != found.writer.disk)
                 && lacks.passes_through(found.timeline.id) =>
         {
             let remedy = format!("Mount the disk that was at {point}.{restore} {go_on}");
@@ -207,6 +214,12 @@ fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
     let places = Vec::from_iter(all.iter().map(describe)).join(" and ");
     let choices = String::from_iter(all.iter().filter(|it| is_there(state, it)).map(choice));
     let mut remedy = format!("Compare them.{choices} No file is deleted.");
+    if own.name.is_directory() && all.iter().all(|it| it.generation.is_none()) {
+        remedy.insert_str(
+            0,
+            "If each host has its own, set a constraint or `x-local-volumes: per-node`. ",
+        );
+    }
     if all.len() > 2 {
         remedy.push_str(" To keep one for each replica, `swarmctl volume forget` the others.");
     }

@@ -119,13 +119,11 @@ impl DataPlacement<'_> {
             }
             nodes.retain(|node| !refused.contains(node));
         }
-        // Among copies that the cluster cannot tell apart, a writer takes one that tasks use already.
         let writes = service.task().mounts().any(|mount| mount.is_writable_data());
         let copies =
             location.required.first().filter(|_| writes).into_iter().flat_map(|it| &it.copies);
-        let ranks = BTreeMap::from_iter(copies.map(|it| {
-            (it.node, level3::rank_by_date(state, it).unwrap_or(u64::from(!it.claims.is_empty())))
-        }));
+        let ranks =
+            BTreeMap::from_iter(copies.map(|it| (it.node, level3::rank_by_date(state, it))));
         let mut nodes = Vec::from_iter(nodes);
         nodes.sort_by_cached_key(|node| {
             let (siblings, tasks) = self.room.load(*node);
@@ -133,7 +131,7 @@ impl DataPlacement<'_> {
                 refused.iter().filter(|other| *other == node).count(),
                 !location.preferred.contains(node),
                 siblings,
-                Reverse(ranks.get(node).copied().unwrap_or(0)),
+                Reverse(ranks.get(node).copied().flatten()),
                 tasks,
             )
         });

@@ -115,7 +115,7 @@ pub(super) fn missing_disk(
         if own.is_empty() && node.id != spec.node {
             continue;
         }
-        let recorded = own.iter().flat_map(|it| it.disks()).cloned().collect();
+        let recorded = own.iter().filter_map(|it| it.disk()).map(str::to_owned).collect();
         let (why, is_transient) = match facts.unmounted_disks(
             node.id,
             spec.volumes.clone(),

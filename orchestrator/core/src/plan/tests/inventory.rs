@@ -144,6 +144,35 @@ fn writer_waits_only_if_it_would_leave_a_different_directory_behind() {
 }
 
 #[test]
+fn reader_chooses_no_copy_for_a_writer() {
+    let (mut world, found) = (cluster(), [("w1", "data", Data), ("w2", "data", Data)]);
+    for (name, read_only) in [("web", true), ("db", false)] {
+        create(&mut world, name, 1, volume(read_only), &[]);
+        scan(&mut world, &found);
+    }
+    assert!(world.running("web").starts_with("1 running"));
+    assert!(why(&world).contains("has different copies"));
+}
+
+#[test]
+fn directory_that_was_not_chosen_is_neither_retired_nor_followed() {
+    let (mut world, name) = (cluster(), VolumeName("/shop".to_owned()));
+    let found = [("w1", "/shop", Data), ("w2", "/shop", Data)];
+    let mount = json!({"Type": "bind", "Source": "/shop", "Target": "/var/lib/mysql"});
+    create(&mut world, "db", 1, mount, &[]);
+    scan(&mut world, &found);
+    let node = world.node("w1");
+    world.client(Command::UseVolume { name: name.clone(), node }).expect("chosen");
+    scan(&mut world, &found);
+    assert_eq!(world.running("db"), "1 running w1");
+    assert!(world.told("w2").node.copies.is_empty());
+    let volumes = [(name, VolumeReport { digest: Some(2), ..Data.into() })].into();
+    let changed =
+        Inventory { scan: world.state.volume_scan().number, volumes, ..Inventory::default() };
+    assert_eq!(world.state.inventory_changes(world.node("w2"), &changed), None);
+}
+
+#[test]
 fn reader_and_later_replica_go_to_data() {
     let mut world = database();
     create(&mut world, "backup", 1, volume(true), &[]);

@@ -195,8 +195,7 @@ impl Disaster<'_> {
 fn nothing_is_restored_until_the_disk_is_mounted() {
     let copies = [("w1", Some(first(9)))];
     let mut disaster = Disaster::of(&[]);
-    disaster.saved.volumes[0].generation.as_mut().expect("a generation").writer.disks =
-        vec!["/d".into()];
+    disaster.saved.volumes[0].generation.as_mut().expect("a generation").writer.disk = "/d".into();
     assert!(disaster.plan().problems[0].contains("w1 has no disk mounted at /d"));
     assert!(disaster.finish().1.expect("an error").contains("volume restore db.1 --snapshot"));
     disaster.copies = &copies;

@@ -39,9 +39,9 @@ pub(crate) fn cannot_verify(state: &State, node: &Node) -> bool {
     applies(state) || applies(&node.description)
 }
 
-/// A writer takes the copy with the newest top-level files. `None` leaves it to today's rule.
-pub(crate) fn rank_by_date(state: &State, copy: &Volume) -> Option<u64> {
-    applies(state).then(|| copy.modified.map_or(0, |it| it.0))
+/// A writer takes the copy with the newest top-level files.
+pub(crate) fn rank_by_date(state: &State, copy: &Volume) -> Option<Timestamp> {
+    copy.modified.filter(|_| applies(state))
 }
 
 /// Any change but scaling replaces what was deployed. `None` leaves it to today's rule.

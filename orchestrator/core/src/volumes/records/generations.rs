@@ -231,7 +231,15 @@ impl Transaction<'_> {
         let copy = copy.ok_or_else(|| CommandError::Outdated { what: name.to_string() })?;
         let others = displaced(&before, copy);
         let chosen = Volume { last_written: Some(self.now), ..copy.chosen() };
-        self.state.replace_copies(chosen, &others);
+        // A directory that no replica wrote to may be its host's own, which other tasks still mount.
+        let (unrelated, old): (Vec<&Volume>, Vec<&Volume>) =
+            others.iter().copied().partition(|it| {
+                it.name.is_directory() && it.generation.is_none() && it.writers().next().is_none()
+            });
+        for other in unrelated {
+            self.forget_volume(name, other.node)?;
+        }
+        self.state.replace_copies(chosen, &old);
         self.state.request_scan();
         others.iter().for_each(|it| self.replan_node(it.node));
         Ok(Response::Done)

@@ -29,7 +29,10 @@ impl State {
         let changed = inventory.volumes.iter().filter_map(|(name, report)| {
             let known = self.volume(name, node);
             let digest = report.digest.filter(|_| !level3::omits_generations(self));
-            let is_same = |it: &Arc<Volume>| it.content == report.content && it.digest == digest;
+            let is_same = |it: &Arc<Volume>| {
+                it.content == report.content
+                    && (it.digest == digest || (it.digest.is_some() && !self.awaits_writer(name)))
+            };
             let report = match (known.map(|it| it.content), report.content) {
                 // Agents of 0.2.0 took a placeholder for data. It never had more than that.
                 (Some(VolumeContent::Data), VolumeContent::Empty)
@@ -78,6 +81,12 @@ impl State {
         let (scan, engine_id) = (inventory.scan, inventory.engine_id.clone());
         let changes = Box::new(Inventory { scan, engine_id, volumes, generations });
         (!is_known).then_some(Command::ReportVolumes { node, changes, is_complete })
+    }
+
+    /// Only then is a changed digest worth an entry.
+    fn awaits_writer(&self, name: &VolumeName) -> bool {
+        self.is_mounted_writable(name)
+            && self.volumes_named(name).all(|it| it.writers().next().is_none())
     }
 
     /// Whether a directory's record stays while no service mounts it. Content that was found anew
