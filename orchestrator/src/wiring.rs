@@ -6,7 +6,7 @@ use model::Millis;
 use model::spec::{DEFAULT_HEARTBEAT, HEARTBEAT_LIMIT};
 use tokio::sync::watch;
 
-use crate::api::{Api, guarded};
+use crate::api::{Api, Forwarding, guarded};
 use crate::built_images::ImageExchange;
 use crate::cluster::LiveCluster;
 use crate::consistency::Consistency;
@@ -49,6 +49,8 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     let volumes = crate::operations::relay::routes(driver.cluster.clone());
     tokio::spawn(crate::term::drive(log.clone(), clock.clone(), driver, images.clone()));
     let api = api.router();
+    let forwarding = Forwarding(forward::local(log.clone(), manager.pool.clone(), api.clone()));
+    let api = api.layer(axum::Extension(forwarding));
     let measured = sessions.clone();
     let leader = LeaderLoop { log: log.clone(), events, leadership, settings, clock };
     leader.start()?;

@@ -100,7 +100,10 @@ pub async fn run(
     }
     cluster["Spec"]["Labels"] = serde_json::to_value(labels)?;
     let update = format!("/swarm/update?version={}", cluster["Version"]["Index"]);
-    client.post(&update, &cluster["Spec"]).await?;
+    client
+        .post(&update, &cluster["Spec"])
+        .await
+        .context("cannot store the settings; import again")?;
     Ok(report)
 }
 

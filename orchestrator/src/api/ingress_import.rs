@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use axum::{Extension, Router};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use model::access::{AUDIT_HEADER, AuditRecord, PERMISSIONS_HEADER};
+use model::access::{AUDIT_HEADER, AuditOutcome, AuditRecord, PERMISSIONS_HEADER, RECORD_PATH};
 use model::api::{EXACT_STATES_HEADER, ImportRequest, USER_HEADER};
+use percent_encoding::percent_decode_str;
 use tokio_util::sync::CancellationToken;
 use traefik_import::{Refused, Transport};
 use transport::client::{HttpBody, boxed, full, send};
@@ -26,15 +27,21 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// In bytes.
 const PIPE_SIZE: usize = 64 << 10;
 
+/// The API of whichever manager leads, so that an import outlasts its own manager's leadership.
+#[derive(Clone)]
+pub struct Forwarding(pub Router);
+
 pub(super) async fn run(
     api: Api,
+    forwarding: Option<Extension<Forwarding>>,
     headers: HeaderMap,
     JsonBody(request): JsonBody<ImportRequest>,
 ) -> ApiResult {
     if request.service.is_empty() {
         return Err(ApiError::bad_request("Service is missing: name the service of Traefik"));
     }
-    let own = Loopback { router: api.router(), headers, caller: caller::current() };
+    let router = forwarding.map_or_else(|| api.router(), |Extension(it)| it.0);
+    let own = Loopback { router, headers, caller: caller::current() };
     let (runtime, cancel) = (tokio::runtime::Handle::current(), CancellationToken::new());
     let _when_the_client_leaves = cancel.clone().drop_guard();
     // It parses large files, and must outlive its client to remove the copy of Traefik.
@@ -68,7 +75,14 @@ impl Transport for Loopback {
         mut request: Request<Bytes>,
     ) -> LocalBoxFuture<'_, anyhow::Result<Response<HttpBody>>> {
         Box::pin(async move {
-            let line = format!("{} {}", request.method(), request.uri().path());
+            let line = format!("{} {}", request.method(), request.uri());
+            let line = percent_decode_str(&line).decode_utf8_lossy().into_owned();
+            let is_audited =
+                request.method() != Method::GET || request.uri().path().ends_with("/archive");
+            let record = self.caller.audit.clone().filter(|_| is_audited);
+            let record = record.map(|it| {
+                AuditRecord { request: line, request_id: rand::random(), ..it }.bounded()
+            });
             let headers = request.headers_mut();
             headers.insert(EXACT_STATES_HEADER, HeaderValue::from_static("exact"));
             for name in [USER_HEADER, PERMISSIONS_HEADER] {
@@ -76,17 +90,42 @@ impl Transport for Loopback {
                     headers.insert(name, value.clone());
                 }
             }
-            if let Some(record) = self.caller.audit.clone() {
-                let record = AuditRecord { request: line, request_id: rand::random(), ..record };
+            if let Some(record) = &record {
                 headers
-                    .insert(AUDIT_HEADER, HeaderValue::from_bytes(&serde_json::to_vec(&record)?)?);
+                    .insert(AUDIT_HEADER, HeaderValue::from_bytes(&serde_json::to_vec(record)?)?);
             }
-            // A connection, because forwarding a port upgrades it.
-            let (near, far) = tokio::io::duplex(PIPE_SIZE);
-            let service = TowerToHyperService::new(self.router.clone());
-            let server = http1::Builder::new().serve_connection(TokioIo::new(far), service);
-            tokio::spawn(server.with_upgrades());
-            anyhow::Ok(send(near, request.map(full)).await?.map(boxed))
+            let response = self.serve(request).await?;
+            if let Some(record) = record.filter(|_| !response.headers().contains_key(AUDIT_HEADER))
+            {
+                self.record(record, response.status()).await?;
+            }
+            anyhow::Ok(response)
         })
+    }
+}
+
+impl Loopback {
+    async fn serve(&self, request: Request<Bytes>) -> anyhow::Result<Response<HttpBody>> {
+        // A connection, because forwarding a port upgrades it.
+        let (near, far) = tokio::io::duplex(PIPE_SIZE);
+        let service = TowerToHyperService::new(self.router.clone());
+        let server = http1::Builder::new().serve_connection(TokioIo::new(far), service);
+        tokio::spawn(server.with_upgrades());
+        Ok(send(near, request.map(full)).await?.map(boxed))
+    }
+
+    /// Records a request that wrote no entry, as an agent does for its clients.
+    async fn record(&self, record: AuditRecord, status: StatusCode) -> anyhow::Result<()> {
+        let (outcome, detail) = match status.as_u16() {
+            ..400 => (AuditOutcome::Ok, String::new()),
+            503 | 504 => (AuditOutcome::Unknown, status.to_string()),
+            _ => (AuditOutcome::Failed, status.to_string()),
+        };
+        let body = serde_json::to_vec(&[AuditRecord { outcome, detail, ..record }])?;
+        let written =
+            self.serve(Request::post(RECORD_PATH).body(Bytes::from(body))?).await?.status();
+        // Levels without an audit log answer 400.
+        anyhow::ensure!(!written.is_server_error(), "cannot write the audit log: {written}");
+        Ok(())
     }
 }

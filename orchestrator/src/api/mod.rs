@@ -76,6 +76,7 @@ use orchestrator_core::state::State;
 use tokio::sync::watch::{Ref, Sender};
 
 pub use crate::backend::ClusterApi;
+pub use ingress_import::Forwarding;
 pub use response::{ApiError, ApiResult};
 
 use event_buffer::EventBuffer;

@@ -40,7 +40,7 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
     let service = crate::service_name::resolve(client, &args.service).await?;
     let request = ImportRequest { service, apply: args.apply, no_verify: args.no_verify };
     if !args.no_verify {
-        eprintln!("Asking a temporary copy of Traefik which routers it serves");
+        eprintln!("Reading Traefik's configuration, to check it against a temporary copy");
     }
     let cancel = CancellationToken::new();
     let mut import = Box::pin(async {

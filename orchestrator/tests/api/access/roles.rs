@@ -218,3 +218,22 @@ async fn exec_is_refused_with_privileges_and_in_a_container_that_has_them() {
         403
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_calls_the_present_leader_and_is_audited_there() {
+    let (former, leader) = (Client::new(0), Client::new(0));
+    let mut traefik = crate::client::service("traefik");
+    traefik["TaskTemplate"]["ContainerSpec"]["Args"] = json!(["--providers.swarm"]);
+    leader.create(&traefik).await;
+    leader.cluster.settle();
+    let body = json!({"Service": "traefik", "Apply": true, "NoVerify": true});
+    let mut import = request(r#"[{"Role": "admin"}]"#, "POST /ingress/import", &body);
+    let record = r#"{"User": "ann"}"#.parse().expect("a header");
+    import.headers_mut().insert(model::access::AUDIT_HEADER, record);
+    import.extensions_mut().insert(orchestrator::api::Forwarding(leader.router.clone()));
+    former.send(import).await.ok();
+    let log = leader.get("/audit?user=ann").await.text;
+    for request in ["archive?path=/etc/traefik/traefik.toml", "POST /swarm/update"] {
+        assert_eq!(log.matches(request).count(), 1, "{request}: {log}");
+    }
+}
