@@ -130,7 +130,7 @@ impl Restic {
 fn is_absent(exit: &Exit) -> bool {
     (exit.errors.contains("config file") || exit.errors.contains("<config/"))
         // S3 says of a mistyped key, too, that it does not exist.
-        && !exit.errors.contains("Access Key")
+        && !exit.errors.to_lowercase().contains("access key")
         && ["no such file", "not exist"].iter().any(|it| exit.errors.contains(it))
 }
 
@@ -156,4 +156,33 @@ pub(super) async fn initialize(
             .await?;
     }
     Ok(is_new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_credentials_do_not_pass_for_a_missing_repository() {
+        let access = RepositoryAccess { url: "s3:s3.test/b".into(), ..RepositoryAccess::default() };
+        let restic = Restic::new(&access, Path::new("")).expect("files in memory");
+        for (cause, is_missing) in [
+            ("The AWS Access Key Id you provided does not exist", false),
+            ("The access key ID you provided does not exist", false),
+            ("Access Denied", false),
+            ("The specified bucket does not exist", true),
+            ("The specified key does not exist", true),
+        ] {
+            // 0.14 gives up, and 0.18 retries until it is stopped.
+            for (code, start) in [
+                (Some(1), "Fatal: unable to open config file"),
+                (None, "Stat(<config/>) returned error, retrying after 1s"),
+            ] {
+                let exit = Exit { code, errors: format!("{start}: Stat: {cause}.\n") };
+                let message = restic.judge(&exit).expect_err("it has failed").0.message;
+                let expected = if is_missing { "there is no repository" } else { cause };
+                assert!(message.contains(expected), "{message}");
+            }
+        }
+    }
 }
