@@ -47,6 +47,12 @@ fn nodes(swarm: &Snapshot, journal: &mut Journal, found: &mut Findings) {
                     "node {name} is down, and its tasks have data and may still write; bring it back, or power it off and `docker node rm {}`",
                     node.id
                 ));
+            } else if swarm
+                .nodes
+                .iter()
+                .any(|it| it.description.hostname == *name && swarm.is_ready(&it.id))
+            {
+                found.lose("node", name, format!("{0} is down and left out, but the ready node of that name moves with its volumes; if the host has joined again, `docker node rm {0}`", node.id));
             } else {
                 let what = "it is down, so it is left out with its volumes; it can join later";
                 found.lose("node", name, what);

@@ -6,7 +6,7 @@ use model::spec::Availability;
 
 use super::findings::Findings;
 use super::journal::{Group, InSwarm, Journal, Member, Ports};
-use super::snapshot::{Snapshot, attached_container, is_running};
+use super::snapshot::{Snapshot, attached_container, container_of, is_running, slots};
 
 fn list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String {
     let items: BTreeSet<String> = items.into_iter().map(|it| it.as_ref().to_owned()).collect();
@@ -97,6 +97,10 @@ fn service(journal: &Journal, swarm: &Snapshot, member: &Member) -> String {
         "" => format!("anonymous volume at {}", it.target),
         source => format!("data in {source}"),
     }));
+    let has_run = slots(&swarm.tasks, &member.id).values().any(|it| container_of(it).is_some());
+    if !has_run && member.written_volumes().next().is_some() {
+        parts.push("Swarm no longer knows where it ran, so if several hosts have a copy, the takeover names them for you to choose".to_owned());
+    }
     parts.join("; ")
 }
 

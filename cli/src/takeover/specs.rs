@@ -59,6 +59,17 @@ impl Member {
         &self.original.name
     }
 
+    /// The named local volumes that its replicas write to.
+    pub fn written_volumes(&self) -> impl Iterator<Item = &String> {
+        let all = self
+            .original
+            .task_template
+            .mounts()
+            .filter(|_| self.original.mode.replicated.is_some());
+        all.filter(|it| it.is_local_volume() && !it.read_only && !it.source.is_empty())
+            .map(|it| &it.source)
+    }
+
     /// The volume for the data of the anonymous one at `target`; without a slot, a template.
     pub fn volume_name(&self, salt: &str, target: &str, slot: Option<u64>) -> String {
         let hash = data_encoding::HEXLOWER.encode(&Sha256::digest(format!("{salt} {target}"))[..4]);

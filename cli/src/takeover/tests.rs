@@ -86,6 +86,28 @@ fn down_node_with_a_writer_cannot_be_accepted() {
 }
 
 #[test]
+fn stale_entry_of_a_host_that_has_joined_again_is_named_by_its_id() {
+    let mut swarm = swarm();
+    swarm.nodes.push(read(
+        json!({"ID": "stale", "Description": {"Hostname": "w1"}, "Status": {"State": "down"}}),
+    ));
+    assert!(plan(&swarm).1.losses["node:w1"].contains("docker node rm stale"));
+}
+
+#[test]
+fn plan_says_when_no_task_tells_which_copy_is_meant() {
+    let mut swarm = swarm();
+    add(&mut swarm, "db", &[], &["rows"]);
+    std::sync::Arc::make_mut(&mut swarm.services[0].spec).mode = read(json!({"Replicated": {}}));
+    swarm.tasks[0].status.container_status = read(json!({"ContainerID": "c"}));
+    for has_task in [true, false] {
+        swarm.tasks.retain(|_| has_task);
+        let text = super::report::plan(&plan(&swarm).0, &swarm);
+        assert_eq!(text.contains("for you to choose"), !has_task, "{text}");
+    }
+}
+
+#[test]
 fn gap_in_slots_with_their_own_volumes_is_refused() {
     let mut swarm = swarm();
     add(&mut swarm, "db", &[], &["rows{{.Task.Slot}}"]);
