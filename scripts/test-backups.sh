@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Backs up each database of specs/backups.yml over SFTP while it is written to, and restores it.
 #
-#   [ONLY=mysql,redis] [BINS=DIR] scripts/test-backups.sh      DIR has programs that are already built
+#   [ONLY=mysql,redis] [BINS=DIR] [BALLAST=MB] scripts/test-backups.sh
 #
+# DIR has programs that are already built. BALLAST adds that much random data to each database.
 # Needs root and micromamba. The images stay in target/test-backups; remove it to make them again.
 set -euo pipefail
 umask 022
@@ -13,6 +14,8 @@ die() {
 }
 
 [ "$(id -u)" -eq 0 ] || die "must run as root"
+ballast=${BALLAST:-0}
+[[ $ballast =~ ^(0|[1-9][0-9]*)$ ]] || die "BALLAST is a number of megabytes"
 bins=$(realpath -m "${BINS:-$(dirname "$0")/../target/x86_64-unknown-linux-gnu/debug}")
 cd "$(dirname "$0")/.."
 if awk '/^```/ { code = !code; next } code { print "        " $0 }' docs/backup-recipes.md | grep -vFxf specs/backups.yml; then
@@ -121,6 +124,33 @@ write() { ask "$(printf "$insert" $(($1 % 2)) "$1")" >/dev/null; }
 rows() { ask "$select" | sed '/^$/d' | sort -n; }
 has_more_than() { [ "$(rows | wc -l)" -gt "$1" ]; }
 
+add_ballast() {
+  local type=blob bytes='RANDOM_BYTES(1000)' rows=1000
+  case $db in
+    redis* | valkey)
+      shell "for _ in \$(seq $ballast); do head -c 1000000 /dev/urandom | $client -x RPUSH ballast; done"
+      return
+      ;;
+    mongo)
+      bytes='BinData(0, require("crypto").randomBytes(1e6).toString("base64"))'
+      ask "for (let n = 0; n < $ballast; n++) db.ballast.insertOne({b: $bytes})"
+      return
+      ;;
+    postgres*) type=bytea bytes='pg_read_binary_file($$/dev/urandom$$, 0, 100000)' rows=10 ;;
+    sqlite) bytes='randomblob(1000)' ;;
+  esac
+  ask "CREATE TABLE ballast (b $type);"
+  local series="WITH RECURSIVE s(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < $rows)"
+  shell "yes 'INSERT INTO ballast $series SELECT $bytes FROM s;' | head -n $ballast | $client"
+}
+has_ballast() {
+  case $db in
+    redis* | valkey) [ "$(ask 'LLEN ballast')" = "$ballast" ] ;;
+    mongo) [ "$(ask 'print(db.ballast.countDocuments())')" = "$ballast" ] ;;
+    *) [ "$(ask 'SELECT sum(length(b)) FROM ballast;')" = "${ballast}000000" ] ;;
+  esac
+}
+
 wait_until() { # what it means, command
   local end=$((SECONDS + 180))
   until "${@:2}" >"$work/answer" 2>&1; do
@@ -142,6 +172,10 @@ on_copy() {
 for db in "${databases[@]}"; do
   use "$db"
   wait_until "it answers" ask "$create"
+  if [ "$ballast" -gt 0 ]; then
+    add_ballast >/dev/null
+    has_ballast || die "$db has not taken its ballast"
+  fi
   [ "$db" != sqlite ] || shell 'test -s /data/app.db-wal' || die "sqlite is not in WAL mode"
   ctl exec -i "db_$db.1" sh -c 'cat >/tmp/meanwhile' <<<"$meanwhile"
   ctl exec --detach "db_$db.1" sh -c "$writer >/dev/null"
@@ -179,13 +213,20 @@ done
 for db in "${databases[@]}"; do
   use "$db"
   ctl volume restore "db_$db"
-  wait_until "it answers after the restore" has_more_than 0
+  # A Redis that is still loading answers with an error in place of rows.
+  wait_until "it answers after the restore" has_more_than 10
   count=$(rows | wc -l)
   [ "$count" -gt "${before[$db]}" ] || die "$db had over ${before[$db]} rows before the backup, and has $count"
   # Restored files must be writable too.
   write $((count + 1))
   diff <(seq $((count + 1))) <(rows) || die "$db should have the rows 1 to $((count + 1))"
 
+  # What follows does not depend on the size, and would load all of it once more.
+  if [ "$ballast" -gt 0 ]; then
+    has_ballast || die "$db has lost ballast"
+    echo "test-backups: $db passed with $count rows and $ballast MB"
+    continue
+  fi
   ctl volume restore "db_$db" --into "copy-$db"
   verify=$(setting '.deploy["x-backup"].verify | gsub("\\$\\$"; "$")')
   on_copy "$verify" || die "$db: verify fails on a good copy: $(tail "$work/answer")"
