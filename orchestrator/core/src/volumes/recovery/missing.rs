@@ -61,7 +61,9 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         let start =
             other.map_or("an empty one".to_owned(), |it| format!("that on {}", it.hostname));
         let join = (it.node_state == VolumeNodeState::Removed)
-            .then(|| format!(" If {} still exists, let it join.", copy.hostname))
+            .then(|| {
+                format!(" If the former {} still exists with its disk, let it join.", copy.hostname)
+            })
             .or_else(|| copy.disk().map(|it| format!(" Check that its disk is mounted at {it}.")));
         problems.push(check_gone(state, copy).err().unwrap_or_else(|| {
             let (name, join, command) =
