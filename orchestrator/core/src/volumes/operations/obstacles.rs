@@ -10,7 +10,7 @@ use model::reason::Objection;
 use super::{hostname, is_interruptible, is_ready};
 use crate::State;
 use crate::node_filter::TaskRequirements;
-use crate::volumes::{self, Policy, generations};
+use crate::volumes::{self, Policy, generations, mounts};
 
 /// One clause for each.
 pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
@@ -59,8 +59,38 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
     if spec.source.is_some() {
         found.extend(unplaceable(state, spec, node));
     }
+    if matches!(spec.kind, OperationKind::Move { .. } | OperationKind::Revert)
+        && is_ready(state, from)
+    {
+        found.extend(readers_left_behind(state, spec));
+    }
     found.dedup();
     found
+}
+
+/// Nodes do not look for a path that services only read, so it has no record that could move along.
+/// Another stack's mount of a parent, such as a file browser's, is not this data.
+fn readers_left_behind(state: &State, spec: &OperationSpec) -> Vec<String> {
+    let live = state
+        .tasks_on(spec.origin())
+        .filter(|it| matches!(it.slot, Slot::Replica(_)) && !it.status.state.is_terminal());
+    let found = live.filter_map(|task| {
+        let (service, all) = (state.service(task.service)?, mounts::of_task(state, task));
+        if !is_interruptible(state, service) || all.iter().any(|it| spec.volumes.contains(&it.name)) {
+            return None;
+        }
+        let moved = spec.volumes.iter().find(|name| {
+            let is_of_stack = || {
+                state.services_mounting(name).iter().any(|it| it.0.spec.stack() == service.spec.stack())
+            };
+            all.iter().any(|it| !it.writes && (name.contains(&it.name) || it.name.contains(name) && is_of_stack()))
+        })?;
+        Some(format!(
+            "{} would go on reading the old copy of {moved}; mount exactly that path in it too, so that it follows, or scale it to 0 first",
+            service.spec.name
+        ))
+    });
+    found.collect()
 }
 
 /// The slots whose data the operation takes to its node.

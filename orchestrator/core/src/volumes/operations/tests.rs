@@ -114,6 +114,33 @@ pub(super) fn run_until(world: &mut TestCluster, phase: OperationPhase) {
     panic!("stuck: {:?}", last(world));
 }
 
+#[test]
+fn move_leaves_no_reader_on_the_old_copy() {
+    for (path, stack, passes) in [
+        ("/srv/app/public", "other", false),
+        ("/srv", "s", false),
+        ("/srv", "other", true),
+        ("/srv/apple", "s", true),
+    ] {
+        let mut world = TestCluster::with_workers(2);
+        for (name, stack, path, writes) in
+            [("app", "s", "/srv/app", true), ("proxy", stack, path, false)]
+        {
+            let mount = json!({"Type": "bind", "Source": path, "Target": "/d", "ReadOnly": !writes, "BindOptions": {"CreateMountpoint": writes}});
+            let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": ["node.hostname==w1"]}});
+            let labels = json!({model::spec::STACK_LABEL: stack});
+            world
+                .create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+            world.advance(Millis::from_secs(60));
+        }
+        let wish =
+            MoveRequest { name: "/srv/app".into(), to: "w2".into(), ..MoveRequest::default() };
+        let spec = request::to_move(&world.state, &wish).expect("found").expect("another node");
+        let found = super::obstacles::find(&world.state, &spec).join("\n");
+        assert_eq!(!found.contains("proxy would go on reading"), passes, "{path}: {found}");
+    }
+}
+
 #[track_caller]
 fn assert_runs_on(world: &mut TestCluster, host: &str) {
     world.advance(Millis::from_secs(90));
