@@ -111,6 +111,7 @@ pub fn admit(
     match request {
         Request::Write(mut command, options) => {
             let notes = admit_command(state, &mut command, Source::Client(options), context)?;
+            service::keep_former_data(state, &command)?;
             let mut updated = None;
             if let Command::UpdateService { id, change, .. } = &mut command {
                 let old = updated.insert(state.existing_service(*id)?);

@@ -9,7 +9,7 @@ use super::logins::{self, AuthFrom};
 use super::{Notes, Source, kept, label_routes, takeover, versions};
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
-use crate::command::{CommandError, RegistryAuth, ServiceChange};
+use crate::command::{Batch, Command, CommandError, RegistryAuth, ServiceChange};
 use crate::diagnosis::describe::complete;
 use crate::refusal::{Refusal, both, refuse_any};
 use crate::released::level1;
@@ -103,6 +103,18 @@ pub(super) fn keep_data(
     // That is what `--mount-rm` is for.
     losses.retain(|it| !it.is_dropped);
     refuse_any(&data_loss::describe(&[(old.spec.name.clone(), losses)]))
+}
+
+/// The same for a service that `docker stack deploy` creates again. Outside of stacks, a name may be
+/// reused for anything.
+pub(super) fn keep_former_data(state: &State, command: &Command) -> Result<(), Refusal> {
+    let Command::CreateService { spec, .. } = command else { return Ok(()) };
+    if spec.stack().is_none() || state.claiming_slots(&spec.name).is_empty() {
+        return Ok(());
+    }
+    let (mut after, batch) = (state.clone(), Batch { commands: vec![command.clone()], base: None });
+    after.apply_next(state.clock(), batch).responses.pop().transpose()?;
+    refuse_any(data_loss::of_recreated(state, &after, &spec.name, &|_, _| false).as_slice())
 }
 
 fn roll_back(

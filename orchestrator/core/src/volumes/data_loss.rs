@@ -113,31 +113,37 @@ pub(crate) fn of_recreated(
     name: &str,
     follows: Follows<'_>,
 ) -> Option<String> {
-    let new = after.service_named(name).filter(|it| {
-        !level3::lets_data_go(before) && Policy::of(&it.spec.labels) == Some(Policy::Stay)
-    })?;
+    let new = after.service_named(name).filter(|_| !level3::lets_data_go(before))?;
+    let policy = Policy::of(&new.spec.labels).filter(|it| !it.leaves_data())?;
     let template = new.templates.get(&new.template)?;
+    let is_precious = new.settings.backup.is_some()
+        || exclusive_mounts(&template.task).any(|it| it.r#type == "bind");
     let mut lost = BTreeMap::new();
     for slot in before.claiming_slots(name) {
         let claims = before.claims_of(name, slot);
         // What its last task did not write to, it had given up before.
         let own = claims.iter().filter(|(copy, _)| copy.writers().all(|it| it.is_of(name, slot)));
         let end = own.filter_map(|(copy, _)| copy.last_written).max();
-        for (copy, claim) in claims {
+        for (copy, claim) in &claims {
             let node = before.node(copy.node).map(AsRef::as_ref);
-            let is_kept =
-                volumes::names(new, template, Slot::Replica(slot), node).iter().any(|it| {
-                    it.contains(&copy.name)
-                        || copy.name.contains(it)
-                        || copy.name.is_directory()
-                            && follows(Path::new(&copy.name.0), Path::new(&it.0))
-                });
+            let mounted = mounts::of(new, template, Slot::Replica(slot), node);
+            let is_followed = |it: &VolumeName| follows(Path::new(&copy.name.0), Path::new(&it.0));
+            let is_kept = mounted
+                .iter()
+                .any(|it| it.name.contains(&copy.name) || copy.name.contains(&it.name))
+                || copy.name.is_directory()
+                    && (policy == Policy::Shared || mounted.iter().any(|it| is_followed(&it.name)));
+            let is_replaced = mounted.iter().any(|it| {
+                it.writes && it.creates && claims.iter().all(|(known, _)| known.name != it.name)
+            });
             let was_used = claim.resumes
                 && claim.writes
                 && copy.dropped_at.is_none()
                 && copy.last_written >= end;
-            let has_data =
-                copy.content == VolumeContent::Data && copy.holds_data() && !is_as_given(copy);
+            // Its node may not have looked since the first write.
+            let has_data = copy.holds_data()
+                && (is_replaced
+                    || copy.content == VolumeContent::Data && (is_precious || !is_as_given(copy)));
             if was_used
                 && has_data
                 && !is_kept

@@ -1,7 +1,7 @@
 //! Which new specs part a service from its data, through each way of writing them.
 
 use model::api::StackRequest;
-use model::spec::LOCAL_VOLUMES_LABEL;
+use model::spec::{LOCAL_VOLUMES_LABEL, STACK_LABEL};
 use model::wire::inventory::Inventory;
 use model::{FeatureLevel, Millis};
 use serde_json::{Value, json};
@@ -195,6 +195,8 @@ fn removed_service_comes_back_only_with_its_data() {
         ("app a:/d", "a", "app b:/d", false),
         ("app a:/d b:/e", "a", "app b:/e", false),
         ("app /a+:/d", "/a", "app b:/d", false),
+        ("app /given:/d", "/given", "app b:/d", false),
+        ("mysql /given:/var/lib/mysql", "/given", "mysql /b:/var/lib/mysql", false),
         ("redis", "db.1.anonymous.data", "redis a:/data", false),
         ("redis", "db.1.anonymous.data", "redis", true),
         ("app a:/d", "a", "app:2 a:/d b:/e", true),
@@ -213,6 +215,28 @@ fn removed_service_comes_back_only_with_its_data() {
             assert_eq!(deployed.is_ok(), passes, "{case}: {deployed:?}");
             deploy(&mut world, &new, &accepting()).expect(&case);
         }
+    }
+}
+
+#[test]
+fn docker_does_not_create_a_removed_service_of_a_stack_on_other_data() {
+    let mut world = running(FeatureLevel::LATEST, "app a:/d");
+    report(&mut world, "a", VolumeContent::Empty);
+    let plan = stack::remove(&world.state, "s", Context::simulated(world.now));
+    let batch = plan.expect("valid").batch.expect("a batch").into_batch();
+    assert!(world.entry(batch).responses.iter().all(Result::is_ok));
+    for (labels, passes) in [
+        (json!({STACK_LABEL: "s"}), false),
+        (json!({STACK_LABEL: "s", LOCAL_VOLUMES_LABEL: "shared"}), false),
+        (json!({STACK_LABEL: "s", ACCEPT_DATA_LOSS_LABEL: "a"}), true),
+        (json!({}), true),
+    ] {
+        let mut new = spec("db", "app b:/d");
+        new["Labels"] = labels.clone();
+        let spec = serde_json::from_value(new).expect("a spec");
+        let command = Command::CreateService { spec, registry_auth: None };
+        let admitted = admit(&world.state, command.into(), Context::simulated(world.now));
+        assert_eq!(admitted.is_ok(), passes, "{labels}");
     }
 }
 
