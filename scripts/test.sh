@@ -125,8 +125,8 @@ lane() {
   once "takeover of a Swarm" env BINS=$bins SHORT=1 LAB="t-takeover-$$" scripts/test-takeover.sh
   # The excluded test is about a file format, so the newest engine is enough for it.
   local demo=(demo --skip written_for_swarm_mode)
-  # It mostly waits for the managers' delays. Getting started updates and rolls back on the oldest engine.
-  [ "${EXERCISES:-}" = all ] || demo+=(--skip a_rolling_update)
+  # These mostly wait for the managers' delays. Getting started updates and rolls back on the oldest engine.
+  [ "${EXERCISES:-}" = all ] || demo+=(--skip a_rolling_update --skip a_lost_worker --skip a_partitioned_worker)
   if [ -n "$newest" ]; then
     SWARMCTL_LAB_IMAGE_STORE=containerd on_hosts "demo, newest engine, containerd's image store" "$newest" "${demo[@]}"
     on_hosts "demo, installed engine" "" "${demo[@]}"

@@ -442,7 +442,7 @@ fn data_without_a_record_is_found_again_or_named() {
             serde_json::json!({"Name": "site", "Mode": {"Global": {}}, "TaskTemplate": task});
         world.create(&spec.to_string());
         scan(&mut world, &[]);
-        let found = |created, written| {
+        let found = |created, written: u64| {
             let usage = Some(DiskUsage { bytes: 1, last_write: Some(Timestamp(written * 1_000)) });
             let copy = InspectedCopy {
                 content: Data,
