@@ -7,13 +7,20 @@ use std::time::Duration;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 
+/// A body that still flows at this age is a download or a stream.
+pub(crate) const LONG_BODY: Duration = Duration::from_secs(15);
+/// A silence of this length is a hang, however patient the client is.
+const HANG: Duration = Duration::from_secs(40);
+
 /// What happens to a body. One that is sent promptly only ends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum BodyEvent {
     /// The client is ready for more, and the task has been silent for a while.
     Stalled,
-    /// Bytes arrive after a stall, or for the first time long after the headers.
-    Flowing,
+    /// The stall has lasted for [`HANG`].
+    Hung,
+    /// Bytes arrive after a stall of this length, or for the first time after [`LONG_BODY`].
+    Flowing { stall: Option<Duration> },
     /// It was dropped, perhaps during a stall of this length.
     Ended { is_broken: bool, stall: Option<Duration> },
 }
@@ -28,7 +35,8 @@ pub(crate) struct ResponseBody<B, F: FnMut(BodyEvent)> {
     flows_at: Option<Instant>,
     silent_since: Option<Instant>,
     timer: Option<Pin<Box<Sleep>>>,
-    is_stalled: bool,
+    /// How many events the present silence has caused.
+    alarms: usize,
     is_broken: bool,
 }
 
@@ -38,32 +46,42 @@ impl<B, F: FnMut(BodyEvent)> ResponseBody<B, F> {
             body,
             report,
             patience,
-            flows_at: patience.map(|it| Instant::now() + it),
+            flows_at: patience.map(|_| Instant::now() + LONG_BODY),
             silent_since: None,
             timer: None,
-            is_stalled: false,
+            alarms: 0,
             is_broken: false,
         }
     }
 
     /// Only a poll after the deadline proves a stall: nobody polls while a slow client is behind.
     fn note_silence(&mut self, context: &mut Context<'_>) {
-        let Some(patience) = self.patience.filter(|_| !self.is_stalled) else { return };
-        let deadline = *self.silent_since.get_or_insert_with(Instant::now) + patience;
-        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
-        if timer.deadline() != deadline {
-            timer.as_mut().reset(deadline);
-        }
-        if timer.as_mut().poll(context).is_ready() {
-            (self.is_stalled, self.flows_at) = (true, Some(deadline));
-            (self.report)(BodyEvent::Stalled);
+        let Some(patience) = self.patience else { return };
+        let since = *self.silent_since.get_or_insert_with(Instant::now);
+        let alarms = [(patience, BodyEvent::Stalled), (HANG, BodyEvent::Hung)];
+        for (after, event) in alarms.into_iter().skip(self.alarms) {
+            let deadline = since + after;
+            let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+            if timer.deadline() != deadline {
+                timer.as_mut().reset(deadline);
+            }
+            if timer.as_mut().poll(context).is_pending() {
+                return;
+            }
+            self.alarms += 1;
+            (self.report)(event);
         }
     }
 
+    fn stall(&self) -> Option<Duration> {
+        self.silent_since.filter(|_| self.alarms > 0).map(|it| it.elapsed())
+    }
+
     fn note_frame(&mut self) {
-        (self.silent_since, self.is_stalled) = (None, false);
-        if self.flows_at.take_if(|at| *at <= Instant::now()).is_some() {
-            (self.report)(BodyEvent::Flowing);
+        let stall = self.stall();
+        (self.silent_since, self.alarms) = (None, 0);
+        if self.flows_at.take_if(|at| *at <= Instant::now()).is_some() || stall.is_some() {
+            (self.report)(BodyEvent::Flowing { stall });
         }
     }
 }
@@ -99,7 +117,7 @@ impl<B: Body + Unpin, F: FnMut(BodyEvent)> Body for ResponseBody<B, F> {
 
 impl<B, F: FnMut(BodyEvent)> Drop for ResponseBody<B, F> {
     fn drop(&mut self) {
-        let stall = self.silent_since.filter(|_| self.is_stalled).map(|it| it.elapsed());
+        let stall = self.stall();
         (self.report)(BodyEvent::Ended { is_broken: self.is_broken, stall });
     }
 }
@@ -111,6 +129,19 @@ mod tests {
     use http_body_util::{BodyExt as _, StreamBody};
 
     use super::*;
+
+    #[tokio::test]
+    async fn long_silence_is_a_stall_and_then_a_hang() {
+        let silent = StreamBody::new(stream::pending::<Result<Frame<Bytes>, ()>>());
+        let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+        let mut body = ResponseBody::new(silent, Some(Duration::ZERO), move |it| {
+            let _ = sender.send(it);
+        });
+        body.silent_since = Instant::now().checked_sub(HANG);
+        tokio::spawn(async move { body.frame().await });
+        assert!(matches!(events.recv().await, Some(BodyEvent::Stalled)));
+        assert!(matches!(events.recv().await, Some(BodyEvent::Hung)));
+    }
 
     #[tokio::test]
     async fn silence_is_no_stall_while_the_client_does_not_read() {

@@ -76,7 +76,7 @@ pub enum AnswerBaseline {
     /// The service's last requests.
     #[default]
     Recent,
-    /// Those since a bad version was rolled back.
+    /// Those since the last rollout, or the stored figures if they are too few.
     Since(Timestamp),
     /// The stored figures: the old tasks are those of a bad version.
     Inherited,

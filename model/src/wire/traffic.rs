@@ -34,6 +34,9 @@ pub struct ServiceTraffic {
     /// Requests that each task has kept waiting for a while now, for a response or its next bytes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub overdue: BTreeMap<TaskId, u64>,
+    /// Requests in progress whose attempt is not in `tasks` yet.
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
+    pub uncounted: u64,
     /// For how long every attempt has failed, after the first [`OUTAGE_ERRORS`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing_for: Option<Millis>,
@@ -77,6 +80,7 @@ impl ServiceTraffic {
         if old.is_none_or(|old| old.ended() != new.ended()) {
             self.failing_for = self.failing_for.max(new.failing_for);
         }
+        self.uncounted = self.uncounted.saturating_add(new.uncounted);
         self.is_stalled |= new.is_stalled;
         self.outcomes.get_or_insert_default().add(new.ended(), old.map(ServiceTraffic::ended));
         for (task, count) in &new.overdue {

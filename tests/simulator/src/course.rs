@@ -101,8 +101,19 @@ impl SimCluster {
         let end = self.now + bound;
         loop {
             self.until(self.now + Millis::from_secs(1))?;
-            if self.client.removing && self.managers.newest().acme_challenges().next().is_some() {
-                // An order was in progress when its phase ended.
+            let is_in_doubt = self.managers.newest().live_services().any(|it| {
+                it.rollout
+                    .as_ref()
+                    .is_some_and(|it| it.state == model::object::RolloutState::Running)
+                    && it
+                        .answers()
+                        .is_some_and(|it| it.verdict == model::object::AnswerVerdict::Doubtful)
+            });
+            if is_in_doubt
+                || (self.client.removing
+                    && self.managers.newest().acme_challenges().next().is_some())
+            {
+                // An order or the judging of an update was in progress when its phase ended.
                 self.control(|_, _| Default::default(), |_| Default::default());
             }
             invariant::in_peace(self)?;

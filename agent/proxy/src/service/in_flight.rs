@@ -7,19 +7,18 @@ use agent_core::http::AttemptOutcome;
 use http::Response;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use model::wire::traffic::RequestOutcomes;
 use tokio::time::Instant;
 use transport::client::{BoxError, HttpBody};
 
 use super::{LONG_WAIT, PATIENCE, Slot, is_failure, is_stream, media_type};
 use crate::body::Upload;
 use crate::pool::Lease;
-use crate::response_body::{BodyEvent, ResponseBody};
+use crate::response_body::{BodyEvent, LONG_BODY, ResponseBody};
 
 /// A body that has been flowing may pause for this long before it is overdue.
 const LONG_PAUSE: Duration = Duration::from_secs(15);
-/// An older body without a length is a stream, which has to end somehow.
-const STREAM_AGE: Duration = Duration::from_secs(15);
+/// For so long after a body has resumed, the pauses of its service count as meant.
+const MEMORY: Duration = Duration::from_secs(600);
 
 /// What a response occupies until its end.
 pub(crate) struct InFlight {
@@ -36,6 +35,7 @@ pub(crate) struct InFlight {
     /// Without a length, a body may be a stream that has nothing to say. HTML or JSON rarely is.
     has_length: bool,
     is_document: bool,
+    has_flowed: bool,
     /// Its number among the unanswered, during a stall.
     number: Option<u64>,
 }
@@ -59,6 +59,7 @@ impl InFlight {
             sent_at,
             has_length: response.body().size_hint().lower() > 0,
             is_document: matches!(media_type(response), "text/html" | "application/json"),
+            has_flowed: false,
             number: None,
         }
     }
@@ -77,39 +78,60 @@ impl InFlight {
 
     fn note(&mut self, event: BodyEvent) {
         let (service, task) = (&self.slot.0, self.lease.pool.backend.task);
-        if let Some(number) = self.number.take() {
+        if let Some(number) = self.number.take_if(|_| !matches!(event, BodyEvent::Hung)) {
             service.state.lock().unanswered.remove(&number);
         }
         match event {
             BodyEvent::Stalled if (self.has_length || self.is_document) && self.is_up_to_task() => {
-                let grace = if self.is_uncounted { Duration::ZERO } else { LONG_PAUSE };
+                let grace = if self.has_flowed { LONG_PAUSE } else { Duration::ZERO };
                 self.number = Some(service.note_wait(task, grace));
             }
-            BodyEvent::Stalled | BodyEvent::Flowing => self.count(AttemptOutcome::Success),
-            BodyEvent::Ended { is_broken: false, stall: None } => {}
+            BodyEvent::Stalled => self.count(AttemptOutcome::Success),
+            BodyEvent::Flowing { stall } => {
+                self.has_flowed = true;
+                if self.is_document && !self.has_length && stall >= Some(LONG_WAIT) {
+                    service.state.lock().resumed_at = Some(Instant::now());
+                }
+                if self.sent_at.elapsed() >= LONG_BODY {
+                    self.count(AttemptOutcome::Success);
+                }
+            }
+            BodyEvent::Hung if self.owes_bytes() && self.is_up_to_task() => self.fail(false),
+            BodyEvent::Hung | BodyEvent::Ended { is_broken: false, stall: None } => {}
             BodyEvent::Ended { .. } if !self.is_up_to_task() => {}
             BodyEvent::Ended { is_broken, stall }
-                if is_broken || (self.has_length && stall >= Some(LONG_WAIT)) =>
+                if is_broken || (stall >= Some(LONG_WAIT) && self.owes_bytes()) =>
             {
-                let (errors, timeouts) = (u64::from(is_broken), u64::from(!is_broken));
-                service
-                    .state
-                    .lock()
-                    .outcomes
-                    .add(RequestOutcomes { served: 0, errors, timeouts }, None);
-                self.is_undecided = false;
-                if !self.is_uncounted && (self.has_length || self.sent_at.elapsed() < STREAM_AGE) {
+                // A stream has to end somehow.
+                if !self.is_uncounted && (self.has_length || self.sent_at.elapsed() < LONG_BODY) {
                     service.state.lock().balancer.count_late_error(task);
                 }
+                self.fail(is_broken);
                 self.count(AttemptOutcome::Failure);
             }
+            BodyEvent::Ended { .. } if self.has_flowed => {}
             BodyEvent::Ended { .. } => self.count(AttemptOutcome::Unfinished),
+        }
+    }
+
+    /// Whether a long silence is a failure.
+    fn owes_bytes(&self) -> bool {
+        let may_pause = self.has_flowed
+            || self.slot.0.state.lock().resumed_at.is_some_and(|it| it.elapsed() < MEMORY);
+        self.has_length || (self.is_document && !may_pause)
+    }
+
+    fn fail(&mut self, is_broken: bool) {
+        if std::mem::take(&mut self.is_undecided) {
+            let outcomes = &mut self.slot.0.state.lock().outcomes;
+            outcomes.errors += u64::from(is_broken);
+            outcomes.timeouts += u64::from(!is_broken);
         }
     }
 
     /// A task may wait for an upload, and cuts its endless responses when it has left the routing.
     fn is_up_to_task(&self) -> bool {
-        self.is_undecided
+        (self.is_undecided || self.is_uncounted)
             && self.upload.as_ref().is_none_or(|it| it.client_error(true).is_none())
             && self.slot.0.has_task(self.lease.pool.backend.task)
     }
@@ -117,7 +139,9 @@ impl InFlight {
     fn count(&mut self, outcome: AttemptOutcome) {
         if std::mem::take(&mut self.is_uncounted) {
             let (service, task) = (&self.slot.0, self.lease.pool.backend.task);
-            service.state.lock().balancer.count(task, outcome, self.latency, service.shared.now());
+            let mut state = service.state.lock();
+            state.uncounted -= 1;
+            state.balancer.count(task, outcome, self.latency, service.shared.now());
         }
     }
 }

@@ -63,6 +63,10 @@ struct ServiceState {
     unanswered: BTreeMap<u64, (TaskId, Instant)>,
     /// Requests without a response so far.
     pending: u32,
+    /// Responses that their tasks' figures lack so far.
+    uncounted: u64,
+    /// When a body without a length last went on after a long pause, as long polls and feeds do.
+    resumed_at: Option<Instant>,
     last_timed_out: bool,
     /// Requests that wait because there is no task.
     waiting: u32,
@@ -133,6 +137,7 @@ impl PendingRequest<'_> {
             Ok((response, _)) if is_failure(response) => state.outcomes.errors += 1,
             Ok((_, in_flight)) => {
                 state.outcomes.served += u64::from(!in_flight.is_undecided);
+                state.uncounted += u64::from(in_flight.is_undecided);
                 if let Some(Wait { head, began, .. }) = wait {
                     state.long_polls.learn(head, began.elapsed(), self.service.shared.now());
                 }
@@ -222,6 +227,8 @@ impl Service {
             long_polls: LongPolls::default(),
             unanswered: BTreeMap::new(),
             pending: 0,
+            uncounted: 0,
+            resumed_at: None,
             last_timed_out: false,
             waiting: 0,
             moved_ports: BTreeMap::new(),
@@ -283,6 +290,7 @@ impl Service {
         }
         ServiceTraffic {
             overdue,
+            uncounted: state.uncounted + u64::from(state.pending),
             failing_for: state.balancer.failing_for(self.shared.now()),
             requests: state.requests,
             active: self.active.load(Relaxed),

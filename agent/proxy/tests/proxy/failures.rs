@@ -188,6 +188,7 @@ async fn a_silent_file_or_page_is_overdue_and_a_silent_stream_is_served() {
         ["length: 8", "type: text/html", "type: application/x-ndjson", "type: text/event-stream"]
             .map(|it| tokio::spawn(harness.send(&format!("GET /pause\nx-content-{it}"))));
     until_figures(&harness, [2, 0, 0, 2]).await;
+    assert_eq!(harness.proxy.traffic().services[&SERVICE].uncounted, 2);
     page.abort();
     until_figures(&harness, [3, 0, 1, 1]).await;
     harness.tasks.release.notify_waiters();

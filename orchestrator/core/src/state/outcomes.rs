@@ -14,7 +14,10 @@ use super::{State, template_for};
 use crate::released::level3;
 use crate::specs::{replicas, unscaled, with_defaults};
 
-/// What a new rollout takes over from the last one, if that has failed by its answers or is
+/// For so long after a rollout, the requests that it held or cut distort the service's history.
+const AFTERMATH: Millis = Millis::from_secs(300);
+
+/// What a new rollout takes over from the last one, if that is recent, has failed by its answers, or is
 /// replaced before they were found good.
 pub(super) fn first_answers(
     service: &Service,
@@ -23,6 +26,21 @@ pub(super) fn first_answers(
 ) -> Option<Answers> {
     let last = service.rollout.as_ref()?;
     let bad = last.answers.as_deref().copied()?;
+    let fresh = Answers { verdict: Default::default(), requests: 0, errors: 0, ..bad };
+    if let Some(end) = last.ended_at.filter(|it| now.since(*it) < AFTERMATH)
+        && last.state == RolloutState::Completed
+        && rollback.is_none()
+        && bad.requests > 0
+        && !bad.are_worse()
+    {
+        // The better figures count: the others may show an ended outage, or the change of tasks.
+        let is_better = bad.errors.saturating_mul(bad.old_requests)
+            <= bad.old_errors.saturating_mul(bad.requests);
+        let (old_requests, old_errors) =
+            if is_better { (bad.requests, bad.errors) } else { (bad.old_requests, bad.old_errors) };
+        let baseline = AnswerBaseline::Since(end);
+        return Some(Answers { old_requests, old_errors, baseline, ..fresh });
+    }
     let is_unproven = match bad.verdict {
         AnswerVerdict::Good => false,
         // A pause may last for days, in which only the old version answers.
@@ -44,7 +62,7 @@ pub(super) fn first_answers(
         (None, RolloutKind::Update, RolloutState::Completed) => return None,
         (None, RolloutKind::Update, _) => AnswerBaseline::Inherited,
     };
-    Some(Answers { verdict: Default::default(), requests: 0, errors: 0, baseline, ..bad })
+    Some(Answers { baseline, ..fresh })
 }
 
 impl State {

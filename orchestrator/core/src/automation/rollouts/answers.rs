@@ -8,21 +8,18 @@ use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Servic
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
-use super::analysis::{Finding, error_rate, test};
+use super::analysis::error_rate;
+use super::evidence::{Evidence, SAMPLE, figures, grade};
 use crate::State;
 use crate::automation::traffic::Traffic;
 use crate::command::{Batch, Command};
 
-/// What may be added to the old error rate. Wider than a canary's, because nobody has chosen it.
-const MARGIN: f64 = 0.05;
 /// A younger task may still be starting, so its errors only raise a doubt.
 const WARM_UP: Millis = Millis::from_secs(20);
+/// After so long without a request, no answer is expected.
+const QUIET: Millis = Millis::from_secs(10);
 /// If one in a hundred old responses took so many milliseconds, open requests may be long polls.
 const LONG_POLL: f64 = 10_000.0;
-/// How long a doubt may hold an update after the start of its newest task.
-const MAX_DOUBT: Millis = Millis::from_secs(30);
-/// So many requests describe a version.
-const SAMPLE: u64 = 20;
 
 /// What was measured of each update, by its service and its start. A new leader measures again.
 #[derive(Debug, Default)]
@@ -36,11 +33,10 @@ struct Window {
     old: RequestStats,
     /// The part of `old` from rounds in which it mostly failed, as when a database is away.
     outage: RequestStats,
-    new: RequestStats,
-    /// The part of `new` that came after the warm-up.
-    warm: RequestStats,
-    /// The part of `new` since the last round with too many errors.
-    streak: RequestStats,
+    old_overdue_percent: u64,
+    new: Evidence,
+    requested_at: Option<Timestamp>,
+    answered_at: Option<Timestamp>,
 }
 
 /// What is on record for the service's update or rollback.
@@ -84,16 +80,15 @@ impl Updates {
             let witnesses = state.witnesses(service);
             let nodes = witnesses.iter().filter_map(|it| past.get(it)).flatten();
             let nodes = Vec::from_iter(nodes.map(|(_, steps)| steps));
-            if window.past.is_none() && !nodes.is_empty() {
-                window.past = Some(last_requests(&nodes, stored.baseline, started_at));
+            let learns_past = window.past.is_none() && !nodes.is_empty();
+            if learns_past {
+                window.learn(last_requests(&nodes, stored.baseline, started_at), stored);
             }
             window.measure(state, service, traffic, now);
-            let answers = window.judge(state, service, traffic, now);
+            let answers = window.judge(state, service, now);
             let gist = |it: Answers| (it.verdict, it.has_only_errors());
             // An update that replaces this one needs its baseline.
-            let is_first = recorded(service).is_none()
-                && window.past.is_some()
-                && state.judges_answers(service);
+            let is_first = learns_past && state.judges_answers(service);
             if is_first || gist(answers) != gist(stored) {
                 commands.push(Command::RecordAnswers { service: service.id, started_at, answers });
             }
@@ -127,14 +122,6 @@ fn last_requests(
     // Retries count as errors, but not as requests.
     sum.errors = sum.errors.min(sum.requests);
     sum
-}
-
-/// The highest error rate that is no worse than `old`. The fewer its requests, the more is allowed:
-/// about half without any.
-fn allowed(old: &RequestStats) -> f64 {
-    let (errors, requests) = (old.errors as f64, old.requests as f64 + 2.0);
-    let rate = (errors + 1.0) / requests;
-    rate + 2.0 * (errors * (1.0 - rate).max(0.0)).sqrt() / requests + MARGIN
 }
 
 /// Since when each new task runs.
@@ -171,6 +158,20 @@ fn strictly(stats: &RequestStats) -> RequestStats {
 }
 
 impl Window {
+    /// The figures of the last rollout stand in for a history that is too short.
+    fn learn(&mut self, history: RequestStats, stored: Answers) {
+        let is_telling =
+            history.requests >= SAMPLE.min(stored.old_requests) || history.errors >= OUTAGE_ERRORS;
+        let (percent, past) = if !is_telling || stored.baseline == AnswerBaseline::Inherited {
+            (stored.old_overdue_percent, figures(stored.old_requests, stored.old_errors))
+        } else if history.exceeded_by(history.requests / 100) >= LONG_POLL {
+            (100, history)
+        } else {
+            (100 * history.overdue / (history.requests + history.overdue + 1), history)
+        };
+        (self.old_overdue_percent, self.past) = (percent, Some(past));
+    }
+
     fn measure(&mut self, state: &State, service: &Service, traffic: &Traffic, now: Timestamp) {
         let (mut old, mut new) = (RequestStats::default(), RequestStats::default());
         let stored = recorded(service).unwrap_or_default();
@@ -178,9 +179,10 @@ impl Window {
         // Which task was behind the answer of another service is unknown, so all have to be warm.
         let last_start = starts.iter().copied().max().flatten();
         let all_since = last_start.filter(|_| !starts.contains(&None));
-        for (task, stats) in
-            state.witnesses(service).into_iter().flat_map(|it| traffic.of_tasks(state, it))
-        {
+        let is_warm =
+            |since: Option<Timestamp>| since.is_some_and(|it| it + WARM_UP + traffic.span <= now);
+        let witnesses = state.witnesses(service);
+        for (task, stats) in witnesses.iter().flat_map(|it| traffic.of_tasks(state, *it)) {
             let (is_own, stats) = (task.service == service.id, &strictly(stats));
             if is_own && !service.is_current(task.template) {
                 if stored.baseline == AnswerBaseline::Recent
@@ -191,23 +193,35 @@ impl Window {
             } else if is_own || last_start.is_some() {
                 new.add(stats, None);
                 let since = if is_own { task.status.running_since } else { all_since };
-                if since.is_some_and(|it| it + WARM_UP + traffic.span <= now) {
-                    self.warm.add(stats, None);
+                if is_warm(since) {
+                    self.new.warm.add(stats, None);
                 }
             }
         }
-        self.new.add(&new, None);
-        self.streak.add(&new, None);
-        let mut counted =
-            state.witnesses(service).into_iter().filter_map(|it| traffic.services.get(&it));
+        let counted = Vec::from_iter(witnesses.iter().filter_map(|it| traffic.services.get(it)));
         if self.outage.errors < OUTAGE_ERRORS
-            && [&old, &self.old, &self.new].iter().all(|it| it.errors >= it.requests)
-            && counted.any(|it| has_found_outage(service, it, now))
+            && [&old, &self.old, &new, &self.new.all].iter().all(|it| it.errors >= it.requests)
+            && counted.iter().any(|it| has_found_outage(service, it, now))
         {
             (self.outage.requests, self.outage.errors) = (OUTAGE_ERRORS, OUTAGE_ERRORS);
         }
-        if error_rate(&new) > allowed(&self.baseline(stored)) {
-            self.streak = RequestStats::default();
+        let baseline = self.baseline(stored);
+        self.new.add(&new, &baseline);
+        self.answered_at = self.answered_at.or((new.requests > 0).then_some(now));
+        let takes_doubt_over = stored.verdict == AnswerVerdict::Doubtful && now == self.began;
+        if takes_doubt_over || counted.iter().any(|it| it.requests + it.active > 0) {
+            self.requested_at = Some(now);
+        }
+        self.new.has_traffic = self.requested_at.is_some_and(|it| now.since(it) < QUIET);
+        // A round without figures says nothing of the requests that were open.
+        if !counted.is_empty() && last_start.is_some() {
+            self.new.open = counted.iter().map(|it| it.uncounted).sum();
+            self.new.overdue = overdue(state, service, &counted);
+            if !witnesses.contains(&service.id)
+                && (!is_warm(all_since) || self.new.backlog.is_none())
+            {
+                self.new.backlog = Some(self.new.overdue);
+            }
         }
         self.old.add(&old, None);
         if error_rate(&old) >= 0.5 {
@@ -217,10 +231,10 @@ impl Window {
 
     /// The larger sample of the old version, unless its tasks have done worse during the update.
     fn baseline(&self, stored: Answers) -> RequestStats {
-        let (requests, errors) = (stored.old_requests, stored.old_errors);
-        let inherited = RequestStats { requests, errors, ..RequestStats::default() };
+        let inherited = figures(stored.old_requests, stored.old_errors);
         let past = self.past.as_ref().filter(|it| it.requests > self.old.requests);
-        let mut worst = if stored.baseline == AnswerBaseline::Inherited {
+        let lacks_past = self.past.is_none() && inherited.requests > self.old.requests;
+        let mut worst = if stored.baseline == AnswerBaseline::Inherited || lacks_past {
             &inherited
         } else {
             past.unwrap_or(&self.old)
@@ -233,78 +247,25 @@ impl Window {
         worst.clone()
     }
 
-    fn judge(
-        &self,
-        state: &State,
-        service: &Service,
-        traffic: &Traffic,
-        now: Timestamp,
-    ) -> Answers {
+    fn judge(&self, state: &State, service: &Service, now: Timestamp) -> Answers {
         let stored = recorded(service).unwrap_or_default();
-        let old = &self.baseline(stored);
-        let [all, warm] =
-            [&self.new, &self.warm].map(|it| test(it, it.errors as f64, allowed(old)));
-        let newest = starts(state, service).max().flatten();
-        let has_time = newest.is_some_and(|it| now < it.max(self.began) + MAX_DOUBT);
-        let witnesses = state.witnesses(service);
-        let counted = Vec::from_iter(witnesses.iter().filter_map(|it| traffic.services.get(it)));
-        // Inherited figures have no latencies.
-        let timed = self
-            .past
-            .as_ref()
-            .filter(|it| old.latency.is_empty() && error_rate(it) < 0.5)
-            .unwrap_or(old);
-        let past = self.past.as_ref().filter(|_| stored.baseline != AnswerBaseline::Inherited);
-        let old_overdue_percent = past.map_or(stored.old_overdue_percent, |it| {
-            100 * it.overdue / (it.requests + it.overdue + 1)
-        });
-        let usual = old_overdue_percent as f64 / 100.0;
-        let is_prompt = usual < 0.5 && timed.exceeded_by(timed.requests / 100) < LONG_POLL;
-        let open =
-            if is_prompt && newest.is_some() { overdue(state, service, &counted) } else { 0 };
-        let begun = RequestStats {
-            requests: self.new.requests + open,
-            errors: self.new.errors + open,
-            ..RequestStats::default()
-        };
-        let [hanging, overall] =
-            [open, begun.errors].map(|it| test(&begun, it as f64, allowed(old) + usual));
-        // The errors of the warm-up count if they go on.
-        let lasting = self.warm.errors + open;
-        let keeps_failing =
-            overall == Finding::Worse && warm.max(hanging) != Finding::Fine && lasting > 1;
-        let is_silent = self.new.requests == 0 && counted.iter().any(|it| it.active > 0);
-        let is_suspect = all.max(warm).max(hanging) != Finding::Fine
-            || is_silent
-            || stored.verdict == AnswerVerdict::Doubtful;
-        let is_cleared = warm.max(hanging) == Finding::Fine && self.streak.requests >= SAMPLE;
-        let new = match hanging {
-            Finding::Fine if keeps_failing && warm != Finding::Worse => &begun,
-            Finding::Fine if is_cleared => &self.streak,
-            Finding::Fine if self.warm.requests > self.warm.errors => &self.warm,
-            _ => &begun,
-        };
-        let answers = Answers {
+        let old = self.baseline(stored);
+        let newest = starts(state, service).max().flatten().unwrap_or_default();
+        let age = now.since(self.answered_at.unwrap_or(self.began).max(newest));
+        let percent =
+            if self.past.is_some() { self.old_overdue_percent } else { stored.old_overdue_percent };
+        let (verdict, new) = self.new.judge(&old, percent as f64 / 100.0, age);
+        // A version that keeps nobody waiting passes no such excuse on to the next.
+        let is_prompt = verdict == AnswerVerdict::Good && self.new.open + self.new.overdue == 0;
+        Answers {
+            verdict: if state.judges_answers(service) { verdict } else { grade(&new) },
             // A long response may fail in a later round than it was counted in.
             requests: new.requests.max(new.errors),
             errors: new.errors,
             old_requests: old.requests.max(old.errors),
             old_errors: old.errors,
-            old_overdue_percent,
+            old_overdue_percent: if is_prompt { 0 } else { percent },
             ..stored
-        };
-        // A quiet site has too few requests for the test.
-        let never_answers = answers.has_only_errors() && lasting > 0 && error_rate(old) < 0.5;
-        let is_in_doubt = has_time && is_suspect && !is_cleared;
-        let may_fail = state.judges_answers(service);
-        let verdict = match warm {
-            Finding::Worse if may_fail => AnswerVerdict::Worse,
-            _ if may_fail && is_in_doubt => AnswerVerdict::Doubtful,
-            _ if may_fail && (never_answers || keeps_failing) => AnswerVerdict::Worse,
-            _ if new.requests == 0 => AnswerVerdict::Unobserved,
-            _ if error_rate(new) <= MARGIN => AnswerVerdict::Good,
-            _ => AnswerVerdict::Poor,
-        };
-        Answers { verdict, ..answers }
+        }
     }
 }

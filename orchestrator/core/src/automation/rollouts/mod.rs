@@ -9,6 +9,7 @@ mod admission;
 mod analysis;
 mod answers;
 mod controller;
+mod evidence;
 
 pub use actions::{RolloutAction, act, rollback};
 pub use admission::admit_update;

@@ -103,15 +103,28 @@ fn doubt_outlasts_a_leader_and_the_failure_outlasts_scaling() {
 }
 
 #[test]
-fn hanging_version_fails_but_a_quiet_one_outlasts_its_warm_up() {
-    for (hangs, state) in [(true, "paused"), (false, "completed")] {
+fn quiet_version_outlasts_its_warm_up_only_if_it_then_answers() {
+    for (hangs, answers, state) in
+        [(true, 0, "paused"), (false, 0, "paused"), (false, 2, "completed")]
+    {
         let mut world = updated("pause");
         let task = world.newest("web", 1).id;
-        let errors =
-            (1..20).map(|it| if hangs { u64::from(it % 4 == 0) } else { 6 * u64::from(it == 2) });
-        serve_tasks(&mut world, 0, &Vec::from_iter(errors.map(|it| (task, it, it))));
+        let rounds = (1..20).map(|it| {
+            let errors = if hangs { u64::from(it % 4 == 0) } else { 6 * u64::from(it == 2) };
+            (task, errors + answers * u64::from(it == 5), errors)
+        });
+        serve_tasks(&mut world, 0, &Vec::from_iter(rounds));
         expect(&world, state, Some("the new tasks failed"));
     }
+}
+
+#[test]
+fn history_from_before_the_end_of_a_hotfix_excuses_nothing() {
+    let mut world = updated("pause");
+    serve(&mut world, 100, &[0; 9]);
+    edit(&mut world, |spec| spec.task_template.force_update += 1);
+    serve(&mut world, 100, &[30; 18]);
+    expect(&world, "paused", Some("the old ones 0 of 100"));
 }
 
 #[test]
