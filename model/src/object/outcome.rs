@@ -53,6 +53,9 @@ pub struct SpecOutcomes {
     /// A client's last update changed nothing.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub is_repeated: bool,
+    /// The start and the answers of the last update that failed for them. From level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejected: Option<(Timestamp, Answers)>,
 }
 
 /// How the new tasks of an update have answered requests, when that last changed.

@@ -169,6 +169,9 @@ impl Transaction<'_> {
             && (rollout.started_at, rollout.state) == (started_at, RolloutState::Running)
         {
             rollout.answers = Some(Box::new(answers));
+            if answers.are_worse() {
+                service.outcomes.rejected = Some((started_at, answers));
+            }
             self.put_service(service);
         }
     }

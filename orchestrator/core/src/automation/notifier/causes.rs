@@ -92,7 +92,9 @@ pub(super) fn of_problem(
     {
         Some(IncidentEvidence::Requests { at, .. }) if is_of_requests => {
             let mut failed = failure.services.iter().filter_map(|it| state.service(*it));
-            failed.any(|it| withdrawn_at(it, failure).is_none_or(|end| *at <= end + LAST_REQUESTS))
+            failed.any(|it| {
+                withdrawn_at(state, it, failure).is_none_or(|end| *at <= end + LAST_REQUESTS)
+            })
         }
         _ => {
             failure.services.contains(&id)
@@ -105,7 +107,7 @@ pub(super) fn of_problem(
     let is_as_bad =
         |it: &Notice| problem.severity < ClusterHealth::Critical || it.outages.contains(&id);
     let explaining = failures.iter().rfind(|it| {
-        (it.services.contains(&id) || it.outages.contains(&id))
+        [&it.services, &it.outages, &it.requests].iter().any(|named| named.contains(&id))
             && problem.since.is_none_or(|since| since.0 <= it.at + LATE_EFFECT)
             && has_effect(it, open, now, is_as_bad)
             && is_current(it)
@@ -132,22 +134,30 @@ pub(super) fn of_rollout(service: &Service, rollout: &Rollout) -> NoticeCause {
 }
 
 fn under_way(state: &State, service: &Service) -> Option<NoticeCause> {
-    if let Some(stack) = service.spec.stack().and_then(|name| state.stack(name))
-        && let Some(pending) = stack.pending().filter(|it| it.at <= service.meta.updated_at)
-    {
-        return Some(NoticeCause::Deploy { stack: stack.name.clone(), revision: pending.number });
-    }
+    let deploy = state.stacks().find_map(|stack| {
+        let pending = stack.pending().filter(|it| it.at <= service.meta.updated_at)?;
+        let has_it = pending.request.services.iter().any(|it| it.name == service.spec.name);
+        has_it.then(|| NoticeCause::Deploy { stack: stack.name.clone(), revision: pending.number })
+    });
     let running = service.rollout.as_ref().filter(|it| it.state == RolloutState::Running);
-    running.map(|it| of_rollout(service, it))
+    deploy.or(running.map(|it| of_rollout(service, it)))
 }
 
 /// When the version that failed ceased to serve; `None` while it does.
-fn withdrawn_at(service: &Service, failure: &Notice) -> Option<Timestamp> {
+fn withdrawn_at(state: &State, service: &Service, failure: &Notice) -> Option<Timestamp> {
     let Some(rollout) = &service.rollout else {
         return Some(service.meta.updated_at).filter(|it| *it > failure.at);
     };
+    // The next update may have begun before the failure was announced.
+    let began = match &failure.cause {
+        Some(NoticeCause::Deploy { stack, revision }) => {
+            state.stack(stack).and_then(|it| it.revision(*revision)).map(|it| it.at)
+        }
+        Some(NoticeCause::Update { began, .. }) => Some(*began),
+        _ => Some(failure.at),
+    };
     match (rollout.kind, rollout.answers.as_ref().map(|it| it.baseline)) {
-        (RolloutKind::Update, _) if rollout.started_at < failure.at => None,
+        (RolloutKind::Update, _) if Some(rollout.started_at) <= began => None,
         (RolloutKind::Rollback, _) | (_, Some(AnswerBaseline::Inherited)) => rollout.ended_at,
         (_, Some(AnswerBaseline::Since(end))) => Some(end),
         _ => Some(rollout.started_at),

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
 use model::object::{
-    DeployOutcome, Notice, NoticeCause, NoticeStatus, Rollout, RolloutState, RunProblemKind,
-    Service, StackHistory, StackRevision,
+    Answers, DeployOutcome, Notice, NoticeCause, NoticeStatus, Rollout, RolloutState,
+    RunProblemKind, Service, StackHistory, StackRevision,
 };
 use model::{Millis, ServiceId, Timestamp};
 
@@ -98,7 +98,10 @@ impl Search<'_> {
             outcomes::of_revision(state, revision, now)
         };
         let is_undone = outcome == Some(DeployOutcome::RolledBack);
-        if !is_undone && outcome != Some(DeployOutcome::Failed) && updates.is_empty() {
+        let has_failed = outcome == Some(DeployOutcome::Failed)
+            || (outcome == Some(DeployOutcome::Superseded)
+                && services().any(|it| bad_answers(it, revision.at).is_some()));
+        if !is_undone && !has_failed && updates.is_empty() {
             return None;
         }
         let changed = || services().filter(|it| it.meta.updated_at >= revision.at);
@@ -111,14 +114,20 @@ impl Search<'_> {
         let by = revision.author.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
         notice.summary =
             format!("The deploy of {} (revision {}{by}) {what}.", stack.name, revision.number);
-        for service in updates {
-            self.add_update(&mut notice, service);
+        for service in services() {
+            // A pipeline's next deploy may have replaced the rollout already.
+            let rollout =
+                failed_rollout(service).filter(|_| updates.iter().any(|it| it.id == service.id));
+            let answers = bad_answers(service, revision.at);
+            if rollout.is_some() || answers.is_some() {
+                self.add_update(&mut notice, service, rollout, answers);
+            }
         }
         notice.summary += &last_error(state, changed());
         let left = self.left(is_undone);
         let troubled = BTreeSet::from_iter(left.filter_map(harmed));
         notice.services.extend(changed().map(|it| it.id).filter(|it| troubled.contains(it)));
-        self.add_harm(&mut notice, is_undone);
+        self.add_harm(&mut notice, revision.at, is_undone);
         notice.cause =
             Some(NoticeCause::Deploy { stack: stack.name.clone(), revision: revision.number });
         Some(shortened(notice))
@@ -127,9 +136,10 @@ impl Search<'_> {
     fn update(&self, service: &Arc<Service>) -> Option<Notice> {
         let rollout = failed_rollout(service).filter(|it| it.started_at >= self.since)?;
         let mut notice = self.notice("service", &service.spec.name, "update", rollout.started_at);
-        self.add_update(&mut notice, service);
+        let began = rollout.undoes.unwrap_or(rollout.started_at);
+        self.add_update(&mut notice, service, Some(rollout), bad_answers(service, began));
         notice.summary += &last_error(self.state, [service]);
-        self.add_harm(&mut notice, rollout.undid_itself);
+        self.add_harm(&mut notice, began, rollout.undid_itself);
         notice.cause = Some(causes::of_rollout(service, rollout));
         Some(shortened(notice))
     }
@@ -164,20 +174,27 @@ impl Search<'_> {
     }
 
     /// Says what has become of the service's update, and how its tasks have answered.
-    fn add_update(&self, notice: &mut Notice, service: &Service) {
-        let Some(rollout) = &service.rollout else { return };
-        let answers = rollout.answers.as_deref().filter(|it| it.are_worse());
-        let what = match (rollout.undid_itself, rollout.state, answers) {
-            (true, RolloutState::Running, Some(_)) => "failed and is being rolled back",
-            (true, ..) => "failed and is rolled back",
-            (false, ..) => "is paused",
+    fn add_update(
+        &self,
+        notice: &mut Notice,
+        service: &Service,
+        rollout: Option<&Rollout>,
+        answers: Option<Answers>,
+    ) {
+        let what = match rollout.map(|it| (it.undid_itself, it.state)) {
+            Some((true, RolloutState::Running)) if answers.is_some() => {
+                "failed and is being rolled back"
+            }
+            Some((true, _)) => "failed and is rolled back",
+            Some((false, _)) => "is paused",
+            None => "failed",
         };
         let why = answers.map(|it| format!(": {it}")).unwrap_or_default();
         // The errors of a few tasks in a paused update do not announce those of all.
         let tasks = || self.state.wanted_tasks(service.id);
         let new = tasks().filter(|it| service.is_current(it.template)).count();
-        let is_outage = answers.is_some_and(|it| it.errors * 2 >= it.requests)
-            && (rollout.undid_itself || new * 2 >= tasks().count());
+        let is_outage = answers.is_some()
+            && (rollout.is_none_or(|it| it.undid_itself) || new * 2 >= tasks().count());
         let outages = self.state.witnesses(service).into_iter().filter(|_| is_outage);
         say(notice, &format!("An update of {} {what}{why}.", service.spec.name), outages);
         notice.services.insert(service.id);
@@ -191,11 +208,10 @@ impl Search<'_> {
     }
 
     /// Says how its services are, and notes the requests for which they have failed.
-    fn add_harm(&self, notice: &mut Notice, is_undone: bool) {
+    fn add_harm(&self, notice: &mut Notice, began: Timestamp, is_undone: bool) {
         let judged = notice.services.iter().map(|id| {
             let service = self.state.service(*id)?;
-            let answers = service.rollout.as_ref()?.answers.as_deref()?;
-            answers.are_worse().then(|| self.state.witnesses(service))
+            bad_answers(service, began).map(|_| self.state.witnesses(service))
         });
         let judged: Option<Vec<Vec<ServiceId>>> = judged.collect();
         notice.requests.extend(judged.unwrap_or_default().concat());
@@ -222,6 +238,11 @@ fn key(kind: &str, name: &str, event: &str, began: Timestamp) -> String {
 
 fn shortened(notice: Notice) -> Notice {
     Notice { summary: format!("{:.MAX_TEXT$}", notice.summary), ..notice }
+}
+
+/// The answers for which the update that `began` then has failed.
+fn bad_answers(service: &Service, began: Timestamp) -> Option<Answers> {
+    service.outcomes.rejected.filter(|(at, _)| *at == began).map(|(_, answers)| answers)
 }
 
 fn failed_rollout(service: &Service) -> Option<&Rollout> {

@@ -226,6 +226,8 @@ impl Notifier {
                 || goes(&it.key)
         });
         ended.retain(goes);
+        // Of a failure's problems that end together only the last is sent, so that is the worst.
+        ended.sort_by_key(|key| open[key].critical && open[key].told_by.is_some());
         for key in begun.iter().map(|it| &it.key).chain(&ended) {
             self.differing.remove(key);
         }

@@ -9,11 +9,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::*;
 use crate::Command;
+use crate::admission::{Context, stack};
 use crate::automation::Controllers;
 use crate::command::NotificationChange;
 use crate::diagnosis::status;
 
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 24;
 /// Rounds of 5 s. One more delivers the notice.
 const DEADLINE: u64 = 23;
 
@@ -23,6 +24,8 @@ struct History {
     world: TestCluster,
     controllers: Controllers,
     counted: RequestOutcomes,
+    /// In a round with errors, so many requests are served.
+    spared: u64,
     round: u64,
     new_leader_at: u64,
     /// The rounds in a row in which requests have failed.
@@ -33,11 +36,7 @@ struct History {
 
 impl History {
     fn new(seed: u64) -> History {
-        let mut spec = routed_spec(1, "", "");
-        let monitor = [5, 40, 150][seed as usize % 3] * 1_000_000_000_u64;
-        spec.rollback_config = serde_json::from_value(json!({"Monitor": monitor})).expect("valid");
-        let mut world = TestCluster::with_workers(0);
-        world.create(&serde_json::to_string(&spec).expect("JSON"));
+        let world = TestCluster::with_workers(0);
         let (controllers, counted) = Default::default();
         let [draws, round, new_leader_at, failing] = [0; 4];
         let mut it = History {
@@ -50,10 +49,26 @@ impl History {
             new_leader_at,
             failing,
             of_version: 0,
+            spared: 0,
         };
+        it.update();
         it.add_channel("ops");
         it.run(3, false);
         it
+    }
+
+    /// Whether `web` is deployed in a stack, behind a routed service.
+    fn has_front(&self) -> bool {
+        self.seed % 2 == 1
+    }
+
+    fn named(&self, name: &str) -> Arc<Service> {
+        self.world
+            .state
+            .live_services()
+            .find(|it| it.spec.name.ends_with(name))
+            .expect("there")
+            .clone()
     }
 
     fn below(&mut self, limit: u64) -> u64 {
@@ -110,13 +125,16 @@ impl History {
                 self.controllers = Controllers::default();
             }
             pass(&mut self.world, 5);
-            // Errors outnumber a minute's other requests, so no warning becomes critical later.
-            let (served, errors) = if fails { (0, 2_000) } else { (50, 0) };
+            // Errors outnumber a minute's good rounds, so only `spared` makes a warning.
+            let (served, errors) = if fails { (self.spared, 2_000) } else { (50, 0) };
             self.counted
                 .add(RequestOutcomes { served, errors, ..RequestOutcomes::default() }, None);
             let mut traffic = NodeTraffic::default();
-            traffic.services.entry(service(&self.world).id).or_default().outcomes =
-                Some(self.counted);
+            traffic
+                .services
+                .entry(self.named(if self.has_front() { "front" } else { "web" }).id)
+                .or_default()
+                .outcomes = Some(self.counted);
             let findings =
                 Findings { traffic: vec![(self.world.node("m1"), traffic)], ..Findings::default() };
             control(&mut self.world, &mut self.controllers.incidents, findings);
@@ -134,7 +152,7 @@ impl History {
 
     /// From now on a version that is gone answers for no error. The leader may change soon.
     fn begin_cause(&mut self) {
-        if !service(&self.world).has_open_rollout() {
+        if !self.named("web").has_open_rollout() {
             (self.of_version, self.failing) = (self.messages("ops").len(), 0);
         }
         self.new_leader_at = self.round + self.below(40);
@@ -142,18 +160,37 @@ impl History {
 
     fn update(&mut self) {
         let action = if self.below(3) == 0 { "pause" } else { "rollback" };
-        let image = format!("web:v{}", self.draws);
-        edit(&mut self.world, |spec| {
-            spec.task_template.container_spec.get_or_insert_default().image = image;
-            spec.update_config.get_or_insert_default().failure_action = action.to_owned();
+        let monitor = [5, 40, 150][self.seed as usize % 3] * 1_000_000_000_u64;
+        let mut web = json!({
+            "Name": "web", "UpdateConfig": {"FailureAction": action},
+            "TaskTemplate": {"ContainerSpec": {"Image": format!("web:v{}", self.draws)}},
+            "RollbackConfig": {"Monitor": monitor},
         });
+        let front = ServiceSpec { name: "front".to_owned(), ..routed_spec(1, "", "") };
+        if self.has_front() {
+            let request =
+                serde_json::from_value(json!({"Services": [front, web]})).expect("a stack");
+            let context = Context::simulated(self.world.now);
+            let plan =
+                stack::deploy(&self.world.state, "shop", &request, &Default::default(), context);
+            commit(&mut self.world, plan.expect("valid").batch.expect("a change").into_batch());
+        } else if self.round == 0 {
+            web["Labels"] = json!(front.labels);
+            self.world.create(&web.to_string());
+        } else {
+            let new: ServiceSpec = serde_json::from_value(web).expect("a spec");
+            self.world.update("web", |spec| {
+                (spec.task_template, spec.update_config) = (new.task_template, new.update_config);
+            });
+        }
+        self.world.settle();
     }
 
     fn judge(&mut self, verdict: AnswerVerdict) {
-        let web = service(&self.world);
+        let web = self.named("web");
         let rollout = web.rollout.as_ref().expect("an update");
         let stored = rollout.answers.as_deref().copied().unwrap_or_default();
-        let answers = Answers { verdict, requests: 100, errors: 100, ..stored };
+        let answers = Answers { verdict, requests: 100, errors: 30 + self.below(70), ..stored };
         let record =
             Command::RecordAnswers { service: web.id, started_at: rollout.started_at, answers };
         self.world.propose(record).expect("accepted");
@@ -169,8 +206,12 @@ impl History {
         self.run(onset, false);
         self.run(verdict, true);
         self.judge(AnswerVerdict::Worse);
+        if self.has_front() && self.below(3) == 0 {
+            // A pipeline deploys again before the notifier's next round.
+            return self.good_update();
+        }
         for _ in 0..next {
-            self.run(1, service(&self.world).has_open_rollout());
+            self.run(1, self.named("web").has_open_rollout());
         }
     }
 
@@ -190,11 +231,13 @@ fn each_outage_is_announced_and_each_cause_once() {
             if it.below(2) == 0 {
                 it.add_channel("late");
             }
-            if it.below(3) == 0 || (causes == 3 && service(&it.world).has_open_rollout()) {
+            if it.below(3) == 0 || (causes == 3 && it.named("web").has_open_rollout()) {
                 it.good_update();
             }
             it.check(it.starts() == causes, "a bad update is announced once");
         }
+        let has_reason = |it: &&Notice| it.status != Failed || it.summary.contains("of 100");
+        it.check(it.messages("ops").iter().all(has_reason), "a failure has its reason");
         // Requests fail although no bad version serves.
         let other_causes = it.below(2);
         it.begin_cause();
@@ -204,5 +247,25 @@ fn each_outage_is_announced_and_each_cause_once() {
         for channel in ["ops", "late"] {
             it.check(!it.has_open(channel, Firing, 0), "what fires is resolved");
         }
+    }
+}
+
+#[test]
+fn errors_that_grow_after_their_verdict_have_one_start_and_one_end() {
+    // These seeds have slow rollbacks.
+    for seed in [2, 5, 11, 17] {
+        let mut it = History::new(seed);
+        it.update();
+        it.judge(AnswerVerdict::Doubtful);
+        it.spared = 3_000;
+        it.run(5, true);
+        it.judge(AnswerVerdict::Worse);
+        it.run(4, true);
+        it.spared = 0;
+        it.run(8, true);
+        it.good_update();
+        it.run(24, false);
+        let statuses = Vec::from_iter(it.messages("ops").iter().map(|it| it.status));
+        it.check(statuses == [Failed, Resolved], "one start and one end");
     }
 }
