@@ -10,11 +10,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use model::spec::Mount;
-use model::storage::{VolumeName, data_path};
+use model::storage::{VolumeName, data_path, directory};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
 use crate::disk::{self, Care};
-use crate::mount_table::MountTable;
+use crate::mount_table::{MountEntry, MountTable};
 
 /// In the agent's data directory.
 pub(crate) const LIST: &str = "data-disks";
@@ -51,7 +51,11 @@ pub(crate) fn guarded_data(mount: &Mount) -> Option<VolumeName> {
     });
     let driver = mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
     let device = driver.and_then(|it| it.options.get("device"));
-    (!is_exempt).then(|| name_of(device.unwrap_or(&mount.source)))
+    match mount.r#type.as_str() {
+        "" | "bind" if !is_exempt => directory(&mount.source),
+        _ if !mount.is_local_volume() => None,
+        _ => device.map_or_else(|| Some(VolumeName(mount.source.clone())), |it| directory(it)),
+    }
 }
 
 /// Where the files are, or would be.
@@ -62,34 +66,30 @@ pub(crate) fn place_of(name: &VolumeName, engine_root: &Path) -> PathBuf {
     engine_root.join("volumes").join(&name.0).join("_data")
 }
 
-/// The mount points of the disks that the directory is on or contains.
-pub(crate) fn mounted(directory: &Path) -> BTreeSet<String> {
-    let disks = MountTable::of("self").disks_of(&resolve(directory)).into_iter();
-    disks.filter(|it| is_mounted(&it.point)).map(|it| it.point.display().to_string()).collect()
+/// The disk that the directory is on and, for a writer, the permanent ones inside of it.
+pub(crate) fn mounted(mounts: &MountTable, path: &Path, writes: bool) -> Vec<MountEntry> {
+    let path = resolve(path);
+    let mut disks = mounts.disks_of(&path);
+    disks.retain(|it| {
+        (writes || path.starts_with(&it.point))
+            && (!it.may_be_removable(&path) || in_fstab().contains(&*it.point.to_string_lossy()))
+            && is_mounted(&it.point)
+    });
+    disks
+}
+
+/// Lists disks that a task uses.
+pub(crate) fn note(list: &Path, disks: &[MountEntry]) {
+    if let Err(error) = add(list, &disks.iter().map(|it| it.point.display().to_string()).collect())
+    {
+        tracing::warn!(%error, "cannot list the data disks");
+    }
 }
 
 /// The mount point of the disk that it is on. `None` for the root disk.
-pub(crate) fn disk_of(mounts: &MountTable, directory: &Path) -> Option<String> {
-    let path = resolve(directory);
-    let disk = mounts.disks_of(&path).into_iter().find(|it| path.starts_with(&it.point))?;
-    let point = disk.point.display().to_string();
-    (point.len() <= MAX_PATH && is_mounted(&disk.point)).then_some(point)
-}
-
-/// Those of the listed mount points that a start needs. `is_ours` says whether this cluster wrote
-/// the directory's generation, if it has one.
-pub(crate) fn needed(
-    listed: BTreeSet<String>,
-    fstab: &BTreeSet<String>,
-    is_ours: Option<bool>,
-    is_exclusive: bool,
-) -> BTreeSet<String> {
-    match is_ours {
-        Some(false) => &listed | fstab,
-        // The directory itself is there, and a disk inside of it may have been a USB stick.
-        Some(true) if !is_exclusive => &listed & fstab,
-        _ => listed,
-    }
+pub(crate) fn disk_of(mounts: &MountTable, path: &Path) -> Option<String> {
+    let point = mounted(mounts, path, false).pop()?.point.display().to_string();
+    (point.len() <= MAX_PATH).then_some(point)
 }
 
 pub(crate) fn listed(list: &Path) -> io::Result<BTreeSet<String>> {
@@ -98,7 +98,7 @@ pub(crate) fn listed(list: &Path) -> io::Result<BTreeSet<String>> {
     Ok(text.lines().filter(|it| it.starts_with('/')).map(str::to_owned).collect())
 }
 
-pub(crate) fn add(list: &Path, points: &BTreeSet<String>) -> io::Result<()> {
+fn add(list: &Path, points: &BTreeSet<String>) -> io::Result<()> {
     static WRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _held = WRITING.lock();
     let known = listed(list)?;
@@ -150,19 +150,28 @@ mod tests {
     }
 
     #[test]
-    fn removable_disk_holds_only_a_database_and_data_that_is_not_recognised() {
-        let set = |points: [&str; 2]| BTreeSet::from(points.map(str::to_owned));
-        let of = |is_ours, is_exclusive| {
-            String::from_iter(needed(
-                set(["/a", "/usb"]),
-                &set(["/a", "/b"]),
-                is_ours,
-                is_exclusive,
-            ))
-        };
-        assert_eq!(of(Some(true), false), "/a");
-        assert_eq!([of(Some(true), true), of(None, false)], ["/a/usb"; 2]);
-        assert_eq!(of(Some(false), false), "/a/b/usb");
+    fn every_mount_of_local_data_is_guarded() {
+        use serde_json::json;
+        let device =
+            |kind: &str| json!({"DriverConfig": {"Options": {"type": kind, "device": "/srv"}}});
+        for (mount, name) in [
+            (json!({"Type": "bind", "Source": "/srv/db"}), Some("/srv/db")),
+            (json!({"Type": "volume", "Source": "v"}), Some("v")),
+            (
+                json!({"Type": "volume", "Source": "v", "VolumeOptions": device("none")}),
+                Some("/srv"),
+            ),
+            (json!({"Type": "volume", "Source": "v", "VolumeOptions": device("nfs")}), None),
+            (
+                json!({"Type": "bind", "Source": "/srv", "BindOptions": {"Propagation": "rslave"}}),
+                None,
+            ),
+            (json!({"Type": "bind", "Source": "/"}), None),
+            (json!({"Type": "tmpfs"}), None),
+        ] {
+            let mount: Mount = serde_json::from_value(mount).expect("a mount");
+            assert_eq!(guarded_data(&mount).map(|it| it.0).as_deref(), name);
+        }
     }
 
     #[test]

@@ -31,13 +31,23 @@ const TRANSIENT_FILE_SYSTEMS: &[&str] = &[
     "sysfs", "tmpfs",
 ];
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct MountEntry {
     pub(crate) point: PathBuf,
     device: String,
     /// The directory of the device that is mounted.
     root: PathBuf,
     kind: String,
+}
+
+impl MountEntry {
+    /// Whether it looks like a USB stick or a user's own mount, inside of a service's directory.
+    pub(crate) fn may_be_removable(&self, directory: &Path) -> bool {
+        !directory.starts_with(&self.point)
+            && (["/home", "/media", "/mnt"].map(Path::new).contains(&directory)
+                || ["exfat", "fuse", "fuseblk", "ntfs3", "sshfs", "udf", "vfat"]
+                    .contains(&self.kind.as_str()))
+    }
 }
 
 /// In the order in which they were mounted.
@@ -114,6 +124,19 @@ mod tests {
         let paths = ["/srv", "/my nas/db", "/my nas/ssd/db", "/g", "/gx"];
         let shared = paths.map(|path| MountTable::parse(HOST).is_shared(Path::new(path)));
         assert_eq!(shared, [false, true, false, true, false]);
+    }
+
+    #[test]
+    fn inner_disk_is_removable_by_its_format_or_place() {
+        let table =
+            MountTable::parse("1 0 8:1 / /mnt/a/db rw - xfs a\n2 0 8:2 / /mnt/a/usb rw - vfat b");
+        let of = |directory: &str| {
+            let disks = table.disks_of(Path::new(directory));
+            Vec::from_iter(disks.iter().map(|it| it.may_be_removable(Path::new(directory))))
+        };
+        assert_eq!(of("/mnt/a"), [false, true]);
+        assert_eq!(of("/mnt"), [true, true]);
+        assert_eq!(of("/mnt/a/usb"), [false]);
     }
 
     #[test]

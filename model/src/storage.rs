@@ -12,6 +12,22 @@ use crate::spec::{Mount, TaskSpec};
 const NOT_LOCAL: [&str; 9] =
     ["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "9p", "tmpfs"];
 
+/// Every host has its own, and a task that mounts one means that of its host.
+const SYSTEM_TREES: [&str; 6] =
+    ["/dev", "/run", "/var/run", "/var/log", "/lib/modules", "/var/lib/docker/containers"];
+/// The same, but what lies below them may be an application's data.
+const SYSTEM_PATHS: [&str; 9] = [
+    "/",
+    "/etc",
+    "/etc/localtime",
+    "/etc/ssl/certs",
+    "/etc/timezone",
+    "/tmp",
+    "/var/tmp",
+    "/var/lib/docker",
+    "/var/lib/docker/volumes",
+];
+
 /// Begins the names of the volumes in which agents assemble data. The cluster does not track them.
 pub const STAGING_PREFIX: &str = "swarmctl-staging-";
 
@@ -46,6 +62,15 @@ pub fn data_path(source: &str) -> Option<PathBuf> {
     let is_socket = path.extension().is_some_and(|end| end == "sock" || end == "socket");
     let is_interface = ["/proc", "/sys", "/dev/log"].iter().any(|top| path.starts_with(top));
     (!is_socket && !is_interface).then_some(path)
+}
+
+/// The name of a host path that may hold an application's data.
+#[must_use]
+pub fn directory(source: &str) -> Option<VolumeName> {
+    let path = data_path(source).filter(|path| path.has_root())?;
+    let is_system = SYSTEM_TREES.iter().any(|top| path.starts_with(top))
+        || SYSTEM_PATHS.iter().any(|system| path == Path::new(system));
+    (!is_system).then(|| VolumeName(path.to_string_lossy().into_owned()))
 }
 
 /// False for the entries that an empty directory may have: from a checkout, or from `mkfs`.

@@ -31,11 +31,13 @@ use transport::client::{encoded, full};
 use crate::data_disks;
 use crate::engine::http::{if_found, request};
 use crate::engine::{Docker, EngineError};
+use crate::mount_table::MountTable;
 pub(crate) use inspection::inspect;
 pub(crate) use probe::{Prober, has_content};
 use written::WrittenDirectories;
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
+const DISK_INTERVAL: Duration = Duration::from_secs(5);
 /// Events within this time cause one scan.
 const DEBOUNCE: Duration = Duration::from_millis(200);
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -58,6 +60,7 @@ pub(crate) fn spawn(
         let work = async {
             let Some(first) = next_order(&mut orders, None).await else { return };
             tokio::select! {
+                _ = watch_disks(&changed) => {}
                 _ = watch_events(&engine, &changed) => {}
                 _ = keep_current(&engine, &mut orders, first, &data_dir, &changed, &sender) => {}
             }
@@ -123,6 +126,19 @@ async fn keep_current(
     }
 }
 
+/// Signals that a disk was mounted or unmounted.
+async fn watch_disks(changed: &Notify) -> Infallible {
+    let mut known = None;
+    loop {
+        let found = Some(MountTable::of("self").disks_of(Path::new("/")));
+        if known.is_some() && known != found {
+            changed.notify_one();
+        }
+        known = found;
+        sleep(DISK_INTERVAL).await;
+    }
+}
+
 /// Signals each event of a volume, and each new connection, before which some may have been missed.
 async fn watch_events(engine: &Docker, changed: &Notify) -> Infallible {
     let filters = encoded(r#"{"type":["volume"],"event":["create","destroy","unmount"]}"#);
@@ -169,7 +185,12 @@ async fn scan(
     places.extend(ordered.map(|name| (name.0.clone(), name.clone())));
     let mut kept = places.clone();
     kept.retain(|_, name| matches!(copies.get(name), Some(CopyOrder::Keep { .. })));
-    list_disks(prober, kept.into_keys().collect(), data_dir.join(data_disks::LIST)).await;
+    let file = data_dir.join(data_disks::LIST);
+    let noted = prober.visit(kept.into_keys().collect(), move |mounts, path| {
+        data_disks::note(&file, &data_disks::mounted(mounts, path.as_ref(), false));
+        Ok(())
+    });
+    noted.await;
     let generations = update_generations(prober, places, orders).await;
     let unused = Vec::from_iter(volumes.iter().filter_map(|(name, it)| {
         let is_used = copies.contains_key(name) || matches!(generations.get(name), Some(Some(_)));
@@ -182,17 +203,6 @@ async fn scan(
         volumes.entry(VolumeName(path)).and_modify(|it| it.digest = digest.flatten());
     }
     Inventory { scan: order.scan, engine_id, volumes, generations }
-}
-
-async fn list_disks(prober: &mut Prober, paths: Vec<String>, list: PathBuf) {
-    let found =
-        prober.visit(paths, |mounts, path| Ok(data_disks::disk_of(mounts, path.as_ref()))).await;
-    let points = BTreeSet::from_iter(found.into_values().flatten().flatten());
-    if let Ok(Err(error)) =
-        tokio::task::spawn_blocking(move || data_disks::add(&list, &points)).await
-    {
-        tracing::warn!(%error, "cannot list the data disks");
-    }
 }
 
 /// Reports those that exist. Also returns the names that can have a generation, by their paths.

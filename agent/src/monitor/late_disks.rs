@@ -1,17 +1,16 @@
 //! Finds the tasks that started before a disk of their data was mounted. A container keeps the
 //! mounts of its start, so such a task goes on with the files below the mount point.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use model::TaskId;
-use model::exclusive::exclusive_mounts;
 use model::object::HostAlert;
 use model::wire::orders::Orders;
 use transport::client::encoded;
 
 use super::ENGINE_TIMEOUT;
-use crate::data_disks::{guarded_data, in_fstab, listed, place_of, resolve};
+use crate::data_disks::{guarded_data, mounted, note, place_of};
 use crate::engine::http::UnixEndpoint;
 use crate::inventory::Prober;
 use crate::mount_table::MountTable;
@@ -23,7 +22,7 @@ pub(super) struct LateDiskCheck {
 }
 
 impl LateDiskCheck {
-    /// Names the first such task.
+    /// Names one such task, and lists the disks of the others, which may be older than the agent.
     pub(super) async fn alert(
         &mut self,
         engine: &UnixEndpoint,
@@ -33,51 +32,42 @@ impl LateDiskCheck {
         running: Vec<TaskId>,
     ) -> Option<HostAlert> {
         self.pids.retain(|task, _| running.contains(task));
-        let (mut mounts, mut exclusive) = (Vec::new(), BTreeSet::new());
+        let mut mounts = Vec::new();
         for task in running.iter().filter_map(|it| orders.tasks.get(it)) {
             for mount in task.spec.mounts() {
-                if let Some(name) = guarded_data(mount)
-                    && orders.node.copies.contains_key(&name)
-                {
-                    let path = place_of(&name, engine_root?).display().to_string();
-                    if exclusive_mounts(&task.spec).any(|it| it.source == mount.source) {
-                        exclusive.insert(path.clone());
-                    }
-                    mounts.push((task, Path::new(&mount.target), path));
+                if let Some(name) = guarded_data(mount) {
+                    mounts.push((task, mount, place_of(&name, engine_root?).display().to_string()));
                 }
             }
         }
         let paths = Vec::from_iter(mounts.iter().map(|it| it.2.clone()));
-        let read = move |host: &MountTable, path: &str| -> std::io::Result<_> {
-            let (place, known) = (resolve(Path::new(path)), &listed(&list)? | &in_fstab());
-            let mut disks = host.disks_of(&place);
-            // An unknown disk inside of the directory may be a USB stick.
-            disks.retain(|it| {
-                place.starts_with(&it.point)
-                    || exclusive.contains(path)
-                    || known.contains(&*it.point.to_string_lossy())
-            });
-            Ok(disks)
-        };
-        let disks = self.prober.visit(paths, read).await;
-        for (task, target, path) in mounts {
-            let Some(Some(disks)) = disks.get(&path) else { continue };
+        let found = self.prober.visit(paths, |host, path| {
+            Ok((mounted(host, path.as_ref(), false), mounted(host, path.as_ref(), true)))
+        });
+        let (found, mut used, mut alert) = (found.await, Vec::new(), None);
+        for (task, mount, path) in mounts {
+            let Some(Some((read, written))) = found.get(&path) else { continue };
+            let disks = if mount.read_only { read } else { written };
             if disks.is_empty() {
                 continue;
             }
             let Some(pid) = self.pid(engine, task.id, &task.name).await else { continue };
-            if let Some(point) = MountTable::of(pid).lacks(target, disks) {
+            if let Some(point) = MountTable::of(pid).lacks(Path::new(&mount.target), disks) {
                 let (name, point) = (&task.name, point.display());
-                return Some(HostAlert {
+                alert = Some(HostAlert {
                     critical: true,
                     summary: format!(
                         "task {name} started before the disk at {point} was mounted, and uses the files below it"
                     ),
                     remedy: "Save what it has written with `swarmctl cp`, because the disk hides that. Then run `swarmctl restart SERVICE`.".to_owned(),
                 });
+            } else {
+                used.extend_from_slice(disks);
             }
         }
-        None
+        // It logs its own failure.
+        let _ = tokio::task::spawn_blocking(move || note(&list, &used)).await;
+        alert
     }
 
     async fn pid(&mut self, engine: &UnixEndpoint, task: TaskId, name: &str) -> Option<u64> {

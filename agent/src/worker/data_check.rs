@@ -1,16 +1,16 @@
 //! Checks the disks and generations of a container's data before it starts, and counts the start.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_core::generations::StartObstacle;
-use model::exclusive::exclusive_mounts;
 use model::storage::VolumeName;
 use model::wire::orders::{Orders, TaskOrder};
 use tokio::sync::oneshot;
 
 use super::WorkerTools;
 use super::steps::StepError;
+use crate::mount_table::MountTable;
 use crate::{data_disks, generations, inventory};
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,11 +21,8 @@ pub(super) async fn run(
     task: &TaskOrder,
 ) -> Result<(), StepError> {
     for mount in task.spec.mounts() {
-        if let Some(name) = data_disks::guarded_data(mount)
-            && orders.node.copies.contains_key(&name)
-        {
-            let is_exclusive = exclusive_mounts(&task.spec).any(|it| it.source == mount.source);
-            check_disks(tools, &name, orders, is_exclusive).await?;
+        if let Some(name) = data_disks::guarded_data(mount) {
+            check_disks(tools, &name, orders, !mount.read_only).await?;
         }
         let name = data_disks::name_of(&mount.source);
         if !orders.node.copies.contains_key(&name) {
@@ -54,23 +51,26 @@ async fn check_disks(
     tools: &WorkerTools,
     name: &VolumeName,
     orders: &Orders,
-    is_exclusive: bool,
+    writes: bool,
 ) -> Result<(), StepError> {
     let Some(path) = inventory::directory_of(&tools.engine, name).await? else { return Ok(()) };
     let (list, cluster) = (tools.local_store.beside(data_disks::LIST), orders.cluster.id);
+    // A reader of a wider tree, such as a backup agent, goes on with the disks that are there.
+    let needs_inner = writes || orders.node.copies.contains_key(name);
     on_thread(name, move || {
         let file = list.display();
-        if let Err(error) = data_disks::add(&list, &data_disks::mounted(&path)) {
-            tracing::warn!(%error, "cannot list the data disks");
-        }
-        let listed = data_disks::listed(&list)
+        data_disks::note(&list, &data_disks::mounted(&MountTable::of("self"), &path, writes));
+        let mut points = data_disks::listed(&list)
             .map_err(|error| StepError::Refused(format!("cannot read {file}: {error}")))?;
         let found = generations::update(&path, |_| None).unwrap_or_default();
-        let is_ours = found.map(|it| it.writer.cluster == cluster);
-        let points = data_disks::needed(listed, &data_disks::in_fstab(), is_ours, is_exclusive);
+        if found.is_some_and(|it| it.writer.cluster != cluster) {
+            points.extend(data_disks::in_fstab());
+        }
+        let place = data_disks::resolve(&path);
+        points.retain(|it| needs_inner || !Path::new(it).parent().is_some_and(|it| it.starts_with(&place)));
         let Some(point) = data_disks::unmounted(points, &[path]).pop_first() else { return Ok(()) };
         Err(StepError::Refused(format!(
-            "no disk is mounted at {point}; mount it, or if it is gone for good, take it out of {file} and /etc/fstab"
+            "no disk was mounted at {point}; mount it, or if it is gone for good, take it out of {file} and /etc/fstab"
         )))
     })
     .await?

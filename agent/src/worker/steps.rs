@@ -108,8 +108,9 @@ async fn act(
         TaskStep::Create => Ok(After::Inspected(Some(make(tools, orders, order()?).await?))),
         TaskStep::Start { container } => {
             let mut order = Cow::Borrowed(order()?);
-            if SlotVolumes::of(engine, &order).inherit(orders, container).await? {
-                super::data_check::run(tools, orders, &order).await?;
+            let has_inherited = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
+            super::data_check::run(tools, orders, &order).await?;
+            if has_inherited {
                 match start(tools, &order, container).await {
                     // To a prune on the engine, the network of a container that has not started looks unused.
                     Err(StepError::Refused(why)) if is_network_missing(&why) => {}

@@ -53,6 +53,13 @@ pub fn waiting_text(state: &State, task: &Task, reason: &Reason) -> Option<Strin
             gone.name, gone.hostname
         ));
     }
+    let mut bare = copies.iter().filter(|it| it.lacks.is_some() && it.generation.is_none());
+    if let Some((copy, point)) = bare.find_map(|it| Some((it, it.disk()?))) {
+        let (name, host) = (&copy.name, &copy.hostname);
+        return Some(format!(
+            "waiting for {name} on {host}: its disk is not mounted at {point}, or its files were replaced"
+        ));
+    }
     if let Some((text, _)) = copies.iter().find_map(|it| conflict(state, it)) {
         return Some(format!("waiting for you to choose a copy: {text}"));
     }

@@ -1,31 +1,15 @@
 //! The mounts of a task that may hold local data, by their expanded names.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use model::exclusive::exclusive_mounts;
 use model::object::{Node, Service, Slot, Task, Template, Volume};
 use model::spec::{ModeKind, Mount};
-use model::storage::{VolumeName, data_path};
+use model::storage::VolumeName;
+pub(crate) use model::storage::directory;
 
 use super::Policy;
 use crate::{State, placeholders};
-
-/// Every host has its own, and a task that mounts one means that of its host.
-const SYSTEM_TREES: [&str; 6] =
-    ["/dev", "/run", "/var/run", "/var/log", "/lib/modules", "/var/lib/docker/containers"];
-/// The same, but what lies below them may be an application's data.
-const SYSTEM_PATHS: [&str; 9] = [
-    "/",
-    "/etc",
-    "/etc/localtime",
-    "/etc/ssl/certs",
-    "/etc/timezone",
-    "/tmp",
-    "/var/tmp",
-    "/var/lib/docker",
-    "/var/lib/docker/volumes",
-];
 
 /// Bounds the names of one service that every node looks for.
 const MAX_SCANNED_SLOTS: u64 = 256;
@@ -136,14 +120,6 @@ pub(crate) fn host_path(mount: &Mount) -> Option<&str> {
     let options = &mount.volume_options.as_ref()?.driver_config.as_ref()?.options;
     let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
     options.get("device").filter(|_| is_bind && mount.is_local_volume()).map(String::as_str)
-}
-
-/// The name of a host path that may hold an application's data.
-pub(crate) fn directory(source: &str) -> Option<VolumeName> {
-    let path = data_path(source).filter(|path| path.has_root())?;
-    let is_system = SYSTEM_TREES.iter().any(|top| path.starts_with(top))
-        || SYSTEM_PATHS.iter().any(|system| path == Path::new(system));
-    (!is_system).then(|| VolumeName(path.to_string_lossy().into_owned()))
 }
 
 /// Fills in every `{{…}}`; `None` if one has no value.

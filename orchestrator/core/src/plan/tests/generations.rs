@@ -195,6 +195,18 @@ fn old_copy_is_offered_after_the_one_that_was_restored_from_an_earlier_snapshot(
 }
 
 #[test]
+fn bare_mount_point_is_no_copy_to_choose() {
+    let mut generation = begun(1, 2);
+    generation.writer.disk = "/d".into();
+    let mut world = database(|_| generation.clone());
+    list(&mut world, &[("w1", None)]);
+    crash(&mut world);
+    assert!(why(&world).contains("its disk is not mounted at /d"), "{}", why(&world));
+    list(&mut world, &[("w1", Some(generation))]);
+    assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
 fn copy_that_is_gone_is_not_offered() {
     let world = recovered(&lost_cluster(), &[("w2", Some(begun(2, 1)))]);
     let gone = world.state.volume(&name(), world.node("w1")).expect("a record");
