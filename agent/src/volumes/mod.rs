@@ -11,6 +11,7 @@ mod error;
 mod image_volumes;
 mod images;
 mod jobs;
+pub(crate) mod journal;
 mod mount_point;
 mod process_group;
 mod program;
@@ -128,6 +129,10 @@ impl VolumeService {
             ),
             VolumeCall::WrittenImageVolumes { container } => {
                 json!(image_volumes::written(&self.engine, &container).await?)
+            }
+            VolumeCall::WrittenMounts => {
+                let file = self.data_dir.join(journal::FILE);
+                json!(blocking(move || journal::read(&file)).await?)
             }
             VolumeCall::Rsync { volume } => {
                 return Ok(VolumeResponse::Raw(rsync::serve(

@@ -6,11 +6,13 @@ use std::time::Duration;
 use agent_core::generations::StartObstacle;
 use model::storage::VolumeName;
 use model::wire::orders::{Orders, TaskOrder};
+use model::wire::volumes::WrittenMount;
 use tokio::sync::oneshot;
 
 use super::WorkerTools;
 use super::steps::StepError;
 use crate::mount_table::MountTable;
+use crate::volumes::journal;
 use crate::{data_disks, generations, inventory};
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -94,6 +96,31 @@ async fn check(
         obstacle
     })
     .await
+}
+
+/// Notes the task's data that gets no generation. A full disk must not keep it from starting.
+pub(super) async fn note_mounts(tools: &WorkerTools, orders: &Orders, task: &TaskOrder) {
+    for mount in task.spec.mounts() {
+        let driver = mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
+        let bind = driver.filter(|it| it.options.get("o").is_some_and(|it| it.contains("bind")));
+        let name = data_disks::name_of(
+            bind.and_then(|it| it.options.get("device")).unwrap_or(&mount.source),
+        );
+        let is_data = mount.is_writable_data() && (name.is_directory() || mount.is_local_volume());
+        if !is_data || !task.keeps_volumes || orders.node.copies.contains_key(&name) {
+            continue;
+        }
+        let new = WrittenMount {
+            service: task.service_name.clone(),
+            name: name.clone(),
+            cluster: orders.cluster.id,
+            at: std::time::SystemTime::now().into(),
+        };
+        let file = tools.local_store.beside(journal::FILE);
+        if let Ok(Err(error)) = on_thread(&name, move || journal::add(&file, new)).await {
+            tracing::warn!(%error, "cannot note a task's mounts");
+        }
+    }
 }
 
 /// A blocked thread of the runtime would hold up the agent's exit.

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
 use crate::api::TransferProgress;
 use crate::automation::Retention;
 use crate::object::{OperationOutcome, OperationStep, RepositoryAccess};
 use crate::spec::Labels;
 use crate::storage::VolumeName;
+use crate::{ClusterId, Millis, Timestamp};
 
 /// On an agent: takes a [`VolumeCall`].
 pub const CALL: &str = "/_swarm/volumes";
@@ -46,6 +46,8 @@ pub enum VolumeCall {
     WrittenImageVolumes {
         container: String,
     },
+    /// Returns each [`WrittenMount`] that the host has noted.
+    WrittenMounts,
     /// Switches to the raw stream of a read-only rsync daemon.
     Rsync {
         volume: VolumeName,
@@ -312,4 +314,14 @@ pub struct Survey {
     pub changed: Option<Vec<String>>,
     /// Those of the engine's volume.
     pub labels: Labels,
+}
+
+/// The last start of a cluster's task that could write to data without a generation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrittenMount {
+    pub service: String,
+    pub name: VolumeName,
+    pub cluster: ClusterId,
+    /// By the host's clock.
+    pub at: Timestamp,
 }

@@ -88,6 +88,16 @@ pub(super) async fn answer(cluster: &dyn ClusterApi, query: &Query) -> Result<An
             let silent = |_| JobError::transient("it does not respond");
             Answer::Disks(timeout(JOB_TIMEOUT, asked).await.map_err(silent)??)
         }
+        Query::WrittenMounts(node) => {
+            let asked = call(cluster, *node, VolumeCall::WrittenMounts);
+            let silent = |_| {
+                JobError::transient(format!(
+                    "{} does not respond",
+                    hostname(&cluster.state(), *node)
+                ))
+            };
+            Answer::Mounts(timeout(JOB_TIMEOUT, asked).await.map_err(silent)??)
+        }
         Query::Copies(names) => {
             let wanted = cluster.state().nodes().map(|it| (it.id, names.clone())).collect();
             Answer::Copies(inspect_copies(cluster, &wanted, &BTreeSet::new(), JOB_TIMEOUT).await)

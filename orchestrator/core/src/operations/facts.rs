@@ -8,7 +8,7 @@ use model::built_image::ReceivedImage;
 use model::object::{Operation, OperationOutcome, OperationStep, RepositoryAccess, Revision, Task};
 use model::storage::VolumeName;
 use model::wire::agent_call::InspectedCopies;
-use model::wire::volumes::{JobError, JobStatus};
+use model::wire::volumes::{JobError, JobStatus, WrittenMount};
 use model::{NodeId, TaskId};
 
 use super::{Pending, Step};
@@ -50,6 +50,8 @@ pub enum Query {
         volumes: Vec<VolumeName>,
         recorded: Vec<String>,
     },
+    /// The data without a generation that tasks of any cluster have had on the node.
+    WrittenMounts(NodeId),
     /// The ready nodes whose routes may be older than this.
     LaggingNodes(Revision),
     CopyImage {
@@ -67,6 +69,7 @@ pub enum Answer {
     Job(JobStatus),
     Nodes(Vec<NodeId>),
     Disks(Vec<String>),
+    Mounts(Vec<WrittenMount>),
     Snapshots(Vec<BackupSnapshot>),
     Backup {
         backup: Box<Backup>,
@@ -176,6 +179,11 @@ impl Facts {
     ) -> Asked<&Vec<String>> {
         let query = Query::UnmountedDisks { node, volumes, recorded };
         self.ask(query, |it| if let Answer::Disks(all) = it { Some(all) } else { None })
+    }
+
+    pub(super) fn written_mounts(&self, node: NodeId) -> Step<&Vec<WrittenMount>> {
+        let query = Query::WrittenMounts(node);
+        Ok(self.ask(query, |it| if let Answer::Mounts(all) = it { Some(all) } else { None })??)
     }
 
     pub(super) fn copies(

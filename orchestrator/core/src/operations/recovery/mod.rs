@@ -339,6 +339,12 @@ fn unawaited(state: &State, source: Source<'_>, has_started: bool) -> Step<Vec<S
     for saved in all {
         problems.extend(unsaved::problem(state, saved, source.backup.created_at.0, found)?);
     }
+    let census = unsaved::Census::of(state);
+    for node in state.nodes().filter(|it| is_ready(state, it.id)) {
+        let noted = source.facts.written_mounts(node.id)?.iter();
+        let later = noted.filter(|it| it.at > source.backup.created_at.0);
+        problems.extend(later.filter_map(|it| census.unused(state, node.id, it)));
+    }
     // A user can give up only what an earlier recovery has named, in a problem's first sentence.
     let was_named = |problem: &str| {
         let what = problem.split(". ").next().unwrap_or(problem);

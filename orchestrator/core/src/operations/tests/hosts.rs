@@ -84,6 +84,7 @@ impl Hosts {
                 Answer::Copies(state.nodes().map(|it| (it.id, copies(it.id))).collect())
             }
             Query::UnmountedDisks { .. } => Answer::Disks(Vec::new()),
+            Query::WrittenMounts(_) => Answer::Mounts(Vec::new()),
             Query::ImageVolumes(_) => Answer::Done,
             Query::LaggingNodes(_) => Answer::Nodes(self.lagging.clone()),
             Query::CopyImage { to, .. } if self.full == Some(*to) => {

@@ -12,7 +12,7 @@ use model::object::VolumeContent::Data;
 use model::object::generation::Generation;
 use model::object::{Operation, Volume};
 use model::wire::agent_call::{DiskUsage, InspectedCopy};
-use model::wire::volumes::JobStatus;
+use model::wire::volumes::{JobStatus, WrittenMount};
 use model::{ClusterId, Id, Timestamp};
 
 use super::generations::{Held, begun, database, list, moved, name, retired};
@@ -57,6 +57,8 @@ struct Disaster<'a> {
     foreign: Option<BackupSnapshot>,
     copies: &'a [Held],
     accept_data_loss: bool,
+    /// What `w1` has noted.
+    noted: Option<WrittenMount>,
 }
 
 impl Disaster<'_> {
@@ -65,7 +67,15 @@ impl Disaster<'_> {
             Backup { cluster_id: "lost".into(), ..backup::take(&database(|_| first(8)).state) };
         let mut world = new_cluster(&[]);
         list(&mut world, copies);
-        Disaster { world, saved, newest: first(5), foreign: None, copies, accept_data_loss: false }
+        Disaster {
+            world,
+            saved,
+            newest: first(5),
+            foreign: None,
+            copies,
+            accept_data_loss: false,
+            noted: None,
+        }
     }
 
     /// After a recovery on blank hosts, which has left these copies.
@@ -114,6 +124,9 @@ impl Disaster<'_> {
                 Answer::Copies(["m1", "w1", "w2"].map(on).into())
             }
             Query::UnmountedDisks { recorded, .. } => Answer::Disks(recorded.clone()),
+            Query::WrittenMounts(node) => Answer::Mounts(Vec::from_iter(
+                self.noted.clone().filter(|_| *node == self.world.node("w1")),
+            )),
             Query::PollJob { .. } => Answer::Job(JobStatus::Done(Default::default())),
             other => panic!("{other:?}"),
         }
@@ -763,4 +776,30 @@ fn false_start_is_not_offered_after_a_restore_from_another_repository() {
     disaster.world.client(VolumeChange::Begin(spec.expect("a restore")).into()).expect("begun");
     super::recovery::finish_operation(&mut disaster.world);
     assert_eq!(disaster.data_plan(&own), Ok(DataPlan::Nothing));
+}
+
+#[test]
+fn mount_that_a_host_has_noted_after_the_backup_is_named_until_it_is_used() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    for (name, later, is_named) in [
+        ("new", 0, false),
+        ("data", 1, false),
+        ("/var/log", 1, false),
+        ("/f.db", 1, true),
+        ("new", 1, true),
+    ] {
+        disaster.noted = Some(WrittenMount {
+            service: "spool".into(),
+            name: model::storage::VolumeName(name.into()),
+            cluster: first(8).writer.cluster,
+            at: disaster.saved.created_at.0 + model::Millis(later),
+        });
+        assert_eq!(disaster.repeat().is_some(), is_named, "{name}");
+    }
+    let mount = serde_json::json!({"Type": "volume", "Source": "new", "Target": "/d"});
+    let task = serde_json::json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}});
+    let spec = serde_json::json!({"Name": "spool", "Mode": {"Global": {}}, "TaskTemplate": task});
+    disaster.world.create(&spec.to_string());
+    assert_eq!(disaster.repeat(), None);
 }

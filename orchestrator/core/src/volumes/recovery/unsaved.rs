@@ -2,6 +2,7 @@
 //! services only read, the data of global services, and anonymous volumes.
 //!
 //! A cluster's backup lists each that has content. A recovery finds it again, or names it.
+//! Hosts tell it what services have mounted since.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use model::api::{UnsavedData, UnsavedKind};
 use model::object::{Service, Slot, Task, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::agent_call::{InspectedCopies, InspectedCopy};
-use model::wire::volumes::JobError;
+use model::wire::volumes::{JobError, WrittenMount};
 use model::{NodeId, TaskId, Timestamp};
 
 use crate::State;
@@ -89,6 +90,31 @@ impl<'a> Census<'a> {
         }))
     }
 
+    /// Names what a former cluster's task had on the node, unless it is in use there again.
+    pub(crate) fn unused(
+        &self,
+        state: &State,
+        node: NodeId,
+        noted: &WrittenMount,
+    ) -> Option<String> {
+        let WrittenMount { service, name, cluster, .. } = noted;
+        let is_system = name.is_directory() && mounts::directory(&name.0).is_none();
+        let policy = state.service_named(service).and_then(|it| Policy::of(&it.spec.labels));
+        let is_exempt = policy
+            .is_some_and(|it| it.leaves_data() || (it == Policy::Shared && name.is_directory()));
+        let is_recorded = is_written_on(state, node, name)
+            || state
+                .volume(name, node)
+                .is_some_and(|it| it.forgotten || it.content == VolumeContent::Shared);
+        let is_used =
+            self.mounts.iter().any(|it| it.1 == node && it.2.name == *name && it.2.writes);
+        let is_own = state.cluster().is_some_and(|it| it.id == *cluster);
+        let (name, host) = (&name.0, hostname(state, node));
+        (!(is_system || is_exempt || is_recorded || is_used || is_own)).then(|| {
+            format!("{service} had {name} on {host} after the cluster's backup, and no service writes to it there now. Deploy its current file")
+        })
+    }
+
     /// The list for the backup. What a node has not answered for counts as data.
     #[must_use]
     pub fn list(
@@ -139,7 +165,11 @@ fn has_record(state: &State, service: &Service, node: NodeId, name: &VolumeName)
     let is_written = |it: &Volume| it.claims.iter().any(|it| it.writes);
     // Replicas follow the writers to their node, but global tasks have a copy each.
     (mounts::replicas(service).is_some() && state.volumes_named(name).any(|it| is_written(it)))
-        || state.volumes_on(node).any(|it| is_written(it) && it.name.contains(name))
+        || is_written_on(state, node, name)
+}
+
+fn is_written_on(state: &State, node: NodeId, name: &VolumeName) -> bool {
+    state.volumes_on(node).any(|it| it.name.contains(name) && it.claims.iter().any(|it| it.writes))
 }
 
 /// Why the service goes without that data, if it does. `found` is what the nodes have now.
