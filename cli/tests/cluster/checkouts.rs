@@ -64,7 +64,7 @@ async fn renamed_service_of_a_removed_stack_finds_its_data() {
             let directory = world.path(&format!("{checkout}/sub"));
             std::fs::create_dir_all(&directory).expect("a directory");
             let service = format!(
-                "{{image: 'demo/web:1', volumes: ['{source}:/{name}'], deploy: {{mode: {mode}}}}}"
+                "{{image: 'demo/web:1', volumes: ['{source}:/d'], deploy: {{mode: {mode}}}}}"
             );
             let file = format!("{checkout}/sub/s.yml");
             world.write(&file, &format!("services: {{{name}: {service}}}"));

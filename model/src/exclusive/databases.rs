@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::spec::{ContainerSpec, Mount};
+use crate::spec::{ContainerSpec, HealthConfig, Mount};
 
 /// Data directories in any image.
 const DIRECTORIES: &[&str] = &[
@@ -135,6 +135,43 @@ pub(super) fn data_directory<'a>(container: &'a ContainerSpec, mount: &Mount) ->
     }
     let is_generic = GENERIC_DIRECTORIES.iter().any(|known| target == Path::new(known));
     (is_well_known(target) || is_database && is_generic).then_some(Path::new(""))
+}
+
+/// What tells where the container keeps its data, and nothing that may be a secret.
+#[must_use]
+pub fn outline(container: &ContainerSpec) -> ContainerSpec {
+    let command = words(container.command.iter().chain(&container.args));
+    let check = words(container.healthcheck.iter().flat_map(|check| &check.test));
+    let directories = configured(container, &command);
+    let syntax = ["exec", "-c", "&&", "--configsvr"];
+    let masked = |word: &str| {
+        let name = base_name(word);
+        if FLAGS.iter().chain(GENERIC_FLAGS).chain(&syntax).any(|it| *it == word)
+            || directories.contains(&word)
+        {
+            word.to_owned()
+        } else if SERVERS.iter().chain(TOOLS).chain(CLIENTS).any(|it| *it == name) {
+            [if word.contains("bin/") { "bin/" } else { "" }, name].concat()
+        } else {
+            let start = if word.starts_with('-') { "-" } else { "_" };
+            [start, if word.ends_with(".sh") { ".sh" } else { "" }].concat()
+        }
+    };
+    let test = check.into_iter().map(masked).collect();
+    let mut kept = ContainerSpec {
+        image: container.image.clone(),
+        labels: container.labels.clone(),
+        command: command.into_iter().map(masked).collect(),
+        env: container.env.clone(),
+        mounts: container.mounts.clone(),
+        healthcheck: Some(HealthConfig { test, ..HealthConfig::default() }),
+        ..ContainerSpec::default()
+    };
+    kept.labels.retain(|key, _| key.starts_with(super::LABEL_PREFIX));
+    kept.env.retain(|line| line.split_once('=').is_some_and(|(name, _)| VARIABLES.contains(&name)));
+    // The options of a file server may have a password.
+    kept.mounts.retain(|it| it.r#type != "volume" || it.is_local_volume());
+    kept
 }
 
 /// The data directories that arguments and variables name.

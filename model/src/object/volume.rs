@@ -1,10 +1,13 @@
 //! One copy of a volume or bind directory on one node, and the slots that use it.
 
+use std::sync::Arc;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::generation::Generation;
 use super::{Replica, Revision};
+use crate::spec::ServiceSpec;
 use crate::storage::VolumeName;
 use crate::{NodeId, ServiceId, Timestamp};
 
@@ -89,7 +92,21 @@ pub struct VolumeClaim {
     /// The service had this slot when it was last stopped, removed or saved in a backup.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub resumes: bool,
+    /// Set when the service is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former: Option<Arc<FormerService>>,
 }
+
+/// What is kept of a stack's removed service, to tell whether its successor finds its data.
+#[derive(Clone, Debug, PartialEq, JsonSchema, Serialize, Deserialize)]
+pub struct FormerService {
+    /// Only what says where the data is.
+    pub spec: ServiceSpec,
+    pub created_at: Timestamp,
+    pub removed_at: Timestamp,
+}
+
+impl Eq for FormerService {}
 
 impl Volume {
     /// Whether a task that started elsewhere would miss something.

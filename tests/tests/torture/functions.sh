@@ -21,6 +21,12 @@ retry() { # command...: for a minute
 # The lab has no registry to ask for digests.
 deploy() { swarmctl deploy "$1" -c "$1/compose.yml" --resolve-image never --timeout 150s "${@:2}"; }
 
+deploy_on_volume() { # stack, service, volume
+  echo "{volumes: {$3: {}}, services: {$2: {image: 'swarm-demo/python:1', init: true, volumes: ['$3:/data'],
+    command: [sh, -c, 'date >>/data/starts; exec sleep 1000']}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
 deploy_all() {
   local stack
   add_repository

@@ -9,12 +9,12 @@ use super::logins::{self, AuthFrom};
 use super::{Notes, Source, kept, label_routes, takeover, versions};
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
-use crate::command::{Batch, Command, CommandError, RegistryAuth, ServiceChange};
+use crate::command::{Command, CommandError, RegistryAuth, ServiceChange};
 use crate::diagnosis::describe::complete;
 use crate::refusal::{Refusal, both, refuse_any};
 use crate::released::level1;
 use crate::upgrade::Feature;
-use crate::volumes::{data_loss, shared_writers};
+use crate::volumes::{data_loss, former, shared_writers};
 use crate::{State, outcomes};
 
 /// What the update of a service may cost, and where it takes what the client has left out.
@@ -109,12 +109,9 @@ pub(super) fn keep_data(
 /// reused for anything.
 pub(super) fn keep_former_data(state: &State, command: &Command) -> Result<(), Refusal> {
     let Command::CreateService { spec, .. } = command else { return Ok(()) };
-    if spec.stack().is_none() || state.claiming_slots(&spec.name).is_empty() {
-        return Ok(());
-    }
-    let (mut after, batch) = (state.clone(), Batch { commands: vec![command.clone()], base: None });
-    after.apply_next(state.clock(), batch).responses.pop().transpose()?;
-    refuse_any(data_loss::of_recreated(state, &after, &spec.name, &|_, _| false).as_slice())
+    let old = former::named(state, &spec.name).filter(|_| spec.stack().is_some());
+    let losses = old.map(|old| data_loss::find(state, &old, spec, &|_, _| false));
+    refuse_any(&data_loss::describe(&[(spec.name.clone(), losses.unwrap_or_default())]))
 }
 
 fn roll_back(

@@ -16,10 +16,11 @@ use model::storage::{VolumeName, data_path};
 use model::{Desired, NodeId, TaskState};
 
 use crate::english::few;
+use crate::node_filter::TaskRequirements;
 use crate::released::level3;
 use crate::specs::creates_source;
 use crate::volumes::operations::hostname;
-use crate::volumes::{self, Policy, mounts};
+use crate::volumes::{self, Policy, former, mounts};
 use crate::{State, placeholders};
 
 /// Whether the second place stands in for the first, although it has another name.
@@ -33,6 +34,8 @@ pub(crate) struct Loss {
     is_database: bool,
     /// Nothing takes its place, and no database is known to need it.
     pub(crate) is_dropped: bool,
+    /// The mount stays, but the service would run on other nodes.
+    is_excluded: bool,
     /// Each with its host.
     copies: BTreeMap<VolumeName, String>,
     /// The source and the path in the container of what the service would use instead.
@@ -55,7 +58,7 @@ pub(crate) fn find(
     let mut will_be = Template::of(new, None);
     let is_renamed = new.name != old.spec.name;
     for mount in was.named_mounts().filter(|_| !is_renamed) {
-        will_be.name_volume(&new.name, mounts::replicas(old).is_none(), &mount.target);
+        will_be.name_volume(&new.name, new.mode.global.is_some(), &mount.target);
     }
     if is_running_with(state, old, &will_be.task) {
         return Vec::new();
@@ -64,27 +67,46 @@ pub(crate) fn find(
     for mount in was.task.mounts().filter(|it| it.is_writable_data()) {
         let change =
             MountChange { state, old, mount, was, will_be: &will_be.task, is_renamed, follows };
-        let Some(instead) = change.displacement(&str::to_owned) else { continue };
-        let mut copies = change.lost_copies();
+        let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
+        let instead = change.displacement(&str::to_owned);
+        let is_excluded = instead.is_none();
+        // A replica waits for the node that has its data. A global task does not.
+        if is_excluded && !(is_database && new.mode.global.is_some()) {
+            continue;
+        }
+        let mut copies = change.lost_copies(&|slot, node| {
+            if is_excluded {
+                leaves_node(state, was, &will_be, node)
+            } else {
+                change.displacement(&|text| change.expand(text, slot, node)).is_some()
+            }
+        });
+        let instead = instead.unwrap_or_default();
         copies.retain(|name, _| !is_accepted(new, name));
         if !copies.is_empty() {
             let is_mounted = will_be.task.mounts().any(|it| it.source == mount.source);
-            let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
             let (mount, is_dropped) = (mount.clone(), change.is_dropped());
-            losses.push(Loss { mount, is_mounted, is_database, is_dropped, copies, instead });
+            losses.push(Loss {
+                mount,
+                is_mounted,
+                is_database,
+                is_dropped,
+                is_excluded,
+                copies,
+                instead,
+            });
         }
     }
     losses
 }
 
-/// For a service that a deploy drops while it creates others. One of the same image, or with data
-/// at the same path, is its new name. While the old one stays, only a formerly anonymous volume
-/// counts, which no file names.
+/// For a service that a deploy lacks while it creates others. One of the same image, or with data
+/// at the same path, is its new name. `known` are the stack's present and removed services.
 pub(crate) fn of_renamed(
     state: &State,
-    old: &Service,
-    created: &[&ServiceSpec],
-    is_removed: bool,
+    (old, is_pruned): (&Service, bool),
+    (known, created): (&[&Service], &[&ServiceSpec]),
+    follows: Follows<'_>,
 ) -> Option<(String, Vec<Loss>)> {
     let image = |task: &TaskSpec| {
         task.container_spec.as_ref().map(|it| model::exclusive::image_name(it).to_owned())
@@ -93,76 +115,33 @@ pub(crate) fn of_renamed(
         let data = task.mounts().filter(|it| it.is_writable_data());
         BTreeSet::from_iter(data.filter_map(|it| mounts::directory(&it.target)))
     };
-    let heirs = created.iter().filter(|it| {
-        image(&it.task_template) == image(old.task())
-            || !paths(&it.task_template).is_disjoint(&paths(old.task()))
+    let shares_path = |task: &TaskSpec| !paths(task).is_disjoint(&paths(old.task()));
+    let precedes = |one: &Service, other: &Service| {
+        one.spec.name != other.spec.name
+            && one.removed.is_some_and(|at| at <= other.meta.created_at)
+    };
+    // That successor was judged when it came.
+    if known.iter().any(|it| precedes(old, it) && shares_path(it.task())) {
+        return None;
+    }
+    let heirs = created.iter().filter(|new| {
+        let ran_beside = known.iter().any(|it| it.spec.name == new.name && !precedes(it, old));
+        !ran_beside
+            && (image(&new.task_template) == image(old.task()) || shares_path(&new.task_template))
     });
-    let judged = heirs.map(|heir| {
-        let mut losses = find(state, old, heir, &|_, _| false);
-        losses.retain(|it| is_removed || model::anonymous::parse(&it.mount.source).is_some());
-        (heir.name.clone(), losses)
+    let judged = heirs.filter_map(|heir| {
+        let mut losses = find(state, old, heir, follows);
+        // Without other data in that place, it may be a tool or a worker of the same image.
+        losses.retain(|it| {
+            is_pruned
+                || !it.instead.0.is_empty()
+                || it.is_database && old.removed.is_some()
+                || model::anonymous::parse(&it.mount.source).is_some()
+        });
+        (!losses.is_empty() || shares_path(&heir.task_template))
+            .then(|| (heir.name.clone(), losses))
     });
     judged.min_by_key(|(_, losses)| losses.len())
-}
-
-/// The refusal for a service that was removed, and is created again without data that it had.
-/// Its former spec is gone, but its claims have outlived it.
-pub(crate) fn of_recreated(
-    before: &State,
-    after: &State,
-    name: &str,
-    follows: Follows<'_>,
-) -> Option<String> {
-    let new = after.service_named(name).filter(|_| !level3::lets_data_go(before))?;
-    let policy = Policy::of(&new.spec.labels).filter(|it| !it.leaves_data())?;
-    let template = new.templates.get(&new.template)?;
-    let is_precious = new.settings.backup.is_some()
-        || exclusive_mounts(&template.task).any(|it| it.r#type == "bind");
-    let mut lost = BTreeMap::new();
-    for slot in before.claiming_slots(name) {
-        let claims = before.claims_of(name, slot);
-        // What its last task did not write to, it had given up before.
-        let own = claims.iter().filter(|(copy, _)| copy.writers().all(|it| it.is_of(name, slot)));
-        let end = own.filter_map(|(copy, _)| copy.last_written).max();
-        for (copy, claim) in &claims {
-            let node = before.node(copy.node).map(AsRef::as_ref);
-            let mounted = mounts::of(new, template, Slot::Replica(slot), node);
-            let is_followed = |it: &VolumeName| follows(Path::new(&copy.name.0), Path::new(&it.0));
-            let is_kept = mounted
-                .iter()
-                .any(|it| it.name.contains(&copy.name) || copy.name.contains(&it.name))
-                || copy.name.is_directory()
-                    && (policy == Policy::Shared || mounted.iter().any(|it| is_followed(&it.name)));
-            let is_replaced = mounted.iter().any(|it| {
-                it.writes && it.creates && claims.iter().all(|(known, _)| known.name != it.name)
-            });
-            let was_used = claim.resumes
-                && claim.writes
-                && copy.dropped_at.is_none()
-                && copy.last_written >= end;
-            // Its node may not have looked since the first write.
-            let has_data = copy.holds_data()
-                && (is_replaced
-                    || copy.content == VolumeContent::Data && (is_precious || !is_as_given(copy)));
-            if was_used
-                && has_data
-                && !is_kept
-                && !after.is_mounted_writable(&copy.name)
-                && !is_accepted(&new.spec, &copy.name)
-            {
-                lost.insert(copy.name.0.as_str(), format!("{} on {}", copy.name, copy.hostname));
-            }
-        }
-    }
-    let (names, copies): (Vec<_>, Vec<_>) = lost.into_iter().unzip();
-    (!names.is_empty()).then(|| {
-        format!(
-            "{name} would start without the data in {}, which it had until it was removed. To keep \
-             it, mount it as before\n{}",
-            few(&copies),
-            how_to_accept(name, &names)
-        )
-    })
 }
 
 /// The lines of the refusal, for the losses of each service. The harmless way comes first.
@@ -210,6 +189,11 @@ impl Loss {
         let (target, (source, path)) = (&self.mount.target, &self.instead);
         let copies = self.copies.iter().map(|(name, host)| format!("{name} on {host}"));
         let (data, path) = (few(&Vec::from_iter(copies)), path.display());
+        if self.is_excluded {
+            return format!(
+                "{service} would run without the data in {data}, because its placement excludes that node. To keep it, leave the constraints as they were"
+            );
+        }
         let name = match Vec::from_iter(self.copies.keys())[..] {
             [only] => &only.0,
             _ => &self.mount.source,
@@ -244,6 +228,16 @@ impl Loss {
         };
         format!("{service} would start without the data in {data}: {change}. To keep it, {way}")
     }
+}
+
+/// Whether a global service goes on without this node. One that fits no node is only stopped.
+fn leaves_node(state: &State, was: &Template, will_be: &Template, node: NodeId) -> bool {
+    let selected = |template: &Template| {
+        let requirements = TaskRequirements::of(state, template);
+        Vec::from_iter(state.nodes().filter(|it| requirements.selects(it)).map(|it| it.id))
+    };
+    let (before, after) = (selected(was), selected(will_be));
+    (before.is_empty() || before.contains(&node)) && !after.is_empty() && !after.contains(&node)
 }
 
 /// Whether tasks from before an unfinished update still run with these mounts.
@@ -324,6 +318,8 @@ impl MountChange<'_> {
         mounts::directory(&self.mount.target).is_some()
             && cover.is_none_or(Mount::is_writable_data)
             && (moved.is_none() && !self.is_renamed
+                // Its program is no longer known.
+                || self.old.removed.is_some()
                 || program(&self.was.task) == program(self.will_be))
     }
 
@@ -354,7 +350,7 @@ impl MountChange<'_> {
     }
 
     /// With their hosts. A name with placeholders may be displaced for some slots only.
-    fn lost_copies(&self) -> BTreeMap<VolumeName, String> {
+    fn lost_copies(&self, is_lost: &dyn Fn(Slot, NodeId) -> bool) -> BTreeMap<VolumeName, String> {
         let (state, old) = (self.state, self.old);
         let mut own = self.was.clone();
         own.task.container_spec.iter_mut().for_each(|it| it.mounts = vec![self.mount.clone()]);
@@ -366,9 +362,7 @@ impl MountChange<'_> {
         for slot in slots {
             for (name, node) in volumes::written_by(state, old, &own, slot) {
                 let copy = state.volume(&name, node);
-                if self.displacement(&|text| self.expand(text, slot, node)).is_some()
-                    && copy.is_none_or(|it| !self.is_dispensable(it))
-                {
+                if is_lost(slot, node) && copy.is_none_or(|it| !self.is_dispensable(it)) {
                     let host = copy.map_or_else(|| hostname(state, node), |it| &it.hostname);
                     lost.insert(name, host.to_owned());
                 }
@@ -384,11 +378,7 @@ impl MountChange<'_> {
     }
 
     fn is_dispensable(&self, copy: &Volume) -> bool {
-        let has_task = |state| self.state.tasks_of(self.old.id).any(|it| it.status.state == state);
-        // Nodes look only once a minute, so an empty copy of a working service may have data by now.
-        let has_never_worked = copy.content == VolumeContent::Empty
-            && has_task(TaskState::Failed)
-            && !has_task(TaskState::Running);
+        let has_never_worked = former::has_never_worked(self.state, self.old, copy);
         // Code and configuration are put in place before their service, in each release's directory.
         let is_prepared = |new: &Mount| new.r#type != "volume" && !creates_source(new);
         let record = self.old.spec.stack().and_then(|it| self.state.stack_data(it));
@@ -396,7 +386,7 @@ impl MountChange<'_> {
         let is_configuration = is_as_given(copy)
             && !recorded.any(|it| it.path == copy.name.0 && it.since.is_none())
             && self.replacement().is_none_or(is_prepared)
-            && self.old.settings.backup.is_none()
+            && !self.old.spec.labels.contains_key(former::REPOSITORY_LABEL)
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
         let was_unused = copy.content != VolumeContent::Data && self.is_dropped();
         has_never_worked || was_unused || is_configuration || copy.content == VolumeContent::Shared

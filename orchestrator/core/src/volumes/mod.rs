@@ -14,6 +14,7 @@ pub mod catalog;
 pub(crate) mod data_loss;
 mod describe;
 pub(crate) mod exclusive;
+pub(crate) mod former;
 pub(crate) mod generations;
 pub(crate) mod holds;
 pub mod image_volumes;

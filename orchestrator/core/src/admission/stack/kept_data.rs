@@ -8,7 +8,7 @@ use model::spec::Project;
 use super::dry_run::DryRun;
 use super::services_of;
 use crate::State;
-use crate::volumes::data_loss;
+use crate::volumes::{data_loss, former};
 
 impl DryRun {
     /// Refuses what the deploy so far would leave behind. `before` is the state without it.
@@ -33,19 +33,23 @@ impl DryRun {
         let created = Vec::from_iter(
             request.services.iter().filter(|it| before.service_named(&it.name).is_none()),
         );
-        let losses = services_of(before, stack).into_iter().filter_map(|old| {
+        let removed = if created.is_empty() { Vec::new() } else { former::of_stack(before, stack) };
+        let known =
+            Vec::from_iter(services_of(before, stack).into_iter().map(|it| &**it).chain(&removed));
+        let losses = known.iter().copied().filter_map(|old| {
             let name = &old.spec.name;
             if request.services.iter().all(|it| it.name != *name) {
-                let is_removed = self.state.service(old.id).is_none_or(|it| it.removed.is_some());
-                return data_loss::of_renamed(before, old, &created, is_removed);
+                let is_pruned = old.removed.is_none() && self.state.service_named(name).is_none();
+                return data_loss::of_renamed(
+                    before,
+                    (old, is_pruned),
+                    (&known[..], &created[..]),
+                    &follows,
+                );
             }
-            let new = &self.state.service(old.id)?.spec;
+            let new = &self.state.service_named(name)?.spec;
             Some((name.clone(), data_loss::find(before, old, new, &follows)))
         });
-        let mut problems = data_loss::describe(&Vec::from_iter(losses));
-        for spec in created {
-            problems.extend(data_loss::of_recreated(before, &self.state, &spec.name, &follows));
-        }
-        self.problems = problems;
+        self.problems = data_loss::describe(&Vec::from_iter(losses));
     }
 }

@@ -91,6 +91,13 @@ fn update(world: &TestCluster, spec: Value, accepts_data_loss: bool) -> Result<(
     write(world, ServiceChange::Spec(spec), accepts_data_loss)
 }
 
+fn remove(world: &mut TestCluster) {
+    let plan = stack::remove(&world.state, "s", Context::simulated(world.now));
+    let batch = plan.expect("valid").batch.expect("a batch").into_batch();
+    assert!(world.entry(batch).responses.iter().all(Result::is_ok));
+    world.advance(LONG);
+}
+
 fn accepting() -> DeployOptions {
     DeployOptions { accepts_data_loss: true, ..DeployOptions::default() }
 }
@@ -191,30 +198,83 @@ fn stopped_service_keeps_its_data_too() {
 
 #[test]
 fn removed_service_comes_back_only_with_its_data() {
-    for (old, data, new, passes) in [
-        ("app a:/d", "a", "app b:/d", false),
-        ("app a:/d b:/e", "a", "app b:/e", false),
-        ("app /a+:/d", "/a", "app b:/d", false),
-        ("app /given:/d", "/given", "app b:/d", false),
-        ("mysql /given:/var/lib/mysql", "/given", "mysql /b:/var/lib/mysql", false),
-        ("redis", "db.1.anonymous.data", "redis a:/data", false),
-        ("redis", "db.1.anonymous.data", "redis", true),
-        ("app a:/d", "a", "app:2 a:/d b:/e", true),
-        ("app /given:/conf", "/given", "app /next:/conf", true),
+    let stack = |text: &str| {
+        Vec::from_iter(
+            text.split(", ").filter_map(|it| it.split_once(' ')).map(|it| spec(it.0, it.1)),
+        )
+    };
+    for (old, new, passes) in [
+        ("app a:/d", "db app b:/d", false),
+        ("app a:/d", "db app a:/e", false),
+        ("app a:/d", "db app b:/d, side tool a:/e", false),
+        ("app a:/d", "store app b:/d, worker app", false),
+        ("app /a+:/d", "db app /a/pg+:/d", false),
+        ("app /given:/d", "db app b:/d", false),
+        ("mysql /given:/var/lib/mysql", "db mysql /b:/var/lib/mysql", false),
+        ("postgres:17 a:PG/data", "db postgres:18 a:PG", false),
+        ("postgres a:/pg PGDATA=/pg/one", "db postgres a:/pg PGDATA=/pg/two", false),
+        ("redis", "db redis a:/data", false),
+        ("redis", "store redis", false),
+        ("redis", "db redis, second redis", true),
+        ("postgres a:/pg PGDATA=/pg/one", "db postgres a:/pg PGDATA=/pg/one", true),
+        ("app a:/d", "db app:2 a:/d, second app b:/d", true),
+        ("app a:/d", "store app a:/d, second app b:/d", true),
+        ("app a:/d", "worker app", true),
+        ("app a:/var/log/app", "db app b:/var/log/app", true),
+        ("app /given:/conf", "db app /next:/conf", true),
     ] {
         let mut world = running(FeatureLevel::LATEST, old);
-        report(&mut world, data, VolumeContent::Data);
-        let (case, new) = (format!("{old} -> {new}"), [spec("db", new)]);
-        // Consent is asked for once.
-        for passes in [passes, true] {
-            let plan = stack::remove(&world.state, "s", Context::simulated(world.now));
-            let batch = plan.expect("valid").batch.expect("a batch").into_batch();
-            assert!(world.entry(batch).responses.iter().all(Result::is_ok));
-            world.advance(LONG);
-            let deployed = deploy(&mut world, &new, &DeployOptions::default());
-            assert_eq!(deployed.is_ok(), passes, "{case}: {deployed:?}");
-            deploy(&mut world, &new, &accepting()).expect(&case);
-        }
+        remove(&mut world);
+        let deployed = deploy(&mut world, &stack(new), &DeployOptions::default());
+        assert_eq!(deployed.is_ok(), passes, "{old} -> {new}: {deployed:?}");
+    }
+}
+
+#[test]
+fn consent_to_a_removed_services_loss_is_asked_for_once() {
+    for name in ["db", "store"] {
+        let mut world = running(FeatureLevel::LATEST, "app a:/d");
+        remove(&mut world);
+        let both = [spec(name, "app b:/d"), spec("second", "app c:/d")];
+        deploy(&mut world, &both[..1], &accepting()).expect("accepted");
+        deploy(&mut world, &both, &DeployOptions::default()).expect("a second one");
+        remove(&mut world);
+        deploy(&mut world, &[spec("db", "app a:/d")], &DeployOptions::default())
+            .expect_err("older data");
+        deploy(&mut world, &both[..1], &DeployOptions::default()).expect("as it was");
+    }
+}
+
+#[test]
+fn removed_service_leaves_no_secret() {
+    let mut new = spec("db", "redis a:/d PASSWORD=hunter2");
+    new["TaskTemplate"]["ContainerSpec"]["Args"] =
+        json!(["--dir", "/d/x", "-phunter2", "u:hunter2@h/mysql", "hunter2"]);
+    let mut world = running(FeatureLevel::LATEST, "app");
+    deploy(&mut world, &[new], &accepting()).expect("deployed");
+    remove(&mut world);
+    let kept = json!(former::named(&world.state, "db").expect("remembered").spec).to_string();
+    assert!(kept.contains("/d/x") && !kept.contains("hunter2"), "{kept}");
+}
+
+#[test]
+fn global_database_is_not_constrained_away_from_its_data() {
+    let on = |line: &str, host: &str| {
+        let mut new = spec("db", line);
+        new["Mode"] = json!({"Global": {}});
+        new["TaskTemplate"]["Placement"] = json!({"Constraints": [format!("node.hostname{host}")]});
+        new
+    };
+    let database = "postgres:17 a:PG/data";
+    for (line, host, passes) in [
+        (database, "==w1", false),
+        (database, "!=w1", true),
+        (database, "==none", true),
+        ("app a:/d", "==w1", true),
+    ] {
+        let mut world = TestCluster::with_workers(1);
+        deploy(&mut world, &[on(line, "==m1")], &DeployOptions::default()).expect("deployed");
+        assert_eq!(update(&world, on(line, host), false).is_ok(), passes, "{line} {host}");
     }
 }
 
@@ -222,9 +282,7 @@ fn removed_service_comes_back_only_with_its_data() {
 fn docker_does_not_create_a_removed_service_of_a_stack_on_other_data() {
     let mut world = running(FeatureLevel::LATEST, "app a:/d");
     report(&mut world, "a", VolumeContent::Empty);
-    let plan = stack::remove(&world.state, "s", Context::simulated(world.now));
-    let batch = plan.expect("valid").batch.expect("a batch").into_batch();
-    assert!(world.entry(batch).responses.iter().all(Result::is_ok));
+    remove(&mut world);
     for (labels, passes) in [
         (json!({STACK_LABEL: "s"}), false),
         (json!({STACK_LABEL: "s", LOCAL_VOLUMES_LABEL: "shared"}), false),
@@ -303,7 +361,8 @@ fn service_is_not_renamed_together_with_its_volume() {
     renamed("fork b:/d", Prune::Services).expect_err("its image has another name too");
     renamed("other b:/e", Prune::Services).expect("another service");
     renamed("app a:/d", Prune::Services).expect("the same data");
-    renamed("app b:/d", Prune::Nothing).expect("a second service");
+    renamed("app b:/d", Prune::Nothing).expect_err("a later deploy would prune the old one");
+    renamed("app", Prune::Nothing).expect("a worker");
 }
 
 #[test]

@@ -109,6 +109,7 @@ impl State {
             writes: mount.writes,
             in_use: true,
             released: false,
+            former: None,
             ..known
         });
         volume.forgotten = false;

@@ -259,6 +259,9 @@ impl State {
             Vec::from_iter(noted).into_iter().for_each(|it| self.put_volume(it));
         }
         if new.removed.is_some() {
+            if old.is_some_and(|it| it.removed.is_none()) && !level3::lets_data_go(self) {
+                self.note_former(new);
+            }
             for volume in self.missing_volumes(new.id).cloned().collect::<Vec<_>>() {
                 self.put_volume(volume);
             }

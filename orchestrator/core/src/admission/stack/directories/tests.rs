@@ -192,7 +192,8 @@ fn another_checkout_mounts_the_same_paths() {
     let kept = plan(&world, &shop("/b/two", &paths), KEPT).expect("valid").kept_paths;
     assert_eq!(kept["./data"], "/a/one/data");
     remove(&mut world, "shop");
-    deploy(&mut world, &shop("/b/two", &["../up", "./data/new", "./new", paths[2]]), KEPT);
+    let shuffled = shop("/b/two", &["../up", "./data/new", "./new", paths[2]]);
+    deploy(&mut world, &leaving(shuffled, "/a/one/data,/a/up,/a/one/s1"), KEPT);
     assert_eq!(sources(&world)[..3], ["/a/up", "/a/one/data/new", "/b/two/new"]);
 }
 
