@@ -110,10 +110,8 @@ async fn act(
             let mut order = Cow::Borrowed(order()?);
             let has_inherited = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
             super::data_check::run(tools, orders, &order).await?;
+            super::data_check::note_mounts(tools, orders, &order).await;
             if has_inherited {
-            if SlotVolumes::of(engine, &order).inherit(orders, container).await? {
-                super::data_check::run(tools, orders, &order).await?;
-                super::data_check::note_mounts(tools, orders, &order).await;
                 match start(tools, &order, container).await {
                     // To a prune on the engine, the network of a container that has not started looks unused.
                     Err(StepError::Refused(why)) if is_network_missing(&why) => {}
