@@ -7,8 +7,6 @@ use std::time::Duration;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// A body that still flows at this age is a download or a stream.
-pub(crate) const LONG_BODY: Duration = Duration::from_secs(15);
 /// A silence of this length is a hang, however patient the client is.
 const HANG: Duration = Duration::from_secs(40);
 
@@ -19,7 +17,7 @@ pub(crate) enum BodyEvent {
     Stalled,
     /// The stall has lasted for [`HANG`].
     Hung,
-    /// Bytes arrive after a stall of this length, or for the first time after [`LONG_BODY`].
+    /// Bytes arrive after a stall of this length, or a while after the last such event.
     Flowing { stall: Option<Duration> },
     /// It was dropped, perhaps during a stall of this length.
     Ended { is_broken: bool, stall: Option<Duration> },
@@ -46,7 +44,7 @@ impl<B, F: FnMut(BodyEvent)> ResponseBody<B, F> {
             body,
             report,
             patience,
-            flows_at: patience.map(|_| Instant::now() + LONG_BODY),
+            flows_at: patience.map(|it| Instant::now() + it),
             silent_since: None,
             timer: None,
             alarms: 0,
@@ -80,7 +78,8 @@ impl<B, F: FnMut(BodyEvent)> ResponseBody<B, F> {
     fn note_frame(&mut self) {
         let stall = self.stall();
         (self.silent_since, self.alarms) = (None, 0);
-        if self.flows_at.take_if(|at| *at <= Instant::now()).is_some() || stall.is_some() {
+        if self.flows_at.is_some_and(|at| at <= Instant::now()) || stall.is_some() {
+            self.flows_at = self.patience.map(|it| Instant::now() + it);
             (self.report)(BodyEvent::Flowing { stall });
         }
     }

@@ -13,8 +13,10 @@ use transport::client::{BoxError, HttpBody};
 use super::{LONG_WAIT, PATIENCE, Slot, is_failure, is_stream, media_type};
 use crate::body::Upload;
 use crate::pool::Lease;
-use crate::response_body::{BodyEvent, LONG_BODY, ResponseBody};
+use crate::response_body::{BodyEvent, ResponseBody};
 
+/// A body that still flows at this age is a download or a stream.
+const LONG_BODY: Duration = Duration::from_secs(15);
 /// A body that has been flowing may pause for this long before it is overdue.
 const LONG_PAUSE: Duration = Duration::from_secs(15);
 /// For so long after a body has resumed, the pauses of its service count as meant.
@@ -102,10 +104,6 @@ impl InFlight {
             BodyEvent::Ended { is_broken, stall }
                 if is_broken || (stall >= Some(LONG_WAIT) && self.owes_bytes()) =>
             {
-                // A stream has to end somehow.
-                if !self.is_uncounted && (self.has_length || self.sent_at.elapsed() < LONG_BODY) {
-                    service.state.lock().balancer.count_late_error(task);
-                }
                 self.fail(is_broken);
                 self.count(AttemptOutcome::Failure);
             }
@@ -123,9 +121,13 @@ impl InFlight {
 
     fn fail(&mut self, is_broken: bool) {
         if std::mem::take(&mut self.is_undecided) {
-            let outcomes = &mut self.slot.0.state.lock().outcomes;
-            outcomes.errors += u64::from(is_broken);
-            outcomes.timeouts += u64::from(!is_broken);
+            let mut state = self.slot.0.state.lock();
+            state.outcomes.errors += u64::from(is_broken);
+            state.outcomes.timeouts += u64::from(!is_broken);
+            // A stream has to end somehow.
+            if !self.is_uncounted && (self.has_length || self.sent_at.elapsed() < LONG_BODY) {
+                state.balancer.count_late_error(self.lease.pool.backend.task);
+            }
         }
     }
 

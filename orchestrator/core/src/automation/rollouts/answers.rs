@@ -35,6 +35,8 @@ struct Window {
     outage: RequestStats,
     old_overdue_percent: u64,
     new: Evidence,
+    /// An earlier leader has seen errors, and left the update in doubt.
+    inherits_errors: bool,
     requested_at: Option<Timestamp>,
     answered_at: Option<Timestamp>,
 }
@@ -212,7 +214,9 @@ impl Window {
         if takes_doubt_over || counted.iter().any(|it| it.requests + it.active > 0) {
             self.requested_at = Some(now);
         }
-        self.new.has_traffic = self.requested_at.is_some_and(|it| now.since(it) < QUIET);
+        self.inherits_errors |= takes_doubt_over && stored.errors > 0;
+        self.new.has_traffic =
+            self.inherits_errors || self.requested_at.is_some_and(|it| now.since(it) < QUIET);
         // A round without figures says nothing of the requests that were open.
         if !counted.is_empty() && last_start.is_some() {
             self.new.open = counted.iter().map(|it| it.uncounted).sum();

@@ -95,7 +95,7 @@ impl Evidence {
             && error_rate(old) < 0.5;
         let is_over = age >= if warm.requests + overdue > 0 { MAX_DOUBT } else { DOUBT };
         let has_not_recovered = of_begun(all, overdue) == Finding::Worse
-            || (self.backlog.is_none() && streak.requests + warm.requests == 0);
+            || (self.backlog.is_none() && all.errors >= all.requests);
         let is_worse = never_answers
             || (overall == Finding::Worse && (goes_on || (is_over && has_not_recovered)));
         if lately == Finding::Worse || (is_suspect && age >= DOUBT && is_worse) {

@@ -111,7 +111,7 @@ fn quiet_version_outlasts_its_warm_up_only_if_it_then_answers() {
         let task = world.newest("web", 1).id;
         let rounds = (1..20).map(|it| {
             let errors = if hangs { u64::from(it % 4 == 0) } else { 6 * u64::from(it == 2) };
-            (task, errors + answers * u64::from(it == 5), errors)
+            (task, errors + answers * u64::from(it == 2), errors)
         });
         serve_tasks(&mut world, 0, &Vec::from_iter(rounds));
         expect(&world, state, Some("the new tasks failed"));
@@ -169,7 +169,7 @@ fn superseded_version_excuses_nothing_but_an_earlier_outage_does() {
 
 /// The state of an update after rounds in which `count` adds to the figures of its new task.
 fn state_after(past: &RequestStats, count: impl Fn(&mut ServiceTraffic, model::TaskId)) -> String {
-    state_in(&mut updated("pause"), 18, past, count)
+    state_in(&mut updated("pause"), 48, past, count)
 }
 
 fn state_in(
@@ -200,7 +200,7 @@ fn usual_pauses_are_inherited_from_a_superseded_update() {
     let past = RequestStats { requests: 100, overdue: 40, ..RequestStats::default() };
     state_in(&mut world, 1, &past, |_, _| {});
     edit(&mut world, |spec| spec.task_template.force_update += 1);
-    let state = state_in(&mut world, 18, &past, |own, task| {
+    let state = state_in(&mut world, 48, &past, |own, task| {
         own.tasks.entry(task).or_default().requests += 2;
         *own.overdue.entry(task).or_default() += 1;
     });
