@@ -134,12 +134,15 @@ pub(super) fn of_rollout(service: &Service, rollout: &Rollout) -> NoticeCause {
 }
 
 fn under_way(state: &State, service: &Service) -> Option<NoticeCause> {
-    let deploy = state.stacks().find_map(|stack| {
-        let pending = stack.pending().filter(|it| it.at <= service.meta.updated_at)?;
-        let has_it = pending.request.services.iter().any(|it| it.name == service.spec.name);
-        has_it.then(|| NoticeCause::Deploy { stack: stack.name.clone(), revision: pending.number })
-    });
     let running = service.rollout.as_ref().filter(|it| it.state == RolloutState::Running);
+    let began = running.map(|it| it.undoes.unwrap_or(it.started_at));
+    let deploy = state.stacks().find_map(|stack| {
+        // An update stays with the revision that began it, also if another has followed.
+        let own = stack.revisions.iter().map(|it| &**it).find(|it| Some(it.at) == began);
+        let found = own.or(stack.pending().filter(|it| it.at <= service.meta.updated_at))?;
+        let has_it = found.request.services.iter().any(|it| it.name == service.spec.name);
+        has_it.then(|| NoticeCause::Deploy { stack: stack.name.clone(), revision: found.number })
+    });
     deploy.or(running.map(|it| of_rollout(service, it)))
 }
 

@@ -262,13 +262,16 @@ fn has_failed_in(
         return at == revision.at;
     }
     // A rollback has its own start, and a service's second one belongs to another update.
-    let last = stack.revisions.iter().rev().find(|it| it.at <= at);
+    let last = stack.revisions.iter().rev().find(|it| it.at <= rollout.undoes.unwrap_or(at));
     last.is_some_and(|it| it.number == revision.number)
         && match told {
             Some(it) => {
                 at <= it.at || (at <= it.at + LATE_EFFECT && !it.services.contains(&service.id))
             }
-            None => revision.outcome != Some(DeployOutcome::Superseded),
+            None => {
+                rollout.undoes == Some(revision.at)
+                    || revision.outcome != Some(DeployOutcome::Superseded)
+            }
         }
 }
 
