@@ -66,13 +66,25 @@ pub(crate) fn place_of(name: &VolumeName, engine_root: &Path) -> PathBuf {
     engine_root.join("volumes").join(&name.0).join("_data")
 }
 
+/// Whether the mount point is inside of the directory, at a place where mounts come and go.
+pub(crate) fn comes_and_goes(point: &Path, directory: &Path) -> bool {
+    let is_engine_root = |it: &Path| it.join("volumes/metadata.db").exists();
+    let mut between = point.ancestors().skip(1).take_while(|it| it.starts_with(directory));
+    between.any(|it| {
+        ["/home", "/mnt"].map(Path::new).contains(&it)
+            || it.starts_with("/media")
+            || is_engine_root(it)
+    })
+}
+
 /// The disk that the directory is on and, for a writer, the permanent ones inside of it.
 pub(crate) fn mounted(mounts: &MountTable, path: &Path, writes: bool) -> Vec<MountEntry> {
     let path = resolve(path);
     let mut disks = mounts.disks_of(&path);
     disks.retain(|it| {
+        let is_temporary = || it.may_be_removable(&path) || comes_and_goes(&it.point, &path);
         (writes || path.starts_with(&it.point))
-            && (!it.may_be_removable(&path) || in_fstab().contains(&*it.point.to_string_lossy()))
+            && (!is_temporary() || in_fstab().contains(&*it.point.to_string_lossy()))
             && is_mounted(&it.point)
     });
     disks
@@ -172,6 +184,19 @@ mod tests {
             let mount: Mount = serde_json::from_value(mount).expect("a mount");
             assert_eq!(guarded_data(&mount).map(|it| it.0).as_deref(), name);
         }
+    }
+
+    #[test]
+    fn mounts_of_users_and_of_the_engine_come_and_go() -> io::Result<()> {
+        let of = |point: &str, tree: &str| comes_and_goes(Path::new(point), Path::new(tree));
+        assert!(of("/mnt/usb", "/mnt") && of("/media/alice/usb", "/media/alice"));
+        assert!(!of("/mnt/app/db", "/mnt/app") && !of("/media/disk", "/media/disk"));
+        let home = tempfile::tempdir()?;
+        disk::write(&home.path().join("docker/volumes/metadata.db"), b"", Care::Quick)?;
+        let volume = home.path().join("docker/volumes/v/_data");
+        assert!(comes_and_goes(&volume, home.path()));
+        assert!(!comes_and_goes(&volume.join("wal"), &volume));
+        Ok(())
     }
 
     #[test]

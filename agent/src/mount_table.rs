@@ -43,10 +43,8 @@ pub(crate) struct MountEntry {
 impl MountEntry {
     /// Whether it looks like a USB stick or a user's own mount, inside of a service's directory.
     pub(crate) fn may_be_removable(&self, directory: &Path) -> bool {
-        !directory.starts_with(&self.point)
-            && (["/home", "/media", "/mnt"].map(Path::new).contains(&directory)
-                || ["exfat", "fuse", "fuseblk", "ntfs3", "sshfs", "udf", "vfat"]
-                    .contains(&self.kind.as_str()))
+        let kinds = ["exfat", "fuse", "fuseblk", "ntfs3", "rclone", "sshfs", "udf", "vfat"];
+        !directory.starts_with(&self.point) && kinds.contains(&self.kind.as_str())
     }
 }
 
@@ -127,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn inner_disk_is_removable_by_its_format_or_place() {
+    fn inner_disk_is_removable_by_its_format() {
         let table =
             MountTable::parse("1 0 8:1 / /mnt/a/db rw - xfs a\n2 0 8:2 / /mnt/a/usb rw - vfat b");
         let of = |directory: &str| {
@@ -135,7 +133,6 @@ mod tests {
             Vec::from_iter(disks.iter().map(|it| it.may_be_removable(Path::new(directory))))
         };
         assert_eq!(of("/mnt/a"), [false, true]);
-        assert_eq!(of("/mnt"), [true, true]);
         assert_eq!(of("/mnt/a/usb"), [false]);
     }
 

@@ -69,7 +69,15 @@ async fn check_disks(
             points.extend(data_disks::in_fstab());
         }
         let place = data_disks::resolve(&path);
-        points.retain(|it| needs_inner || !Path::new(it).parent().is_some_and(|it| it.starts_with(&place)));
+        points.retain(|it| {
+            let point = Path::new(it);
+            let is_inner = point != place && point.starts_with(&place);
+            // Another task may have had it listed.
+            let is_permanent = || {
+                !data_disks::comes_and_goes(point, &place) || data_disks::in_fstab().contains(it)
+            };
+            !is_inner || (needs_inner && is_permanent())
+        });
         let Some(point) = data_disks::unmounted(points, &[path]).pop_first() else { return Ok(()) };
         Err(StepError::Refused(format!(
             "no disk was mounted at {point}; mount it, or if it is gone for good, take it out of {file} and /etc/fstab"
