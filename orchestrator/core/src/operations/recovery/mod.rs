@@ -339,11 +339,14 @@ fn unawaited(state: &State, source: Source<'_>, has_started: bool) -> Step<Vec<S
     for saved in all {
         problems.extend(unsaved::problem(state, saved, source.backup.created_at.0, found)?);
     }
-    let census = unsaved::Census::of(state);
-    for node in state.nodes().filter(|it| is_ready(state, it.id)) {
-        let noted = source.facts.written_mounts(node.id)?.iter();
-        let later = noted.filter(|it| it.at > source.backup.created_at.0);
-        problems.extend(later.filter_map(|it| census.unused(state, node.id, it)));
+    let saved_at = source.backup.created_at.0;
+    for node in state.nodes().map(|it| it.id).filter(|it| is_ready(state, *it)) {
+        let noted = source.facts.written_mounts(node)?.iter();
+        for it in noted.filter(|it| it.at > saved_at && unsaved::is_unused(state, node, it)) {
+            let found = source.facts.copies(BTreeSet::from([it.name.clone()]))?;
+            let copy = found.get(&node).and_then(|all| all.get(&it.name));
+            problems.extend(unsaved::unused_problem(state, node, it, copy, saved_at));
+        }
     }
     // A user can give up only what an earlier recovery has named, in a problem's first sentence.
     let was_named = |problem: &str| {

@@ -802,4 +802,16 @@ fn mount_that_a_host_has_noted_after_the_backup_is_named_until_it_is_used() {
     let spec = serde_json::json!({"Name": "spool", "Mode": {"Global": {}}, "TaskTemplate": task});
     disaster.world.create(&spec.to_string());
     assert_eq!(disaster.repeat(), None);
+
+    let noted = WrittenMount { service: "db".into(), ..disaster.noted.clone().expect("a note") };
+    let (state, node) = (&disaster.world.state, disaster.world.node("w2"));
+    assert!(unsaved::is_unused(state, node, &noted), "another service does not vouch for it");
+    let noted = WrittenMount { name: name(), ..noted };
+    let empty = model::object::VolumeContent::Empty;
+    for (content, written, is_named) in [(Data, 9, true), (Data, 1, false), (empty, 9, false)] {
+        let usage = Some(DiskUsage { bytes: 1, last_write: Some(Timestamp(written)) });
+        let copy = InspectedCopy { content, generation: None, created: None, usage };
+        let problem = unsaved::unused_problem(state, node, &noted, Some(&copy), LAST_WRITE);
+        assert_eq!(problem.is_some(), is_named);
+    }
 }

@@ -90,31 +90,6 @@ impl<'a> Census<'a> {
         }))
     }
 
-    /// Names what a former cluster's task had on the node, unless it is in use there again.
-    pub(crate) fn unused(
-        &self,
-        state: &State,
-        node: NodeId,
-        noted: &WrittenMount,
-    ) -> Option<String> {
-        let WrittenMount { service, name, cluster, .. } = noted;
-        let is_system = name.is_directory() && mounts::directory(&name.0).is_none();
-        let policy = state.service_named(service).and_then(|it| Policy::of(&it.spec.labels));
-        let is_exempt = policy
-            .is_some_and(|it| it.leaves_data() || (it == Policy::Shared && name.is_directory()));
-        let is_recorded = is_written_on(state, node, name)
-            || state
-                .volume(name, node)
-                .is_some_and(|it| it.forgotten || it.content == VolumeContent::Shared);
-        let is_used =
-            self.mounts.iter().any(|it| it.1 == node && it.2.name == *name && it.2.writes);
-        let is_own = state.cluster().is_some_and(|it| it.id == *cluster);
-        let (name, host) = (&name.0, hostname(state, node));
-        (!(is_system || is_exempt || is_recorded || is_used || is_own)).then(|| {
-            format!("{service} had {name} on {host} after the cluster's backup, and no service writes to it there now. Deploy its current file")
-        })
-    }
-
     /// The list for the backup. What a node has not answered for counts as data.
     #[must_use]
     pub fn list(
@@ -165,11 +140,7 @@ fn has_record(state: &State, service: &Service, node: NodeId, name: &VolumeName)
     let is_written = |it: &Volume| it.claims.iter().any(|it| it.writes);
     // Replicas follow the writers to their node, but global tasks have a copy each.
     (mounts::replicas(service).is_some() && state.volumes_named(name).any(|it| is_written(it)))
-        || is_written_on(state, node, name)
-}
-
-fn is_written_on(state: &State, node: NodeId, name: &VolumeName) -> bool {
-    state.volumes_on(node).any(|it| it.name.contains(name) && it.claims.iter().any(|it| it.writes))
+        || state.volumes_on(node).any(|it| is_written(it) && it.name.contains(name))
 }
 
 /// Why the service goes without that data, if it does. `found` is what the nodes have now.
@@ -229,4 +200,56 @@ fn has(copy: &InspectedCopy, saved: &UnsavedData, is_same: bool) -> bool {
         }
     };
     matches!(copy.content, VolumeContent::Data | VolumeContent::Shared) && (is_same || is_as_good)
+}
+
+/// Whether a former cluster's task had data on the node that its service does not write to there
+/// now. If that service is gone, any other may have taken its place.
+pub(crate) fn is_unused(state: &State, node: NodeId, noted: &WrittenMount) -> bool {
+    let (name, own) = (&noted.name, state.service_named(&noted.service));
+    let is_system = name.is_directory() && mounts::directory(&name.0).is_none();
+    let policy = own.and_then(|it| Policy::of(&it.spec.labels));
+    let is_exempt = policy
+        .is_some_and(|it| it.leaves_data() || (it == Policy::Shared && name.is_directory()))
+        || state
+            .volume(name, node)
+            .is_some_and(|it| it.forgotten || it.content == VolumeContent::Shared);
+    let mut users = state.live_services().filter(|it| own.is_none_or(|own| own.id == it.id));
+    let is_used = users.any(|service| {
+        let nodes = Vec::from_iter(placed(state, service).map(|it| it.0));
+        (nodes.is_empty() || nodes.contains(&node)) && would_write(state, service, node, name)
+    });
+    let is_own = state.cluster().is_some_and(|it| it.id == noted.cluster);
+    !(is_system || is_exempt || is_used || is_own)
+}
+
+fn would_write(state: &State, service: &Service, node: NodeId, name: &VolumeName) -> bool {
+    let (template, host) =
+        (service.templates.get(&service.template), state.node(node).map(|it| &**it));
+    let here = template.into_iter().flat_map(|it| mounts::of(service, it, Slot::Node(node), host));
+    here.chain(mounts::of_service(service).into_values()).any(|it| it.writes && it.name == *name)
+}
+
+/// Names such data, unless the node's `copy` shows that nothing is missed.
+pub(crate) fn unused_problem(
+    state: &State,
+    node: NodeId,
+    noted: &WrittenMount,
+    copy: Option<&InspectedCopy>,
+    saved_at: Timestamp,
+) -> Option<String> {
+    let WrittenMount { service, name, .. } = noted;
+    let runs_elsewhere =
+        state.service_named(service).is_some_and(|it| would_write(state, it, node, name));
+    let is_unchanged = copy.and_then(|it| it.usage?.last_write).is_some_and(|at| at <= saved_at);
+    // An empty directory may be the mount point of a disk.
+    let is_empty =
+        !name.is_directory() && copy.is_some_and(|it| it.content == VolumeContent::Empty);
+    if is_empty || (runs_elsewhere && is_unchanged) {
+        return None;
+    }
+    let remedy = if runs_elsewhere { "Run it there" } else { "Deploy its current file" };
+    let (name, host) = (&name.0, hostname(state, node));
+    Some(format!(
+        "{service} had {name} on {host} after the cluster's backup, and does not write to it there now. {remedy}"
+    ))
 }
