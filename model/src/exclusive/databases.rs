@@ -169,8 +169,12 @@ pub fn outline(container: &ContainerSpec) -> ContainerSpec {
     };
     kept.labels.retain(|key, _| key.starts_with(super::LABEL_PREFIX));
     kept.env.retain(|line| line.split_once('=').is_some_and(|(name, _)| VARIABLES.contains(&name)));
-    // The options of a file server may have a password.
     kept.mounts.retain(|it| it.r#type != "volume" || it.is_local_volume());
+    // The options of any other file system may have a password.
+    let is_bind = |flags: &String| flags.split(',').any(|it| matches!(it, "bind" | "rbind"));
+    for options in kept.mounts.iter_mut().filter_map(|it| it.volume_options.as_mut()) {
+        options.driver_config.take_if(|it| !it.options.get("o").is_some_and(is_bind));
+    }
     kept
 }
 

@@ -153,7 +153,8 @@ fn keeps_data_in(container: &ContainerSpec, mount: &Mount) -> bool {
 }
 
 /// Whether the task uses a database's image as a client, and declares nothing else for `target`.
-fn runs_only_tools(task: &TaskSpec, target: &str) -> bool {
+#[must_use]
+pub fn runs_only_tools(task: &TaskSpec, target: &str) -> bool {
     let container = task.container_spec.as_ref();
     container
         .is_some_and(|it| !it.labels.contains_key(&label(target)) && databases::runs_only_tools(it))

@@ -9,11 +9,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use model::exclusive::{database_directories, exclusive_mounts, innermost_mount};
+use model::exclusive::{database_directories, exclusive_mounts, innermost_mount, runs_only_tools};
 use model::object::{Service, Slot, Template, Volume, VolumeContent};
 use model::spec::{ACCEPT_DATA_LOSS_LABEL, Mount, ServiceSpec, TaskSpec};
 use model::storage::{VolumeName, data_path};
-use model::{Desired, NodeId, TaskState};
+use model::{Desired, Millis, NodeId, TaskState};
 
 use crate::english::few;
 use crate::node_filter::TaskRequirements;
@@ -22,6 +22,11 @@ use crate::specs::creates_source;
 use crate::volumes::operations::hostname;
 use crate::volumes::{self, Policy, former, mounts};
 use crate::{State, placeholders};
+
+/// `docker stack rm` removes one service after the other.
+const SAME_REMOVAL: Millis = Millis::from_secs(5);
+/// Unrelated programs keep their data there.
+const COMMON_PATHS: [&str; 2] = ["/config", "/data"];
 
 /// Whether the second place stands in for the first, although it has another name.
 pub(crate) type Follows<'a> = &'a dyn Fn(&Path, &Path) -> bool;
@@ -115,17 +120,45 @@ pub(crate) fn of_renamed(
         let data = task.mounts().filter(|it| it.is_writable_data());
         BTreeSet::from_iter(data.filter_map(|it| mounts::directory(&it.target)))
     };
-    let shares_path = |task: &TaskSpec| !paths(task).is_disjoint(&paths(old.task()));
+    let has_database = |task: &TaskSpec| exclusive_mounts(task).next().is_some();
+    let shares_path = |task: &TaskSpec| {
+        let is_alike = is_pruned
+            || image(task) == image(old.task())
+            || has_database(task) && has_database(old.task());
+        paths(task)
+            .intersection(&paths(old.task()))
+            .any(|it| is_alike || !COMMON_PATHS.contains(&it.0.as_str()))
+    };
     let precedes = |one: &Service, other: &Service| {
         one.spec.name != other.spec.name
             && one.removed.is_some_and(|at| at <= other.meta.created_at)
     };
-    // That successor was judged when it came.
-    if known.iter().any(|it| precedes(old, it) && shares_path(it.task())) {
+    let carries_on = |it: &Service| {
+        let stays = created.iter().any(|new| new.name == it.spec.name)
+            || it.removed.is_none()
+                && (old.removed.is_some() || it.meta.created_at > old.meta.created_at);
+        let has = |own: &Mount| {
+            it.task().mounts().any(|it| {
+                (&it.source, &it.target, it.read_only) == (&own.source, &own.target, false)
+            }) && runs_only_tools(it.task(), &own.target)
+                == runs_only_tools(old.task(), &own.target)
+        };
+        stays
+            && !is_pruned
+            && image(it.task()) == image(old.task())
+            && old.task().mounts().filter(|it| it.is_writable_data()).all(has)
+    };
+    // A successor was judged when it came, and one with the same data is judged in its stead.
+    if known.iter().any(|it| precedes(old, it) && shares_path(it.task()) || carries_on(it)) {
         return None;
     }
     let heirs = created.iter().filter(|new| {
-        let ran_beside = known.iter().any(|it| it.spec.name == new.name && !precedes(it, old));
+        let ran_beside = known.iter().any(|it| {
+            let ends = it.removed.zip(old.removed);
+            it.spec.name == new.name
+                && !precedes(it, old)
+                && ends.is_some_and(|(own, other)| own + SAME_REMOVAL >= other)
+        });
         !ran_beside
             && (image(&new.task_template) == image(old.task()) || shares_path(&new.task_template))
     });
@@ -133,10 +166,11 @@ pub(crate) fn of_renamed(
         let mut losses = find(state, old, heir, follows);
         // Without other data in that place, it may be a tool or a worker of the same image.
         losses.retain(|it| {
-            is_pruned
-                || !it.instead.0.is_empty()
-                || it.is_database && old.removed.is_some()
-                || model::anonymous::parse(&it.mount.source).is_some()
+            let is_tool = heir.mode.replicated_job.is_some()
+                || runs_only_tools(&heir.task_template, &it.mount.target);
+            let is_needed = it.is_database && old.removed.is_some()
+                || model::anonymous::parse(&it.mount.source).is_some();
+            is_pruned || !it.instead.0.is_empty() || is_needed && !is_tool
         });
         (!losses.is_empty() || shares_path(&heir.task_template))
             .then(|| (heir.name.clone(), losses))

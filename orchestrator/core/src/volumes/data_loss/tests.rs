@@ -1,9 +1,9 @@
 //! Which new specs part a service from its data, through each way of writing them.
 
+use model::FeatureLevel;
 use model::api::StackRequest;
 use model::spec::{LOCAL_VOLUMES_LABEL, STACK_LABEL};
 use model::wire::inventory::Inventory;
-use model::{FeatureLevel, Millis};
 use serde_json::{Value, json};
 
 use super::*;
@@ -220,6 +220,8 @@ fn removed_service_comes_back_only_with_its_data() {
         ("app a:/d", "db app:2 a:/d, second app b:/d", true),
         ("app a:/d", "store app a:/d, second app b:/d", true),
         ("app a:/d", "worker app", true),
+        ("minio a:/data", "cache redis b:/data", true),
+        ("redis a:/data", "cache valkey b:/data", false),
         ("app a:/var/log/app", "db app b:/var/log/app", true),
         ("app /given:/conf", "db app /next:/conf", true),
     ] {
@@ -246,10 +248,25 @@ fn consent_to_a_removed_services_loss_is_asked_for_once() {
 }
 
 #[test]
+fn rename_that_is_pruned_later_counts_as_one() {
+    let pruning = DeployOptions { prune: Prune::Services, ..DeployOptions::default() };
+    let renamed = |line: &str| {
+        let mut world = running(FeatureLevel::LATEST, "app a:/d");
+        deploy(&mut world, &[spec("store", line)], &accepting()).expect("renamed");
+        deploy(&mut world, &[spec("store", line)], &pruning).expect("pruned");
+        world
+    };
+    deploy(&mut renamed("app b:/d"), &[spec("db", "app a:/d")], &pruning).expect_err("older data");
+    let both = [spec("store", "app a:/d"), spec("second", "app b:/d")];
+    deploy(&mut renamed("app a:/d"), &both, &pruning).expect("a second one");
+}
+
+#[test]
 fn removed_service_leaves_no_secret() {
     let mut new = spec("db", "redis a:/d PASSWORD=hunter2");
     new["TaskTemplate"]["ContainerSpec"]["Args"] =
         json!(["--dir", "/d/x", "-phunter2", "u:hunter2@h/mysql", "hunter2"]);
+    new["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] = json!({"DriverConfig": {"Options": {"type": "davfs", "device": "x", "o": "password=hunter2"}}});
     let mut world = running(FeatureLevel::LATEST, "app");
     deploy(&mut world, &[new], &accepting()).expect("deployed");
     remove(&mut world);
