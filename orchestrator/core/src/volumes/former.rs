@@ -5,36 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::TaskState;
-use model::object::{
-    FormerService, Meta, Service, Template, TemplateVersion, Volume, VolumeClaim, VolumeContent,
-};
+use model::object::{Meta, Service, Template, TemplateVersion, Volume, VolumeClaim, VolumeContent};
 use model::spec::{LOCAL_VOLUMES_LABEL, STACK_LABEL, ServiceSpec, TaskSpec};
 
 use crate::State;
 
 /// Every service with backups has it.
 pub(super) const REPOSITORY_LABEL: &str = "swarmctl.backup.repository";
-
-impl State {
-    /// The service is being removed.
-    pub(super) fn note_former(&mut self, service: &Service) {
-        let name = &service.spec.name;
-        let claims = self.claiming_slots(name).into_iter().flat_map(|it| self.claims_of(name, it));
-        let copies = BTreeMap::from_iter(claims.map(|(it, _)| ((&it.name, it.node), it)));
-        let copies = Vec::from_iter(copies.into_values().cloned());
-        let has_worked = copies.iter().any(|it| !has_never_worked(self, service, it));
-        let former = (has_worked && service.spec.stack().is_some()).then(|| {
-            let (created_at, removed_at) = (service.meta.created_at, self.clock());
-            Arc::new(FormerService { spec: outline(service), created_at, removed_at })
-        });
-        for mut copy in copies {
-            for claim in copy.claims.iter_mut().filter(|it| it.service == *name) {
-                claim.former.clone_from(&former);
-            }
-            self.put_volume(copy);
-        }
-    }
-}
 
 /// Nodes look only once a minute, so an empty copy of a working service may have data by now.
 pub(super) fn has_never_worked(state: &State, service: &Service, copy: &Volume) -> bool {
@@ -44,7 +21,7 @@ pub(super) fn has_never_worked(state: &State, service: &Service, copy: &Volume) 
         && !has_task(TaskState::Running)
 }
 
-fn outline(service: &Service) -> ServiceSpec {
+pub(super) fn outline(service: &Service) -> ServiceSpec {
     let mut labels = service.spec.labels.clone();
     labels.retain(|key, _| {
         [STACK_LABEL, LOCAL_VOLUMES_LABEL, REPOSITORY_LABEL].contains(&key.as_str())

@@ -9,3 +9,4 @@ mod claims;
 mod generations;
 mod inventory;
 mod operations;
+mod removal;
