@@ -16,7 +16,7 @@ const EXCLUDED: &[(&str, &str)] = &[
          stack ps, stack diff, stack history, stack grants, status, ps, inspect, stats, \
          port-forward, logs, events, explain, doctor, rollout status, repository ls, \
          repository snapshots, notify ls, cluster status, top, job ls, secret ls, network ls, \
-         network encryption status, ingress ls, ingress logs, ingress certificates, volume ls, \
+         network encryption status, ingress ls, ingress logs, ingress certificates, \
          volume snapshots, version, completion, dashboard",
     ),
     (
