@@ -95,6 +95,15 @@ impl State {
         self.index.updating.iter().copied()
     }
 
+    /// Whether the requests of the routed service `front` may need the other, without `depends_on`.
+    pub(crate) fn is_behind(&self, service: &Service, front: &Service) -> bool {
+        service.spec.stack().is_some_and(|it| front.spec.stack() == Some(it))
+            && service.job.is_none()
+            && !service.settings.is_scheduled
+            && !self.is_routed(&service.spec)
+            && !self.is_awaited(service)
+    }
+
     /// The services whose requests show how an update does: its own, or else the routed ones of its
     /// stack that have not changed with it, such as its web server. An old version may not read
     /// what a new one has written, so a database has none, and other data only its dependents.
@@ -103,7 +112,9 @@ impl State {
             return vec![service.id];
         }
         let began = |it: &Service| it.rollout.as_ref().map(|it| it.started_at);
-        let Some(stack) = service.spec.stack() else { return Vec::new() };
+        if service.spec.stack().is_none() {
+            return Vec::new();
+        }
         let mut containers =
             self.tasks_of(service.id).filter_map(|it| it.status.container.as_ref());
         let has_data = service.task().mounts().any(Mount::is_writable_data)
@@ -111,7 +122,7 @@ impl State {
         if model::exclusive::exclusive_mounts(service.task()).next().is_some() {
             return Vec::new();
         }
-        let own = self.routed_services().filter(|it| it.spec.stack() == Some(stack));
+        let own = self.routed_services().filter(|it| self.is_behind(service, it));
         own.filter(|it| !it.has_open_rollout() && began(it) < began(service))
             .filter(|it| Some(it.meta.created_at) < began(service))
             .filter(|it| {

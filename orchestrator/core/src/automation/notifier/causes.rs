@@ -128,6 +128,20 @@ pub(super) fn harmed(problem: &ClusterProblem) -> Option<ServiceId> {
     service_of(problem).filter(|_| is_harm || problem.since.is_some())
 }
 
+/// The problem's service, if it is down behind one whose requests have yet to fail.
+pub(super) fn may_spread(state: &State, problem: &ClusterProblem) -> Option<ServiceId> {
+    let is_down = match problem.topic {
+        ProblemTopic::Tasks => problem.severity == ClusterHealth::Critical,
+        // Between its first two crashes, only the pause shows them.
+        ProblemTopic::HaltedUpdate => problem.task_id.is_some(),
+        _ => false,
+    };
+    let service =
+        state.service(service_of(problem).filter(|_| is_down && problem.cause.is_empty())?)?;
+    let mut fronts = state.routed_services().filter(|it| state.is_behind(service, it));
+    fronts.any(|it| state.incident((it.id.0, IncidentKind::Errors)).is_none()).then_some(service.id)
+}
+
 /// An update and its automatic rollback are one cause.
 pub(super) fn of_rollout(service: &Service, rollout: &Rollout) -> NoticeCause {
     NoticeCause::Update { service: service.id, began: rollout.undoes.unwrap_or(rollout.started_at) }

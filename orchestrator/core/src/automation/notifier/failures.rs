@@ -207,7 +207,7 @@ impl Search<'_> {
         })
     }
 
-    /// Says how its services are, and notes the requests for which they have failed.
+    /// Says how its services and those that they harm are, and notes the requests for which they have failed.
     fn add_harm(&self, notice: &mut Notice, began: Timestamp, is_undone: bool) {
         let judged = notice.services.iter().map(|id| {
             let service = self.state.service(*id)?;
@@ -215,8 +215,12 @@ impl Search<'_> {
         });
         let judged: Option<Vec<Vec<ServiceId>>> = judged.collect();
         notice.requests.extend(judged.unwrap_or_default().concat());
+        let mut said = BTreeSet::<String>::new();
         for problem in self.left(is_undone).filter(|it| it.topic != ProblemTopic::HaltedUpdate) {
-            if let Some(id) = harmed(problem).filter(|it| notice.services.contains(it)) {
+            let is_effect = !problem.cause.is_empty() && said.contains(&problem.cause);
+            if let Some(id) = harmed(problem).filter(|it| is_effect || notice.services.contains(it))
+            {
+                said.insert(problem.key.clone());
                 let is_outage = problem.severity == ClusterHealth::Critical;
                 say(notice, &problem.summary, is_outage.then_some(id));
             }

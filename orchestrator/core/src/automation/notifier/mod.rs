@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{ClusterHealth, ClusterProblem};
 use model::object::{Channel, ChannelKind, ChannelSpec, Notice, NoticeStatus};
-use model::{Millis, Timestamp};
+use model::{Millis, ServiceId, Timestamp};
 
 use super::{Controller, Findings, Inquiry};
 use crate::command::NotificationChange;
@@ -27,6 +27,8 @@ const TASKS_PER_MILLI: u64 = 20;
 const SETTLE_TIME: Millis = Millis::from_secs(30);
 /// What has lasted this long goes with an announcement that is due.
 const GROUP_TIME: Millis = Millis::from_secs(15);
+/// How long the outage of a backend waits for the failed requests that it may bring.
+const SPREAD_TIME: Millis = Millis::from_secs(60);
 /// For heartbeats, and for Alertmanager, which ends alerts that are not repeated.
 const REPEAT_INTERVAL: Millis = Millis::from_secs(60);
 const MAX_RETRY_PAUSE: Millis = Millis::from_secs(300);
@@ -77,6 +79,8 @@ pub struct DeliveryError {
 pub struct Notifier {
     /// Since when each key differs from what has been announced.
     differing: BTreeMap<String, Timestamp>,
+    /// Since when each backend is down whose outage may yet spread.
+    spreading: BTreeMap<ServiceId, Timestamp>,
     /// By the key of each incident.
     told: BTreeMap<String, notices::Told>,
     attempts: BTreeMap<String, Attempts>,
@@ -184,6 +188,32 @@ impl Notifier {
         is_news.then_some(NotificationChange::Failing { channel, error })
     }
 
+    /// The keys of the notices that wait, so that one can report a backend's outage with its effects.
+    fn held(
+        &mut self,
+        state: &State,
+        problems: &[ClusterProblem],
+        begun: &[Notice],
+        now: Timestamp,
+    ) -> BTreeSet<String> {
+        let before = std::mem::take(&mut self.spreading);
+        for id in problems.iter().filter_map(|it| causes::may_spread(state, it)) {
+            self.spreading.insert(id, before.get(&id).copied().unwrap_or(now));
+        }
+        let is_recent =
+            |id: &ServiceId| self.spreading.get(id).is_some_and(|it| now.since(*it) < SPREAD_TIME);
+        let mut held = BTreeSet::<String>::new();
+        for it in begun {
+            // Outside a deploy, the next update erases the failure.
+            let can_wait = it.status == NoticeStatus::Firing || it.kind == "stack";
+            let follows = it.told_by.as_ref().is_some_and(|key| held.contains(key));
+            if follows || (can_wait && it.services.iter().any(is_recent)) {
+                held.insert(it.key.clone());
+            }
+        }
+        held
+    }
+
     fn announce(
         &mut self,
         state: &State,
@@ -213,7 +243,12 @@ impl Notifier {
         for key in begun.iter().map(|it| &it.key).chain(&ended) {
             self.differing.insert(key.clone(), before.get(key).copied().unwrap_or(now));
         }
-        let is_due = self.differing.values().any(|since| now.since(*since) >= SETTLE_TIME);
+        let held = self.held(state, problems, &begun, now);
+        begun.retain(|it| !held.contains(&it.key));
+        let is_due = self
+            .differing
+            .iter()
+            .any(|(key, since)| now.since(*since) >= SETTLE_TIME && !held.contains(key));
         let goes = |key: &String| is_due && now.since(self.differing[key]) >= GROUP_TIME;
         // An incident has lasted already.
         let lasting = BTreeSet::from_iter(self.told.values().map(|it| &it.key));

@@ -77,7 +77,9 @@ pub(super) fn current(
             let last = told.get(&problem.key)?;
             let notice = announced(&last.key, problem)
                 .filter(|it| is_of_cause(it) || now.since(last.seen_at) < AFTERMATH);
-            notice.filter(|it| it.critical || problem.severity < ClusterHealth::Critical)
+            notice.filter(|it| {
+                (it.critical || problem.severity < ClusterHealth::Critical) && !hides(it, problem)
+            })
         };
         // Either end of a cut, and any layer, may be the first to notice it.
         let cuts = effects
@@ -88,6 +90,7 @@ pub(super) fn current(
         for problem in [cause].into_iter().chain(effects.iter().copied()) {
             let is_news = of_cause.is_some_and(|notice| {
                 problem.since.is_some_and(|since| since.0 > notice.at + LATE_EFFECT)
+                    || hides(notice, problem)
                     || (problem.id != cause.id
                         && service_of(problem).is_some_and(|it| !notice.services.contains(&it)))
             });
@@ -118,6 +121,16 @@ pub(super) fn current(
     current
 }
 
+/// Whether most requests fail, and the notice of another service has not said so.
+fn hides(notice: &Notice, problem: &ClusterProblem) -> bool {
+    let is_said = |id: ServiceId| notice.services.contains(&id) && notice.outages.contains(&id);
+    problem.topic == ProblemTopic::Requests
+        && problem.severity == ClusterHealth::Critical
+        && notice.kind == "service"
+        && notice.name != problem.name
+        && !service_of(problem).is_some_and(is_said)
+}
+
 pub(super) fn service_of(problem: &ClusterProblem) -> Option<ServiceId> {
     problem.id.parse().ok().filter(|_| problem.kind == "service")
 }
@@ -141,7 +154,7 @@ impl Current {
             cause: origin,
             ..Notice::default()
         });
-        if notice.cause.is_some() && problem.severity == ClusterHealth::Critical {
+        if cause.kind == "service" && problem.severity == ClusterHealth::Critical {
             notice.outages.extend(service_of(problem));
         }
         if notice.cause.is_some() && problem.topic == ProblemTopic::Requests {

@@ -39,6 +39,10 @@ impl Watched {
                 "UpdateConfig": {"FailureAction": failure_action},
             })
         });
+        self.deploy_services(&services);
+    }
+
+    fn deploy_services(&mut self, services: &[Value]) {
         let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
         let context = Context::simulated(self.world.now);
         let plan = stack::deploy(&self.world.state, "shop", &request, &Default::default(), context);
@@ -279,6 +283,106 @@ fn paused_update_hides_no_outage_and_does_not_end_with_one() {
         let end = it.run(120).concat();
         assert!(end.contains("RESOLVED") && !end.contains("/update/"), "{end}");
     }
+}
+
+impl Watched {
+    /// Deploys `app` behind these routed services, without `depends_on`.
+    fn deploy_behind(&mut self, fronts: &[&str], image: &str) {
+        let task = |image: &str| json!({"ContainerSpec": {"Image": image}});
+        let mut services = Vec::from_iter(fronts.iter().map(|name| {
+            let host = format!("{name}.localhost");
+            let labels = json!({"swarmctl.route.host": host, "swarmctl.route.port": "80"});
+            json!({"Name": name, "Labels": labels, "TaskTemplate": task("proxy:1")})
+        }));
+        let update = json!({"FailureAction": "pause", "Order": "stop-first"});
+        services.push(json!({"Name": "app", "TaskTemplate": task(image), "UpdateConfig": update}));
+        self.deploy_services(&services);
+    }
+
+    fn record(&mut self, name: &str, kind: IncidentKind, incident: Option<Incident>) {
+        let key = (self.world.state.service_named(name).expect("there").id.0, kind);
+        let incident = incident.map(Box::new);
+        self.world.propose(Command::RecordIncident { key, incident }).expect("accepted");
+    }
+
+    fn causes(&self) -> Vec<String> {
+        let all = status::assess(&self.world.state, &Default::default(), &[], None, self.world.now);
+        all.problems.into_iter().filter(|it| it.cause.is_empty()).map(|it| it.name).collect()
+    }
+
+    /// Exactly one notice arrives in that time. Returns its message.
+    #[track_caller]
+    fn one_notice(&mut self, seconds: u64) -> String {
+        let sent = self.run(seconds).concat();
+        assert_eq!(sent.matches("\n\n").count(), 1, "{sent}");
+        sent
+    }
+}
+
+/// `app` has just begun to crash, in a deploy if the image is not `app:1`.
+fn crashing_backend(fronts: &[&str], image: &str) -> (Watched, Timestamp) {
+    let mut it = Watched::new(ChannelKind::Ntfy);
+    it.deploy_behind(fronts, "app:1");
+    it.run(60);
+    let outcome = model::object::DeployOutcome::Served;
+    let served = Command::RecordOutcome { stack: "shop".to_owned(), number: 1, outcome };
+    it.world.propose(served).expect("accepted");
+    it.world.break_image(image, 1);
+    if image == "app:1" {
+        it.world.kill("app", 1, 1);
+    } else {
+        it.deploy_behind(fronts, image);
+    }
+    let since = it.world.now;
+    (it, since)
+}
+
+#[test]
+fn backend_that_crashes_behind_proxies_is_one_problem_with_one_start_and_one_end() {
+    for (fronts, image) in [(&["a", "b"][..], "app:1"), (&["a"][..], "app:2")] {
+        let (mut it, since) = crashing_backend(fronts, image);
+        assert_eq!(it.run(30), [""; 0]);
+        for front in fronts {
+            assert_eq!(it.run(10), [""; 0]);
+            it.record(front, IncidentKind::Errors, Some(outage(since, it.world.now)));
+        }
+        let start = it.one_notice(10);
+        assert_eq!(start.matches("17 of 17").count(), fronts.len(), "{start}");
+        assert_eq!(it.causes(), ["app"]);
+        it.notifier = Notifier::default();
+        assert_eq!(it.run(200), [""; 0]);
+        it.deploy_behind(fronts, "app:3");
+        assert_eq!(it.run(30), [""; 0]);
+        for front in fronts {
+            it.record(front, IncidentKind::Errors, None);
+        }
+        assert!(it.one_notice(120).contains("RESOLVED"));
+    }
+}
+
+#[test]
+fn notice_of_a_backend_hides_no_later_outage() {
+    for has_warned in [false, true] {
+        let (mut it, since) = crashing_backend(&["a"], "app:1");
+        it.run(20);
+        let outcomes = RequestOutcomes { served: 80, errors: 20, timeouts: 0 };
+        let evidence = IncidentEvidence::Requests { outcomes, span: INTERVAL, at: it.world.now };
+        let warning = Incident { evidence, ..outage(since, since) };
+        it.record("a", IncidentKind::Errors, has_warned.then_some(warning));
+        assert!(it.one_notice(60).contains("CRITICAL: app"));
+        it.record("a", IncidentKind::Errors, Some(outage(since, it.world.now)));
+        assert!(it.one_notice(10).contains("CRITICAL: a: 17 of 17"));
+    }
+}
+
+#[test]
+fn old_crashes_explain_no_new_errors_of_their_stack() {
+    let (mut it, since) = crashing_backend(&["a"], "app:1");
+    let evidence = IncidentEvidence::Occurrences(vec![since]);
+    it.record("app", IncidentKind::Crashes, Some(Incident { evidence, ..outage(since, since) }));
+    it.run(300);
+    it.record("a", IncidentKind::Errors, Some(outage(it.world.now, it.world.now)));
+    assert_eq!(it.causes(), ["a", "app"]);
 }
 
 #[test]

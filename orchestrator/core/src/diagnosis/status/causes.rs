@@ -16,7 +16,7 @@ use crate::one_shot::is_one_shot;
 pub(super) const OUTAGE: &str = "outage";
 pub(crate) const TASKS: &str = "tasks";
 
-/// What begins further from a node's loss than this has another cause.
+/// What begins further from a node's loss or a backend's failure than this has another cause.
 const COINCIDENCE: Millis = Millis::from_secs(120);
 
 pub(crate) fn key(kind: &str, id: impl std::fmt::Display, check: &str) -> String {
@@ -49,13 +49,14 @@ struct NodeCause<'a> {
 /// effect that names it.
 pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
     let (mut known, mut of_nodes) = (BTreeMap::<String, usize>::new(), Vec::<NodeCause>::new());
-    // A present outage explains more than flapping does.
+    // A present outage explains more than flapping does, and crashes may explain failed requests.
     problems.sort_by_key(|it| {
         (
             it.kind != "node",
             it.since.is_some(),
             is_harmless_cut(it),
             it.topic == ProblemTopic::HaltedUpdate,
+            it.topic == ProblemTopic::Requests,
         )
     });
     for index in 0..problems.len() {
@@ -83,11 +84,15 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
                 (problems[found].severity == Critical && !is_one_shot(state, other))
                     .then_some(found)
             });
+            let behind = (0..index).filter(|it| {
+                problem.topic == ProblemTopic::Requests
+                    && fails_behind(state, &problems[*it], service, since.0)
+            });
             let of_node = of_nodes.iter().find(|it| {
                 !is_harmless_cut(&problems[it.index]) && it.harms(state, service, since.0)
             });
             cause = of_node.map(|it| it.index).or_else(|| {
-                own.chain(needed).find(|it| {
+                own.chain(needed).chain(behind).find(|it| {
                     problems[*it].cause.is_empty() && problems[*it].severity >= problem.severity
                 })
             });
@@ -109,6 +114,28 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             problems[root].severity = problems[root].severity.max(problems[index].severity);
         }
     }
+}
+
+/// Whether the problem is that a service behind `front` is down or keeps crashing. Nothing declares
+/// that the requests need it, so it must have failed at about the same time.
+fn fails_behind(
+    state: &State,
+    problem: &ClusterProblem,
+    front: &Service,
+    since: Timestamp,
+) -> bool {
+    let Some(service) = problem.id.parse().ok().and_then(|id| state.service(id)) else {
+        return false;
+    };
+    let is_down = problem.topic == ProblemTopic::Tasks && problem.severity == Critical;
+    (is_down || problem.since.is_some())
+        && state.is_behind(service, front)
+        && match state.incident((service.id.0, IncidentKind::Crashes)) {
+            Some(crashes) => crashes.since.0.abs_diff(since.0) <= COINCIDENCE.0,
+            None => state
+                .wanted_tasks(service.id)
+                .any(|it| it.status.is_unready() || since <= it.status.since + COINCIDENCE),
+        }
 }
 
 /// The node, and the ready peers to which its path is cut or flapping.

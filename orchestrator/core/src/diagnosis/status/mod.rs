@@ -78,8 +78,7 @@ pub fn assess(
         status.tasks.good += tasks.running_tasks.min(desired);
         status.tasks.all += desired;
         found.extend(service::shared_data(service, &shared));
-        // Crashes come first, because they may explain failed requests.
-        found.extend(incidents::of_service(state, service).into_iter().rev());
+        found.extend(incidents::of_service(state, service));
         status.services.count(found.is_empty());
         add("service", service.id.to_string(), &service.spec.name, found);
     }
