@@ -56,6 +56,10 @@ pub struct SpecOutcomes {
     /// The start and the answers of the last update that failed for them. From level 4 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejected: Option<(Timestamp, Answers)>,
+    /// From when until when it last had specs that were rolled back, or replaced before they had
+    /// served. From level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withdrawn: Option<(Timestamp, Timestamp)>,
 }
 
 /// How the new tasks of an update have answered requests, when that last changed.

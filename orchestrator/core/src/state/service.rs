@@ -10,7 +10,7 @@ use model::object::{
     SupersededSpec, Template, TemplateVersion, Trial, Version,
 };
 use model::spec::{PortConfig, ServiceSpec};
-use model::{NetworkId, ServiceId};
+use model::{NetworkId, ServiceId, Timestamp};
 
 use super::cluster::fresh_enough;
 use super::outcomes::first_answers;
@@ -216,6 +216,10 @@ impl Transaction<'_> {
             }
         }
         service.outcomes.has_served |= outcome == DeployOutcome::Served;
+        let is_withdrawn = is_undone || !(is_step || service.outcomes.has_served);
+        if is_withdrawn && !level3::has_loose_backups(self) {
+            withdraw(&mut service, self.now);
+        }
         if rollback.is_none() && is_automatic(&service, &spec, status.as_ref()) {
             // A rollback undoes the last change of a user, not a run or a step of the autoscaler.
             if service.previous_spec.is_none()
@@ -444,6 +448,13 @@ impl State {
 pub(super) fn first_status(spec: &ServiceSpec) -> Option<AutomationStatus> {
     // Not by the parsed settings: their rules may change, and those of `apply` may not.
     spec.labels.contains_key(&AUTOSCALE.label("max")).then(AutomationStatus::default)
+}
+
+/// Notes that the current spec does not stay. Several in a row make one span.
+fn withdraw(service: &mut Service, now: Timestamp) {
+    let since = service.rollout.as_ref().map_or(service.meta.created_at, |it| it.started_at);
+    let earlier = service.outcomes.withdrawn.filter(|(_, until)| since <= *until);
+    service.outcomes.withdrawn = Some((earlier.map_or(since, |(from, _)| from), now));
 }
 
 /// Makes the current spec the previous one, unless the last spec that has served would be lost.

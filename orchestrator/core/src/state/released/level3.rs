@@ -30,7 +30,7 @@ omissions! {
     /// Anonymous volumes get no name, and the agents of these levels do not pass them on.
     drops_anonymous_volumes;
     /// A request joins a backup that has begun, two operations may enter a repository at once, and
-    /// restores are not recorded.
+    /// restores and withdrawn specs are not recorded.
     has_loose_backups;
 }
 

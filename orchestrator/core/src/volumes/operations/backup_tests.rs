@@ -341,6 +341,49 @@ fn cluster_is_backed_up_after_a_new_repository_or_a_switch_to_other_data() {
     }
 }
 
+#[test]
+fn cluster_is_saved_again_only_if_its_backup_has_caught_a_withdrawn_release() {
+    use crate::command::ServiceChange::Rollback;
+
+    let release = |world: &mut TestCluster, image: &str| {
+        world.advance(SECOND);
+        world.update("web", |spec| {
+            spec.task_template.container_spec.get_or_insert_default().image = image.to_owned();
+        });
+        world.advance(Millis::from_secs(30));
+    };
+    let kind = OperationKind::ClusterBackup { repository: "vault".into() };
+    let save = |world: &mut TestCluster| {
+        begin(world, |it| schedule::on_manager(kind.clone(), it.node("m1")));
+        run_until(world, Done);
+    };
+    let is_due = |world: &TestCluster| {
+        schedule::due(&world.state, world.node("m1"), world.now).iter().any(|it| it.kind == kind)
+    };
+    for (is_caught, rolls_back) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut world = cluster();
+        world.break_image("web:2", 1);
+        let service = world.create(&crate::test_kit::web(1));
+        world.advance(Millis::from_secs(30));
+        let version = world.state.service(service).expect("web").meta.version;
+        world.propose(crate::Command::RecordServed { service, version }).expect("recorded");
+        save(&mut world);
+        release(&mut world, "web:2");
+        if is_caught {
+            save(&mut world);
+        }
+        assert!(!is_due(&world));
+        if rolls_back {
+            world.change("web", Rollback).expect("rolled back");
+        } else {
+            release(&mut world, "web:3");
+        }
+        assert_eq!(is_due(&world), is_caught);
+        save(&mut world);
+        assert!(!is_due(&world));
+    }
+}
+
 /// `ring` has two replicas with a volume each.
 fn ring() -> TestCluster {
     let mut world = cluster();

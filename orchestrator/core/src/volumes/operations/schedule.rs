@@ -34,51 +34,55 @@ fn or_retry(next: Option<Timestamp>, record: Option<&BackupRecord>) -> Option<Ti
     next.into_iter().chain(retry).min()
 }
 
-/// Also right after the backup of a service that the cluster's last one has not, or not as it is now.
+/// On schedule, and as soon as the last one would mislead a recovery.
 pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<Timestamp> {
     // The snapshot of an empty cluster would hide the one that is about to be recovered.
     state.services().next()?;
     let record = repository.record(&BackupSubject::Cluster);
     let ended = record.map_or(repository.created_at, |it| it.last_attempt);
-    // A backup may lack what has changed while it ran.
     let kind = OperationKind::ClusterBackup { repository: repository.spec.name.clone() };
-    let ran = state.operations().find(|it| {
-        it.spec.kind == kind && it.step.phase == OperationPhase::Done && it.since == ended
-    });
-    let last = ran.map_or(ended, |it| it.created_at);
+    let runs = || state.operations().filter(|it| it.spec.kind == kind);
+    // A backup may lack what has changed while it ran.
+    let ran = runs().find(|it| it.step.phase == OperationPhase::Done && it.since == ended);
+    let began = ran.map_or(ended, |it| it.created_at);
+    let outdated = match record {
+        Some(_) => outdated_at(state, began, ended),
+        // Its former address sends a recovery here.
+        None => runs().next().map(|_| repository.created_at),
+    };
     // A recovery may begin with any repository, and has to find the others.
-    let records = || state.repositories().flat_map(|it| &it.records);
-    let news = records().filter_map(|it| {
-        let BackupSubject::Replica(of) = &it.subject else { return None };
-        let changed = state.service_named(&of.service)?.meta.updated_at.max(it.first_success?);
-        it.last_success.filter(|at| last < changed && changed <= *at)
-    });
-    // A recovery would else go back to the snapshot or the volume that a user has given up.
-    let switches = records().filter_map(|it| {
-        let (BackupSubject::Replica(of), Some(saved)) = (&it.subject, it.last_success) else {
-            return None;
-        };
-        let claims = state.claims_of(&of.service, of.slot).into_iter().filter_map(|it| it.1.since);
-        let at = claims.chain(it.restored.as_ref().map(|it| it.at)).max();
-        Some(at.filter(|at| *at > saved)? + AFTER_SWITCH)
-    });
-    // Nor would it know of a new repository, or of a volume that a deploy has brought.
+    let records = state.repositories().flat_map(|it| &it.records);
+    let overtaken = records.filter_map(|it| overtaken_at(state, it, began));
+    let scheduled = repository.spec.timetable().ok()?.next_after(ended);
+    or_retry(overtaken.chain(outdated).chain(scheduled).min(), record)
+}
+
+/// When a replica was saved as the cluster's backup does not have it, or gave its saved data up.
+fn overtaken_at(state: &State, record: &BackupRecord, began: Timestamp) -> Option<Timestamp> {
+    let BackupSubject::Replica(of) = &record.subject else { return None };
+    let saved = record.last_success?;
+    let updated = state.service_named(&of.service).map(|it| it.meta.updated_at);
+    let changed = updated.zip(record.first_success).map(|(updated, first)| updated.max(first));
+    if changed.is_some_and(|at| began < at && at <= saved) {
+        return Some(saved);
+    }
+    let claims = state.claims_of(&of.service, of.slot).into_iter().filter_map(|it| it.1.since);
+    let switched = claims.chain(record.restored.as_ref().map(|it| it.at)).max()?;
+    Some(switched + AFTER_SWITCH).filter(|at| saved < switched && began < *at)
+}
+
+/// Since when the cluster's backup lacks a repository or a deploy's volume, or has a withdrawn spec.
+fn outdated_at(state: &State, began: Timestamp, ended: Timestamp) -> Option<Timestamp> {
+    let added = state.repositories().map(|it| it.created_at);
     let mounted = state.volumes().flat_map(|it| it.writers()).filter_map(|claim| {
         let service = state.service_named(&claim.service)?;
         let is_new =
-            service.job.is_none() && service.one_off.is_none() && last < service.meta.updated_at;
-        claim.since.filter(|at| is_new && last < *at).map(|at| at + AFTER_SWITCH)
+            service.job.is_none() && service.one_off.is_none() && began < service.meta.updated_at;
+        claim.since.filter(|at| is_new && began < *at).map(|at| at + AFTER_SWITCH)
     });
-    let added =
-        state.repositories().map(|it| it.created_at).chain(mounted).filter(|_| record.is_some());
-    let news = news.chain(switches.chain(added).filter(|at| last < *at));
-    // Its former address sends a recovery here.
-    let has_moved = record.is_none() && state.operations().any(|it| it.spec.kind == kind);
-    let moved = has_moved.then_some(repository.created_at);
-    or_retry(
-        news.chain(moved).chain(repository.spec.timetable().ok()?.next_after(ended)).min(),
-        record,
-    )
+    let withdrawn = state.live_services().filter_map(|it| it.outcomes.withdrawn);
+    let caught = withdrawn.filter(|(from, _)| *from <= ended).map(|(_, until)| until);
+    added.chain(mounted).chain(caught).filter(|at| began < *at).min()
 }
 
 pub(super) fn check_due_at(repository: &Repository) -> Option<Timestamp> {
