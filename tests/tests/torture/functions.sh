@@ -63,7 +63,7 @@ newest_snapshot() { # `cluster`, or a replica
 }
 # Steps call it after they have changed a node's identity, which an older disk would not know.
 back_up_disk() { at m1 backup --force --disk ../m1.tar.gz; }
-# A scheduled backup may have caught a service while a step had stopped, removed or broken it.
+# A scheduled backup may have caught a service while a step had stopped or removed it.
 save_cluster() { retry swarmctl repository backup offsite; }
 add_webhook() { swarmctl notify add judge --type webhook "$WEBHOOK"; }
 
