@@ -118,7 +118,10 @@ impl Controllers {
             ControllerKind::HotNodes => &mut self.hot_nodes,
             ControllerKind::Renewals => &mut self.renewals,
             ControllerKind::Incidents => &mut self.incidents,
-            ControllerKind::Notifier => &mut self.notifier,
+            ControllerKind::Notifier => {
+                self.notifier.failing = self.incidents.controller.failing();
+                &mut self.notifier
+            }
         }
     }
 }

@@ -52,6 +52,10 @@ impl ErrorHistory {
         }
     }
 
+    pub(super) fn first_failure(&self) -> Option<Timestamp> {
+        self.samples.back().map(|it| it.at)
+    }
+
     /// `None` if there is no problem, or the open one has ended.
     pub(super) fn judge(
         &mut self,

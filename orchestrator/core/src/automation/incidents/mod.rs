@@ -44,6 +44,13 @@ pub struct Incidents {
     has_skipped: bool,
 }
 
+impl Incidents {
+    /// Since when requests of each service have been failing, also if that is no incident yet.
+    pub(super) fn failing(&self) -> BTreeMap<ServiceId, Timestamp> {
+        self.errors.iter().filter_map(|(id, it)| Some((*id, it.first_failure()?))).collect()
+    }
+}
+
 impl Controller for Incidents {
     fn interval(&self) -> Millis {
         INTERVAL

@@ -16,6 +16,8 @@ use crate::State;
 
 /// How long after a version was withdrawn its last requests may end and be counted.
 const LAST_REQUESTS: Millis = Millis::from_secs(30);
+/// No notice waits beyond this time after the first failed request.
+const SPREAD_TIME: Millis = Millis::from_secs(60);
 
 /// By key.
 type Notices = BTreeMap<String, Notice>;
@@ -128,8 +130,14 @@ pub(super) fn harmed(problem: &ClusterProblem) -> Option<ServiceId> {
     service_of(problem).filter(|_| is_harm || problem.since.is_some())
 }
 
-/// The problem's service, if it is down behind one whose requests have yet to fail.
-pub(super) fn may_spread(state: &State, problem: &ClusterProblem) -> Option<ServiceId> {
+/// The problem's service, if it is down behind one whose requests have just begun to fail and are
+/// no incident yet. Repeated crashes wait for nothing.
+pub(super) fn spreading(
+    state: &State,
+    problem: &ClusterProblem,
+    failing: &BTreeMap<ServiceId, Timestamp>,
+    now: Timestamp,
+) -> Option<ServiceId> {
     let is_down = match problem.topic {
         ProblemTopic::Tasks => problem.severity == ClusterHealth::Critical,
         // Between its first two crashes, only the pause shows them.
@@ -138,8 +146,17 @@ pub(super) fn may_spread(state: &State, problem: &ClusterProblem) -> Option<Serv
     };
     let service =
         state.service(service_of(problem).filter(|_| is_down && problem.cause.is_empty())?)?;
-    let mut fronts = state.routed_services().filter(|it| state.is_behind(service, it));
-    fronts.any(|it| state.incident((it.id.0, IncidentKind::Errors)).is_none()).then_some(service.id)
+    let fronts = failing
+        .iter()
+        .filter(|(id, _)| state.service(**id).is_some_and(|it| state.is_behind(service, it)));
+    let (mut first, mut is_awaited) = (now, false);
+    for (id, since) in fronts {
+        let incident = state.incident((id.0, IncidentKind::Errors));
+        first = first.min(*since).min(incident.map_or(now, |it| it.since));
+        is_awaited |= incident.is_none();
+    }
+    let keeps_crashing = state.incident((service.id.0, IncidentKind::Crashes)).is_some();
+    (is_awaited && !keeps_crashing && now.since(first) < SPREAD_TIME).then_some(service.id)
 }
 
 /// An update and its automatic rollback are one cause.

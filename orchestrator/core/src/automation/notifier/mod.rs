@@ -27,8 +27,6 @@ const TASKS_PER_MILLI: u64 = 20;
 const SETTLE_TIME: Millis = Millis::from_secs(30);
 /// What has lasted this long goes with an announcement that is due.
 const GROUP_TIME: Millis = Millis::from_secs(15);
-/// How long the outage of a backend waits for the failed requests that it may bring.
-const SPREAD_TIME: Millis = Millis::from_secs(60);
 /// For heartbeats, and for Alertmanager, which ends alerts that are not repeated.
 const REPEAT_INTERVAL: Millis = Millis::from_secs(60);
 const MAX_RETRY_PAUSE: Millis = Millis::from_secs(300);
@@ -79,8 +77,8 @@ pub struct DeliveryError {
 pub struct Notifier {
     /// Since when each key differs from what has been announced.
     differing: BTreeMap<String, Timestamp>,
-    /// Since when each backend is down whose outage may yet spread.
-    spreading: BTreeMap<ServiceId, Timestamp>,
+    /// Since when requests of each service have been failing.
+    pub(super) failing: BTreeMap<ServiceId, Timestamp>,
     /// By the key of each incident.
     told: BTreeMap<String, notices::Told>,
     attempts: BTreeMap<String, Attempts>,
@@ -190,24 +188,22 @@ impl Notifier {
 
     /// The keys of the notices that wait, so that one can report a backend's outage with its effects.
     fn held(
-        &mut self,
+        &self,
         state: &State,
         problems: &[ClusterProblem],
         begun: &[Notice],
         now: Timestamp,
     ) -> BTreeSet<String> {
-        let before = std::mem::take(&mut self.spreading);
-        for id in problems.iter().filter_map(|it| causes::may_spread(state, it)) {
-            self.spreading.insert(id, before.get(&id).copied().unwrap_or(now));
-        }
-        let is_recent =
-            |id: &ServiceId| self.spreading.get(id).is_some_and(|it| now.since(*it) < SPREAD_TIME);
+        let spreading =
+            problems.iter().filter_map(|it| causes::spreading(state, it, &self.failing, now));
+        let spreading = BTreeSet::from_iter(spreading);
         let mut held = BTreeSet::<String>::new();
         for it in begun {
             // Outside a deploy, the next update erases the failure.
-            let can_wait = it.status == NoticeStatus::Firing || it.kind == "stack";
+            let can_wait =
+                it.kind == "stack" || (it.kind == "service" && it.status == NoticeStatus::Firing);
             let follows = it.told_by.as_ref().is_some_and(|key| held.contains(key));
-            if follows || (can_wait && it.services.iter().any(is_recent)) {
+            if follows || (can_wait && !it.services.is_disjoint(&spreading)) {
                 held.insert(it.key.clone());
             }
         }

@@ -334,6 +334,8 @@ fn crashing_backend(fronts: &[&str], image: &str) -> (Watched, Timestamp) {
         it.deploy_behind(fronts, image);
     }
     let since = it.world.now;
+    let ids = fronts.iter().filter_map(|name| it.world.state.service_named(name));
+    it.notifier.failing = ids.map(|front| (front.id, since)).collect();
     (it, since)
 }
 
@@ -372,6 +374,16 @@ fn notice_of_a_backend_hides_no_later_outage() {
         assert!(it.one_notice(60).contains("CRITICAL: app"));
         it.record("a", IncidentKind::Errors, Some(outage(since, it.world.now)));
         assert!(it.one_notice(10).contains("CRITICAL: a: 17 of 17"));
+    }
+}
+
+#[test]
+fn backend_waits_only_in_the_first_minute_of_failed_requests() {
+    for age in [None, Some(Millis::from_secs(30))] {
+        let (mut it, since) = crashing_backend(&["a"], "app:1");
+        let front = it.world.state.service_named("a").expect("there").id;
+        it.notifier.failing = age.map(|age| (front, since - age)).into_iter().collect();
+        assert!(it.one_notice(45).contains("CRITICAL: app"));
     }
 }
 

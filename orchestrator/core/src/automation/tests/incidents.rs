@@ -7,7 +7,7 @@ use model::spec::{Dependency, DependencyCondition};
 use model::wire::traffic::{NodeTraffic, RequestOutcomes};
 
 use super::*;
-use crate::automation::Controllers;
+use crate::automation::{ControllerKind, Controllers};
 use crate::command::NotificationChange;
 use crate::diagnosis::{explain, ingress, status};
 use crate::{Command, State};
@@ -70,7 +70,7 @@ impl Site {
             self.messages.extend(sent.iter().filter_map(|it| it.request(now).body));
             let deliveries = vec![Ok(()); sent.len()];
             let findings = Findings { problems, deliveries, ..Findings::default() };
-            control(&mut self.world, &mut self.controllers.notifier, findings);
+            control(&mut self.world, self.controllers.get(ControllerKind::Notifier), findings);
         }
     }
 
