@@ -15,7 +15,7 @@ use crate::released::level3;
 pub(super) const LATE_EFFECT: Millis = Millis::from_secs(120);
 /// So does a service's incident that outlasts its cause by this long.
 const AFTERMATH: Millis = Millis::from_secs(60);
-/// Characters of a summary, and of a remedy.
+/// Characters of a remedy, and of a summary before it only names further incidents.
 pub(super) const MAX_TEXT: usize = 600;
 
 /// The notice that tells of an incident.
@@ -121,14 +121,12 @@ pub(super) fn current(
     current
 }
 
-/// Whether most requests fail, and the notice of another service has not said so.
+/// Whether the problem is an outage that the notice of another service has not reported.
 fn hides(notice: &Notice, problem: &ClusterProblem) -> bool {
-    let is_said = |id: ServiceId| notice.services.contains(&id) && notice.outages.contains(&id);
-    problem.topic == ProblemTopic::Requests
-        && problem.severity == ClusterHealth::Critical
+    problem.severity == ClusterHealth::Critical
         && notice.kind == "service"
         && notice.name != problem.name
-        && !service_of(problem).is_some_and(is_said)
+        && service_of(problem).is_some_and(|it| !notice.outages.contains(&it))
 }
 
 pub(super) fn service_of(problem: &ClusterProblem) -> Option<ServiceId> {
@@ -160,12 +158,20 @@ impl Current {
         if notice.cause.is_some() && problem.topic == ProblemTopic::Requests {
             notice.requests.extend(service_of(problem));
         }
+        notice.services.extend(service_of(problem));
+        let whole = [&*notice.summary, &problem.summary].join(" ");
+        let fits = notice.summary.is_empty() || whole.chars().count() <= MAX_TEXT;
         // A lost node may take more services' tasks than a notice can list, but incidents must be named.
-        if problem.since.is_none() || notice.summary.len() + problem.name.len() < MAX_TEXT {
-            notice.services.extend(service_of(problem));
+        if !fits && problem.since.is_some() {
+            let what = match (problem.topic, problem.severity) {
+                (ProblemTopic::Requests, ClusterHealth::Critical) => "fails most requests",
+                (ProblemTopic::Requests, _) => "fails some requests",
+                _ => "keeps failing",
+            };
+            notice.summary = format!("{} {} {what}.", notice.summary, problem.name);
+        } else if notice.summary.chars().count() < MAX_TEXT {
+            notice.summary = format!("{:.MAX_TEXT$}", whole.trim());
         }
-        notice.summary =
-            format!("{:.MAX_TEXT$}", [&*notice.summary, &problem.summary].join(" ").trim());
         notice.key.clone()
     }
 }

@@ -388,6 +388,17 @@ fn backend_waits_only_in_the_first_minute_of_failed_requests() {
 }
 
 #[test]
+fn notice_names_the_outages_that_it_has_no_room_to_quote() {
+    let fronts = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let (mut it, since) = crashing_backend(&fronts, "app:1");
+    it.run(20);
+    for front in fronts {
+        it.record(front, IncidentKind::Errors, Some(outage(since, it.world.now)));
+    }
+    assert!(it.one_notice(120).contains("g fails most requests. h fails most requests."));
+}
+
+#[test]
 fn old_crashes_explain_no_new_errors_of_their_stack() {
     let (mut it, since) = crashing_backend(&["a"], "app:1");
     let evidence = IncidentEvidence::Occurrences(vec![since]);
