@@ -347,6 +347,24 @@ fn errors_are_an_effect_of_a_dependency_only_while_that_is_down() {
 }
 
 #[test]
+fn crashes_are_an_effect_of_a_dependency_that_is_down() {
+    let mut site = Site::new("crashes=off");
+    site.world.create(&crate::test_kit::web(1).replace("web", "db"));
+    let (service, condition) = ("db".to_owned(), DependencyCondition::Started);
+    let dependency = Dependency { service, condition, ..Dependency::default() };
+    edit(&mut site.world, |spec| spec.depends_on.push(dependency));
+    site.run(70, GOOD);
+    for name in ["db", "web"] {
+        site.world.break_image(&format!("{name}:1"), 1);
+        site.world.kill(name, 1, 1);
+    }
+    site.run(20, IDLE);
+    site.expect_cause("db");
+    site.run(60, IDLE);
+    site.expect_notice("web: 0 of 1");
+}
+
+#[test]
 fn cut_is_one_notice_and_hides_neither_a_later_effect_nor_another_alert() {
     for (first, second) in [("w1", "w2"), ("w2", "w1")] {
         let mut site = Site::new("");

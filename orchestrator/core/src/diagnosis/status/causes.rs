@@ -50,13 +50,15 @@ struct NodeCause<'a> {
 pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
     let (mut known, mut of_nodes) = (BTreeMap::<String, usize>::new(), Vec::<NodeCause>::new());
     // A present outage explains more than flapping does, and crashes may explain failed requests.
-    problems.sort_by_key(|it| {
+    problems.sort_by_cached_key(|it| {
         (
             it.kind != "node",
             it.since.is_some(),
             is_harmless_cut(it),
             it.topic == ProblemTopic::HaltedUpdate,
             it.topic == ProblemTopic::Requests,
+            // A service has more dependencies than any of them has.
+            crashing(state, it).map_or(0, |service| transitive(state, service).len()),
         )
     });
     for index in 0..problems.len() {
@@ -73,17 +75,14 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             }
             cause = of_nodes.iter().find(|it| it.includes(&own, problems)).map(|it| it.index);
             of_nodes.push(own);
+        } else if let Some(service) = crashing(state, problem) {
+            cause = cause.or(failed_dependencies(state, service, &known, problems).pop());
         } else if let Some(since) = problem.since
             && let Some(service) = problem.id.parse().ok().and_then(|id| state.service(id))
         {
             let own = [TASKS, IncidentKind::Crashes.name()].into_iter();
             let own = own.filter_map(|it| known.get(&key("service", service.id, it)).copied());
-            let needed = transitive(state, service).into_iter().filter_map(|dependency| {
-                let other = state.service_named(&dependency.service)?;
-                let found = *known.get(&key("service", other.id, TASKS))?;
-                (problems[found].severity == Critical && !is_one_shot(state, other))
-                    .then_some(found)
-            });
+            let needed = failed_dependencies(state, service, &known, problems);
             let behind = (0..index).filter(|it| {
                 problem.topic == ProblemTopic::Requests
                     && fails_behind(state, &problems[*it], service, since.0)
@@ -93,7 +92,9 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             });
             cause = of_node.map(|it| it.index).or_else(|| {
                 own.chain(needed).chain(behind).find(|it| {
-                    problems[*it].cause.is_empty() && problems[*it].severity >= problem.severity
+                    let other = &problems[*it];
+                    (other.cause.is_empty() || crashing(state, other).is_some())
+                        && other.severity >= problem.severity
                 })
             });
         }
@@ -114,6 +115,29 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             problems[root].severity = problems[root].severity.max(problems[index].severity);
         }
     }
+}
+
+/// The problem's service, if the problem is that its containers fail or are not ready.
+fn crashing<'a>(state: &'a State, problem: &ClusterProblem) -> Option<&'a Service> {
+    problem.task_id.as_ref().filter(|_| problem.topic == ProblemTopic::Tasks)?;
+    let service: &Service = state.service(problem.id.parse().ok()?)?;
+    // A job's failure stays when its dependency is back.
+    (!is_one_shot(state, service)).then_some(service)
+}
+
+/// The positions of the `known` problems which say that a dependency of the service is down.
+fn failed_dependencies(
+    state: &State,
+    service: &Service,
+    known: &BTreeMap<String, usize>,
+    problems: &[ClusterProblem],
+) -> Vec<usize> {
+    let failed = transitive(state, service).into_iter().filter_map(|dependency| {
+        let other = state.service_named(&dependency.service)?;
+        let found = *known.get(&key("service", other.id, TASKS))?;
+        (problems[found].severity == Critical && !is_one_shot(state, other)).then_some(found)
+    });
+    failed.collect()
 }
 
 /// Whether the problem is that a service behind `front` is down or keeps crashing. Nothing declares
