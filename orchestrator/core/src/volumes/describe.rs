@@ -131,7 +131,16 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
             text = format!("{text} To take the data along: `swarmctl volume move {}`.", it.name.0);
         }
         Some(it) => {
-            text = restore_advice(state, it).map_or(text, |advice| format!("{first}. {advice}"))
+            // Nothing records whether members replicate or shard their data.
+            let has_members = has_not_ready_peers(owner)
+                && state.wanted_tasks(owner.id).any(|other| state.serves(other));
+            let unless = if has_members {
+                " Other members still serve. If they replicate this data, restore nothing: theirs is newer, and a new member can copy it."
+            } else {
+                ""
+            };
+            text = restore_advice(state, it)
+                .map_or(text, |advice| format!("{first}.{unless} {advice}"))
         }
         None => {}
     }
