@@ -45,13 +45,18 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     let driver =
         ControllerDriver { cluster: Arc::new(cluster), controllers: watch::Sender::default() };
     let api = Api::new(driver.cluster.clone(), manager.history(), driver.controllers.clone());
+    let measured = metrics::routes(
+        log.clone(),
+        sessions.clone(),
+        driver.cluster.clone(),
+        driver.controllers.clone(),
+    );
     let images = ImageExchange::new(driver.cluster.clone());
     let volumes = crate::operations::relay::routes(driver.cluster.clone());
     tokio::spawn(crate::term::drive(log.clone(), clock.clone(), driver, images.clone()));
     let api = api.router();
     let forwarding = Forwarding(forward::local(log.clone(), manager.pool.clone(), api.clone()));
     let api = api.layer(axum::Extension(forwarding));
-    let measured = sessions.clone();
     let leader = LeaderLoop { log: log.clone(), events, leadership, settings, clock };
     leader.start()?;
     Ok(Routes {
@@ -63,7 +68,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
             .merge(volumes)
             .merge(crate::attachments::routes(log.clone())),
         // Served by this manager, even if it is not the leader.
-        local: guarded(metrics::routes(log.clone(), measured).merge(disk::routes(manager.disk())))
+        local: guarded(measured.merge(disk::routes(manager.disk())))
             .fallback_service(forward::local(log, manager.pool.clone(), api)),
     })
 }

@@ -10,21 +10,31 @@ pub mod discovery;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
+use model::api::{ClusterHealth, ClusterStatus};
 use model::lifecycle::{Desired, TaskState};
 use model::metrics::{Family, Page};
 use model::object::{NodeState, RolloutState, Service, Task};
 use model::spec::ModeKind;
 use model::wire::volumes::CLUSTER_SUBJECT;
 use orchestrator_core::State;
+use orchestrator_core::automation::Controllers;
 use orchestrator_core::diagnosis::tunnels;
+use tokio::sync::watch::Sender;
+use tokio::time::timeout;
 
+use crate::backend::ClusterApi;
+use crate::backend::health::assess;
 use crate::counters;
 use crate::log::{Log, MemberRole};
 use crate::sessions::Sessions;
+
+/// A leader that is losing its quorum must still serve its other metrics.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
 model::families! {
     /// Everything that a manager measures.
@@ -56,6 +66,10 @@ model::families! {
         "How long the planner took for a run (on the leader); the count is how often it ran.";
     PLANNED = "swarmctl_planner_commands_total", Counter, "commands", [],
         "Changes of the state that the planner proposed (on the leader).";
+    HEALTH = "swarmctl_health", Gauge, "0 to 3", [],
+        "The health that `status` shows: 0 healthy, 1 changing, 2 warning, 3 critical (on the leader).";
+    PROBLEM = "swarmctl_problem_severity", Gauge, "2 or 3", ["kind", "name"],
+        "The worst problem that `status` lists for a service, a node or the cluster: 2 warning, 3 critical (on the leader).";
     NODES = "swarmctl_nodes", Gauge, "nodes", ["role", "state"],
         "Nodes by role (manager, worker) and state (ready, down, disconnected, unknown).";
     NODE_READY = "swarmctl_node_ready", Gauge, "0 or 1", ["node", "hostname", "availability"],
@@ -93,11 +107,24 @@ model::families! {
 }
 
 /// `/metrics` and `/prometheus/…`.
-pub fn routes(log: Log<State>, sessions: Arc<Sessions>) -> Router {
+pub fn routes(
+    log: Log<State>,
+    sessions: Arc<Sessions>,
+    cluster: Arc<dyn ClusterApi>,
+    controllers: Sender<Controllers>,
+) -> Router {
     let discovered = discovery::routes(log.clone());
     let page = move || {
-        let page = page(&log, &sessions);
-        async move { ([(CONTENT_TYPE, model::metrics::CONTENT_TYPE)], page) }
+        let (mut page, cluster) = (page(&log, &sessions), cluster.clone());
+        let renewals = log.leadership().is_leading.then(|| controllers.borrow().renewals.clone());
+        async move {
+            if let Some(renewals) = renewals
+                && let Ok(Ok(status)) = timeout(HEALTH_TIMEOUT, assess(&*cluster, renewals)).await
+            {
+                page += &of_status(&status);
+            }
+            ([(CONTENT_TYPE, model::metrics::CONTENT_TYPE)], page)
+        }
     };
     Router::new().route("/metrics", get(page)).merge(discovered)
 }
@@ -139,6 +166,21 @@ fn page(log: &Log<State>, sessions: &Sessions) -> String {
 
 fn flag(is: bool) -> f64 {
     f64::from(u8::from(is))
+}
+
+/// The verdicts of `status`.
+#[must_use]
+pub fn of_status(status: &ClusterStatus) -> String {
+    let level = |health: ClusterHealth| f64::from(health as u8);
+    let mut page = Page::default();
+    page.one(&HEALTH, level(status.health));
+    // The worst come first.
+    let mut worst = BTreeMap::new();
+    for it in status.problems.iter().filter(|it| it.severity >= ClusterHealth::Warning) {
+        worst.entry(vec![&*it.kind, &*it.name]).or_insert(level(it.severity));
+    }
+    page.all(&PROBLEM, worst);
+    page.into_text()
 }
 
 /// Cluster metrics from a replica.

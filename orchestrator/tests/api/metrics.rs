@@ -114,3 +114,16 @@ fn model_state(client: &Client) -> std::sync::Arc<orchestrator_core::State> {
     use orchestrator::backend::ClusterApi as _;
     client.cluster.state()
 }
+
+#[test]
+fn health_and_the_worst_problem_of_each_object_are_those_of_status() {
+    let problems = ["critical", "warning"]
+        .map(|it| serde_json::json!({"Severity": it, "Kind": "node", "Name": "w1"}));
+    let status = serde_json::json!({"Health": "critical", "Problems": problems});
+    let page = orchestrator::metrics::of_status(&serde_json::from_value(status).expect("a status"));
+    let samples = Vec::from_iter(page.lines().filter(|it| !it.starts_with('#')));
+    assert_eq!(
+        samples,
+        ["swarmctl_health 3", r#"swarmctl_problem_severity{kind="node",name="w1"} 3"#]
+    );
+}
