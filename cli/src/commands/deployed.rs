@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::api::{IngressStatus, Progress, StackAction, StackReply};
+use model::exclusive::is_database;
 use model::object::DeployOutcome;
 use model::spec::ServiceSpec;
 
@@ -92,12 +93,17 @@ async fn update_states(client: &Client, reply: &StackReply) -> Vec<String> {
     states
 }
 
-/// Points to `node loss` if the deploy has created a service with data.
+/// Points to `node loss` if the deploy has created a service with data, or changed its mounts.
 pub(super) fn note_new_data(services: &[ServiceSpec], reply: &StackReply) {
-    let created =
-        reply.changes.iter().filter(|it| it.kind == "service" && it.action == StackAction::Create);
-    let created = created.filter_map(|it| services.iter().find(|spec| spec.name == it.name));
-    if created.flat_map(|it| it.task_template.mounts()).any(|it| it.is_writable_data()) {
+    let changed = reply.changes.iter().filter(|it| {
+        let has_new_mounts = it.fields.iter().any(|field| field.ends_with(".Mounts"));
+        it.kind == "service" && (it.action == StackAction::Create || has_new_mounts)
+    });
+    let specs = changed.filter_map(|it| services.iter().find(|spec| spec.name == it.name));
+    let mut tasks = specs.map(|it| &it.task_template);
+    // A database's image may bring a volume, and `/data` counts for every known server.
+    if tasks.any(|task| task.mounts().any(|it| it.is_writable_data()) || is_database(task, "/data"))
+    {
         eprintln!(
             "note: local data stays on its host; `swarmctl node loss` shows what each host's loss \
              would stop, and what has no backup"

@@ -64,3 +64,13 @@ async fn first_deploy_of_data_points_to_what_a_loss_costs() {
     }
     assert_eq!(world.ok("node loss --format {{.LosesQuorum}} w1").await, "false\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mount_that_is_added_later_points_to_what_a_loss_costs() {
+    let world = TestCluster::start(1);
+    for (file, has_data) in [("services: {db: {image: 'demo/web:1'}}", false), (STACK, true)] {
+        world.write("s.yml", file);
+        let done = world.run("deploy s -c s.yml --verify 0s").await;
+        assert_eq!(done.err.contains("swarmctl node loss"), has_data, "{done:?}");
+    }
+}
