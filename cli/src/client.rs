@@ -70,6 +70,9 @@ pub enum CallError {
     /// An error response, with the server's message.
     #[error("{message}")]
     Refused { status: StatusCode, message: String },
+    /// An error response with a report: a part of the request may have been carried out.
+    #[error("{message}")]
+    Incomplete { message: String, report: serde_json::Value },
     /// A response that this version cannot parse.
     #[error("cannot parse the answer to {what}")]
     Malformed {
@@ -128,6 +131,7 @@ impl CallError {
             }
             CallError::NoManager(errors) => errors.iter().any(CallError::is_transient),
             CallError::Address(_)
+            | CallError::Incomplete { .. }
             | CallError::NotHttp { .. }
             | CallError::Untrusted { .. }
             | CallError::Malformed { .. } => false,

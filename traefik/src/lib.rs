@@ -39,6 +39,11 @@ use settings::{IngressPorts, Translation};
 
 const EXTENSIONS: [&str; 3] = [".toml", ".yaml", ".yml"];
 
+/// The context of an error that came after the report, when a part may have been stored.
+#[derive(Debug, thiserror::Error)]
+#[error("the import is incomplete")]
+pub struct Incomplete(pub ImportReport);
+
 /// Imports, or only reports. `cancel` ends it unless it has begun to store its result.
 ///
 /// # Errors
@@ -95,15 +100,19 @@ pub async fn run(
     }
     // Before the settings, which would have them ordered anew.
     let is_sni_strict = table.routes().iter().any(|route| route.is_sni_strict);
-    if let Some(host) = store(client, &certificates, is_sni_strict, &mut report.warnings).await? {
-        labels.entry(format!("{INGRESS_PREFIX}default_certificate")).or_insert(host);
+    let stored = async {
+        if let Some(host) =
+            store(client, &certificates, is_sni_strict, &mut report.warnings).await?
+        {
+            labels.entry(format!("{INGRESS_PREFIX}default_certificate")).or_insert(host);
+        }
+        cluster["Spec"]["Labels"] = serde_json::to_value(labels)?;
+        let update = format!("/swarm/update?version={}", cluster["Version"]["Index"]);
+        let written = client.post(&update, &cluster["Spec"]).await;
+        written.context("cannot store the settings; import again")
     }
-    cluster["Spec"]["Labels"] = serde_json::to_value(labels)?;
-    let update = format!("/swarm/update?version={}", cluster["Version"]["Index"]);
-    client
-        .post(&update, &cluster["Spec"])
-        .await
-        .context("cannot store the settings; import again")?;
+    .await;
+    stored.with_context(|| Incomplete(report.clone()))?;
     Ok(report)
 }
 

@@ -162,7 +162,11 @@ impl Link {
         if status == StatusCode::UNAUTHORIZED && requires_login && !has_token {
             message += "\nrun `swarmctl login`, or give --token-file FILE or SWARMCTL_TOKEN, or --tlscert FILE and --tlskey FILE";
         }
-        Err(CallError::Refused { status, message })
+        let body: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        Err(match body.get("Report").cloned() {
+            Some(report) => CallError::Incomplete { message, report },
+            None => CallError::Refused { status, message },
+        })
     }
 
     /// Why a connection ended before its response did.

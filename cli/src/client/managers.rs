@@ -151,7 +151,7 @@ impl Managers {
             CallError::Refused { status, .. } if *status == StatusCode::SERVICE_UNAVAILABLE => {
                 !matches!(self.probe(&link, token).await, Ok(Fitness::Ready))
             }
-            CallError::Refused { .. } => false,
+            CallError::Refused { .. } | CallError::Incomplete { .. } => false,
             _ => true,
         };
         if is_lost {

@@ -2,7 +2,8 @@
 
 use axum::http::StatusCode;
 use axum::routing::any;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
+use orchestrator::api::Forwarding;
 use serde_json::json;
 
 use crate::world::TestCluster;
@@ -100,6 +101,11 @@ async fn deploy_ends_with_the_urls() {
     expect(&world, "deploy shop --verify 0", true, &parts).await;
 }
 
+fn without(path: &str, api: Router) -> Router {
+    let refuse = || async { (StatusCode::NOT_FOUND, Json(json!({"message": "page not found"}))) };
+    Router::new().route(path, any(refuse)).fallback_service(api)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn import_is_the_same_in_the_leader_and_with_an_old_manager() {
     let mut reports = Vec::new();
@@ -115,20 +121,23 @@ async fn import_is_the_same_in_the_leader_and_with_an_old_manager() {
         }});
         world.write("compose.yml", &stack.to_string());
         world.ok("deploy s --verify 0").await;
-        let socket = world.path("host.sock");
-        let listener = tokio::net::UnixListener::bind(&socket).expect("a socket");
-        let refuse =
-            || async { (StatusCode::NOT_FOUND, Json(json!({"message": "page not found"}))) };
-        let router: Router =
-            Router::new().route(missing, any(refuse)).fallback_service(world.api.router());
-        let server = tokio::spawn(async move { axum::serve(listener, router).await });
-        let import = format!("--host unix://{} ingress import --no-verify", socket.display());
+        let serve = |name: &str, api: Router| {
+            let socket = world.path(name);
+            let listener = tokio::net::UnixListener::bind(&socket).expect("a socket");
+            tokio::spawn(async move { axum::serve(listener, without(missing, api)).await });
+            format!("--host unix://{} ingress import --no-verify", socket.display())
+        };
+        let broken = without("/swarm/update", world.api.router());
+        let import = serve("broken.sock", broken.clone().layer(Extension(Forwarding(broken))));
+        let parts = ["1 the same", "cannot store the settings"];
+        expect(&world, &format!("{import} s_traefik --apply"), false, &parts).await;
+
+        let import = serve("host.sock", world.api.router());
         expect(&world, &format!("{import} s_app --apply"), false, &["nothing was imported"]).await;
         expect(&world, &format!("{import} s_traefik"), true, &["a.org", "1 the same"]).await;
         assert_eq!(world.get("/ingress").await["TraefikLabels"], false);
         reports.push(world.ok(&format!("{import} s_traefik --apply")).await);
         expect(&world, "ingress ls", true, &["a.org"]).await;
-        server.abort();
     }
     assert_eq!(reports[0], reports[1]);
 }

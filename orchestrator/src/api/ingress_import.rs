@@ -14,13 +14,13 @@ use model::access::{AUDIT_HEADER, AuditOutcome, AuditRecord, PERMISSIONS_HEADER,
 use model::api::{EXACT_STATES_HEADER, ImportRequest, USER_HEADER};
 use percent_encoding::percent_decode_str;
 use tokio_util::sync::CancellationToken;
-use traefik_import::{Refused, Transport};
+use traefik_import::{Incomplete, Refused, Transport};
 use transport::client::{HttpBody, boxed, full, send};
 
 use super::Api;
 use super::caller::{self, Caller};
 use super::request::JsonBody;
-use super::response::{ApiError, ApiResult, ok};
+use super::response::{ApiError, ApiResult, json, ok};
 
 /// Ends an import whose node has stopped in the middle of an answer.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -54,7 +54,11 @@ pub(super) async fn run(
         Ok(Ok(report)) => ok(&report),
         Ok(Err(error)) => {
             let status = Refused::status_of(&error).unwrap_or(StatusCode::CONFLICT);
-            Err(ApiError::new(status, format!("{error:#}")))
+            let message = format!("{error:#}");
+            let Some(Incomplete(report)) = error.downcast_ref::<Incomplete>() else {
+                return Err(ApiError::new(status, message));
+            };
+            Ok(json(status, &serde_json::json!({"message": message, "Report": report})))
         }
         Err(_) => {
             Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, "the import timed out; repeat it"))

@@ -7,7 +7,7 @@ use futures_util::future::{LocalBoxFuture, select};
 use http::{Request, Response};
 use model::api::{ImportReport, ImportRequest, ImportResult};
 use tokio_util::sync::CancellationToken;
-use traefik_import::{Refused, Transport};
+use traefik_import::{Incomplete, Refused, Transport};
 use transport::client::{HttpBody, boxed};
 
 use crate::client::{CallError, Client, DockerError};
@@ -53,8 +53,8 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
             None => Err(anyhow::anyhow!("interrupted")),
         }
     });
-    let report = tokio::select! {
-        report = &mut import => report?,
+    let outcome = tokio::select! {
+        outcome = &mut import => outcome,
         () = interrupted() => {
             // An import that runs here removes its copy of Traefik first, unless the signal is repeated.
             cancel.cancel();
@@ -63,9 +63,11 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
             std::process::exit(EXIT_INTERRUPTED)
         }
     };
-    print(&render(&report))?;
-    crate::warnings::print(&report.warnings);
-    let name = &report.service;
+    if let Some(report) = outcome.as_ref().map_or_else(report_of, |it| Some(it.clone())) {
+        print(&render(&report))?;
+        crate::warnings::print(&report.warnings);
+    }
+    let name = outcome?.service;
     print(&if args.apply {
         format!(
             "Imported. The ingress takes the ports when Traefik stops: swarmctl service rm {name}\n"
@@ -73,6 +75,14 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
     } else {
         format!("Nothing was changed. To import: swarmctl ingress import {name} --apply\n")
     })
+}
+
+/// The report of an import that could not be stored, by the leader or by this client.
+fn report_of(error: &anyhow::Error) -> Option<ImportReport> {
+    match error.downcast_ref::<CallError>() {
+        Some(CallError::Incomplete { report, .. }) => serde_json::from_value(report.clone()).ok(),
+        _ => error.downcast_ref::<Incomplete>().map(|it| it.0.clone()),
+    }
 }
 
 fn render(report: &ImportReport) -> String {
