@@ -17,6 +17,7 @@ use crate::leader::{Clock, LeaderLoop};
 use crate::manager::{Manager, Routes};
 use crate::metrics;
 use crate::sessions::{self, ConfirmLeadership, LeaderInfo, SessionTiming, Sessions};
+use crate::term::drive;
 
 /// Starts the background tasks and returns the routes to serve.
 ///
@@ -34,7 +35,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
         Box::pin(async move { log.confirm_leadership(term).await })
     });
     let (sessions, events) = Sessions::new(leader_info, confirm_leadership, known);
-    let consistency = Consistency::start(log.clone(), manager.pool.clone(), manager.archive());
+    let consistency = Consistency::new(log.clone(), manager.pool.clone(), manager.archive());
     let cluster = LiveCluster {
         consistency: consistency.clone(),
         log: log.clone(),
@@ -53,7 +54,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     );
     let images = ImageExchange::new(driver.cluster.clone());
     let volumes = crate::operations::relay::routes(driver.cluster.clone());
-    tokio::spawn(crate::term::drive(log.clone(), clock.clone(), driver, images.clone()));
+    tokio::spawn(drive(log.clone(), clock.clone(), driver, images.clone(), consistency.clone()));
     let api = api.router();
     let forwarding = Forwarding(forward::local(log.clone(), manager.pool.clone(), api.clone()));
     let api = api.layer(axum::Extension(forwarding));

@@ -70,13 +70,11 @@ pub enum TransferError {
 }
 
 impl Consistency {
-    /// Compares the states whenever this manager leads, until its log ends.
+    /// Digests are computed on the current runtime.
     #[must_use]
-    pub fn start(log: Log<State>, pool: Arc<Pool>, archive: Archive) -> Arc<Consistency> {
+    pub fn new(log: Log<State>, pool: Arc<Pool>, archive: Archive) -> Arc<Consistency> {
         let (digester, known, runtime) = (Mutex::default(), Mutex::default(), Handle::current());
-        let this = Arc::new(Consistency { log, pool, archive, digester, runtime, known });
-        tokio::spawn(this.clone().run());
-        this
+        Arc::new(Consistency { log, pool, archive, digester, runtime, known })
     }
 
     /// The results of the last comparison; empty on a follower.
@@ -141,21 +139,12 @@ impl Consistency {
         spawn_blocking(move || State::from_bytes(&bytes)).await.map_err(failed)?.map_err(failed)
     }
 
-    async fn run(self: Arc<Self>) {
-        let mut leadership = self.log.watch_leadership();
-        loop {
-            let is_leading = leadership.borrow_and_update().is_leading;
-            if !is_leading {
-                self.known.lock().clear();
-            }
-            tokio::select! {
-                changed = leadership.changed() => if changed.is_err() { return },
-                () = self.lead(), if is_leading => {}
-            }
-        }
+    pub(crate) fn end_term(&self) {
+        self.known.lock().clear();
     }
 
-    async fn lead(self: &Arc<Self>) {
+    /// Compares the states until it is dropped.
+    pub(crate) async fn lead(self: &Arc<Self>) {
         let (mut pauses, mut took) = (PAUSES, Duration::ZERO);
         loop {
             sleep(pauses.next_delay().max(took * PAUSE_FACTOR).min(MAX_PAUSE)).await;
