@@ -32,6 +32,8 @@ enum Fault {
     None,
     /// Each effect takes place, but its response is lost once, and the agent forgets its job.
     Repeat,
+    /// Each call and proposal fails once, without taking place.
+    Lost,
     /// The leader changes once after each effect.
     NewLeader,
     Fail(Point),
@@ -132,6 +134,7 @@ impl Rig {
                 self.cancel();
                 self.carry_out(&state, effect)
             }
+            Fault::Lost if is_first => Err(JobError::transient("not sent")),
             Fault::Repeat if is_first => {
                 let result = self.carry_out(&state, effect);
                 self.hosts.forget_jobs();
@@ -244,7 +247,10 @@ fn check_every_step(begun: impl Fn() -> Rig, check: impl Fn(&mut Rig, OperationP
     let kind = &end.spec.kind;
     assert!(kind.phases().iter().all(|it| points.contains(&(kind.name(), *it))), "{points:?}");
     let at_points = points.into_iter().flat_map(|it| [Fault::Fail(it), Fault::Cancel(it)]);
-    [Fault::Repeat, Fault::NewLeader].into_iter().chain(at_points).for_each(|it| drop(run(it)));
+    [Fault::Repeat, Fault::Lost, Fault::NewLeader]
+        .into_iter()
+        .chain(at_points)
+        .for_each(|it| drop(run(it)));
 }
 
 fn begun(spec: impl Fn(&TestCluster) -> OperationSpec) -> impl Fn() -> Rig {
