@@ -60,6 +60,8 @@ volumes:
 /// A file in the running container of `store`.
 const STORED: &str = "$(docker ps -qf name=app_store):/var/lib/mysql/row";
 
+const MOVED: &str = "/var/lib/docker/volumes/moved/_data";
+
 const LONG_HOSTNAME: &str = "{{.Service.Name}}-{{.Task.Slot}}-{{.Node.Hostname}}.internal.example";
 
 /// Puts programs where the hosts start theirs from; those that run continue.
@@ -213,6 +215,41 @@ fn use_level_3(cluster: &TestCluster) -> Result<()> {
     cluster.swarmctl("m1", &["service", "rm", "new"]).map(drop)
 }
 
+/// A move that is too slow to end before [`SlowMove::finish`].
+struct SlowMove {
+    id: String,
+    source: String,
+    target: &'static str,
+}
+
+impl SlowMove {
+    fn begin(cluster: &TestCluster, client: &Path) -> Result<SlowMove> {
+        let run =
+            |line: &str| text_of(cluster.client(client, "m1", &Vec::from_iter(line.split(' '))));
+        run(&format!(
+            "service create --no-resolve-image --name moved --verify 0s \
+             --mount type=volume,src=moved,dst=/data {PROBE} serve --port 8000"
+        ))?;
+        let source = cluster.running("m1", "moved")?.remove(0).1;
+        let target = if source == "m3" { "m1" } else { "m3" };
+        let fill = format!("cd {MOVED}; echo before >rows; head -c 128M /dev/urandom >zz-ballast");
+        cluster.exec(&source, &["sh", "-ec", &fill]);
+        let begin = format!("volume move -d --rate 100K moved {target}");
+        let id = eventually("the move begins", SOON, || run(&begin)).trim().to_owned();
+        Ok(SlowMove { id, source, target })
+    }
+
+    fn finish(&self, cluster: &TestCluster, client: &Path) {
+        let write = format!("cd {MOVED}; echo after >>rows; rm zz-ballast");
+        cluster.exec(&self.source, &["sh", "-ec", &write]);
+        // The running copy still has the ballast open.
+        restart(cluster, self.target);
+        text_of(cluster.client(client, "m1", &["volume", "wait", &self.id])).expect("moved");
+        assert_eq!(cluster.running("m1", "moved").expect("its task")[0].1, self.target);
+        assert_eq!(cluster.exec(self.target, &["cat", &format!("{MOVED}/rows")]), "before\nafter");
+    }
+}
+
 fn upgrade_from(release: &str) {
     let Some(old) = programs_of(release) else { return };
     let (new, has_level_3) = (built_directory(), !["dfe08d7", "11aa27a"].contains(&release));
@@ -238,6 +275,7 @@ fn upgrade_from(release: &str) {
         let refusal = use_level_3(&cluster).expect_err("the leader would ignore the lease");
         assert!(refusal.to_string().contains("runs an older version"), "{refusal}");
     }
+    let slow_move = has_level_3.then(|| SlowMove::begin(&cluster, &clients[0]).expect("begun"));
     let before = (containers(&cluster), objects(&cluster));
     cluster.exec("w1", &["sh", "-ec", &format!("docker cp /etc/hostname {STORED}")]);
 
@@ -277,6 +315,9 @@ fn upgrade_from(release: &str) {
     let deploy = ["deploy", "app", "-c", &file, "--resolve-image", "never"];
     let output = cluster.swarmctl("m1", &deploy).expect("it deploys");
     assert_eq!(containers(&cluster), before.0, "the first deploy replaces nothing: {output}");
+    if let Some(slow_move) = slow_move {
+        slow_move.finish(&cluster, &clients[0]);
+    }
     cluster.swarmctl("m1", &["restart", "app_store"]).expect("restarted");
     let named = "/var/lib/docker/volumes/app_store.1.anonymous.var.lib.mysql/_data/row";
     cluster
