@@ -138,6 +138,12 @@ test-deploys: ## good and bad deploys of specs/notes under load (as root; CASES=
 	@$(CARGO) build --workspace --bins --test deploys
 	@SWARMCTL_DEPLOYS=$(CASES) $(CARGO) test --workspace --test deploys -- --nocapture on_real_hosts
 
+.PHONY: test-handover
+test-handover: ## a drain with data and a recovery, begun by curl, while leaders lose power (as root)
+	@scripts/install-deps.sh tests
+	@$(CARGO) build --workspace --bins --test handover
+	@$(CARGO) test --workspace --test handover -- --nocapture on_real_hosts
+
 .PHONY: test-slow-links
 test-slow-links: ## a cluster keeps its leader and tasks over slow and lossy links (as root; BINS=DIR)
 	@scripts/install-deps.sh tests

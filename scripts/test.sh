@@ -97,8 +97,8 @@ collect "the build" "$work/build"
 setsid scripts/test.sh --idle-part "$work" >"$work/idle" 2>&1 &
 idle=$!
 
-# The test programs with lab hosts, the slowest first. That of Traefik has its own make target.
-programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vx traefik | sort -u)
+# The test programs with lab hosts, the slowest first. Two have their own make targets.
+programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vxE 'traefik|handover' | sort -u)
 slowest=(routes demo torture starts managers restarts data deploys upgrade encryption access)
 programs="$(printf '%s\n' "${slowest[@]}" | grep -xF "$programs") $programs"
 if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
