@@ -129,7 +129,11 @@ pub(crate) fn is_stable(state: &State, service: &Service, now: Timestamp) -> boo
 /// Whether the service's success still waits for the [`Recorder`]. A failure now would erase it, so
 /// a client must not report it yet.
 pub(crate) fn is_unrecorded(state: &State, service: &Service, now: Timestamp) -> bool {
-    !level2::omits_outcomes(state) && !service.outcomes.has_served && is_stable(state, service, now)
+    awaits_record(state, service) && is_stable(state, service, now)
+}
+
+fn awaits_record(state: &State, service: &Service) -> bool {
+    !level2::omits_outcomes(state) && !service.outcomes.has_served
 }
 
 /// The command that records the success of a revision that its services still follow, once that is due.

@@ -9,7 +9,6 @@ use super::{Health, is_one_shot, pending};
 use crate::State;
 use crate::command::{AppliedEntry, Command, ObjectKey, ObjectRef};
 use crate::plan::Liveness;
-use crate::released::level2;
 
 /// The shortest time between two rounds.
 const INTERVAL: Millis = Millis::from_secs(1);
@@ -61,7 +60,7 @@ impl Recorder {
     }
 
     fn watch(&mut self, state: &State, service: &Service) {
-        if !level2::omits_outcomes(state) && !service.outcomes.has_served {
+        if super::awaits_record(state, service) {
             self.services.insert(service.id);
         }
         let stack = service.spec.stack().filter(|stack| pending(state, stack).is_some());

@@ -14,7 +14,7 @@ use model::{Millis, ServiceId, TaskId, TaskState, Timestamp};
 use super::{Liveness, PlanLimits, WorkQueue, plan};
 use crate::State;
 use crate::command::{Batch, Command};
-use crate::released::level2;
+use crate::volumes::has_records;
 
 /// Bounds on the work for one request. Replacing a slot takes about four rounds.
 const MAX_ROUNDS: usize = 2_000;
@@ -101,7 +101,7 @@ impl Run {
     }
 
     fn answer_volume_scan(&mut self) {
-        if !level2::has_records(&self.state) {
+        if !has_records(&self.state) {
             return;
         }
         let scan = self.state.cluster().map_or(0, |cluster| cluster.volume_scan.number);

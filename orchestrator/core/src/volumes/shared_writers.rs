@@ -5,10 +5,9 @@ use model::exclusive::{Exclusivity, WriteClaim, claims, declarations, exclusive_
 use model::spec::{LOCAL_VOLUMES_LABEL, ModeKind, Mount, ServiceSpec};
 
 use crate::State;
-use crate::released::level2;
 use crate::specs::creates_source;
 use crate::specs::is_job;
-use crate::volumes::Policy;
+use crate::volumes::{Policy, has_records};
 
 const IF_INTENDED: &str =
     "if they can share it, set `x-exclusive: false` (--mount …,exclusive=false)";
@@ -98,7 +97,7 @@ fn of_replicas(
             "replicas on one node write to {volume} at the same time, and those on other nodes have separate copies; {remedy}, or {IF_INTENDED}"
         ));
     }
-    let second = if level2::has_records(state) && policy != Some(Policy::Move) {
+    let second = if has_records(state) && policy != Some(Policy::Move) {
         format!(
             "a replica that is added later waits (unless {LOCAL_VOLUMES_LABEL}=per-node), and those created together get separate copies on separate nodes"
         )

@@ -8,7 +8,6 @@ use model::{NodeId, ServiceId};
 
 use super::{ServiceView, hostname};
 use crate::State;
-use crate::released::level2;
 use crate::volumes::{self, Policy, backups, location, mounts};
 
 /// `db (volume data), wiki (directory /srv)`; `None` if there is no such data.
@@ -74,7 +73,7 @@ fn find(state: &State, node: NodeId) -> Vec<(&str, String)> {
         {
             continue;
         }
-        let names: Vec<String> = if level2::has_records(state) {
+        let names: Vec<String> = if volumes::has_records(state) {
             let mut required = location::of(state, service, template, slot).required;
             required
                 .retain(|it| it.copies.iter().all(|copy| copy.node == node && copy.holds_data()));

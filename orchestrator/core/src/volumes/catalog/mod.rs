@@ -12,7 +12,6 @@ use model::storage::VolumeName;
 
 use crate::english::slot_name;
 use crate::refusal::Refusal;
-use crate::released::level2;
 use crate::{CommandError, State, volumes};
 use demand::Demand;
 
@@ -21,7 +20,7 @@ use demand::Demand;
 /// # Errors
 /// When the cluster tracks no volumes yet, or has never heard of the node.
 pub fn list(state: &State, name: &str, node: &str) -> Result<Vec<(NodeId, VolumeCopy)>, Refusal> {
-    if !level2::has_records(state) {
+    if !volumes::has_records(state) {
         let message =
             "the cluster tracks volumes once its upgrade is finalized (swarmctl cluster finalize)"
                 .to_owned();
