@@ -150,8 +150,11 @@ impl SimCluster {
             VolumeJob::Install { volumes, .. } => {
                 let mut staged = self.data.staged[&token].clone();
                 staged.retain(|name, _| volumes.iter().any(|it| it.0 == *name));
-                if matches!(operation.spec.kind, OperationKind::Restore { .. }) {
-                    self.data.acknowledged.extend(staged.clone());
+                // By the request, so that a wrong job does not vouch for itself.
+                if let OperationKind::Restore { snapshot, .. } = &operation.spec.kind {
+                    let mut wanted = self.data.snapshots[snapshot].clone();
+                    wanted.retain(|name, _| operation.spec.volumes.iter().any(|it| it.0 == *name));
+                    self.data.acknowledged.extend(wanted);
                 }
                 if let Some(from) =
                     operation.spec.source.and_then(|it| self.by_node.get(&it)).copied()
