@@ -39,6 +39,8 @@ pub struct Volume {
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub superseded: bool,
     pub claims: Vec<VolumeClaim>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global_claim: Option<GlobalClaim>,
     /// As its node has last reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<Generation>,
@@ -97,13 +99,25 @@ pub struct VolumeClaim {
     pub former: Option<Arc<FormerService>>,
 }
 
+/// Says that a global database has run with a copy. It places no task; admission goes by it.
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct GlobalClaim {
+    pub service: String,
+    /// When its first task there was created.
+    pub since: Timestamp,
+    /// Set when the service is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former: Option<Arc<FormerService>>,
+}
+
 /// What is kept of a stack's removed service, to tell whether its successor finds its data.
 #[derive(Clone, Debug, PartialEq, JsonSchema, Serialize, Deserialize)]
 pub struct FormerService {
     /// Only what says where the data is.
     pub spec: ServiceSpec,
-    pub created_at: Timestamp,
-    pub removed_at: Timestamp,
+    /// The stack has been deployed without it, so no later service is this one under a new name.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub is_settled: bool,
 }
 
 impl Eq for FormerService {}

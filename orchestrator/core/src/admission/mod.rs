@@ -40,9 +40,10 @@ pub use service::{HostIpFrom, UpdateOptions};
 
 use crate::automation::rollouts::{self, RolloutAction};
 use crate::command::{Batch, Command, CommandError, ObjectKind, keep_clear};
-use crate::refusal::{both, found};
+use crate::refusal::{both, found, refuse_any};
 use crate::state::fresh_enough;
 use crate::upgrade::Feature;
+use crate::volumes::data_loss;
 use crate::{State, check, outcomes, upgrade};
 
 /// What a client asks for.
@@ -112,6 +113,9 @@ pub fn admit(
         Request::Write(mut command, options) => {
             let notes = admit_command(state, &mut command, Source::Client(options), context)?;
             service::keep_former_data(state, &command)?;
+            if let Command::UpdateNode { id, spec, .. } = &command {
+                refuse_any(&data_loss::of_node_labels(state, *id, &spec.labels))?;
+            }
             let mut updated = None;
             if let Command::UpdateService { id, change, .. } = &mut command {
                 let old = updated.insert(state.existing_service(*id)?);

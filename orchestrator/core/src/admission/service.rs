@@ -109,7 +109,9 @@ pub(super) fn keep_data(
 /// reused for anything.
 pub(super) fn keep_former_data(state: &State, command: &Command) -> Result<(), Refusal> {
     let Command::CreateService { spec, .. } = command else { return Ok(()) };
-    let old = former::named(state, &spec.name).filter(|_| spec.stack().is_some());
+    let removed = spec.stack().map(|it| former::of_stack(state, it)).unwrap_or_default();
+    let old =
+        removed.iter().find(|it| it.spec.name == spec.name).map(|it| former::revived(state, it));
     let losses = old.map(|old| data_loss::find(state, &old, spec, &|_, _| false));
     refuse_any(&data_loss::describe(&[(spec.name.clone(), losses.unwrap_or_default())]))
 }

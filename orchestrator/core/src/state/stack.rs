@@ -129,6 +129,9 @@ impl Transaction<'_> {
         let name = name.to_owned();
         let history = Arc::new(StackHistory { name: name.clone(), revisions });
         self.state.stacks.insert(name.clone(), history);
+        if is_deploy {
+            self.state.settle_removals(&name);
+        }
         if is_deploy && let Some(deploy) = self.state.deploy_of(&name, Some(self.revision)) {
             self.report_through(OperationKind::Deploy(deploy));
         }

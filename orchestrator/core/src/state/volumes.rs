@@ -201,7 +201,7 @@ impl State {
         // Deleting the data of a removed service is the usual way to start afresh.
         let is_needed = volume.writers().filter_map(|claim| claim.owner).any(exists);
         if volume.content == VolumeContent::Missing && !is_needed {
-            (volume.generation, volume.lacks) = (None, None);
+            (volume.generation, volume.lacks, volume.global_claim) = (None, None, None);
             volume.claims.retain(|claim| claim.in_use);
             (volume.content, volume.last_written) = (VolumeContent::Unknown, None);
             (volume.copied_at, volume.forgotten) = (None, false);
@@ -214,10 +214,11 @@ impl State {
         volume.superseded = volume.forgotten && (volume.superseded || is_retired);
         if volume.content == VolumeContent::Shared {
             volume.claims.clear();
-            volume.last_written = None;
+            (volume.last_written, volume.global_claim) = (None, None);
         }
         let is_blank = volume.content == VolumeContent::Unknown
             && volume.claims.is_empty()
+            && volume.global_claim.is_none()
             && volume.last_written.is_none();
         if !is_blank {
             self.index.volumes.volume(&volume, true);

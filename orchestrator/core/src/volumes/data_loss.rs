@@ -10,23 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use model::exclusive::{database_directories, exclusive_mounts, innermost_mount, runs_only_tools};
-use model::object::{Service, Slot, Template, Volume, VolumeContent};
-use model::spec::{ACCEPT_DATA_LOSS_LABEL, Mount, ServiceSpec, TaskSpec};
+use model::object::{Node, Service, Slot, Template, Volume, VolumeContent};
+use model::spec::{ACCEPT_DATA_LOSS_LABEL, Labels, Mount, ServiceSpec, TaskSpec};
 use model::storage::{VolumeName, data_path};
-use model::{Desired, Millis, NodeId, TaskState};
+use model::{Desired, NodeId, TaskState};
 
 use crate::english::few;
 use crate::node_filter::TaskRequirements;
 use crate::released::level3;
 use crate::specs::creates_source;
 use crate::volumes::operations::hostname;
-use crate::volumes::{self, Policy, former, mounts};
+use crate::volumes::{self, Policy, former, global, location, mounts};
 use crate::{State, placeholders};
-
-/// `docker stack rm` removes one service after the other.
-const SAME_REMOVAL: Millis = Millis::from_secs(5);
-/// Unrelated programs keep their data there.
-const COMMON_PATHS: [&str; 2] = ["/config", "/data"];
 
 /// Whether the second place stands in for the first, although it has another name.
 pub(crate) type Follows<'a> = &'a dyn Fn(&Path, &Path) -> bool;
@@ -105,12 +100,13 @@ pub(crate) fn find(
     losses
 }
 
-/// For a service that a deploy lacks while it creates others. One of the same image, or with data
-/// at the same path, is its new name. `known` are the stack's present and removed services.
-pub(crate) fn of_renamed(
-    state: &State,
-    (old, is_pruned): (&Service, bool),
-    (known, created): (&[&Service], &[&ServiceSpec]),
+/// For a service that a deploy goes on without, while it brings `newcomers`. One of the same image, or
+/// with data at the same path, takes its place. After a removal, so does any that begins on fresh data
+/// while nothing mounts the old.
+pub(crate) fn of_replaced(
+    (state, after): (&State, &State),
+    old: &Service,
+    newcomers: &[&ServiceSpec],
     follows: Follows<'_>,
 ) -> Option<(String, Vec<Loss>)> {
     let image = |task: &TaskSpec| {
@@ -120,62 +116,82 @@ pub(crate) fn of_renamed(
         let data = task.mounts().filter(|it| it.is_writable_data());
         BTreeSet::from_iter(data.filter_map(|it| mounts::directory(&it.target)))
     };
-    let has_database = |task: &TaskSpec| exclusive_mounts(task).next().is_some();
-    let shares_path = |task: &TaskSpec| {
-        let is_alike = is_pruned
-            || image(task) == image(old.task())
-            || has_database(task) && has_database(old.task());
-        paths(task)
-            .intersection(&paths(old.task()))
-            .any(|it| is_alike || !COMMON_PATHS.contains(&it.0.as_str()))
-    };
-    let precedes = |one: &Service, other: &Service| {
-        one.spec.name != other.spec.name
-            && one.removed.is_some_and(|at| at <= other.meta.created_at)
-    };
-    let carries_on = |it: &Service| {
-        let stays = created.iter().any(|new| new.name == it.spec.name)
-            || it.removed.is_none()
-                && (old.removed.is_some() || it.meta.created_at > old.meta.created_at);
-        let has = |own: &Mount| {
-            it.task().mounts().any(|it| {
-                (&it.source, &it.target, it.read_only) == (&own.source, &own.target, false)
-            }) && runs_only_tools(it.task(), &own.target)
-                == runs_only_tools(old.task(), &own.target)
-        };
-        stays
-            && !is_pruned
-            && image(it.task()) == image(old.task())
-            && old.task().mounts().filter(|it| it.is_writable_data()).all(has)
-    };
-    // A successor was judged when it came, and one with the same data is judged in its stead.
-    if known.iter().any(|it| precedes(old, it) && shares_path(it.task()) || carries_on(it)) {
-        return None;
-    }
-    let heirs = created.iter().filter(|new| {
-        let ran_beside = known.iter().any(|it| {
-            let ends = it.removed.zip(old.removed);
-            it.spec.name == new.name
-                && !precedes(it, old)
-                && ends.is_some_and(|(own, other)| own + SAME_REMOVAL >= other)
-        });
-        !ran_beside
-            && (image(&new.task_template) == image(old.task()) || shares_path(&new.task_template))
-    });
-    let judged = heirs.filter_map(|heir| {
+    let is_removed = old.removed.is_some();
+    let is_pruned = !is_removed && after.service_named(&old.spec.name).is_none();
+    let judged = newcomers.iter().filter_map(|heir| {
+        let task = &heir.task_template;
+        let shares_path = !paths(task).is_disjoint(&paths(old.task()));
+        let is_alike = shares_path || image(task) == image(old.task());
         let mut losses = find(state, old, heir, follows);
-        // Without other data in that place, it may be a tool or a worker of the same image.
-        losses.retain(|it| {
-            let is_tool = heir.mode.replicated_job.is_some()
-                || runs_only_tools(&heir.task_template, &it.mount.target);
-            let is_needed = it.is_database && old.removed.is_some()
-                || model::anonymous::parse(&it.mount.source).is_some();
-            is_pruned || !it.instead.0.is_empty() || is_needed && !is_tool
+        losses.retain_mut(|it| {
+            // Without other data in that place, it may be a tool or a worker of the same image.
+            let is_tool =
+                heir.mode.replicated_job.is_some() || runs_only_tools(task, &it.mount.target);
+            let is_needed =
+                it.is_database && is_removed || model::anonymous::parse(&it.mount.source).is_some();
+            if is_alike && (is_pruned || !it.instead.0.is_empty() || is_needed && !is_tool) {
+                return true;
+            }
+            let Some(fresh) = fresh_data(state, task).filter(|_| is_removed) else { return false };
+            it.instead = (fresh.source.clone(), PathBuf::from(&fresh.target));
+            let mut mounted = after.live_services().flat_map(|other| other.task().mounts());
+            !mounted.any(|other| other.source == it.mount.source && !other.read_only)
         });
-        (!losses.is_empty() || shares_path(&heir.task_template))
-            .then(|| (heir.name.clone(), losses))
+        (!losses.is_empty() || shares_path).then(|| (heir.name.clone(), losses))
     });
     judged.min_by_key(|(_, losses)| losses.len())
+}
+
+/// A mount that the task is to fill, and of which no node is known to have data.
+fn fresh_data<'a>(state: &State, task: &'a TaskSpec) -> Option<&'a Mount> {
+    let created = task.mounts().filter(|it| it.is_local_volume() || creates_source(it));
+    exclusive_mounts(task).chain(created).find(|it| {
+        it.is_writable_data()
+            && mounts::directory(&it.target).is_some()
+            && !state.volumes_named(&VolumeName(it.source.clone())).any(|copy| copy.holds_data())
+    })
+}
+
+/// The lines of a refusal, if with these labels of the node a global database would go on without its
+/// oldest data. It may stop, gain a node, or lose one of several that began together.
+pub(crate) fn of_node_labels(state: &State, id: NodeId, labels: &Labels) -> Vec<String> {
+    let Some(old) = state.node(id).filter(|it| it.spec.labels != *labels) else {
+        return Vec::new();
+    };
+    let mut new = Node::clone(old);
+    new.spec.labels.clone_from(labels);
+    let problems = state.live_services().filter_map(|service| {
+        let mut copies = global::copies(state, service, None);
+        copies.retain(|it| {
+            !is_accepted(&service.spec, &it.name) && !former::has_never_worked(state, service, it)
+        });
+        let since = |copy: &Volume| copy.global_claim.as_ref().map(|it| it.since);
+        let oldest = copies.iter().min_by_key(|it| since(it))?;
+        let requirements = location::requirements_of(state, service)?;
+        let is_stopped = volumes::users(state, oldest).is_empty();
+        let has_data = |node: NodeId| {
+            let copied_at = state.volume(&oldest.name, node).and_then(|it| it.copied_at);
+            copies.iter().any(|it| it.node == node && since(it) == since(oldest))
+                || is_stopped && copied_at > oldest.last_used
+        };
+        let lacks_data = |changed: &Node| {
+            let all = state.nodes().map(|it| if it.id == id { changed } else { &**it });
+            let selected = Vec::from_iter(all.filter(|it| requirements.selects(it)));
+            !selected.is_empty() && !selected.iter().any(|it| has_data(it.id))
+        };
+        let names = BTreeSet::from_iter(copies.iter().map(|it| it.name.0.as_str()));
+        let (name, names) = (&service.spec.name, Vec::from_iter(names).join(","));
+        let (data, host) = (&oldest.name, &oldest.hostname);
+        (lacks_data(&new) && !lacks_data(old)).then(|| {
+            format!(
+                "{name} would run without the data in {data} on {host}. To keep it, let {host} have \
+                 the labels that its constraints ask for. If the other nodes have that data, or {name} \
+                 can do without it, first run `swarmctl service update --label-add \
+                 {ACCEPT_DATA_LOSS_LABEL}={names} {name}`. No file is deleted"
+            )
+        })
+    });
+    problems.collect()
 }
 
 /// The lines of the refusal, for the losses of each service. The harmless way comes first.
@@ -225,7 +241,7 @@ impl Loss {
         let (data, path) = (few(&Vec::from_iter(copies)), path.display());
         if self.is_excluded {
             return format!(
-                "{service} would run without the data in {data}, because its placement excludes that node. To keep it, leave the constraints as they were"
+                "{service} would run without the data in {data}, because its placement excludes that node. To keep it, leave the constraints and that node's labels as they were"
             );
         }
         let name = match Vec::from_iter(self.copies.keys())[..] {
@@ -392,14 +408,24 @@ impl MountChange<'_> {
             Some(_) => &volumes::slots::current(state, old) | &[Slot::Replica(0)].into(),
             None => state.tasks_of(old.id).filter(|it| it.has_run()).map(|it| it.slot).collect(),
         };
-        let mut lost = BTreeMap::new();
+        let mut written = Vec::new();
         for slot in slots {
-            for (name, node) in volumes::written_by(state, old, &own, slot) {
-                let copy = state.volume(&name, node);
-                if is_lost(slot, node) && copy.is_none_or(|it| !self.is_dispensable(it)) {
-                    let host = copy.map_or_else(|| hostname(state, node), |it| &it.hostname);
-                    lost.insert(name, host.to_owned());
-                }
+            written.extend(
+                volumes::written_by(state, old, &own, slot).into_iter().map(|it| (slot, it)),
+            );
+        }
+        for copy in global::copies(state, old, None) {
+            let (slot, node) = (Slot::Node(copy.node), state.node(copy.node).map(AsRef::as_ref));
+            if volumes::names(old, &own, slot, node).contains(&copy.name) {
+                written.push((slot, (copy.name, copy.node)));
+            }
+        }
+        let mut lost = BTreeMap::new();
+        for (slot, (name, node)) in written {
+            let copy = state.volume(&name, node);
+            if is_lost(slot, node) && copy.is_none_or(|it| !self.is_dispensable(it)) {
+                let host = copy.map_or_else(|| hostname(state, node), |it| &it.hostname);
+                lost.insert(name, host.to_owned());
             }
         }
         lost
@@ -422,7 +448,8 @@ impl MountChange<'_> {
             && self.replacement().is_none_or(is_prepared)
             && !self.old.spec.labels.contains_key(former::REPOSITORY_LABEL)
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
-        let was_unused = copy.content != VolumeContent::Data && self.is_dropped();
+        let is_replaced = self.is_renamed && self.old.removed.is_some();
+        let was_unused = copy.content != VolumeContent::Data && self.is_dropped() && !is_replaced;
         has_never_worked || was_unused || is_configuration || copy.content == VolumeContent::Shared
     }
 }

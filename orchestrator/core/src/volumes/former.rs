@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::TaskState;
-use model::object::{Meta, Service, Template, TemplateVersion, Volume, VolumeClaim, VolumeContent};
+use model::object::{
+    FormerService, Meta, Service, Template, TemplateVersion, Volume, VolumeContent,
+};
 use model::spec::{LOCAL_VOLUMES_LABEL, STACK_LABEL, ServiceSpec, TaskSpec};
 
 use crate::State;
@@ -40,31 +42,31 @@ pub(super) fn outline(service: &Service) -> ServiceSpec {
     }
 }
 
-/// The removed service of this name.
-pub(crate) fn named(state: &State, name: &str) -> Option<Service> {
-    let mut claims =
-        state.claiming_slots(name).into_iter().flat_map(|it| state.claims_of(name, it));
-    claims.find_map(|(_, it)| revived(state, it))
+/// The service of each claim on the copy, and what is kept of it.
+pub(super) fn notes(copy: &Volume) -> impl Iterator<Item = (&str, Option<&Arc<FormerService>>)> {
+    let global = copy.global_claim.iter().map(|it| (it.service.as_str(), it.former.as_ref()));
+    copy.claims.iter().map(|it| (it.service.as_str(), it.former.as_ref())).chain(global)
 }
 
-/// Those of a stack.
-pub(crate) fn of_stack(state: &State, stack: &str) -> Vec<Service> {
-    let claims = state.volumes().flat_map(|it| &it.claims);
-    let own =
-        claims.filter(|it| it.former.as_ref().is_some_and(|it| it.spec.stack() == Some(stack)));
-    let by_name = BTreeMap::from_iter(own.map(|it| (&it.service, it)));
-    by_name.into_values().filter_map(|it| revived(state, it)).collect()
+/// The removed services of a stack.
+pub(crate) fn of_stack(state: &State, stack: &str) -> Vec<Arc<FormerService>> {
+    let all = state.volumes().flat_map(|it| notes(it)).filter_map(|it| it.1);
+    let own = all.filter(|it| {
+        it.spec.stack() == Some(stack) && state.service_named(&it.spec.name).is_none()
+    });
+    BTreeMap::from_iter(own.map(|it| (&it.spec.name, it))).into_values().cloned().collect()
 }
 
-fn revived(state: &State, claim: &VolumeClaim) -> Option<Service> {
-    let former = claim.former.as_ref().filter(|_| state.service_named(&claim.service).is_none())?;
+/// In the form of a service that is being removed.
+pub(crate) fn revived(state: &State, former: &FormerService) -> Service {
+    let claims = state.claims_of(&former.spec.name, 1);
     let mut template = Template::of(&former.spec, None);
     let declared =
         template.task.mounts().filter(|it| model::anonymous::parse(&it.source).is_none());
     template.declared_mounts = Some(declared.cloned().collect());
-    Some(Service {
-        id: claim.owner.unwrap_or_default(),
-        meta: Meta { created_at: former.created_at, ..Meta::default() },
+    Service {
+        id: claims.iter().find_map(|it| it.1.owner).unwrap_or_default(),
+        meta: Meta::default(),
         spec: Arc::new(former.spec.clone()),
         previous_spec: None,
         outcomes: Default::default(),
@@ -75,8 +77,8 @@ fn revived(state: &State, claim: &VolumeClaim) -> Option<Service> {
         job: None,
         one_off: None,
         registry_auth: None,
-        removed: Some(former.removed_at),
+        removed: Some(state.clock()),
         automation: Default::default(),
         settings: Default::default(),
-    })
+    }
 }

@@ -16,6 +16,7 @@ mod describe;
 pub(crate) mod exclusive;
 pub(crate) mod former;
 pub(crate) mod generations;
+mod global;
 pub(crate) mod holds;
 pub mod image_volumes;
 pub mod imported;
@@ -249,6 +250,7 @@ pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
         forgotten: false,
         superseded: false,
         claims: Vec::new(),
+        global_claim: None,
         generation: None,
         lacks: None,
         was_stopped: false,

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use model::api::StackRequest;
+use model::object::Service;
 use model::spec::Project;
 
 use super::dry_run::DryRun;
@@ -30,26 +31,46 @@ impl DryRun {
                     old.strip_prefix(from).is_ok_and(|rest| new == Path::new(to).join(rest))
                 })
         };
-        let created = Vec::from_iter(
-            request.services.iter().filter(|it| before.service_named(&it.name).is_none()),
-        );
-        let removed = if created.is_empty() { Vec::new() } else { former::of_stack(before, stack) };
-        let known =
-            Vec::from_iter(services_of(before, stack).into_iter().map(|it| &**it).chain(&removed));
-        let losses = known.iter().copied().filter_map(|old| {
+        let removed = former::of_stack(before, stack);
+        let newcomers = Vec::from_iter(request.services.iter().filter(|new| {
+            before.service_named(&new.name).is_none()
+                && removed.iter().all(|it| it.is_settled || it.spec.name != new.name)
+        }));
+        let open = removed.iter().filter(|it| !it.is_settled || lists(request, &it.spec.name));
+        let open = Vec::from_iter(open.map(|it| former::revived(before, it)));
+        let known = services_of(before, stack).into_iter().map(|it| &**it).chain(&open);
+        let losses = known.filter_map(|old: &Service| {
             let name = &old.spec.name;
-            if request.services.iter().all(|it| it.name != *name) {
-                let is_pruned = old.removed.is_none() && self.state.service_named(name).is_none();
-                return data_loss::of_renamed(
-                    before,
-                    (old, is_pruned),
-                    (&known[..], &created[..]),
-                    &follows,
-                );
+            let kept = self.state.service_named(name);
+            if lists(request, name) {
+                Some((name.clone(), data_loss::find(before, old, &kept?.spec, &follows)))
+            } else if kept.is_none() || has_dropped(before, stack, request, name) {
+                data_loss::of_replaced((before, &self.state), old, &newcomers, &follows)
+            } else {
+                None
             }
-            let new = &self.state.service_named(name)?.spec;
-            Some((name.clone(), data_loss::find(before, old, new, &follows)))
         });
         self.problems = data_loss::describe(&Vec::from_iter(losses));
     }
+}
+
+fn lists(request: &StackRequest, service: &str) -> bool {
+    request.services.iter().any(|it| it.name == service)
+}
+
+/// Whether the request's previous version had the service: the last revision from the same files, or
+/// with one of the same services. Other revisions are other parts of the stack.
+fn has_dropped(state: &State, stack: &str, request: &StackRequest, service: &str) -> bool {
+    let Some(history) = state.stack(stack) else {
+        return request.services.iter().any(|it| state.service_named(&it.name).is_some());
+    };
+    let files = |request: &StackRequest| {
+        let source = request.source.as_ref()?;
+        let names = Vec::from_iter(source.files.iter().map(|it| it.name.clone()));
+        Some((source.directory.clone(), names, source.profiles.clone()))
+    };
+    let previous = history.revisions.iter().map(|it| &it.request).rfind(|old| {
+        files(old) == files(request) || old.services.iter().any(|it| lists(request, &it.name))
+    });
+    previous.is_some_and(|it| lists(it, service))
 }

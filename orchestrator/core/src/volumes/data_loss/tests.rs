@@ -1,9 +1,9 @@
 //! Which new specs part a service from its data, through each way of writing them.
 
-use model::FeatureLevel;
 use model::api::StackRequest;
 use model::spec::{LOCAL_VOLUMES_LABEL, STACK_LABEL};
 use model::wire::inventory::Inventory;
+use model::{FeatureLevel, Millis};
 use serde_json::{Value, json};
 
 use super::*;
@@ -39,8 +39,11 @@ fn deploy(
     services: &[Value],
     options: &DeployOptions,
 ) -> Result<(), String> {
-    let request: StackRequest =
-        serde_json::from_value(json!({"Services": services})).expect("valid");
+    send(world, json!({"Services": services}), options)
+}
+
+fn send(world: &mut TestCluster, request: Value, options: &DeployOptions) -> Result<(), String> {
+    let request: StackRequest = serde_json::from_value(request).expect("valid");
     let plan = stack::deploy(&world.state, "s", &request, options, Context::simulated(world.now));
     if let Some(batch) = plan.map_err(|it| it.to_string())?.batch {
         assert!(world.entry(batch.into_batch()).responses.iter().all(Result::is_ok));
@@ -220,7 +223,11 @@ fn removed_service_comes_back_only_with_its_data() {
         ("app a:/d", "db app:2 a:/d, second app b:/d", true),
         ("app a:/d", "store app a:/d, second app b:/d", true),
         ("app a:/d", "worker app", true),
-        ("minio a:/data", "cache redis b:/data", true),
+        ("minio a:/data", "cache redis b:/data", false),
+        ("app a:/d", "store fork b:/e", false),
+        ("postgres:17 a:PG/data", "store own b:/bitnami/postgresql", false),
+        ("app a:/d", "store fork a:/e, cache redis b:/data", true),
+        ("app a:/d", "web nginx /given:/conf", true),
         ("redis a:/data", "cache valkey b:/data", false),
         ("app a:/var/log/app", "db app b:/var/log/app", true),
         ("app /given:/conf", "db app /next:/conf", true),
@@ -270,7 +277,7 @@ fn removed_service_leaves_no_secret() {
     let mut world = running(FeatureLevel::LATEST, "app");
     deploy(&mut world, &[new], &accepting()).expect("deployed");
     remove(&mut world);
-    let kept = json!(former::named(&world.state, "db").expect("remembered").spec).to_string();
+    let kept = json!(former::of_stack(&world.state, "s")[0].spec).to_string();
     assert!(kept.contains("/d/x") && !kept.contains("hunter2"), "{kept}");
 }
 
@@ -444,4 +451,95 @@ fn advice_for_a_mount_above_the_data_directory_is_not_refused() {
     assert!(!refusal.contains("mount that volume"), "{refusal}");
     update(&world, spec("db", "postgres:17.1 a:PG"), false).expect("the same mounts");
     update(&world, corrected, true).expect("accepted");
+}
+
+#[test]
+fn second_database_is_a_rename_only_in_the_file_that_had_the_first() {
+    let file = |name: &str, services: &[Value]| json!({"Services": services, "Source": {"Files": [{"Name": name}]}});
+    let first = [spec("db", "postgres a:PG/data"), spec("web", "app")];
+    let second = [spec("other", "postgres b:PG/data"), spec("web", "app")];
+    for (name, count, passes) in [("b.yml", 1, true), ("a.yml", 1, false), ("b.yml", 2, false)] {
+        let (mut world, options) = (TestCluster::with_workers(0), DeployOptions::default());
+        send(&mut world, file("a.yml", &first), &options).expect("deployed");
+        let sent = send(&mut world, file(name, &second[..count]), &options);
+        assert_eq!(sent.is_ok(), passes, "{name} {count}: {sent:?}");
+    }
+}
+
+#[test]
+fn service_that_the_stack_went_on_without_has_no_successor() {
+    for prune in [Prune::Nothing, Prune::Services] {
+        let options = DeployOptions { prune, ..DeployOptions::default() };
+        let mut world = running(FeatureLevel::LATEST, "app a:/d");
+        let both = [spec("web", "nginx"), spec("store", "other b:/d")];
+        deploy(&mut world, &both[..1], &options).expect("a removal");
+        deploy(&mut world, &both, &options).expect("an addition");
+        deploy(&mut world, &[spec("db", "app c:/d")], &options).expect_err("its own name counts");
+    }
+}
+
+fn pinned(name: &str, source: &str) -> Value {
+    let mut new = spec(name, &format!("postgres:17 {source}:PG/data"));
+    new["Mode"] = json!({"Global": {}});
+    new["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.labels.db==yes"]});
+    new
+}
+
+/// `+w1` gives that node the label, and `-w1` takes it away. Returns whether all steps pass.
+fn relabel(world: &mut TestCluster, steps: &str) -> bool {
+    steps.split_whitespace().all(|step| {
+        let node = world.state.node(world.node(&step[1..])).expect("there");
+        let (id, version, mut spec) = (node.id, node.meta.version, Box::new(node.spec.clone()));
+        spec.labels.insert("db".into(), if step.starts_with('+') { "yes" } else { "no" }.into());
+        let passes = world.client(Command::UpdateNode { id, version, spec }).is_ok();
+        world.advance(LONG);
+        passes
+    })
+}
+
+fn with_pinned(labels: &str, service: Value) -> TestCluster {
+    let mut world = TestCluster::with_workers(1);
+    assert!(relabel(&mut world, labels));
+    deploy(&mut world, &[service], &DeployOptions::default()).expect("deployed");
+    world
+}
+
+#[test]
+fn node_label_does_not_part_a_global_database_from_its_data() {
+    for source in ["a", "/a"] {
+        for (labels, first, last, passes) in [
+            ("+m1", "-m1", "+w1", false),
+            ("+m1", "+w1", "-m1", false),
+            ("+m1", "-m1", "+m1", true),
+            ("+m1", "+w1", "-w1", true),
+            ("+m1 +w1", "", "-m1", true),
+            ("+m1 +w1", "-m1 -w1", "+m1", false),
+        ] {
+            let mut world = with_pinned(labels, pinned("db", source));
+            assert!(relabel(&mut world, first), "{source}: {labels}, {first}");
+            assert_eq!(relabel(&mut world, last), passes, "{source}: {labels}, {first} {last}");
+        }
+        let mut accepted = pinned("db", source);
+        accepted["Labels"] = json!({ACCEPT_DATA_LOSS_LABEL: source});
+        assert!(relabel(&mut with_pinned("+m1", accepted), "-m1 +w1"));
+    }
+}
+
+#[test]
+fn removed_global_database_comes_back_only_with_its_data() {
+    for old in ["a", "/a"] {
+        for (name, new, labels, passes) in [
+            ("db", old, "", true),
+            ("store", old, "", true),
+            ("db", "b", "", false),
+            ("store", "b", "", false),
+            ("db", old, "-m1 +w1", false),
+        ] {
+            let mut world = with_pinned("+m1", pinned("db", old));
+            remove(&mut world);
+            assert!(relabel(&mut world, labels));
+            let deployed = deploy(&mut world, &[pinned(name, new)], &DeployOptions::default());
+            assert_eq!(deployed.is_ok(), passes, "{old} -> {name} {new} {labels}: {deployed:?}");
+        }
+    }
 }

@@ -10,9 +10,9 @@ use model::{NodeId, TaskState};
 
 use crate::State;
 use crate::released::level2;
-use crate::volumes::location::has_shared_device;
+use crate::volumes::location::{has_shared_device, requirements_of};
 use crate::volumes::mounts::{self, DataMount};
-use crate::volumes::{self, Policy};
+use crate::volumes::{self, Policy, global};
 
 /// Bounds the ended claims on one copy: a job has a slot for each completion.
 const MAX_CLAIMS: usize = 256;
@@ -198,12 +198,31 @@ impl State {
         self.record_use(task, may_have_run(task));
     }
 
+    /// A claim on a node that the database has left ends once it has run on one of its present nodes.
+    pub(super) fn update_global_claims(&mut self, service: &Service, changed: Option<&Task>) {
+        let copies = global::copies(self, service, changed);
+        let Some(requirements) = copies.first().and_then(|_| requirements_of(self, service)) else {
+            return;
+        };
+        let (present, left): (Vec<_>, Vec<_>) = copies
+            .into_iter()
+            .partition(|it| self.node(it.node).is_some_and(|node| requirements.selects(node)));
+        for mut copy in left {
+            copy.global_claim.take_if(|_| !present.is_empty());
+            self.put_volume(copy);
+        }
+        present.into_iter().for_each(|it| self.put_volume(it));
+    }
+
     fn record_use(&mut self, task: &Task, has_run: bool) {
         let now = self.clock();
         let (Some(service), Some(node)) = (self.service(task.service).cloned(), claimed_node(task))
         else {
             return;
         };
+        if service.removed.is_none() {
+            self.update_global_claims(&service, Some(task));
+        }
         for mount in mounts::of_task(self, task) {
             let Some(known) = self.volume(&mount.name, node) else { continue };
             let mut volume = Volume::clone(known);

@@ -199,6 +199,7 @@ impl State {
         volume.forgotten = old.forgotten && volume.claims.is_empty();
         (volume.superseded, volume.dropped_at) = (old.superseded, old.dropped_at);
         volume.copied_at = None;
+        volume.global_claim = old.global_claim.clone().or(volume.global_claim);
         volume.last_used = volume.last_used.max(old.last_used);
         volume.last_written = volume.last_written.max(old.last_written);
         for mut claim in old.claims.iter().cloned() {
@@ -388,7 +389,12 @@ impl Transaction<'_> {
     pub(crate) fn forget_volume(&mut self, name: &VolumeName, node: NodeId) -> CommandResult {
         let Some(old) = self.state.volume(name, node).cloned() else { return Ok(Response::Done) };
         if self.state.node(node).is_some() {
-            let mut volume = Volume { forgotten: true, claims: Vec::new(), ..Volume::clone(&old) };
+            let mut volume = Volume {
+                forgotten: true,
+                claims: Vec::new(),
+                global_claim: None,
+                ..Volume::clone(&old)
+            };
             // No report would ever say that such a copy has been deleted.
             volume.superseded &= old.content != VolumeContent::Unknown;
             self.state.put_volume(volume);
