@@ -6,6 +6,7 @@
 pub(crate) mod anonymous;
 mod backup;
 mod commands;
+pub(crate) mod data_directory;
 mod engine;
 mod error;
 mod image_volumes;

@@ -16,6 +16,7 @@ use crate::engine::create::{self, CreateInputs};
 use crate::engine::resources::{self, KnownTasks};
 use crate::engine::{ContainerState, Docker, EngineError, ImageRequest};
 use crate::volumes::anonymous::SlotVolumes;
+use crate::volumes::data_directory;
 
 /// Why a step did not succeed.
 pub(super) enum StepError {
@@ -110,6 +111,8 @@ async fn act(
             let mut order = Cow::Borrowed(order()?);
             let has_inherited = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
             super::data_check::run(tools, orders, &order).await?;
+            let notes = tools.local_store.beside(data_directory::NOTES);
+            data_directory::check(engine, &order, container, &notes).await?;
             super::data_check::note_mounts(tools, orders, &order).await;
             if has_inherited {
                 match start(tools, &order, container).await {

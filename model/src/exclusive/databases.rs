@@ -198,7 +198,8 @@ pub(super) fn configured_directories(container: &ContainerSpec) -> Vec<PathBuf> 
 
 /// The configured directories, or else that of the official PostgreSQL image, which has one for each
 /// major version from 18 on. Empty if unknown.
-pub(super) fn known_directories(container: &ContainerSpec) -> Vec<PathBuf> {
+#[must_use]
+pub fn known_directories(container: &ContainerSpec) -> Vec<PathBuf> {
     let configured = configured_directories(container);
     let tag = base_name(&container.image).strip_prefix("postgres:");
     let major =
