@@ -81,7 +81,8 @@ fn readers_left_behind(state: &State, spec: &OperationSpec) -> Vec<String> {
         }
         let moved = spec.volumes.iter().find(|name| {
             let is_of_stack = || {
-                state.services_mounting(name).iter().any(|it| it.0.spec.stack() == service.spec.stack())
+                let stack = service.spec.stack();
+                stack.is_some() && state.services_mounting(name).iter().any(|it| it.0.spec.stack() == stack)
             };
             all.iter().any(|it| !it.writes && (name.contains(&it.name) || it.name.contains(name) && is_of_stack()))
         })?;

@@ -120,15 +120,18 @@ fn move_leaves_no_reader_on_the_old_copy() {
         ("/srv/app/public", "other", false),
         ("/srv", "s", false),
         ("/srv", "other", true),
+        ("/srv", "", true),
         ("/srv/apple", "s", true),
     ] {
         let mut world = TestCluster::with_workers(2);
+        let has_stacks = !stack.is_empty();
         for (name, stack, path, writes) in
             [("app", "s", "/srv/app", true), ("proxy", stack, path, false)]
         {
             let mount = json!({"Type": "bind", "Source": path, "Target": "/d", "ReadOnly": !writes, "BindOptions": {"CreateMountpoint": writes}});
             let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": ["node.hostname==w1"]}});
-            let labels = json!({model::spec::STACK_LABEL: stack});
+            let labels =
+                if has_stacks { json!({model::spec::STACK_LABEL: stack}) } else { json!({}) };
             world
                 .create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
             world.advance(Millis::from_secs(60));
