@@ -23,6 +23,16 @@ use crate::volumes::operations::hostname;
 use crate::volumes::{self, Policy, former, global, location, mounts};
 use crate::{State, placeholders};
 
+/// Unrelated programs keep their data there.
+const COMMON_PATHS: [&str; 2] = ["/config", "/data"];
+/// Words in the images, commands and paths of databases that can take each other's place.
+const DATABASE_KINDS: [&[&str]; 4] = [
+    &["postg", "pgdata", "pgsql", "pgvector", "timescale"],
+    &["mysql", "mariadb"],
+    &["mongo", "/data/db"],
+    &["redis", "valkey", "keydb"],
+];
+
 /// Whether the second place stands in for the first, although it has another name.
 pub(crate) type Follows<'a> = &'a dyn Fn(&Path, &Path) -> bool;
 
@@ -100,9 +110,8 @@ pub(crate) fn find(
     losses
 }
 
-/// For a service that a deploy goes on without, while it brings `newcomers`. One of the same image, or
-/// with data at the same path, takes its place. After a removal, so does any that begins on fresh data
-/// while nothing mounts the old.
+/// For a service that a deploy goes on without, while it brings `newcomers`. One with the same image,
+/// kind of database or distinctive mount point is that service under a new name.
 pub(crate) fn of_replaced(
     (state, after): (&State, &State),
     old: &Service,
@@ -120,35 +129,46 @@ pub(crate) fn of_replaced(
     let is_pruned = !is_removed && after.service_named(&old.spec.name).is_none();
     let judged = newcomers.iter().filter_map(|heir| {
         let task = &heir.task_template;
-        let shares_path = !paths(task).is_disjoint(&paths(old.task()));
-        let is_alike = shares_path || image(task) == image(old.task());
-        let mut losses = find(state, old, heir, follows);
-        losses.retain_mut(|it| {
+        let shared = &paths(task) & &paths(old.task());
+        let is_alike = image(task) == image(old.task())
+            || shared.iter().any(|it| !COMMON_PATHS.contains(&it.0.as_str()))
+            || database_kind(task).is_some_and(|it| Some(it) == database_kind(old.task()));
+        let mut losses = is_alike.then(|| find(state, old, heir, follows))?;
+        losses.retain(|it| {
             // Without other data in that place, it may be a tool or a worker of the same image.
             let is_tool =
                 heir.mode.replicated_job.is_some() || runs_only_tools(task, &it.mount.target);
             let is_needed =
                 it.is_database && is_removed || model::anonymous::parse(&it.mount.source).is_some();
-            if is_alike && (is_pruned || !it.instead.0.is_empty() || is_needed && !is_tool) {
-                return true;
-            }
-            let Some(fresh) = fresh_data(state, task).filter(|_| is_removed) else { return false };
-            it.instead = (fresh.source.clone(), PathBuf::from(&fresh.target));
-            let mut mounted = after.live_services().flat_map(|other| other.task().mounts());
-            !mounted.any(|other| other.source == it.mount.source && !other.read_only)
+            is_pruned || !it.instead.0.is_empty() || is_needed && !is_tool
         });
-        (!losses.is_empty() || shares_path).then(|| (heir.name.clone(), losses))
+        (!losses.is_empty() || !shared.is_empty()).then(|| (heir.name.clone(), losses))
     });
     judged.min_by_key(|(_, losses)| losses.len())
 }
 
-/// A mount that the task is to fill, and of which no node is known to have data.
-fn fresh_data<'a>(state: &State, task: &'a TaskSpec) -> Option<&'a Mount> {
-    let created = task.mounts().filter(|it| it.is_local_volume() || creates_source(it));
-    exclusive_mounts(task).chain(created).find(|it| {
-        it.is_writable_data()
-            && mounts::directory(&it.target).is_some()
-            && !state.volumes_named(&VolumeName(it.source.clone())).any(|copy| copy.holds_data())
+fn database_kind(task: &TaskSpec) -> Option<usize> {
+    let (container, mount) = task.container_spec.as_ref().zip(exclusive_mounts(task).next())?;
+    let command = container.command.iter().chain(&container.args).map(String::as_str);
+    let mut texts =
+        [model::exclusive::image_name(container), mount.target.as_str()].into_iter().chain(command);
+    texts.find_map(|text| {
+        DATABASE_KINDS.iter().position(|all| all.iter().any(|it| text.contains(*it)))
+    })
+}
+
+/// Names the data of a removed service that nothing mounts in this state.
+pub(crate) fn left_behind(state: &State, service: &str) -> Option<String> {
+    let left = state.volumes().filter(|copy| {
+        let mut mounted = state.live_services().flat_map(|it| it.task().mounts());
+        former::notes(copy).any(|it| it.0 == service)
+            && (copy.last_written.is_some() || copy.global_claim.is_some())
+            && state.services_mounting(&copy.name).is_empty()
+            && !mounted.any(|it| it.source == copy.name.0)
+    });
+    let left = Vec::from_iter(left.map(|it| format!("{} on {}", it.name, it.hostname)));
+    (!left.is_empty()).then(|| {
+        format!("the data of {service} stays in {}, which no service will mount", few(&left))
     })
 }
 
@@ -187,7 +207,7 @@ pub(crate) fn of_node_labels(state: &State, id: NodeId, labels: &Labels) -> Vec<
                 "{name} would run without the data in {data} on {host}. To keep it, let {host} have \
                  the labels that its constraints ask for. If the other nodes have that data, or {name} \
                  can do without it, first run `swarmctl service update --label-add \
-                 {ACCEPT_DATA_LOSS_LABEL}={names} {name}`. No file is deleted"
+                 {ACCEPT_DATA_LOSS_LABEL}={names} {name}`, and remove that label afterwards. No file is deleted"
             )
         })
     });
@@ -448,8 +468,7 @@ impl MountChange<'_> {
             && self.replacement().is_none_or(is_prepared)
             && !self.old.spec.labels.contains_key(former::REPOSITORY_LABEL)
             && exclusive_mounts(&self.was.task).all(|it| it != self.mount);
-        let is_replaced = self.is_renamed && self.old.removed.is_some();
-        let was_unused = copy.content != VolumeContent::Data && self.is_dropped() && !is_replaced;
+        let was_unused = copy.content != VolumeContent::Data && self.is_dropped();
         has_never_worked || was_unused || is_configuration || copy.content == VolumeContent::Shared
     }
 }

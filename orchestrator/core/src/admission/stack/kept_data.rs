@@ -39,18 +39,23 @@ impl DryRun {
         let open = removed.iter().filter(|it| !it.is_settled || lists(request, &it.spec.name));
         let open = Vec::from_iter(open.map(|it| former::revived(before, it)));
         let known = services_of(before, stack).into_iter().map(|it| &**it).chain(&open);
+        let mut left = Vec::new();
         let losses = known.filter_map(|old: &Service| {
             let name = &old.spec.name;
             let kept = self.state.service_named(name);
             if lists(request, name) {
                 Some((name.clone(), data_loss::find(before, old, &kept?.spec, &follows)))
             } else if kept.is_none() || has_dropped(before, stack, request, name) {
+                if kept.is_none() && !newcomers.is_empty() {
+                    left.extend(data_loss::left_behind(&self.state, name));
+                }
                 data_loss::of_replaced((before, &self.state), old, &newcomers, &follows)
             } else {
                 None
             }
         });
         self.problems = data_loss::describe(&Vec::from_iter(losses));
+        self.warnings.extend(left);
     }
 }
 
@@ -70,7 +75,9 @@ fn has_dropped(state: &State, stack: &str, request: &StackRequest, service: &str
         Some((source.directory.clone(), names, source.profiles.clone()))
     };
     let previous = history.revisions.iter().map(|it| &it.request).rfind(|old| {
-        files(old) == files(request) || old.services.iter().any(|it| lists(request, &it.name))
+        // Without files, only the replacement of a sole service looks like a new version.
+        files(old) == files(request) && (old.source.is_some() || old.services.len() == 1)
+            || old.services.iter().any(|it| lists(request, &it.name))
     });
     previous.is_some_and(|it| lists(it, service))
 }

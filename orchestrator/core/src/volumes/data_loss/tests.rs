@@ -223,8 +223,10 @@ fn removed_service_comes_back_only_with_its_data() {
         ("app a:/d", "db app:2 a:/d, second app b:/d", true),
         ("app a:/d", "store app a:/d, second app b:/d", true),
         ("app a:/d", "worker app", true),
-        ("minio a:/data", "cache redis b:/data", false),
-        ("app a:/d", "store fork b:/e", false),
+        ("minio a:/data", "cache redis b:/data", true),
+        ("app a:/d", "store fork b:/e", true),
+        ("app a:/d", "store fork b:/d", false),
+        ("postgres:17 a:PG/data", "cache redis b:/data", true),
         ("postgres:17 a:PG/data", "store own b:/bitnami/postgresql", false),
         ("app a:/d", "store fork a:/e, cache redis b:/data", true),
         ("app a:/d", "web nginx /given:/conf", true),
@@ -541,5 +543,22 @@ fn removed_global_database_comes_back_only_with_its_data() {
             let deployed = deploy(&mut world, &[pinned(name, new)], &DeployOptions::default());
             assert_eq!(deployed.is_ok(), passes, "{old} -> {name} {new} {labels}: {deployed:?}");
         }
+    }
+}
+
+#[test]
+fn swap_for_another_program_passes_and_names_the_data_that_stays() {
+    for is_removed in [false, true] {
+        let mut world = running(FeatureLevel::LATEST, "minio a:/data");
+        if is_removed {
+            remove(&mut world);
+        }
+        let request = json!({"Services": [spec("cache", "redis b:/data")]});
+        let request: StackRequest = serde_json::from_value(request).expect("valid");
+        let options = DeployOptions { prune: Prune::Services, ..DeployOptions::default() };
+        let plan =
+            stack::deploy(&world.state, "s", &request, &options, Context::simulated(world.now));
+        let warnings = plan.expect("a swap").warnings.join("\n");
+        assert!(warnings.contains("the data of db stays in volume a on m1"), "{warnings}");
     }
 }
