@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use model::exclusive::known_directories;
 use model::spec::ContainerSpec;
-use model::wire::orders::TaskOrder;
+use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::JobError;
 use serde_json::Value;
 
@@ -20,9 +20,10 @@ use crate::engine::Docker;
 /// In the agent's data directory, with a file for each slot.
 pub(crate) const NOTES: &str = "database-directories";
 
-/// For a container that is about to start.
+/// For a container that is about to start. Below feature level 4 its directory is only noted.
 pub(crate) async fn check(
     engine: &Arc<Docker>,
+    orders: &Orders,
     order: &TaskOrder,
     container: &str,
     notes: &Path,
@@ -31,11 +32,17 @@ pub(crate) async fn check(
     let Some((spec, (slot, _))) = spec.zip(order.name.rsplit_once('.')) else { return Ok(()) };
     let inspected = Engine(engine.clone()).inspect(container).await.map_err(|it| it.0)?;
     let (spec, note) = (ContainerSpec::clone(spec), notes.join(slot));
-    let found = blocking(move || Ok(refuse_or_note(spec, &inspected, &note))).await;
+    let may_refuse = orders.cluster.records_anonymous_volumes;
+    let found = blocking(move || Ok(refuse_or_note(spec, &inspected, &note, may_refuse))).await;
     found.map_err(|it| it.0)?.map_or(Ok(()), |why| Err(JobError::permanent(why)))
 }
 
-fn refuse_or_note(mut spec: ContainerSpec, container: &Value, note: &Path) -> Option<String> {
+fn refuse_or_note(
+    mut spec: ContainerSpec,
+    container: &Value,
+    note: &Path,
+    may_refuse: bool,
+) -> Option<String> {
     let of_spec = known_directories(&spec).into_iter().next();
     let is_judged = of_spec.is_some();
     spec.env = serde_json::from_value(container["Config"]["Env"].clone()).unwrap_or_default();
@@ -44,7 +51,7 @@ fn refuse_or_note(mut spec: ContainerSpec, container: &Value, note: &Path) -> Op
     if old.as_ref() == Some(&new) {
         return None;
     }
-    if let Some(old) = old.filter(|it| !is_judged && has_files(container, it))
+    if let Some(old) = old.filter(|it| may_refuse && !is_judged && has_files(container, it))
         && !has_files(container, &new)
     {
         let (old, new) = (old.display(), new.display());
@@ -97,7 +104,7 @@ mod tests {
             let container = json!({"Config": {"Env": [variable]}, "Mounts": mounts});
             let env = Vec::from_iter(is_in_spec.then_some(variable));
             let spec = ContainerSpec { env, ..ContainerSpec::default() };
-            let refusal = refuse_or_note(spec, &container, &home.path().join("notes/db.1"));
+            let refusal = refuse_or_note(spec, &container, &home.path().join("notes/db.1"), true);
             assert_eq!(refusal.is_none(), starts, "{directory}: {refusal:?}");
         }
         Ok(())

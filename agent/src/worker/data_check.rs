@@ -55,18 +55,17 @@ async fn check_disks(
     orders: &Orders,
     writes: bool,
 ) -> Result<(), StepError> {
+    // Below feature level 4 a disk may be retired without a word.
+    if !orders.cluster.records_anonymous_volumes {
+        return Ok(());
+    }
     let Some(path) = inventory::directory_of(&tools.engine, name).await? else { return Ok(()) };
     let (list, cluster) = (tools.local_store.beside(data_disks::LIST), orders.cluster.id);
     // A reader of a wider tree, such as a backup agent, goes on with the disks that are there.
     let needs_inner = writes || orders.node.copies.contains_key(name);
-    // Below feature level 4 a disk may be retired without a word, so disks are only listed.
-    let is_guarded = orders.cluster.records_anonymous_volumes;
     on_thread(name, move || {
         let file = list.display();
         data_disks::note(&list, &data_disks::mounted(&MountTable::of("self"), &path, writes));
-        if !is_guarded {
-            return Ok(());
-        }
         let mut points = data_disks::listed(&list)
             .map_err(|error| StepError::Refused(format!("cannot read {file}: {error}")))?;
         let found = generations::update(&path, |_| None).unwrap_or_default();

@@ -112,7 +112,7 @@ async fn act(
             let has_inherited = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
             super::data_check::run(tools, orders, &order).await?;
             let notes = tools.local_store.beside(data_directory::NOTES);
-            data_directory::check(engine, &order, container, &notes).await?;
+            data_directory::check(engine, orders, &order, container, &notes).await?;
             super::data_check::note_mounts(tools, orders, &order).await;
             if has_inherited {
                 match start(tools, &order, container).await {

@@ -211,7 +211,11 @@ impl State {
             copy.global_claim.take_if(|_| !present.is_empty());
             self.put_volume(copy);
         }
-        present.into_iter().for_each(|it| self.put_volume(it));
+        for copy in present {
+            if self.volume(&copy.name, copy.node).is_none_or(|it| **it != copy) {
+                self.put_volume(copy);
+            }
+        }
     }
 
     fn record_use(&mut self, task: &Task, has_run: bool) {
