@@ -215,6 +215,8 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
             Arc::new(Docker::new(&engine.socket)),
             agent::transport::LeaderLink::default(),
             &std::env::temp_dir(),
+            &order_store,
+            Arc::default(),
         ),
         spool_dir: std::env::temp_dir(),
         engine: Arc::new(Docker::new(&engine.socket)),

@@ -188,6 +188,8 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
             engine.clone(),
             agent::transport::LeaderLink::default(),
             home,
+            &order_store,
+            Arc::default(),
         ),
         spool_dir: std::env::temp_dir(),
         net: Arc::new(agent::dataplane::NoNetworking::default()),

@@ -3,9 +3,11 @@
 //! Managers may be restored from a backup, and files change without them. So a container starts
 //! only on the generation that the managers know of, or on one that descends from it.
 
-use model::object::Replica;
 use model::object::generation::{DataWriter, Generation, Timeline};
+use model::object::{Replica, Slot};
+use model::storage::VolumeName;
 use model::wire::inventory::CopyOrder;
+use model::wire::orders::{Orders, TaskOrder};
 use model::{ClusterId, Id, Millis, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +49,24 @@ pub enum StartObstacle {
     Unreported,
     /// They have decided against it.
     Refused,
+}
+
+/// The order for a copy that the task is about to start on; `None` if that gets no generation.
+///
+/// The managers hear of a database's anonymous volume only from its first container.
+#[must_use]
+pub fn start_order(orders: &Orders, task: &TaskOrder, name: &VolumeName) -> Option<CopyOrder> {
+    orders.node.copies.get(name).cloned().or_else(|| {
+        let Slot::Replica(slot) = task.slot else { return None };
+        let own = task.database_volume(&model::anonymous::parse(&name.0)?.1)?;
+        (own == name.0 && orders.cluster.records_anonymous_volumes).then(|| CopyOrder::Keep {
+            owner: Replica { service: task.service_name.clone(), slot },
+            known: None,
+            is_written: false,
+            is_chosen: false,
+            dropped_at: None,
+        })
+    })
 }
 
 impl FoundCopy {

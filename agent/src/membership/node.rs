@@ -157,7 +157,13 @@ impl RunningNode {
             spool_dir: config.data_dir.clone(),
             usage: monitor.usage.clone(),
             logs,
-            volumes: VolumeService::new(parts.engine.clone(), leader, &config.data_dir),
+            volumes: VolumeService::new(
+                parts.engine.clone(),
+                leader,
+                &config.data_dir,
+                &order_store,
+                reports.rescan.clone(),
+            ),
             net: parts.net.clone(),
         };
         let reconciler = NodeReconciler {

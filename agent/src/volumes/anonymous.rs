@@ -45,16 +45,20 @@ impl<'a> SlotVolumes<'a> {
 
     /// The order, with a name for each anonymous volume that holds a database.
     pub(crate) async fn named(&self) -> std::result::Result<TaskOrder, JobError> {
-        let mut order = self.order.clone();
         let Some(container) =
-            self.order.spec.container_spec.as_ref().filter(|_| order.keeps_volumes)
+            self.order.spec.container_spec.as_ref().filter(|_| self.order.keeps_volumes)
         else {
-            return Ok(order);
+            return Ok(self.order.clone());
         };
         let path = format!("/images/{}/json", container.image);
         let image = self.engine.get(&path).await.map_err(|it| it.0)?;
         let of_image = image["Config"]["Volumes"].as_object().into_iter().flat_map(|it| it.keys());
-        for path in of_image.chain(container.mounts.iter().map(|it| &it.target)) {
+        Ok(self.with_names(of_image.chain(container.mounts.iter().map(|it| &it.target))))
+    }
+
+    fn with_names<'p>(&self, paths: impl Iterator<Item = &'p String>) -> TaskOrder {
+        let mut order = self.order.clone();
+        for path in paths {
             let path = path.trim_end_matches('/');
             if let Some(name) = order.database_volume(path)
                 && let Some(spec) = with_volume(&order.spec, path, &name, order.stack.as_deref())
@@ -62,18 +66,19 @@ impl<'a> SlotVolumes<'a> {
                 order.spec = Arc::new(spec);
             }
         }
-        Ok(order)
+        order
     }
 
-    /// Gives a container that is about to start the data of its predecessor. False if it has to do
-    /// without its database's volume: managers below feature level 4 update it start-first.
+    /// Gives a container that is about to start the data of its predecessor. Returns the order with
+    /// the volumes that the container has. `None` if it has to do without that of its database:
+    /// managers below feature level 4 update it start-first.
     pub(crate) async fn inherit(
         &self,
         orders: &Orders,
         container: &str,
-    ) -> std::result::Result<bool, JobError> {
+    ) -> std::result::Result<Option<TaskOrder>, JobError> {
         if !self.order.keeps_volumes {
-            return Ok(true);
+            return Ok(Some(self.order.clone()));
         }
         self.inherit_all(orders, container).await.map_err(|it| it.0)
     }
@@ -110,11 +115,12 @@ impl<'a> SlotVolumes<'a> {
         Ok(found)
     }
 
-    async fn inherit_all(&self, orders: &Orders, container: &str) -> Result<bool> {
+    async fn inherit_all(&self, orders: &Orders, container: &str) -> Result<Option<TaskOrder>> {
         let own = self.engine.inspect(container).await?;
         let volumes = of_container(&own);
+        let named = self.with_names(volumes.iter().filter(|it| it.is_named()).map(|it| &it.path));
         if volumes.is_empty() || own["State"]["Status"] != "created" {
-            return Ok(true);
+            return Ok(Some(named));
         }
         let others = self.others().await?;
         for volume in volumes {
@@ -143,7 +149,7 @@ impl<'a> SlotVolumes<'a> {
                 if let Some((other, _)) = earlier.iter().find(|(other, _)| is_running(other)) {
                     let error = in_use(orders, other, &volume.path);
                     let waits = error.0.is_transient || orders.cluster.records_anonymous_volumes;
-                    return if waits { Err(error) } else { Ok(false) };
+                    return if waits { Err(error) } else { Ok(None) };
                 }
                 // Its task may have ended under an older agent.
                 if let Some((_, from)) = earlier.into_iter().next().filter(|it| !it.1.is_named()) {
@@ -152,7 +158,7 @@ impl<'a> SlotVolumes<'a> {
                 }
             }
         }
-        Ok(true)
+        Ok(Some(named))
     }
 
     async fn keep_all(&self, container: &str) -> Result<()> {

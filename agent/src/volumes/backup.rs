@@ -14,6 +14,7 @@ use model::Timestamp;
 use model::api::{BackupSnapshot, Moment};
 use model::automation::Retention;
 use model::object::{OperationOutcome, SnapshotState};
+use model::storage::VolumeName;
 use model::wire::volumes::{
     CLUSTER_SUBJECT, Comparison, DumpCommand, FilePass, SnapshotContent, SnapshotSeries,
 };
@@ -159,9 +160,9 @@ fn volume_tag(key: &str, name: &str, value: &str) -> String {
 }
 
 /// `None` if the directory has no generation.
-async fn generation_tag(name: &str, path: PathBuf) -> Option<String> {
-    let generation = blocking(move || crate::generations::update(&path, |_| None)).await.ok()??;
-    let tag = serde_json::to_vec(&(name, generation.of_snapshot())).ok()?;
+async fn generation_tag(context: &Context, name: &VolumeName, path: PathBuf) -> Option<String> {
+    let generation = context.stamper.ensure(name, path).await?;
+    let tag = serde_json::to_vec(&(&name.0, generation.of_snapshot())).ok()?;
     Some(format!("generation={}", BASE64URL_NOPAD.encode(&tag)))
 }
 
@@ -173,7 +174,7 @@ pub(super) async fn save_dump(context: &Context, dump: &DumpCommand) -> Result<(
     }
     let path = context.engine.existing(&dump.volume).await?.path;
     let root = path.metadata()?;
-    let mut tags = Vec::from_iter(generation_tag(name, path).await);
+    let mut tags = Vec::from_iter(generation_tag(context, &dump.volume, path).await);
     tags.push(volume_tag("volume", name, DUMP));
     tags.push(format!("owner={}:{}:{}", root.uid(), root.gid(), root.mode() & 0o7777));
     commands::dump(context, &dump.container, &dump.command, &directory.join(DUMP)).await?;
@@ -205,7 +206,7 @@ pub(super) async fn snapshot(
                 let path =
                     context.engine.existing(&name).await?.path.to_string_lossy().into_owned();
                 tags.push(volume_tag("volume", &name.0, &path));
-                tags.extend(generation_tag(&name.0, PathBuf::from(&path)).await);
+                tags.extend(generation_tag(context, &name, PathBuf::from(&path)).await);
                 if pass == FilePass::Preliminary {
                     context.engine.check_only_tasks_use(&name).await?;
                 }

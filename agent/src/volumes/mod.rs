@@ -23,6 +23,7 @@ mod restore;
 mod retention;
 mod rsync;
 mod staging;
+mod stamper;
 mod survey;
 mod verify;
 
@@ -36,13 +37,14 @@ use model::object::{OperationOutcome, RepositoryAccess};
 use model::wire::volumes::{VolumeCall, VolumeJob};
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use self::engine::Engine;
 use self::error::{Result, blocking, permanent};
 use self::restic::Restic;
 pub use self::rsync::{RSYNC_SHELL, run_rsync_shell};
 use crate::engine::{Docker, labels};
+use crate::orders::OrderStore;
 use crate::transport::LeaderLink;
 
 /// In the agent's data directory.
@@ -57,6 +59,7 @@ pub struct VolumeService {
     data_dir: PathBuf,
     cache: PathBuf,
     jobs: jobs::Jobs,
+    stamper: stamper::Stamper,
     staged: staging::StagedDirectories,
 }
 
@@ -72,19 +75,27 @@ struct Context {
     leader: LeaderLink,
     cache: PathBuf,
     staged: staging::StagedDirectories,
+    stamper: stamper::Stamper,
     token: String,
     progress: watch::Sender<TransferProgress>,
 }
 
 impl VolumeService {
     #[must_use]
-    pub fn new(engine: Arc<Docker>, leader: LeaderLink, data_dir: &Path) -> Self {
+    pub fn new(
+        engine: Arc<Docker>,
+        leader: LeaderLink,
+        data_dir: &Path,
+        orders: &OrderStore,
+        rescan: Arc<Notify>,
+    ) -> Self {
         VolumeService {
             engine: Engine(engine),
             leader,
             data_dir: data_dir.to_owned(),
             cache: data_dir.join(CACHE),
             jobs: jobs::Jobs::default(),
+            stamper: stamper::Stamper { orders: orders.latest(), rescan },
             staged: staging::StagedDirectories::default(),
         }
     }
@@ -125,9 +136,9 @@ impl VolumeService {
                 json!(self.jobs.poll(&token, step).await)
             }
             VolumeCall::Progress { token } => json!(self.jobs.progress(&token)),
-            VolumeCall::Survey { volume, since, is_final } => json!(
-                survey::of_source(&self.engine, &volume, since, is_final).await.map_err(|it| it.0)
-            ),
+            VolumeCall::Survey { volume, since, is_final } => {
+                json!(survey::of_source(self, &volume, since, is_final).await.map_err(|it| it.0))
+            }
             VolumeCall::WrittenImageVolumes { container } => {
                 json!(image_volumes::written(&self.engine, &container).await?)
             }
@@ -167,8 +178,16 @@ impl VolumeService {
     }
 
     fn context(&self, token: String) -> Context {
-        let VolumeService { engine, leader, cache, staged, .. } = self.clone();
-        Context { engine, leader, cache, staged, token, progress: watch::Sender::default() }
+        let VolumeService { engine, leader, cache, staged, stamper, .. } = self.clone();
+        Context {
+            engine,
+            leader,
+            cache,
+            staged,
+            stamper,
+            token,
+            progress: watch::Sender::default(),
+        }
     }
 }
 

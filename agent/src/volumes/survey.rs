@@ -10,7 +10,7 @@ use model::wire::volumes::Survey;
 use walkdir::{DirEntry, WalkDir};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::engine::Engine;
+use super::VolumeService;
 use super::error::{Result, blocking};
 use super::staging::flush;
 
@@ -18,12 +18,14 @@ use super::staging::flush;
 const MAX_LISTED: usize = 2 << 20;
 
 pub(super) async fn of_source(
-    engine: &Engine,
+    service: &VolumeService,
     name: &VolumeName,
     since: Option<i64>,
     is_final: bool,
 ) -> Result<Survey> {
+    let engine = &service.engine;
     let volume = engine.existing(name).await?;
+    service.stamper.ensure(name, volume.path.clone()).await;
     // File times lag behind the clock by up to a tick.
     let at = jiff::Timestamp::now().as_second() - 1;
     if is_final {

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent_core::generations::StartObstacle;
+use agent_core::generations::{StartObstacle, start_order};
 use model::storage::VolumeName;
+use model::wire::inventory::CopyOrder;
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::WrittenMount;
 use tokio::sync::oneshot;
@@ -27,11 +28,9 @@ pub(super) async fn run(
             check_disks(tools, &name, orders, !mount.read_only).await?;
         }
         let name = data_disks::name_of(&mount.source);
-        if !orders.node.copies.contains_key(&name) {
-            continue;
-        }
+        let Some(order) = start_order(orders, task, &name) else { continue };
         let Some(path) = inventory::directory_of(&tools.engine, &name).await? else { continue };
-        let obstacle = check(path, &name, orders, !mount.read_only).await?;
+        let obstacle = check(path, &name, order, orders, !mount.read_only).await?;
         tools.reports.rescan.notify_one();
         match obstacle {
             None => {}
@@ -93,10 +92,10 @@ async fn check_disks(
 async fn check(
     path: PathBuf,
     name: &VolumeName,
+    order: CopyOrder,
     orders: &Orders,
     writes: bool,
 ) -> Result<Option<StartObstacle>, StepError> {
-    let order = orders.node.copies[name].clone();
     let (cluster, node) = (orders.cluster.id, orders.node.id);
     on_thread(name, move || {
         let mut obstacle = None;
@@ -119,7 +118,7 @@ pub(super) async fn note_mounts(tools: &WorkerTools, orders: &Orders, task: &Tas
             bind.and_then(|it| it.options.get("device")).unwrap_or(&mount.source),
         );
         let is_data = mount.is_writable_data() && (name.is_directory() || mount.is_local_volume());
-        if !is_data || !task.keeps_volumes || orders.node.copies.contains_key(&name) {
+        if !is_data || !task.keeps_volumes || start_order(orders, task, &name).is_some() {
             continue;
         }
         let new = WrittenMount {

@@ -109,12 +109,13 @@ async fn act(
         TaskStep::Create => Ok(After::Inspected(Some(make(tools, orders, order()?).await?))),
         TaskStep::Start { container } => {
             let mut order = Cow::Borrowed(order()?);
-            let has_inherited = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
-            super::data_check::run(tools, orders, &order).await?;
+            let named = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
+            let mounted = named.as_ref().unwrap_or(order.as_ref());
+            super::data_check::run(tools, orders, mounted).await?;
             let notes = tools.local_store.beside(data_directory::NOTES);
             data_directory::check(engine, orders, &order, container, &notes).await?;
-            super::data_check::note_mounts(tools, orders, &order).await;
-            if has_inherited {
+            super::data_check::note_mounts(tools, orders, mounted).await;
+            if named.is_some() {
                 match start(tools, &order, container).await {
                     // To a prune on the engine, the network of a container that has not started looks unused.
                     Err(StepError::Refused(why)) if is_network_missing(&why) => {}

@@ -154,6 +154,20 @@ fn end_of_a_database_is_reported_only_after_its_data_is_kept() {
 }
 
 #[test]
+fn anonymous_database_is_stamped_before_the_managers_know_of_it() {
+    let order = TaskOrder { keeps_volumes: true, ..order(task(1), Desired::Running) };
+    for (name, is_recorded, is_stamped) in [
+        ("web.1.anonymous.var.lib.mysql", true, true),
+        ("web.1.anonymous.var.lib.mysql", false, false),
+        ("other.1.anonymous.var.lib.mysql", true, false),
+    ] {
+        let (mut orders, name) = (Orders::default(), model::storage::VolumeName(name.into()));
+        orders.cluster.records_anonymous_volumes = is_recorded;
+        assert_eq!(crate::generations::start_order(&orders, &order, &name).is_some(), is_stamped);
+    }
+}
+
+#[test]
 fn a_task_with_a_health_check_runs_once_it_has_passed() {
     let mut one = One::started(running(ContainerHealth::Starting));
     assert_eq!(one.state(), TaskState::Starting);
