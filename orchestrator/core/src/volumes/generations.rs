@@ -33,6 +33,11 @@ pub(crate) fn rivals<'a>(state: &'a State, own: &Volume) -> Vec<&'a Volume> {
     Vec::from_iter(others.filter(|it| is_rival(state, own, it)))
 }
 
+/// Like [`Volume::is_spare`], but without content.
+pub(crate) fn is_empty_spare(copy: &Volume) -> bool {
+    copy.content == VolumeContent::Empty && copy.lacks.is_none() && !copy.forgotten
+}
+
 /// A reader takes any copy without a generation, so its claim says nothing for that copy.
 fn is_unused(copy: &Volume) -> bool {
     copy.last_written.is_none()
@@ -143,11 +148,12 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
             let what = "is an old copy: its data was moved or restored to another host";
             let mut others = state.volumes_named(&copy.name).filter(|it| {
                 let is_same = |it: &Generation| !it.is_retired && it.data == found.data;
-                it.is_spare() && it.claims.is_empty() && it.generation.as_ref().is_some_and(is_same)
+                let is_usable = it.is_spare() || (is_empty_spare(it) && it.content == copy.content);
+                is_usable && it.claims.is_empty() && it.generation.as_ref().is_some_and(is_same)
             });
             if let Some(other) = others.find(|it| state.node(it.node).is_some()) {
                 let (host, command) = (&other.hostname, use_command(other));
-                let remedy = format!("To use the copy on {host}: {command}.{restore} {go_on}");
+                let remedy = format!("To use the copy on {host}: {command}. {go_on}");
                 return Some((summary(what), remedy));
             }
             (what, "Let that host join")

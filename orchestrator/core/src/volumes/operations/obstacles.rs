@@ -10,6 +10,7 @@ use model::reason::Objection;
 use super::{hostname, is_interruptible, is_ready};
 use crate::State;
 use crate::node_filter::TaskRequirements;
+use crate::released::level3;
 use crate::volumes::{self, Policy, generations, mounts};
 
 /// One clause for each.
@@ -26,10 +27,14 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
     );
     let from = spec.origin();
     let reads = matches!(spec.kind, OperationKind::Move { .. } | OperationKind::Backup { .. });
+    // A restore brings together a replica that has only some of its volumes there.
+    let gathers = !level3::omits_generations(state)
+        && matches!(&spec.kind, OperationKind::Restore { replica, .. }
+            if state.volumes_on(from).any(|it| spec.volumes.contains(&it.name) && it.is_owned_by(replica)));
     for name in &spec.volumes {
         let (valid, own) = (state.volume(name, from), state.volume(name, spec.node));
         let is_gone = valid.is_none_or(|it| it.content == VolumeContent::Missing);
-        let is_stale = valid.is_some_and(|it| it.superseded);
+        let is_stale = !gathers && valid.is_some_and(|it| it.superseded);
         if (reads && is_gone) || (is_stale && (reads || spec.kind.relocates())) {
             found.push(format!("{name} is no longer on {}", hostname(state, from)));
         }

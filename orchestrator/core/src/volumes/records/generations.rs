@@ -10,8 +10,9 @@ use model::wire::inventory::{Inventory, VolumeReport};
 
 use crate::command::{CommandError, CommandResult, Response};
 use crate::released::level3;
-use crate::volumes::generations::{displaced, leaves_data};
-use crate::volumes::{has_vanished, mounts};
+use crate::volumes::generations::{displaced, is_empty_spare, leaves_data};
+use crate::volumes::operations::is_ready;
+use crate::volumes::{has_vanished, location, mounts};
 use crate::{State, Transaction};
 
 impl State {
@@ -174,6 +175,43 @@ impl State {
         if self.volumes_named(name).any(|it| it.is_intact() && it.writers().next().is_some()) {
             self.shelve_retired(name);
         }
+        self.gather_empty(name);
+    }
+
+    /// Lets the empty volumes of this one's writers follow their other data. Generations do not
+    /// suffice, because hosts drop those that a former cluster has left on empty directories.
+    fn gather_empty(&mut self, name: &VolumeName) {
+        let writers = self.volumes_named(name).flat_map(|it| it.writers());
+        let writers = writers.filter(|it| self.claims_of(&it.service, it.slot).len() > 1);
+        let slots = BTreeSet::from_iter(writers.map(|it| (it.service.clone(), it.slot)));
+        for (service, slot) in slots {
+            for (old, new) in self.empty_apart(&service, slot).unwrap_or_default() {
+                self.replace_copies(new, &[&old]);
+            }
+        }
+    }
+
+    /// The slot's empty copies on other nodes than its data, each with the one beside that data.
+    fn empty_apart(&self, service: &str, slot: u64) -> Option<Vec<(Volume, Volume)>> {
+        let service = self.service_named(service).filter(|_| !level3::omits_generations(self))?;
+        let template = service.templates.get(&service.template)?;
+        let own = location::own_claims(self, service, template, Slot::Replica(slot));
+        let written = own.into_iter().filter(|it| it.1.writes).map(|it| it.0);
+        let (empty, others): (Vec<&Volume>, Vec<&Volume>) =
+            written.partition(|it| it.content == VolumeContent::Empty);
+        let home = others.iter().find(|it| it.is_spare() && it.generation.is_some())?.node;
+        let pairs = empty.into_iter().filter_map(|old| {
+            let new = self.volume(&old.name, home).filter(|it| it.claims.is_empty())?;
+            let is_own =
+                new.generation.as_ref().is_some_and(|it| old.is_owned_by(&it.writer.owner));
+            // A silent node may have written to it since, and a bare mount point looks empty.
+            let is_empty = is_ready(self, old.node) && (old.is_intact() || old.is_retired());
+            let fits = new.content == VolumeContent::Empty || (new.is_spare() && is_own);
+            // Another service may go on with it where it is.
+            let is_shared = old.writers().any(|it| !it.is_of(&service.spec.name, slot));
+            (is_empty && fits && !is_shared).then(|| (old.clone(), new.chosen()))
+        });
+        others.iter().all(|it| it.node == home).then_some(pairs.collect())
     }
 
     /// No task waits any longer for the data that has replaced the unclaimed retired copies.
@@ -201,7 +239,12 @@ impl State {
                 && found.writer.cluster == expected.writer.cluster
                 && !found.is_copied
                 && (is_unclaimed || is_free && old.is_owned_by(&found.writer.owner));
-            (copy.node != old.node && is_present && copy.is_spare() && is_heir)
+            // What has moved may have run empty since, as it may in its place.
+            let may_be_empty = self.is_written_here(found)
+                && found.timeline.id != expected.timeline.id
+                && !self.must_have_data(old);
+            let is_usable = copy.is_spare() || (may_be_empty && is_empty_spare(copy));
+            (copy.node != old.node && is_present && is_usable && is_heir)
                 .then_some((&**copy, found))
         }));
         let newest = heirs.iter().find(|(_, it)| heirs.iter().all(|other| it.includes(other.1)));
@@ -240,6 +283,7 @@ impl Transaction<'_> {
             self.forget_volume(name, other.node)?;
         }
         self.state.replace_copies(chosen, &old);
+        self.state.gather_empty(name);
         self.state.request_scan();
         others.iter().for_each(|it| self.replan_node(it.node));
         Ok(Response::Done)

@@ -100,7 +100,7 @@ impl State {
     }
 
     /// A spool directory may run empty. That of a database has then lost its disk.
-    fn must_have_data(&self, volume: &Volume) -> bool {
+    pub(super) fn must_have_data(&self, volume: &Volume) -> bool {
         matches!(volume.content, VolumeContent::Data | VolumeContent::Missing)
             && mounts::is_exclusive(self, volume)
     }
