@@ -7,7 +7,7 @@ use model::automation::{BackupMode, BackupPolicy};
 use model::exclusive::exclusive_mounts;
 use model::object::{
     BackupOptions, BackupRecord, BackupSubject, OperationKind, OperationSpec, Replica, Service,
-    Slot, SnapshotState, Template, Volume,
+    Slot, SnapshotState, Template, Volume, VolumeContent,
 };
 use model::spec::Mount;
 use model::storage::VolumeName;
@@ -190,5 +190,26 @@ pub(crate) fn restore_advice(state: &State, copy: &Volume) -> Option<String> {
         Some(at) => format!("the backup of {}", Moment(at).for_people()),
         None => "its newest backup, if there is one".to_owned(),
     };
-    Some(format!("To restore {which}: `swarmctl volume restore {}`.", target.replica))
+    // The state does not know the snapshot's generation, so no copy of that data is provably older.
+    let may_be_newer = |it: &Volume| {
+        it.content == VolumeContent::Data
+            && it.is_owned_by(&target.replica)
+            && super::operations::is_ready(state, it.node)
+            && it.lacks.as_ref().zip(it.generation.as_ref()).is_none_or(|(a, b)| a.data == b.data)
+    };
+    let mut copies = target.volumes.iter().flat_map(|it| state.volumes_named(it));
+    let command = format!("swarmctl volume restore {}", target.replica);
+    let how = if copies.any(|it| may_be_newer(it)) {
+        compare_first(&command)
+    } else {
+        format!("`{command}`")
+    };
+    Some(format!("To restore {which}: {how}."))
+}
+
+/// Stands in advice for a restore that would replace data which may be newer than its snapshot.
+pub(crate) fn compare_first(restore: &str) -> String {
+    format!(
+        "first compare it with the present data, which may be newer, by `{restore} --into NAME`; without --into, that replaces the data"
+    )
 }

@@ -336,6 +336,9 @@ fn unawaited(state: &State, source: Source<'_>, has_started: bool) -> Step<Vec<S
     let (names, nothing) = (BTreeSet::from_iter(names.map(|it| it.name.clone())), BTreeMap::new());
     let found = if names.is_empty() { &nothing } else { source.facts.copies(names)? };
     let mut problems = recovery::abandoned(state, source.backup);
+    problems.extend(recovery::replaced(state, source.backup, |copy| {
+        preview::copies(state, source).map(|all| all.get(&copy.node)?.get(&copy.name)?.created)
+    })?);
     for saved in all {
         problems.extend(unsaved::problem(state, saved, source.backup.created_at.0, found)?);
     }

@@ -2,7 +2,7 @@
 
 use model::api::{Backup, BackupSnapshot};
 use model::object::Replica;
-use model::object::VolumeContent::Data;
+use model::object::VolumeContent::{self, Data, Empty};
 use model::object::generation::{DataWriter, Generation, Timeline};
 use model::spec::ServiceMode;
 use model::storage::VolumeName;
@@ -52,6 +52,13 @@ fn written_on(world: &TestCluster, host: &str, mut generation: Generation) -> Ge
 
 /// Every node lists its volumes, until no further scan is asked for.
 pub(super) fn list(world: &mut TestCluster, copies: &[Held]) {
+    list_all(world, &Vec::from_iter(copies.iter().map(|it| (it.0, "data", Data, it.1.clone()))));
+}
+
+/// A host, and the name, content and generation of a volume on it.
+type Listed = (&'static str, &'static str, VolumeContent, Option<Generation>);
+
+fn list_all(world: &mut TestCluster, copies: &[Listed]) {
     let nodes = world.state.nodes().map(|it| (it.id, it.description.hostname.clone()));
     let nodes = Vec::from_iter(nodes);
     for (node, host) in nodes.iter().chain(&nodes) {
@@ -59,8 +66,8 @@ pub(super) fn list(world: &mut TestCluster, copies: &[Held]) {
         let inventory = Inventory {
             scan: world.state.volume_scan().number,
             engine_id: Some(host.clone()),
-            volumes: own().map(|_| (name(), Data.into())).collect(),
-            generations: own().map(|it| (name(), it.1.clone())).collect(),
+            volumes: own().map(|it| (VolumeName(it.1.into()), it.2.into())).collect(),
+            generations: own().map(|it| (VolumeName(it.1.into()), it.3.clone())).collect(),
         };
         if let Some(command) = world.state.inventory_changes(*node, &inventory) {
             world.propose(command).expect("written");
@@ -584,4 +591,89 @@ fn copy_that_was_resumed_after_the_backup_is_not_dropped_again() {
     container.expect("a container").mounts[0].source = "other".into();
     let world = recovered(&saved, &[("w1", Some(begun(1, 3)))]);
     assert!(matches!(order(&world, "w1"), Some(CopyOrder::Keep { dropped_at: None, .. })));
+}
+
+/// `db` also has the empty volume `conf`.
+fn with_empty_volume() -> TestCluster {
+    let (mut world, conf) =
+        (cluster(), json!({"Type": "volume", "Source": "conf", "Target": "/c"}));
+    deploy(&mut world, &[volume(false), conf], &[("w1", "data", Data), ("w1", "conf", Empty)]);
+    list_all(
+        &mut world,
+        &[("w1", "data", Data, Some(begun(1, 2))), ("w1", "conf", Empty, Some(begun(2, 2)))],
+    );
+    world
+}
+
+#[test]
+fn older_state_follows_the_move_of_an_empty_volume() {
+    let mut world = database(|it| written_on(it, "w1", begun(1, 2)));
+    let old = written_on(&world, "w1", begun(1, 2));
+    let (new, old) = (Some(moved(old.clone())), Some(retired(old)));
+    list_all(&mut world, &[("w1", "data", Empty, old), ("w2", "data", Empty, new)]);
+    crash(&mut world);
+    assert_eq!(world.running("db"), "1 running w2");
+}
+
+#[test]
+fn empty_volume_without_a_generation_follows_the_moved_data() {
+    let saved = Backup { cluster_id: "lost".into(), ..backup::take(&with_empty_volume().state) };
+    let copies = [
+        ("w1", "data", Data, Some(retired(begun(1, 2)))),
+        ("w2", "data", Data, Some(moved(begun(1, 2)))),
+        ("w1", "conf", Empty, None),
+        ("w2", "conf", Empty, None),
+    ];
+    let mut world = restored(&saved, &copies.each_ref().map(|it| (it.0, it.1, it.2)));
+    list_all(&mut world, &copies);
+    assert_eq!(world.running("db"), "1 running w2");
+}
+
+#[test]
+fn volume_that_got_its_files_after_the_backup_is_not_taken_empty() {
+    let mut saved =
+        Backup { cluster_id: "lost".into(), ..backup::take(&with_empty_volume().state) };
+    let mut filled = begun(2, 2).of_snapshot();
+    filled.timeline.marks = 1;
+    let (generations, sizes) = ([("conf".into(), filled)].into(), [("conf".into(), 9)].into());
+    let later = BackupSnapshot { generations, sizes, time: saved.created_at, ..snapshot() };
+    recovery::expect_snapshots(&mut saved, &[later]);
+    let mut world = restored(&saved, &[("w1", "data", Data), ("w1", "conf", Empty)]);
+    list_all(&mut world, &[("w1", "data", Data, Some(begun(1, 2))), ("w1", "conf", Empty, None)]);
+    assert_eq!(world.running("db"), "");
+}
+
+#[test]
+fn restore_is_advised_only_over_older_data_or_a_false_start() {
+    let saved = lost_cluster();
+    for (found, newest, is_advised) in [
+        (Some(begun(1, 2)), begun(1, 4), true),
+        (Some(begun(2, 1)), begun(1, 2), true),
+        (Some(begun(1, 3)), moved(begun(1, 2)), false),
+        (Some(retired(begun(1, 2))), begun(1, 2), false),
+        (None, begun(1, 2), false),
+    ] {
+        let why = plan(&recovered(&saved, &[("w1", found)]), &saved, newest).expect_err("named");
+        assert!(why.contains("volume restore") && why.contains("--into") != is_advised, "{why}");
+    }
+}
+
+#[test]
+fn data_that_was_emptied_or_replaced_is_named_if_its_service_does_not_wait() {
+    for (is_stamped, content, found, later, named) in [
+        (true, Data, Some(begun(1, 3)), 1, 0),
+        (true, Empty, None, 0, 1),
+        (true, Data, None, 0, 1),
+        (false, Data, None, 0, 0),
+        (false, Data, None, 1, 1),
+    ] {
+        let mut saved = lost_cluster();
+        saved.services[0].spec.labels.clear();
+        saved.volumes[0].generation.take_if(|_| !is_stamped);
+        let mut world = restored(&saved, &[("w1", "data", content)]);
+        list_all(&mut world, &[("w1", "data", content, found)]);
+        let created = Ok::<_, ()>(Some(saved.created_at.0 + Millis(later)));
+        let problems = recovery::replaced(&world.state, &saved, |_| created);
+        assert_eq!(problems.map(|it| it.len()), Ok(named), "{is_stamped} {content:?} {later}");
+    }
 }

@@ -314,7 +314,10 @@ fn files_on_a_reinstalled_host_do_not_pass_for_the_data() {
     let mut world = restored(&saved, &[]);
     scan(&mut world, &[SHOP]);
     let why = plan(&world, &saved).expect_err("the files may be a checkout's");
-    assert!(why.contains("w1 has a new Docker Engine") && why.ends_with("01234567"), "{why}");
+    assert!(
+        why.contains("w1 has a new Docker Engine") && why.contains("01234567 --into NAME"),
+        "{why}"
+    );
 
     saved.services[0].spec.labels.clear();
     let mut world = restored(&saved, &[]);
@@ -508,7 +511,9 @@ fn inner_directory_follows_the_outer_one_and_does_not_pass_with_its_older_snapsh
             finish_operation(&mut world);
             scan(&mut world, &found);
             assert_eq!(inner(&world, &saved, 0), Ok(DataPlan::Nothing));
-            assert!(inner(&world, &saved, 1).is_err_and(|it| it.ends_with("--snapshot inner")));
+            assert!(
+                inner(&world, &saved, 1).is_err_and(|it| it.contains("--snapshot inner --into"))
+            );
         }
     }
 }

@@ -8,6 +8,7 @@ use model::automation::BACKUP;
 use model::object::generation::Generation;
 use model::object::{
     Node, Operation, OperationKind, OperationPhase, Service, Slot, Volume, VolumeClaim,
+    VolumeContent,
 };
 use model::spec::ServiceSpec;
 use model::storage::VolumeName;
@@ -16,7 +17,7 @@ use super::present::{continues, describe_put_back, is_from, passed_over, was_put
 use super::{check_gone, forget_command, has_survived, is_alias, is_free, is_lost};
 use crate::State;
 use crate::specs::is_job;
-use crate::volumes::backups::targets;
+use crate::volumes::backups::{target_of, targets};
 use crate::volumes::{Policy, catalog, generations};
 
 /// The problems of data that no `x-backup` of this cluster covers.
@@ -205,6 +206,52 @@ pub(crate) fn abandoned(state: &State, backup: &Backup) -> Vec<String> {
         })
     };
     backup.volumes.iter().filter_map(problem).collect()
+}
+
+/// Names the saved data that was emptied or replaced in its place, where its service does not wait
+/// for it. `created` tells when a copy's directory was made, which has to do without a generation.
+///
+/// # Errors
+/// Those of `created`.
+pub(crate) fn replaced<E>(
+    state: &State,
+    backup: &Backup,
+    created: impl Fn(&Volume) -> Result<Option<Timestamp>, E>,
+) -> Result<Vec<String>, E> {
+    let mut problems = Vec::new();
+    for saved in backup.volumes.iter().filter(|it| it.content == VolumeContent::Data) {
+        let was_filled = state.operations().any(|it| {
+            it.step.phase == OperationPhase::Done
+                && it.spec.kind.relocates()
+                && it.spec.volumes.iter().any(|outer| outer.contains(&saved.name))
+        });
+        if was_filled || is_alias(backup, &saved.name) || !state.is_mounted_writable(&saved.name) {
+            continue;
+        }
+        let copy = state.volumes_named(&saved.name).find(|it| {
+            saved
+                .writers()
+                .any(|old| it.claim(&old.service, old.slot).is_some_and(|it| it.since == old.since))
+        });
+        let copy = copy.filter(|it| !is_lost(state, it) && !generations::leaves_data(state, it));
+        let Some(copy) = copy else { continue };
+        let is_replaced = match (copy.content, saved.expected()) {
+            (VolumeContent::Data, None) => created(copy)? > Some(backup.created_at.0),
+            // It is compared with its snapshots, which may be later.
+            _ if target_of(state, copy).is_some() => false,
+            (VolumeContent::Data, Some(old)) => {
+                copy.expected().is_none_or(|it| it.data != old.data)
+            }
+            (content, _) => content == VolumeContent::Empty,
+        };
+        problems.extend(is_replaced.then(|| {
+            format!(
+                "{} on {} was emptied or replaced after the cluster's backup. If files are missing, scale its services to 0 and put them back",
+                copy.name, copy.hostname
+            )
+        }));
+    }
+    Ok(problems)
 }
 
 /// Jobs may only have been left out.

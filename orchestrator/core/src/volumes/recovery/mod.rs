@@ -23,11 +23,11 @@ use model::object::{
 use model::storage::VolumeName;
 
 pub use missing::uncovered;
-pub(crate) use missing::{abandoned, describe_later, later_data, preempted};
+pub(crate) use missing::{abandoned, describe_later, later_data, preempted, replaced};
 
 use crate::State;
 use crate::refusal::Refusal;
-use crate::volumes::backups::{BackupTarget, targets};
+use crate::volumes::backups::{BackupTarget, compare_first, targets};
 use crate::volumes::operations::jobs::destinations;
 use crate::volumes::restores::{last_snapshot, newest_snapshot, to_restore_among};
 use crate::volumes::{generations, mounts};
@@ -102,7 +102,8 @@ pub fn plan(
             format!("{replica}: {why}{note}. To start empty: {}", forget_command(lost))
         })?;
     if let Some(own) = own_snapshots(state, snapshots, snapshot, replica, lost.expected()).pop() {
-        return Err(format!("{replica} was not restored. {}", offer_both(target, own, snapshot)));
+        let ways = offer_both(state, backup, target, own, snapshot);
+        return Err(format!("{replica} was not restored. {ways}"));
     }
     // Only an old copy from before the snapshot is known to have nothing that the snapshot lacks.
     let is_outdated = |copy: &Volume| {
@@ -126,7 +127,7 @@ pub fn plan(
         let place = node_flag(beside.and_then(|it| state.node(it)));
         let mut ways = [
             format!("To go on with what is there: {}", forget_command(lost)),
-            format!("To use the backup: {}{place}", restore_command(target, snapshot)),
+            format!("To use the backup: {}", offer(state, backup, target, snapshot, &place)),
         ];
         // The data may have begun anew between the cluster's backup and the snapshot.
         let saved = kept.generation.as_ref().zip(snapshot.generations.get(&kept.name.0));
@@ -156,7 +157,7 @@ pub fn plan(
     to_restore_among(state, target, &target.policy.repository, snapshot, &request, is_blank)
         .map(DataPlan::Restore)
         .map_err(|why| {
-            let command = restore_command(target, snapshot);
+            let command = offer(state, backup, target, snapshot, "");
             format!("{replica} was not restored: {why}. To restore it yourself: {command}")
         })
 }
@@ -185,13 +186,19 @@ fn own_snapshots<'a>(
     found
 }
 
-fn offer_both(target: &BackupTarget<'_>, own: &BackupSnapshot, former: &BackupSnapshot) -> String {
+fn offer_both(
+    state: &State,
+    backup: &Backup,
+    target: &BackupTarget<'_>,
+    own: &BackupSnapshot,
+    former: &BackupSnapshot,
+) -> String {
     format!(
         "For this cluster's snapshot of {}: {}. For the lost cluster's, of {}: {}",
         own.time.for_people(),
-        restore_command(target, own),
+        offer(state, backup, target, own, ""),
         former.time.for_people(),
-        restore_command(target, former)
+        offer(state, backup, target, former, "")
     )
 }
 
@@ -310,12 +317,19 @@ pub fn expect_snapshots(backup: &mut Backup, snapshots: &[BackupSnapshot]) {
         .iter()
         .filter(|it| it.cluster_id == backup.cluster_id && it.time.0 >= backup.created_at.0);
     for volume in &mut backup.volumes {
-        let all =
-            later.clone().filter_map(|it| Some((it.time.0, it.generations.get(&volume.name.0)?)));
+        let all = later.clone().filter_map(|it| Some((it, it.generations.get(&volume.name.0)?)));
         let own = all.filter(|(_, it)| volume.is_owned_by(&it.writer.owner));
-        if let Some((_, newest)) = own.max_by_key(|it| it.0)
+        if let Some((snapshot, newest)) = own.max_by_key(|it| it.0.time.0)
             && volume.expected().is_none_or(|it| !it.includes(newest))
         {
+            // It has got its first files since. A size alone may be that of a placeholder.
+            let known = volume.expected().filter(|it| it.timeline.id == newest.timeline.id);
+            if volume.content == VolumeContent::Empty
+                && newest.timeline.marks > known.map_or(0, |it| it.timeline.marks)
+                && snapshot.sizes.get(&volume.name.0).is_some_and(|it| *it > 0)
+            {
+                (volume.content, volume.modified) = (VolumeContent::Data, Some(snapshot.time.0));
+            }
             (volume.generation, volume.lacks) = (Some(newest.clone()), None);
         }
     }
@@ -387,18 +401,58 @@ fn includes(snapshot: &BackupSnapshot, name: &VolumeName) -> bool {
     snapshot.volumes.keys().any(|saved| VolumeName(saved.clone()).contains(name))
 }
 
-fn restore_command(target: &BackupTarget<'_>, snapshot: &BackupSnapshot) -> String {
-    let command =
-        format!("swarmctl volume restore {} --snapshot {:.8}", target.replica, snapshot.id);
+/// How to restore the snapshot into the target's volumes.
+fn offer(
+    state: &State,
+    backup: &Backup,
+    target: &BackupTarget<'_>,
+    snapshot: &BackupSnapshot,
+    flags: &str,
+) -> String {
     let is_own = snapshot.subject == target.replica.to_string()
         && target.volumes.iter().all(|it| includes(snapshot, it));
     let has_counterpart =
         |point: &String| target.policy.mounts.iter().any(|it| it.target == *point);
-    if is_own || !snapshot.mount_points.values().all(has_counterpart) {
-        command
+    let flags = if is_own || !snapshot.mount_points.values().all(has_counterpart) {
+        flags.to_owned()
     } else {
-        format!("{command} --from {}", snapshot.subject)
+        format!(" --from {}{flags}", snapshot.subject)
+    };
+    restore_command(state, backup, &target.replica, snapshot, &flags)
+}
+
+/// One that replaces content only if that is provably older than the snapshot, or a false start.
+fn restore_command(
+    state: &State,
+    backup: &Backup,
+    replica: &Replica,
+    snapshot: &BackupSnapshot,
+    flags: &str,
+) -> String {
+    let may_be_newer = |copy: &Volume| {
+        let both = copy.generation.as_ref().zip(snapshot.generations.get(&copy.name.0));
+        match both.filter(|(found, saved)| found.data == saved.data) {
+            Some((found, saved)) => found.is_copied || !saved.has_writes_of(found),
+            None if copy.is_intact() && present::is_from(backup, copy) => true,
+            None => is_same_data(backup, copy).unwrap_or_else(|| {
+                !copy.is_intact() || copy.claims.iter().all(|it| !it.began_empty)
+            }),
+        }
+    };
+    let claims = state.claims_of(&replica.service, replica.slot);
+    let mut names = Vec::from_iter(claims.iter().map(|it| &it.0.name));
+    // Under other names, any of them may be what the snapshot replaces.
+    if snapshot.volumes.keys().all(|saved| names.iter().any(|it| it.0 == *saved)) {
+        names.retain(|it| includes(snapshot, it));
     }
+    let is_risky = names.into_iter().flat_map(|it| state.volumes_named(it)).any(|it| {
+        let is_own = it.is_owned_by(replica) && it.content == VolumeContent::Data;
+        (is_own || (it.is_spare() && is_free(it)))
+            && state.node(it.node).is_some()
+            && may_be_newer(it)
+    });
+    let command = format!("swarmctl volume restore {replica} --snapshot {:.8}{flags}", snapshot.id);
+    if is_risky { compare_first(&command) } else { command }
 }
 
 fn node_flag(node: Option<&Arc<Node>>) -> String {

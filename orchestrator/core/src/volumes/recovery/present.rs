@@ -9,8 +9,8 @@ use model::object::{
 use model::storage::VolumeName;
 
 use super::{
-    forget_command, has_survived, includes, is_free, node_flag, offer_both, own_snapshots,
-    restore_command, restored_snapshot, restores, saved_generations, surrounds,
+    forget_command, has_survived, includes, is_free, node_flag, offer, offer_both, own_snapshots,
+    restored_snapshot, restores, saved_generations, surrounds,
 };
 use crate::State;
 use crate::volumes::backups::BackupTarget;
@@ -38,7 +38,7 @@ pub(super) fn check_restored(
     else {
         let all =
             snapshots.iter().filter(|it| it.subject == replica.to_string() && it.state.is_good());
-        return check_current(state, target, snapshots, all.max_by_key(|it| it.time.0));
+        return check_current(state, backup, target, snapshots, all.max_by_key(|it| it.time.0));
     };
     if has_switched(state, target, snapshot) {
         return Ok(());
@@ -115,15 +115,15 @@ pub(super) fn check_restored(
         return Err(format!("{replica}: {problem}"));
     }
     if was_restored || doubts.is_empty() {
-        return check_current(state, target, snapshots, later.last().copied());
+        return check_current(state, backup, target, snapshots, later.last().copied());
     }
     let way_back =
         match restored.map_or_else(|| newest_snapshot(&former, replica, &backup.cluster_id), Ok) {
-            Ok(it) if let Some(own) = later.last() => offer_both(target, own, it),
+            Ok(it) if let Some(own) = later.last() => offer_both(state, backup, target, own, it),
             Ok(it) => {
-                let (time, command) = (it.time.for_people(), restore_command(target, it));
                 let place = node_flag(first_home(state, backup, target));
-                format!("To go back to its snapshot of {time}: {command}{place}")
+                let command = offer(state, backup, target, it, &place);
+                format!("To go back to its snapshot of {}: {command}", it.time.for_people())
             }
             Err(choice) => format!("Otherwise: {choice}"),
         };
@@ -181,6 +181,7 @@ fn first_home<'a>(
 /// to another since.
 fn check_current(
     state: &State,
+    backup: &Backup,
     target: &BackupTarget<'_>,
     all: &[BackupSnapshot],
     newest: Option<&BackupSnapshot>,
@@ -205,7 +206,7 @@ fn check_current(
         let (replica, time) = (&target.replica, newest.time.for_people());
         Err(format!(
             "{replica}: {name} lacks writes that its snapshot of {time} has. If it has the data that you want, back it up with --accept-data-loss. To go back to that snapshot: {}",
-            restore_command(target, newest)
+            offer(state, backup, target, newest, "")
         ))
     })
 }

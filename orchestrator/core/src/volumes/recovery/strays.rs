@@ -10,7 +10,7 @@ use model::object::{OperationPhase, Replica, Slot, Volume};
 use model::storage::VolumeName;
 
 use super::missing::was_removed;
-use super::{is_lost, restores, saved_generations};
+use super::{is_lost, restore_command, restores, saved_generations};
 use crate::State;
 use crate::volumes::restores::replica_of;
 use crate::volumes::slots;
@@ -73,8 +73,12 @@ impl Snapshots<'_> {
             // A backup is compared with the one before it, but only within its repository.
             let follows =
                 (&it.cluster_id, &it.repository) == (&snapshot.cluster_id, &snapshot.repository);
-            let descends = it.state.is_good() && has_writes_of(it, snapshot);
-            it.time.0 >= snapshot.time.0 && (follows || descends || snapshot.generations.is_empty())
+            // Only the time orders a volume that was saved without a generation.
+            let descends = snapshot.generations.iter().all(|(name, older)| {
+                let newer = it.generations.get(name).filter(|_| it.state.is_good());
+                snapshot.sizes.get(name) == Some(&0) || newer.is_some_and(|it| it.includes(older))
+            });
+            it.time.0 >= snapshot.time.0 && (follows || descends)
         });
         let copies = state.claims_of(&replica.service, replica.slot).into_iter().map(|it| it.0);
         let (lost, there): (Vec<_>, Vec<_>) = copies.partition(|it| is_lost(state, it));
@@ -123,17 +127,19 @@ impl Snapshots<'_> {
         }
         let BackupSnapshot { id, cluster_id, time, .. } = snapshot;
         let older = planned.filter(|it| !lost.is_empty() && it.time.0 < time.0);
-        let (when, restore) =
-            (time.for_people(), format!("swarmctl volume restore {replica} --snapshot"));
-        let otherwise = older
-            .map_or("If it has the data that you want, leave it".to_owned(), |it| {
-                format!("For the older one of {}: {restore} {:.8}", it.time.for_people(), it.id)
+        let when = time.for_people();
+        let restore =
+            restore_command(state, backup, &replica, snapshot, &format!(" --from {saved}"));
+        let otherwise =
+            older.map_or("If it has the data that you want, leave it".to_owned(), |it| {
+                let restore = restore_command(state, backup, &replica, it, "");
+                format!("For the older one of {}: {restore}", it.time.for_people())
             });
         let first =
             self.elsewhere.get(id.as_str()).map(|url| format!(", add {url} as a repository first"));
         let first = first.unwrap_or_default();
         let problem = format!(
-            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot{first}: {restore} {id:.8} --from {saved}. {otherwise}"
+            "{replica} may lack writes that cluster {cluster_id:.8} saved at {when}. For that snapshot{first}: {restore}. {otherwise}"
         );
         Some(Stray { problem, holds: older.and(Some(replica)) })
     }
@@ -143,7 +149,8 @@ fn has_writes_of(newer: &BackupSnapshot, older: &BackupSnapshot) -> bool {
     newer.subject == older.subject
         && older.volumes.keys().all(|name| {
             let both = newer.generations.get(name).zip(older.generations.get(name));
-            both.is_some_and(|(newer, older)| newer.includes(older))
+            older.sizes.get(name) == Some(&0)
+                || both.is_some_and(|(newer, older)| newer.includes(older))
         })
 }
 

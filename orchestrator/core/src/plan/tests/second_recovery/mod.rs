@@ -692,3 +692,22 @@ fn false_start_is_not_offered_after_a_restore_from_another_repository() {
     super::recovery::finish_operation(&mut disaster.world);
     assert_eq!(disaster.data_plan(&own), Ok(DataPlan::Nothing));
 }
+
+#[test]
+fn snapshot_without_a_generation_is_not_offered_over_surviving_data() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    assert_eq!(disaster.repeat(), None);
+    let early = BackupSnapshot {
+        cluster_id: "earlier".into(),
+        generations: [("/shop".into(), begun(2, 1))].into(),
+        sizes: [("/shop".into(), 0)].into(),
+        ..snapshot()
+    };
+    let later = saved_in("vault", 1, first(5));
+    let all = Snapshots { all: vec![&early], planned: vec![&later], ..Snapshots::default() };
+    assert_eq!(disaster.strays(all), 0);
+    let alone = Snapshots { all: vec![&early], ..Snapshots::default() };
+    let found = alone.problems(&disaster.world.state, &disaster.saved);
+    assert!(found[0].problem.contains("--into NAME"), "{}", found[0].problem);
+}
