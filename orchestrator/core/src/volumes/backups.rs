@@ -200,7 +200,7 @@ pub(crate) fn restore_advice(state: &State, copy: &Volume) -> Option<String> {
     let mut copies = target.volumes.iter().flat_map(|it| state.volumes_named(it));
     let command = format!("swarmctl volume restore {}", target.replica);
     let how = if copies.any(|it| may_be_newer(it)) {
-        compare_first(&command)
+        compare_first(&command, &target.replica)
     } else {
         format!("`{command}`")
     };
@@ -208,8 +208,8 @@ pub(crate) fn restore_advice(state: &State, copy: &Volume) -> Option<String> {
 }
 
 /// Stands in advice for a restore that would replace data which may be newer than its snapshot.
-pub(crate) fn compare_first(restore: &str) -> String {
+pub(crate) fn compare_first(restore: &str, replica: &Replica) -> String {
     format!(
-        "first compare it with the present data, which may be newer, by `{restore} --into NAME`; without --into, that replaces the data"
+        "first compare it with the present data, which may be newer, by `{restore} --into compare-{replica}`; without --into, that replaces the data"
     )
 }

@@ -315,7 +315,7 @@ fn files_on_a_reinstalled_host_do_not_pass_for_the_data() {
     scan(&mut world, &[SHOP]);
     let why = plan(&world, &saved).expect_err("the files may be a checkout's");
     assert!(
-        why.contains("w1 has a new Docker Engine") && why.contains("01234567 --into NAME"),
+        why.contains("w1 has a new Docker Engine") && why.contains("01234567 --into compare-db.1"),
         "{why}"
     );
 

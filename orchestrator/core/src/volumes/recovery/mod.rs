@@ -432,7 +432,12 @@ fn restore_command(
     let may_be_newer = |copy: &Volume| {
         let both = copy.generation.as_ref().zip(snapshot.generations.get(&copy.name.0));
         match both.filter(|(found, saved)| found.data == saved.data) {
-            Some((found, saved)) => found.is_copied || !saved.has_writes_of(found),
+            // Two clusters count different runs under the same numbers.
+            Some((found, saved)) => {
+                found.is_copied
+                    || found.writer.cluster != saved.writer.cluster
+                    || !saved.has_writes_of(found)
+            }
             None if copy.is_intact() && present::is_from(backup, copy) => true,
             None => is_same_data(backup, copy).unwrap_or_else(|| {
                 !copy.is_intact() || copy.claims.iter().all(|it| !it.began_empty)
@@ -446,13 +451,15 @@ fn restore_command(
         names.retain(|it| includes(snapshot, it));
     }
     let is_risky = names.into_iter().flat_map(|it| state.volumes_named(it)).any(|it| {
-        let is_own = it.is_owned_by(replica) && it.content == VolumeContent::Data;
+        // Nodes look for content only once a minute.
+        let is_written = it.is_intact() && it.writers().any(|claim| claim.in_use);
+        let is_own = it.is_owned_by(replica) && (it.content == VolumeContent::Data || is_written);
         (is_own || (it.is_spare() && is_free(it)))
             && state.node(it.node).is_some()
             && may_be_newer(it)
     });
     let command = format!("swarmctl volume restore {replica} --snapshot {:.8}{flags}", snapshot.id);
-    if is_risky { compare_first(&command) } else { command }
+    if is_risky { compare_first(&command, replica) } else { command }
 }
 
 fn node_flag(node: Option<&Arc<Node>>) -> String {

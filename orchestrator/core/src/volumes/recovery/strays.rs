@@ -75,10 +75,10 @@ impl Snapshots<'_> {
                 (&it.cluster_id, &it.repository) == (&snapshot.cluster_id, &snapshot.repository);
             // Only the time orders a volume that was saved without a generation.
             let descends = snapshot.generations.iter().all(|(name, older)| {
-                let newer = it.generations.get(name).filter(|_| it.state.is_good());
+                let newer = it.generations.get(name);
                 snapshot.sizes.get(name) == Some(&0) || newer.is_some_and(|it| it.includes(older))
             });
-            it.time.0 >= snapshot.time.0 && (follows || descends)
+            it.time.0 >= snapshot.time.0 && (follows || (descends && it.state.is_good()))
         });
         let copies = state.claims_of(&replica.service, replica.slot).into_iter().map(|it| it.0);
         let (lost, there): (Vec<_>, Vec<_>) = copies.partition(|it| is_lost(state, it));

@@ -709,5 +709,5 @@ fn snapshot_without_a_generation_is_not_offered_over_surviving_data() {
     assert_eq!(disaster.strays(all), 0);
     let alone = Snapshots { all: vec![&early], ..Snapshots::default() };
     let found = alone.problems(&disaster.world.state, &disaster.saved);
-    assert!(found[0].problem.contains("--into NAME"), "{}", found[0].problem);
+    assert!(found[0].problem.contains("--into compare-db.1"), "{}", found[0].problem);
 }
