@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, BackupSnapshot, Moment};
-use model::object::{OperationKind, OperationSpec};
+use model::object::{OperationKind, OperationSpec, RepositoryAccess};
 use model::wire::agent_call::InspectedCopies;
 use model::wire::volumes::JobError;
 use model::{Millis, NodeId, Timestamp};
@@ -17,44 +17,51 @@ use crate::volumes::operations::is_ready;
 /// Backups that are missing for less than this may have been retried, or under way.
 const BACKUP_DELAY: Millis = Millis::from_secs(3_600);
 
-/// Checks that the repository at `url` has the lost cluster's last backups. Its age alone proves
-/// nothing, because the cluster may have been down since.
+/// Checks that the repository at `url` has the lost cluster's last backups. Neither its age nor
+/// another address proves anything: the cluster may have been down since, and repositories move.
+/// `read` lists a repository, and nothing if that is gone.
 ///
 /// # Errors
-/// If it lacks two that were due while a host shows the cluster at work. A copy must have those
-/// that were due until now.
-pub(crate) fn check_current(
+/// If it lacks two that were due, and a host shows the cluster at work by then, or the address that
+/// the cluster used has a later snapshot.
+pub(crate) fn check_current<'a>(
     backup: &Backup,
     listed: &[BackupSnapshot],
     url: &str,
     found: &BTreeMap<NodeId, InspectedCopies>,
     now: Timestamp,
-) -> Result<(), Refusal> {
-    let evidence = || {
-        let own = listed.iter().filter(|it| it.cluster_id == backup.cluster_id);
-        let newest = own.max_by_key(|it| it.time.0)?;
+    read: impl FnOnce(&RepositoryAccess) -> Step<&'a [BackupSnapshot]>,
+) -> Step<()> {
+    let own = listed.iter().filter(|it| it.cluster_id == backup.cluster_id);
+    let schedule = own.max_by_key(|it| it.time.0).and_then(|newest| {
         let original = backup.repositories.iter().find(|it| it.name == newest.repository)?;
         let timetable = original.timetable().ok()?;
         let due = timetable.next_after(timetable.next_after(newest.time.0)?)? + BACKUP_DELAY;
-        // Files prove nothing, because containers outlive their managers.
-        let starts = found.values().flat_map(|it| it.values()).filter_map(|copy| {
-            let writer = &copy.generation.as_ref()?.writer;
-            (writer.cluster.to_string() == backup.cluster_id).then_some(writer.since)
-        });
-        let original = original.access.url.trim_end_matches('/');
-        let why = match starts.max().filter(|at| *at > due) {
-            Some(at) => format!("it still started a task at {}", Moment(at).for_people()),
-            None if now > due && original != url.trim_end_matches('/') => {
-                format!("it saved to {original}")
-            }
-            None => return None,
-        };
-        Some(format!(
-            "{url} may be an old copy: it lacks the backups that the cluster had scheduled after {}, and {why}. Recover from the current repository. If there is nothing newer, add --accept-data-loss. Nothing was changed",
-            newest.time.for_people()
-        ))
+        Some((newest.time, &original.access, due))
+    });
+    let Some((newest, original, due)) = schedule else { return Ok(()) };
+    // Files prove nothing, because containers outlive their managers.
+    let starts = found.values().flat_map(|it| it.values()).filter_map(|copy| {
+        let writer = &copy.generation.as_ref()?.writer;
+        (writer.cluster.to_string() == backup.cluster_id).then_some(writer.since)
+    });
+    let why = if let Some(at) = starts.max().filter(|at| *at > due) {
+        format!("it still started a task at {}", Moment(at).for_people())
+    } else if now > due
+        && original.url.trim_end_matches('/') != url.trim_end_matches('/')
+        && read(original)?
+            .iter()
+            .any(|it| it.cluster_id == backup.cluster_id && it.time.0 > newest.0)
+    {
+        format!("{} has later ones", original.url)
+    } else {
+        return Ok(());
     };
-    evidence().map_or(Ok(()), |it| Err(Refusal::Conflict(it)))
+    let problem = format!(
+        "{url} may be an old copy: it lacks the backups that the cluster had scheduled after {}, and {why}. Recover from the current repository. To do without anything newer, add --accept-data-loss. Nothing was changed",
+        newest.for_people()
+    );
+    Err(Refusal::Conflict(problem).into())
 }
 
 /// Checks a cluster's snapshot that was read at `url`.

@@ -152,7 +152,9 @@ pub fn plan(
         if !request.accept_data_loss && !plan.planned.is_empty() {
             let found = preview::copies(state, source)?;
             let listed = facts.snapshots(manager, &spec.access)??;
-            check_current(backup, listed, &spec.access.url, found, context.now)?;
+            check_current(backup, listed, &spec.access.url, found, context.now, |original| {
+                Ok(facts.snapshots(manager, original)?.unwrap_or_default())
+            })?;
         }
     }
     Ok((schedule::on_manager(OperationKind::Recovery(Box::new(spec)), manager), plan))

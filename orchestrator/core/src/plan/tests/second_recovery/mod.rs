@@ -479,18 +479,23 @@ fn service_waits_while_a_host_has_data_that_it_got_after_the_backup() {
 }
 
 #[test]
-fn old_repository_is_refused_if_it_is_a_copy_or_a_host_saw_a_later_start() {
+fn old_repository_is_refused_if_its_original_is_newer_or_a_host_saw_a_later_start() {
     let Disaster { world, mut saved, .. } = Disaster::of(&[]);
     saved.cluster_id = first(8).writer.cluster.to_string();
     saved.repositories[0].schedule = "@daily".into();
     let listed =
         [BackupSnapshot { cluster_id: saved.cluster_id.clone(), ..saved_in("vault", 1, first(5)) }];
     let day = |number: u64| Timestamp(number * 86_400_000);
-    for (url, started, now, passes) in [
-        ("/backups", 1, 9, true),
-        ("/backups", 3, 9, false),
-        ("/copy", 1, 2, true),
-        ("/copy", 1, 3, false),
+    let original =
+        [listed[0].clone(), BackupSnapshot { time: Moment(day(2)), ..listed[0].clone() }];
+    for (url, started, now, readable, passes) in [
+        ("/backups", 1, 9, 1, true),
+        ("/backups", 3, 9, 1, false),
+        ("/copy", 1, 2, 2, true),
+        ("/copy", 1, 3, 2, false),
+        ("/copy", 1, 3, 1, true),
+        ("/moved", 1, 9, 0, true),
+        ("/moved", 3, 9, 0, false),
     ] {
         let usage = Some(DiskUsage { bytes: 1, last_write: Some(day(now)) });
         let mut generation = first(8);
@@ -498,7 +503,10 @@ fn old_repository_is_refused_if_it_is_a_copy_or_a_host_saw_a_later_start() {
         let copy =
             InspectedCopy { content: Data, generation: Some(generation), created: None, usage };
         let found = BTreeMap::from([(world.node("w1"), BTreeMap::from([(name(), copy)]))]);
-        assert_eq!(recovery::check_current(&saved, &listed, url, &found, day(now)).is_ok(), passes);
+        let checked = recovery::check_current(&saved, &listed, url, &found, day(now), |_| {
+            Ok(&original[..readable])
+        });
+        assert_eq!(checked.is_ok(), passes, "{url} {started} {now} {readable}");
     }
 }
 
