@@ -28,7 +28,7 @@ pub(crate) struct ResponseBody<B, F: FnMut(BodyEvent)> {
     body: B,
     report: F,
     /// The silence that makes a stall. Without it only the end is reported.
-    patience: Option<Duration>,
+    stall_timeout: Option<Duration>,
     /// From then on the next frame is reported.
     flows_at: Option<Instant>,
     silent_since: Option<Instant>,
@@ -39,12 +39,12 @@ pub(crate) struct ResponseBody<B, F: FnMut(BodyEvent)> {
 }
 
 impl<B, F: FnMut(BodyEvent)> ResponseBody<B, F> {
-    pub fn new(body: B, patience: Option<Duration>, report: F) -> Self {
+    pub fn new(body: B, stall_timeout: Option<Duration>, report: F) -> Self {
         ResponseBody {
             body,
             report,
-            patience,
-            flows_at: patience.map(|it| Instant::now() + it),
+            stall_timeout,
+            flows_at: stall_timeout.map(|it| Instant::now() + it),
             silent_since: None,
             timer: None,
             alarms: 0,
@@ -54,9 +54,9 @@ impl<B, F: FnMut(BodyEvent)> ResponseBody<B, F> {
 
     /// Only a poll after the deadline proves a stall: nobody polls while a slow client is behind.
     fn note_silence(&mut self, context: &mut Context<'_>) {
-        let Some(patience) = self.patience else { return };
+        let Some(stall_timeout) = self.stall_timeout else { return };
         let since = *self.silent_since.get_or_insert_with(Instant::now);
-        let alarms = [(patience, BodyEvent::Stalled), (HANG, BodyEvent::Hung)];
+        let alarms = [(stall_timeout, BodyEvent::Stalled), (HANG, BodyEvent::Hung)];
         for (after, event) in alarms.into_iter().skip(self.alarms) {
             let deadline = since + after;
             let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
@@ -79,7 +79,7 @@ impl<B, F: FnMut(BodyEvent)> ResponseBody<B, F> {
         let stall = self.stall();
         (self.silent_since, self.alarms) = (None, 0);
         if self.flows_at.is_some_and(|at| at <= Instant::now()) || stall.is_some() {
-            self.flows_at = self.patience.map(|it| Instant::now() + it);
+            self.flows_at = self.stall_timeout.map(|it| Instant::now() + it);
             (self.report)(BodyEvent::Flowing { stall });
         }
     }

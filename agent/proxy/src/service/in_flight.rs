@@ -10,7 +10,7 @@ use hyper::body::{Body as _, Incoming};
 use tokio::time::Instant;
 use transport::client::{BoxError, HttpBody};
 
-use super::{LONG_WAIT, PATIENCE, Slot, is_failure, is_stream, media_type};
+use super::{LONG_WAIT, STALL_TIMEOUT, Slot, is_failure, is_stream, media_type};
 use crate::body::Upload;
 use crate::pool::Lease;
 use crate::response_body::{BodyEvent, ResponseBody};
@@ -68,12 +68,12 @@ impl InFlight {
 
     /// The response's body, which keeps this and `guard` alive until it has been sent or dropped.
     pub fn pass_on(mut self, body: Incoming, guard: impl Send + Sync + 'static) -> HttpBody {
-        let patience = self.is_undecided.then_some(PATIENCE);
+        let stall_timeout = self.is_undecided.then_some(STALL_TIMEOUT);
         let report = move |event: BodyEvent| {
             let _guard = &guard;
             self.note(event);
         };
-        ResponseBody::new(body, patience, report)
+        ResponseBody::new(body, stall_timeout, report)
             .map_err(|error| -> BoxError { error.into() })
             .boxed()
     }

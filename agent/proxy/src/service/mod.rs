@@ -36,7 +36,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(400);
 /// Tasks that are tried without a pause.
 const MAX_ROUND: usize = 8;
 /// A client that leaves after this long without a response has given up, and not changed its mind.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const STALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// After this long its request has failed even if the task serves others, though not the task.
 const LONG_WAIT: Duration = Duration::from_secs(4);
 /// A task that has served others during a client's wait, or this long before it, does not hang.
@@ -114,7 +114,7 @@ impl<'a> Wait<'a> {
 
     /// Whether the service may be to blame if the client leaves now.
     fn is_overdue(&self) -> bool {
-        self.began.elapsed() >= PATIENCE
+        self.began.elapsed() >= STALL_TIMEOUT
             && self.upload.as_ref().is_none_or(|it| it.client_error(true).is_none())
     }
 }
@@ -125,6 +125,8 @@ struct PendingRequest<'a> {
     wait: Option<Wait<'a>>,
     /// The client has left a task that serves others.
     is_cancelled: AtomicBool,
+    /// It has had to wait because no task took it.
+    was_held: AtomicBool,
 }
 
 impl PendingRequest<'_> {
@@ -169,6 +171,7 @@ struct Attempt<'a> {
     task: TaskId,
     wait: Wait<'a>,
     is_cancelled: &'a AtomicBool,
+    was_held: bool,
     outcome: AttemptOutcome,
     number: Option<u64>,
 }
@@ -178,6 +181,11 @@ impl Drop for Attempt<'_> {
         let Attempt { service, task, mut outcome, .. } = *self;
         if let Some(number) = self.number {
             service.state.lock().unanswered.remove(&number);
+        }
+        // Held requests dial again and again, all at once, and their clients have waited already.
+        if self.was_held && matches!(outcome, AttemptOutcome::Unreached | AttemptOutcome::Abandoned)
+        {
+            return;
         }
         if outcome == AttemptOutcome::Abandoned && self.wait.is_overdue() {
             let (waited, now) = (self.wait.began.elapsed(), service.shared.now());
@@ -312,8 +320,9 @@ impl Service {
             service: self,
             wait: Some(Wait::begin(head, &body)),
             is_cancelled: AtomicBool::new(false),
+            was_held: AtomicBool::new(false),
         };
-        let result = self.try_tasks(head, body, options, &pending.is_cancelled).await;
+        let result = self.try_tasks(head, body, options, &pending).await;
         pending.finish(&result);
         result
     }
@@ -325,7 +334,7 @@ impl Service {
         head: &Parts,
         mut body: RequestBody,
         mut options: SendOptions,
-        is_cancelled: &AtomicBool,
+        pending: &PendingRequest<'_>,
     ) -> Result<(Response<Incoming>, InFlight), Reply> {
         let (slot, preference, mut hold) = self.admit(head, options.sticky)?;
         let began = Instant::now();
@@ -340,6 +349,7 @@ impl Service {
                 let Some(left) = hold.remaining(began.elapsed().into(), is_extended) else {
                     return Err(unavailable("no task of the service accepts requests"));
                 };
+                pending.was_held.store(true, Relaxed);
                 waiter = waiter.or_else(|| self.wait_for_first_task());
                 let _ = timeout(pause.min(Duration::from_millis(left.0)), changed).await;
                 pause = MAX_PAUSE.min(pause * 2);
@@ -352,8 +362,7 @@ impl Service {
             };
             waiter = None;
             let (task, sent_at) = (pool.backend.task, Instant::now());
-            let result =
-                self.attempt(pool, head, &mut body, can_retry, options, is_cancelled).await;
+            let result = self.attempt(pool, head, &mut body, can_retry, options, pending).await;
             tried.push(task);
             let mut take_retry = |needs_other: bool| {
                 let balancer = &mut self.state.lock().balancer;
@@ -441,15 +450,16 @@ impl Service {
         body: &mut RequestBody,
         can_retry: bool,
         options: SendOptions,
-        is_cancelled: &AtomicBool,
+        pending: &PendingRequest<'_>,
     ) -> Result<(Response<Incoming>, Lease), AttemptError> {
         let (task, upload) = (pool.backend.task, body.upload());
         let mut attempt = Attempt {
-            number: body.upload().is_none().then(|| self.note_wait(task, PATIENCE)),
+            number: body.upload().is_none().then(|| self.note_wait(task, STALL_TIMEOUT)),
             service: self,
             task,
             wait: Wait::begin(head, body),
-            is_cancelled,
+            is_cancelled: &pending.is_cancelled,
+            was_held: pending.was_held.load(Relaxed),
             outcome: AttemptOutcome::Abandoned,
         };
         let mut lease = pool.lease(can_retry).await.map_err(|error| {

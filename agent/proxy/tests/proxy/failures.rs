@@ -44,6 +44,20 @@ async fn a_request_is_held_until_there_is_a_task_and_the_service_is_reported() {
 }
 
 #[tokio::test]
+async fn a_held_client_that_gives_up_is_no_error_of_the_new_task() {
+    let harness = Harness::new(&["autoscale.min=0"], &[]);
+    let held = tokio::spawn(harness.send("GET /wait"));
+    harness.proxy.awaited().wait_for(|all| all.contains(&SERVICE)).await.expect("the proxy");
+    harness.route_to(&[1]);
+    until_figures(&harness, [0, 0, 0, 1]).await;
+    held.abort();
+    while harness.proxy.traffic().services[&SERVICE].active > 0 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(figures(&harness), [0; 4]);
+}
+
+#[tokio::test]
 async fn a_draining_task_finishes_its_request_and_then_has_no_connection() {
     for protocol in ["route.protocol=http", "route.protocol=h2c"] {
         let harness = Harness::new(&[protocol], &[1]);
