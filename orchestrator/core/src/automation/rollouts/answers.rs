@@ -9,13 +9,16 @@ use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficS
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
 use super::analysis::error_rate;
-use super::evidence::{Evidence, SAMPLE, figures, grade};
+use super::evidence::{Evidence, Round, WARM_UP, figures, grade};
 use crate::State;
 use crate::automation::traffic::Traffic;
 use crate::command::{Batch, Command};
 
-/// A younger task may still be starting, so its errors only raise a doubt.
-const WARM_UP: Millis = Millis::from_secs(20);
+/// So many requests describe a version. Rare errors need the larger sample.
+const SAMPLE: u64 = 20;
+const LARGE_SAMPLE: u64 = 100;
+/// This close to the start of a version, requests may have been held or lost for lack of a task.
+const GAP: Millis = Millis::from_secs(90);
 /// After so long without a request, no answer is expected.
 const QUIET: Millis = Millis::from_secs(10);
 /// If one in a hundred old responses took so many milliseconds, open requests may be long polls.
@@ -38,7 +41,6 @@ struct Window {
     /// An earlier leader has seen errors, and left the update in doubt.
     inherits_errors: bool,
     requested_at: Option<Timestamp>,
-    answered_at: Option<Timestamp>,
 }
 
 /// What is on record for the service's update or rollback.
@@ -84,7 +86,8 @@ impl Updates {
             let nodes = Vec::from_iter(nodes.map(|(_, steps)| steps));
             let learns_past = window.past.is_none() && !nodes.is_empty();
             if learns_past {
-                window.learn(last_requests(&nodes, stored.baseline, started_at), stored);
+                let (history, served) = last_requests(state, service, &nodes, started_at);
+                window.learn(history, served, stored);
             }
             window.measure(state, service, traffic, now);
             let answers = window.judge(state, service, now);
@@ -103,27 +106,57 @@ impl Updates {
     }
 }
 
+/// When each version of the service, or of another in its stack, began to run before `until`.
+fn version_starts(
+    state: &State,
+    service: &Service,
+    until: Timestamp,
+) -> Vec<(ServiceId, Timestamp)> {
+    let (stack, mut firsts) = (service.spec.stack(), BTreeMap::<_, Timestamp>::new());
+    let related = state
+        .live_services()
+        .filter(|it| it.id == service.id || (stack.is_some() && it.spec.stack() == stack));
+    for task in related.flat_map(|it| state.tasks_of(it.id)) {
+        if let Some(start) = task.status.running_since.filter(|it| *it < until) {
+            let first = firsts.entry((task.service, task.template)).or_insert(start);
+            *first = start.min(*first);
+        }
+    }
+    firsts.into_iter().map(|((id, _), start)| (id, start)).collect()
+}
+
+/// The old version's last requests outside any gap, and how many were served at other times.
 /// No more steps than make a sample: a good hour must not hide the outage that the update is to end.
 fn last_requests(
+    state: &State,
+    service: &Service,
     nodes: &[&TrafficSteps],
-    baseline: AnswerBaseline,
     until: Timestamp,
-) -> RequestStats {
-    let (mut steps, mut sum) = (TrafficSteps::new(), RequestStats::default());
+) -> (RequestStats, u64) {
+    let (mut steps, mut sum, mut served) = (TrafficSteps::new(), RequestStats::default(), 0);
     for (start, stats) in nodes.iter().flat_map(|it| it.range(..=until.0 / 1_000)) {
-        steps.entry(*start).or_default().add(stats, None);
+        steps.entry(*start).or_default().add(&strictly(stats), None);
     }
-    if let AnswerBaseline::Since(since) = baseline {
-        steps.retain(|start, _| *start >= since.0 / 1_000);
-    }
-    for stats in steps.values().rev() {
-        if sum.requests < SAMPLE {
-            sum.add(&strictly(stats), None);
+    let since = match recorded(service).unwrap_or_default().baseline {
+        AnswerBaseline::Since(end) => end + WARM_UP,
+        AnswerBaseline::Recent | AnswerBaseline::Inherited => Timestamp::default(),
+    };
+    let versions = version_starts(state, service, until);
+    for (seconds, stats) in steps.iter().rev() {
+        let at = Timestamp(seconds * 1_000);
+        let is_steady = versions
+            .iter()
+            .all(|&(id, start)| start + GAP <= at || (id != service.id && at + GAP < start));
+        let are_rare = sum.errors.max(stats.errors) < OUTAGE_ERRORS;
+        if at < since || !is_steady {
+            served += stats.requests.saturating_sub(stats.errors);
+        } else if sum.requests < if are_rare { LARGE_SAMPLE } else { SAMPLE } {
+            sum.add(stats, None);
         }
     }
     // Retries count as errors, but not as requests.
     sum.errors = sum.errors.min(sum.requests);
-    sum
+    (sum, served)
 }
 
 /// Since when each new task runs.
@@ -160,30 +193,41 @@ fn strictly(stats: &RequestStats) -> RequestStats {
 }
 
 impl Window {
-    /// The figures of the last rollout stand in for a history that is too short.
-    fn learn(&mut self, history: RequestStats, stored: Answers) {
+    /// The figures of the last rollout stand in for a history that is too short. The requests that
+    /// were `served` at other times fill up a sample without errors.
+    fn learn(&mut self, history: RequestStats, served: u64, stored: Answers) {
         let is_telling =
             history.requests >= SAMPLE.min(stored.old_requests) || history.errors >= OUTAGE_ERRORS;
-        let (percent, past) = if !is_telling || stored.baseline == AnswerBaseline::Inherited {
+        let (percent, mut past) = if !is_telling || stored.baseline == AnswerBaseline::Inherited {
             (stored.old_overdue_percent, figures(stored.old_requests, stored.old_errors))
         } else if history.exceeded_by(history.requests / 100) >= LONG_POLL {
             (100, history)
         } else {
             (100 * history.overdue / (history.requests + history.overdue + 1), history)
         };
+        if past.errors == 0 {
+            past.requests = past.requests.max(served.min(LARGE_SAMPLE));
+        }
         (self.old_overdue_percent, self.past) = (percent, Some(past));
     }
 
     fn measure(&mut self, state: &State, service: &Service, traffic: &Traffic, now: Timestamp) {
-        let (mut old, mut new) = (RequestStats::default(), RequestStats::default());
+        let (mut old, mut new) = (RequestStats::default(), Round::default());
         let stored = recorded(service).unwrap_or_default();
         let starts = Vec::from_iter(starts(state, service));
         // Which task was behind the answer of another service is unknown, so all have to be warm.
         let last_start = starts.iter().copied().max().flatten();
         let all_since = last_start.filter(|_| !starts.contains(&None));
-        let is_warm =
-            |since: Option<Timestamp>| since.is_some_and(|it| it + WARM_UP + traffic.span <= now);
         let witnesses = state.witnesses(service);
+        let counted = Vec::from_iter(witnesses.iter().filter_map(|it| traffic.services.get(it)));
+        new.open = counted.iter().map(|it| it.uncounted).sum();
+        new.overdue = last_start.map_or(0, |_| overdue(state, service, &counted));
+        self.new.note_waits(&new, now);
+        self.new.is_indirect = !witnesses.contains(&service.id);
+        let is_warm = |since: Option<Timestamp>| {
+            since.is_some_and(|it| self.new.warm_at(it) + traffic.span <= now)
+        };
+        new.is_warm = is_warm(all_since);
         for (task, stats) in witnesses.iter().flat_map(|it| traffic.of_tasks(state, *it)) {
             let (is_own, stats) = (task.service == service.id, &strictly(stats));
             if is_own && !service.is_current(task.template) {
@@ -193,23 +237,21 @@ impl Window {
                     old.add(stats, None);
                 }
             } else if is_own || last_start.is_some() {
-                new.add(stats, None);
+                new.ended.add(stats, None);
                 let since = if is_own { task.status.running_since } else { all_since };
                 if is_warm(since) {
-                    self.new.warm.add(stats, None);
+                    new.warm.add(stats, None);
                 }
             }
         }
-        let counted = Vec::from_iter(witnesses.iter().filter_map(|it| traffic.services.get(it)));
         if self.outage.errors < OUTAGE_ERRORS
-            && [&old, &self.old, &new, &self.new.all].iter().all(|it| it.errors >= it.requests)
+            && [&old, &self.old, &new.ended, &self.new.all]
+                .iter()
+                .all(|it| it.errors >= it.requests)
             && counted.iter().any(|it| has_found_outage(service, it, now))
         {
             (self.outage.requests, self.outage.errors) = (OUTAGE_ERRORS, OUTAGE_ERRORS);
         }
-        let baseline = self.baseline(stored);
-        self.new.add(&new, &baseline);
-        self.answered_at = self.answered_at.or((new.requests > 0).then_some(now));
         let takes_doubt_over = stored.verdict == AnswerVerdict::Doubtful && now == self.began;
         if takes_doubt_over || counted.iter().any(|it| it.requests + it.active > 0) {
             self.requested_at = Some(now);
@@ -218,14 +260,9 @@ impl Window {
         self.new.has_traffic =
             self.inherits_errors || self.requested_at.is_some_and(|it| now.since(it) < QUIET);
         // A round without figures says nothing of the requests that were open.
-        if !counted.is_empty() && last_start.is_some() {
-            self.new.open = counted.iter().map(|it| it.uncounted).sum();
-            self.new.overdue = overdue(state, service, &counted);
-            if !witnesses.contains(&service.id)
-                && (!is_warm(all_since) || self.new.backlog.is_none())
-            {
-                self.new.backlog = Some(self.new.overdue);
-            }
+        if !counted.is_empty() {
+            let baseline = self.baseline(stored);
+            self.new.add(&new, &baseline, now);
         }
         self.old.add(&old, None);
         if error_rate(&old) >= 0.5 {
@@ -255,12 +292,12 @@ impl Window {
         let stored = recorded(service).unwrap_or_default();
         let old = self.baseline(stored);
         let newest = starts(state, service).max().flatten().unwrap_or_default();
-        let age = now.since(self.answered_at.unwrap_or(self.began).max(newest));
         let percent =
             if self.past.is_some() { self.old_overdue_percent } else { stored.old_overdue_percent };
-        let (verdict, new) = self.new.judge(&old, percent as f64 / 100.0, age);
+        let (verdict, new) =
+            self.new.judge(&old, percent as f64 / 100.0, newest.max(self.began), now);
         // A version that keeps nobody waiting passes no such excuse on to the next.
-        let is_prompt = verdict == AnswerVerdict::Good && self.new.open + self.new.overdue == 0;
+        let is_prompt = verdict == AnswerVerdict::Good && !self.new.has_open_requests();
         Answers {
             verdict: if state.judges_answers(service) { verdict } else { grade(&new) },
             // A long response may fail in a later round than it was counted in.

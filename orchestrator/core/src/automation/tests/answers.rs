@@ -7,9 +7,12 @@ use super::*;
 use crate::automation::rollouts::{RolloutAction, Trials};
 use crate::diagnosis::progress::report;
 
+/// The step of the history, 140 s after a test cluster's start.
+const STEP: u64 = 1_140;
+
 fn updated(action: &str) -> TestCluster {
     let mut world = routed(1, "", "");
-    pass(&mut world, 10);
+    pass(&mut world, 150);
     edit(&mut world, |spec| {
         new_image(spec);
         spec.update_config.get_or_insert_default().failure_action = action.to_owned();
@@ -35,7 +38,7 @@ fn serve_tasks(world: &mut TestCluster, before: u64, rounds: &[(model::TaskId, u
         tasks.entry(task).or_default().add(&stats(requests, errors), None);
         let findings = Findings {
             traffic: vec![(node, counted.clone())],
-            past_traffic: [(id, vec![(node, TrafficSteps::from([(0, stats(100, before))]))])]
+            past_traffic: [(id, vec![(node, TrafficSteps::from([(STEP, stats(100, before))]))])]
                 .into(),
             ..Findings::default()
         };
@@ -185,13 +188,29 @@ fn state_in(
         count(counted.services.entry(id).or_default(), task);
         let findings = Findings {
             traffic: vec![(node, counted.clone())],
-            past_traffic: [(id, vec![(node, TrafficSteps::from([(0, past.clone())]))])].into(),
+            past_traffic: [(id, vec![(node, TrafficSteps::from([(STEP, past.clone())]))])].into(),
             ..Findings::default()
         };
         control(world, &mut trials, findings);
         pass(world, 2);
     }
     report(&world.state, &service(world), Vec::new(), world.now).update.expect("an update").state
+}
+
+#[test]
+fn errors_and_waits_in_the_gap_of_the_last_update_excuse_nothing() {
+    let mut world = routed(1, "", "");
+    pass(&mut world, 130);
+    edit(&mut world, new_image);
+    pass(&mut world, 400);
+    edit(&mut world, |spec| spec.task_template.force_update += 1);
+    let mut past = RequestStats::default();
+    (0..100).for_each(|it| past.record(30_000.0, it < 40));
+    let state = state_in(&mut world, 48, &past, |own, task| {
+        own.tasks.entry(task).or_default().requests += 2;
+        *own.overdue.entry(task).or_default() += 1;
+    });
+    assert_eq!(state, "paused");
 }
 
 #[test]
@@ -278,7 +297,8 @@ fn requests_that_stay_open_fail_an_update_unless_they_always_did() {
             own.overdue.insert(task, 3 * round);
             let findings = Findings {
                 traffic: vec![(node, counted.clone())],
-                past_traffic: [(id, vec![(node, TrafficSteps::from([(0, past.clone())]))])].into(),
+                past_traffic: [(id, vec![(node, TrafficSteps::from([(STEP, past.clone())]))])]
+                    .into(),
                 ..Findings::default()
             };
             control(&mut world, &mut trials, findings);
@@ -295,10 +315,10 @@ fn app_without_a_route_is_judged_by_its_web_server() {
         let mut app = labelled(&crate::test_kit::web(1), model::spec::STACK_LABEL, "=shop");
         app.name = "app".to_owned();
         world.create(&serde_json::to_string(&app).expect("JSON"));
-        pass(&mut world, 10);
+        pass(&mut world, 150);
         world.update("app", new_image);
         world.settle();
-        serve(&mut world, 0, &[errors; 18]);
+        serve(&mut world, 0, &[errors; 34]);
         let rollout = world.state.service_named("app").and_then(|it| it.rollout.as_ref());
         assert_eq!(rollout.expect("an update").docker_state(), state);
     }
