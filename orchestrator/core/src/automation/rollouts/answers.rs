@@ -115,8 +115,10 @@ fn version_starts(
     let (stack, mut firsts) = (service.spec.stack(), BTreeMap::<_, Timestamp>::new());
     let related = state
         .live_services()
+        .filter(|it| it.job.is_none() && !it.settings.is_scheduled)
         .filter(|it| it.id == service.id || (stack.is_some() && it.spec.stack() == stack));
-    for task in related.flat_map(|it| state.tasks_of(it.id)) {
+    for task in related.flat_map(|it| state.tasks_of(it.id)).filter(|it| it.restarts.in_window == 0)
+    {
         if let Some(start) = task.status.running_since.filter(|it| *it < until) {
             let first = firsts.entry((task.service, task.template)).or_insert(start);
             *first = start.min(*first);
@@ -149,7 +151,8 @@ fn last_requests(
             .all(|&(id, start)| start + GAP <= at || (id != service.id && at + GAP < start));
         let are_rare = sum.errors.max(stats.errors) < OUTAGE_ERRORS;
         if at < since || !is_steady {
-            served += stats.requests.saturating_sub(stats.errors);
+            // A version that has mostly failed must not look better than its hotfix.
+            served += if error_rate(stats) < 0.5 { stats.requests - stats.errors } else { 0 };
         } else if sum.requests < if are_rare { LARGE_SAMPLE } else { SAMPLE } {
             sum.add(stats, None);
         }

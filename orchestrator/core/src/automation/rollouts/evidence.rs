@@ -43,6 +43,8 @@ pub(super) struct Evidence {
     pub(super) all: RequestStats,
     /// The part that began after the warm-up.
     warm: RequestStats,
+    /// The most errors that one round has added to it.
+    burst: u64,
     /// The last part that has stayed within the allowed rate, and its start.
     streak: RequestStats,
     streak_since: Option<Timestamp>,
@@ -105,6 +107,7 @@ impl Evidence {
         let RequestStats { requests, errors, .. } = round.warm;
         let excused = backlog.saturating_sub(round.overdue).min(errors);
         self.warm.add(&figures(requests.saturating_sub(excused), errors - excused), None);
+        self.burst = self.burst.max(errors - excused);
 
         self.all.add(&round.ended, None);
         self.streak.add(&round.ended, None);
@@ -156,13 +159,22 @@ impl Evidence {
         let backlog = if is_over && served < stuck { 0 } else { self.backlog.unwrap_or(0) };
         let warm = with(&self.warm, stuck.saturating_sub(backlog));
         let finding = test(&warm, warm.errors as f64, limit);
-        // A quiet site has too few requests for a proof.
-        let is_likely = is_over && finding != Finding::Fine && warm.errors >= OUTAGE_ERRORS;
+        // A quiet site has too few requests for a proof. One burst may be a single page view.
+        let is_likely = if warm.requests > 0 {
+            finding != Finding::Fine && warm.errors >= OUTAGE_ERRORS.max(self.burst + 1)
+        } else {
+            // The clients have left during the warm-up, after errors up to the last.
+            self.streak.requests == 0
+                && self.streak_since >= Some(self.held_at.max(start) + WARM_UP)
+                && test(&all, all.errors as f64, limit) == Finding::Worse
+        };
         let may_be_gap = self.is_indirect && self.held_at > start;
+        let hangs = stuck > 0 && now >= start + SLOW_START + WARM_UP;
         let never_answers = all.errors >= all.requests.max(OUTAGE_ERRORS)
             && error_rate(old) < 0.5
-            && (warm.errors > 1 || (is_over && !may_be_gap));
-        if finding == Finding::Worse || (passed.is_none() && (is_likely || never_answers)) {
+            && (warm.errors > 1 || hangs || (is_over && !may_be_gap));
+        let is_bad = never_answers || (is_over && is_likely);
+        if finding == Finding::Worse || (passed.is_none() && is_bad) {
             return (AnswerVerdict::Worse, if error_rate(&all) > limit { all } else { warm });
         }
 
@@ -249,6 +261,18 @@ mod tests {
                 return verdict == AnswerVerdict::Worse;
             }
         }
+    }
+
+    #[test]
+    fn errors_behind_a_proxy_fail_an_update_though_its_clients_leave_early() {
+        let old = figures(100, 0);
+        let mut evidence = Evidence { is_indirect: true, ..Evidence::default() };
+        for second in 0..40 {
+            let round = Round { ended: figures(1, u64::from(second > 0)), ..Round::default() };
+            evidence.add(&round, &old, Timestamp(second * 1_000));
+        }
+        let (verdict, _) = evidence.judge(&old, 0.0, Timestamp(0), Timestamp(70_000));
+        assert_eq!(verdict, AnswerVerdict::Worse);
     }
 
     #[test]
