@@ -37,6 +37,8 @@ if [ "${1:-}" = --idle-part ]; then
   chrt --idle --pid 0 $$
   # A directory of its own, because cargo locks it. Macros and build scripts need not be built twice.
   mkdir -p target/lints && cp -an target/debug target/lints/
+  # Nor need the C libraries.
+  (cd target && cp -an --parents x86_64-unknown-linux-gnu/debug/{build,.fingerprint}/{ring,*-sys}-* lints/)
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
   step "lints of the test of Traefik" cargo clippy --workspace --test traefik --quiet --target-dir target/lints -- -D warnings
   step "fuzz targets compile" scripts/fuzz.sh check
@@ -99,7 +101,9 @@ idle=$!
 
 # The test programs with lab hosts, the slowest first. Two have their own make targets.
 programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vxE 'traefik|handover' | sort -u)
-slowest=(routes demo torture starts managers restarts data deploys upgrade encryption access)
+slowest=(routes demo torture starts managers restarts data deploys upgrade encryption access lab drills)
+# These have one manager and at most three hosts. Four of them load the machine like two of the others.
+small=(unattended operations compose_files devices registry pipelines everyday attachments changed_files back_off dev mounted_socket projects)
 programs="$(printf '%s\n' "${slowest[@]}" | grep -xF "$programs") $programs"
 if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
   fail "tests on real hosts run only from tests/tests"
@@ -135,14 +139,30 @@ lane() {
   fi
   [ -z "$older" ] || on_hosts "demo, engine of Debian 13" "$older" "${demo[@]}"
   for program in $programs; do
+    [[ " ${small[*]} " == *" $program "* ]] || on_hosts "real hosts: $program" "$newest" "$program"
+  done
+  # Only the last lane to get here adds two, so that no larger lab has more than one neighbour.
+  if ! mkdir "$work/one lane is through" 2>/dev/null; then
+    aside "$work/third" small_labs
+    aside "$work/fourth" small_labs
+  fi
+  small_labs
+  # The second lane is a subshell, whose children nobody else can wait for.
+  wait
+}
+
+small_labs() {
+  local program
+  for program in "${small[@]}"; do
     on_hosts "real hosts: $program" "$newest" "$program"
   done
 }
 aside "$work/lane" lane
 lane
-wait
 idle=
 collect "the second lane" "$work/lane"
+collect "the third lane" "$work/third"
+collect "the fourth lane" "$work/fourth"
 collect "lints and simulator" "$work/idle"
 
 summary
