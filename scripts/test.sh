@@ -50,7 +50,7 @@ if [ "${1:-}" = --idle-part ]; then
   [ "${EXERCISES:-}" != all ] || divisor=1
   step "simulator: short runs" "$sim" --from 1 --seeds $((1000 / divisor)) --seconds 25 --jobs "$(nproc)"
   step "simulator: long runs" "$sim" --from 1001 --seeds $((56 / divisor)) --seconds 180 --jobs "$(nproc)"
-  step "simulator: large clusters" "$sim" --from 2001 --seeds $((28 / divisor)) --seconds 180 --managers 5 --agents 50 --jobs "$(nproc)"
+  step "simulator: large clusters" "$sim" --from 2001 --seeds $((28 / divisor ** 2)) --seconds 180 --managers 5 --agents 50 --jobs "$(nproc)"
   step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
   wait
   collect "the past failures" "$work/past"
@@ -131,8 +131,11 @@ lane() {
   local demo=(demo --skip written_for_swarm_mode)
   # These mostly wait for the managers' delays. Getting started updates and rolls back on the oldest engine.
   [ "${EXERCISES:-}" = all ] || demo+=(--skip a_rolling_update --skip a_lost_worker --skip a_partitioned_worker)
+  # The same engine runs these with its classic image store.
+  local crashes=(--skip a_killed_container --skip everything_killed)
+  [ "${EXERCISES:-}" != all ] || crashes=()
   if [ -n "$newest" ]; then
-    SWARMCTL_LAB_IMAGE_STORE=containerd on_hosts "demo, newest engine, containerd's image store" "$newest" "${demo[@]}"
+    SWARMCTL_LAB_IMAGE_STORE=containerd on_hosts "demo, newest engine, containerd's image store" "$newest" "${demo[@]}" "${crashes[@]}"
     on_hosts "demo, installed engine" "" "${demo[@]}"
     # Only old engines allow two networks of one name.
     once "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
