@@ -108,12 +108,13 @@ pub(super) fn of_problem(
     };
     let is_as_bad =
         |it: &Notice| problem.severity < ClusterHealth::Critical || it.outages.contains(&id);
-    let explaining = failures.iter().rfind(|it| {
+    let may_have_begun = |it: &Notice| {
         [&it.services, &it.outages, &it.requests].iter().any(|named| named.contains(&id))
             && problem.since.is_none_or(|since| since.0 <= it.at + LATE_EFFECT)
-            && has_effect(it, open, now, is_as_bad)
-            && is_current(it)
-    });
+    };
+    let explaining = failures
+        .iter()
+        .rfind(|it| may_have_begun(it) && has_effect(it, open, now, is_as_bad) && is_current(it));
     if let Some(failure) = explaining {
         return failure.cause.clone();
     }
@@ -121,7 +122,21 @@ pub(super) fn of_problem(
         state.updating().take_while(|_| is_of_requests).filter_map(|it| state.service(it));
     let behind = updating.filter(|it| state.witnesses(it).contains(&id));
     let change = [service].into_iter().chain(behind).find_map(|it| under_way(state, it))?;
-    failures.iter().all(|it| it.cause.as_ref() != Some(&change)).then_some(change)
+    // A problem from before the change must not stand in for its failure, unless its start is
+    // that of an earlier failure.
+    let is_older = problem.since.is_some_and(|it| Some(it.0) < start_of(state, &change))
+        && !failures.iter().any(|it| may_have_begun(it));
+    (!is_older && failures.iter().all(|it| it.cause.as_ref() != Some(&change))).then_some(change)
+}
+
+fn start_of(state: &State, change: &NoticeCause) -> Option<Timestamp> {
+    match change {
+        NoticeCause::Deploy { stack, revision } => {
+            Some(state.stack(stack)?.revision(*revision)?.at)
+        }
+        NoticeCause::Update { began, .. } => Some(*began),
+        NoticeCause::Runs { .. } => None,
+    }
 }
 
 /// The problem's service, if a failure can leave such a problem.
@@ -184,11 +199,8 @@ fn withdrawn_at(state: &State, service: &Service, failure: &Notice) -> Option<Ti
     };
     // The next update may have begun before the failure was announced.
     let began = match &failure.cause {
-        Some(NoticeCause::Deploy { stack, revision }) => {
-            state.stack(stack).and_then(|it| it.revision(*revision)).map(|it| it.at)
-        }
-        Some(NoticeCause::Update { began, .. }) => Some(*began),
-        _ => Some(failure.at),
+        None | Some(NoticeCause::Runs { .. }) => Some(failure.at),
+        Some(change) => start_of(state, change),
     };
     match (rollout.kind, rollout.answers.as_ref().map(|it| it.baseline)) {
         (RolloutKind::Update, _) if Some(rollout.started_at) <= began => None,

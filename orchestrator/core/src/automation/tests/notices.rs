@@ -269,3 +269,19 @@ fn errors_that_grow_after_their_verdict_have_one_start_and_one_end() {
         it.check(statuses == [Failed, Resolved], "one start and one end");
     }
 }
+
+#[test]
+fn errors_from_before_an_update_do_not_stand_in_for_its_failure() {
+    for seed in [2, 5] {
+        let mut it = History::new(seed);
+        it.spared = 3_000;
+        it.run(4, true);
+        it.update();
+        it.judge(AnswerVerdict::Doubtful);
+        it.run(8, true);
+        it.judge(AnswerVerdict::Worse);
+        it.run(2, true);
+        let statuses = Vec::from_iter(it.messages("ops").iter().map(|it| it.status));
+        it.check(statuses == [Firing, Failed], "two causes have two starts");
+    }
+}
