@@ -73,6 +73,14 @@ pub(crate) fn find(
     if is_running_with(state, old, &will_be.task) {
         return Vec::new();
     }
+    // The same text names other data if the service's name or a label in it changes.
+    let next = Service { spec: new.clone().into(), ..old.clone() };
+    for mount in will_be.task.container_spec.iter_mut().flat_map(|it| &mut it.mounts) {
+        let source = with_service(&mount.source, &next);
+        if source != with_service(&mount.source, old) {
+            mount.source = source;
+        }
+    }
     let mut losses = Vec::new();
     for mount in was.task.mounts().filter(|it| it.is_writable_data()) {
         let change =
@@ -95,7 +103,10 @@ pub(crate) fn find(
         copies.retain(|name, _| !is_accepted(new, name));
         if !copies.is_empty() {
             let is_mounted = will_be.task.mounts().any(|it| it.source == mount.source);
-            let (mount, is_dropped) = (mount.clone(), change.is_dropped());
+            let (mut mount, is_dropped) = (mount.clone(), change.is_dropped());
+            if !is_mounted {
+                mount.source = with_service(&mount.source, old);
+            }
             losses.push(Loss {
                 mount,
                 is_mounted,
@@ -110,8 +121,18 @@ pub(crate) fn find(
     losses
 }
 
+/// Fills in the placeholders that are the same for all of the service's tasks.
+fn with_service(text: &str, service: &Service) -> String {
+    let value = |word: &str| {
+        let own = placeholders::value(word, service, Slot::Replica(1), None);
+        own.filter(|_| word.contains(".Service.")).or_else(|| Some(["{{", word, "}}"].concat()))
+    };
+    mounts::expand(text, value).unwrap_or_else(|| text.to_owned())
+}
+
 /// For a service that a deploy goes on without, while it brings `newcomers`. One with the same image,
-/// kind of database or distinctive mount point is that service under a new name.
+/// kind of database or distinctive mount point is that service under a new name. Of several, a server
+/// counts before a tool, and one that goes on with other existing data counts last.
 pub(crate) fn of_replaced(
     (state, after): (&State, &State),
     old: &Service,
@@ -134,17 +155,27 @@ pub(crate) fn of_replaced(
             || shared.iter().any(|it| !COMMON_PATHS.contains(&it.0.as_str()))
             || database_kind(task).is_some_and(|it| Some(it) == database_kind(old.task()));
         let mut losses = is_alike.then(|| find(state, old, heir, follows))?;
+        let is_tool = is_tool(heir) && !is_tool(&old.spec);
         losses.retain(|it| {
             // Without other data in that place, it may be a tool or a worker of the same image.
-            let is_tool =
-                heir.mode.replicated_job.is_some() || runs_only_tools(task, &it.mount.target);
-            let is_needed =
-                it.is_database && is_removed || model::anonymous::parse(&it.mount.source).is_some();
+            let is_needed = it.is_excluded
+                || it.is_database && is_removed
+                || model::anonymous::parse(&it.mount.source).is_some();
             is_pruned || !it.instead.0.is_empty() || is_needed && !is_tool
         });
-        (!losses.is_empty() || !shared.is_empty()).then(|| (heir.name.clone(), losses))
+        let has_other_data = losses.iter().any(|it| {
+            state.volumes_named(&VolumeName(it.instead.0.clone())).any(|copy| copy.holds_data())
+        });
+        let rank = (is_tool, has_other_data, losses.len());
+        (!losses.is_empty() || !shared.is_empty()).then(|| (rank, (heir.name.clone(), losses)))
     });
-    judged.min_by_key(|(_, losses)| losses.len())
+    judged.min_by_key(|it| it.0).map(|it| it.1)
+}
+
+fn is_tool(spec: &ServiceSpec) -> bool {
+    let task = &spec.task_template;
+    spec.mode.replicated_job.is_some()
+        || runs_only_tools(task, "") && !model::exclusive::is_declared(task)
 }
 
 fn database_kind(task: &TaskSpec) -> Option<usize> {

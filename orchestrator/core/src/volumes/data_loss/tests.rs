@@ -562,3 +562,39 @@ fn swap_for_another_program_passes_and_names_the_data_that_stays() {
         assert!(warnings.contains("the data of db stays in volume a on m1"), "{warnings}");
     }
 }
+
+#[test]
+fn volume_that_is_named_after_its_service_does_not_follow_a_rename() {
+    const LINE: &str = "app {{.Service.Name}}-{{.Task.Slot}}:/d";
+    for prune in [Prune::Nothing, Prune::Services] {
+        let options = DeployOptions { prune, ..DeployOptions::default() };
+        let mut world = running(FeatureLevel::LATEST, LINE);
+        deploy(&mut world, &[spec("db", LINE)], &options).expect("the same name");
+        let refusal = deploy(&mut world, &[spec("store", LINE)], &options).expect_err("empty");
+        assert!(refusal.contains("`name: db-1`"), "{refusal}");
+        deploy(&mut world, &[spec("store", "app db-1:/d")], &options).expect("as advised");
+    }
+}
+
+#[test]
+fn global_database_is_not_renamed_onto_another_node() {
+    let (mut world, mut new) = (with_pinned("+m1", pinned("db", "a")), pinned("store", "a"));
+    new["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.hostname==w1"]});
+    let refusal = deploy(&mut world, &[new], &DeployOptions::default()).expect_err("empty");
+    assert!(refusal.contains("store would run without the data in volume a on m1"), "{refusal}");
+}
+
+#[test]
+fn neither_a_tool_nor_the_successor_of_another_service_passes_for_the_renamed_one() {
+    let (queue, mut tool) = (spec("queue", "redis q:/data"), spec("tool", "redis s:/data"));
+    tool["TaskTemplate"]["ContainerSpec"]["Args"] = json!(["sleep", "999"]);
+    let options = DeployOptions { prune: Prune::Services, ..DeployOptions::default() };
+    for mut services in [vec![queue.clone(), tool], vec![spec("jobs", "redis q:/data")]] {
+        let mut world = TestCluster::with_workers(0);
+        deploy(&mut world, &[queue.clone(), spec("db", "redis s:/data")], &options)
+            .expect("deployed");
+        services.push(spec("store", "redis s2:/data"));
+        let refusal = deploy(&mut world, &services, &options).expect_err("empty");
+        assert!(refusal.contains("store would start without the data in volume s on"), "{refusal}");
+    }
+}
