@@ -1,81 +1,90 @@
-//! Keeps a database from starting empty because its new image names another data directory.
+//! Keeps PostgreSQL from starting empty beside its data, because its image names another directory.
 //!
-//! The managers judge what a spec says, but do not see an image's variables. So the host notes the
-//! directory with which each slot last started.
+//! The managers judge a directory that the spec names, but do not see an image's variables.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use model::exclusive::known_directories;
-use model::spec::ContainerSpec;
+use model::spec::Mount;
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::JobError;
 use serde_json::Value;
+use walkdir::WalkDir;
 
 use super::engine::Engine;
 use super::error::blocking;
-use crate::disk::{self, Care};
 use crate::engine::Docker;
 
-/// In the agent's data directory, with a file for each slot.
-pub(crate) const NOTES: &str = "database-directories";
+/// Bounds the search in each mount.
+const MAX_ENTRIES: usize = 10_000;
 
-/// For a container that is about to start. Below feature level 4 its directory is only noted.
+/// For a container that is about to start, from feature level 4 on.
 pub(crate) async fn check(
     engine: &Arc<Docker>,
     orders: &Orders,
     order: &TaskOrder,
     container: &str,
-    notes: &Path,
 ) -> Result<(), JobError> {
-    let spec = order.spec.container_spec.as_ref().filter(|_| order.keeps_volumes);
-    let Some((spec, (slot, _))) = spec.zip(order.name.rsplit_once('.')) else { return Ok(()) };
+    let is_checked = orders.cluster.records_anonymous_volumes
+        && order.keeps_volumes
+        && order.spec.mounts().any(Mount::is_writable_data)
+        && order.spec.container_spec.as_ref().is_some_and(|it| known_directories(it).is_empty());
+    if !is_checked {
+        return Ok(());
+    }
     let inspected = Engine(engine.clone()).inspect(container).await.map_err(|it| it.0)?;
-    let (spec, note) = (ContainerSpec::clone(spec), notes.join(slot));
-    let may_refuse = orders.cluster.records_anonymous_volumes;
-    let found = blocking(move || Ok(refuse_or_note(spec, &inspected, &note, may_refuse))).await;
+    let found = blocking(move || Ok(refusal(&inspected))).await;
     found.map_err(|it| it.0)?.map_or(Ok(()), |why| Err(JobError::permanent(why)))
 }
 
-fn refuse_or_note(
-    mut spec: ContainerSpec,
-    container: &Value,
-    note: &Path,
-    may_refuse: bool,
-) -> Option<String> {
-    let of_spec = known_directories(&spec).into_iter().next();
-    let is_judged = of_spec.is_some();
-    spec.env = serde_json::from_value(container["Config"]["Env"].clone()).unwrap_or_default();
-    let new = of_spec.or_else(|| known_directories(&spec).into_iter().next())?;
-    let old = std::fs::read_to_string(note).ok().map(PathBuf::from);
-    if old.as_ref() == Some(&new) {
-        return None;
-    }
-    if let Some(old) = old.filter(|it| may_refuse && !is_judged && has_files(container, it))
-        && !has_files(container, &new)
+fn refusal(container: &Value) -> Option<String> {
+    let new = server_directory(&container["Config"])?;
+    let all = container["Mounts"].as_array()?.iter().filter(|it| it["RW"] != false);
+    let mut mounts = Vec::from_iter(all.filter_map(|it| {
+        let source = it["Source"].as_str().filter(|it| !it.is_empty())?;
+        Some((Path::new(it["Destination"].as_str()?), Path::new(source)))
+    }));
+    if let Some((target, source)) = mounts.iter().copied().filter(|it| new.starts_with(it.0)).max()
     {
-        let (old, new) = (old.display(), new.display());
-        return Some(format!(
-            "its data is in {old}, but this image would start empty in {new}. Go back to the previous \
-             image, or choose the directory with a variable of the service, such as PGDATA={old}, and \
-             --accept-data-loss"
-        ));
+        if source.join(new.strip_prefix(target).ok()?).join("PG_VERSION").exists() {
+            return None;
+        }
+        // Beside a mount that the user has given it, others may hold backups or a former version.
+        let anonymous = model::anonymous::of_container(container);
+        if anonymous.iter().all(|it| Path::new(&it.path) != target) {
+            mounts = vec![(target, source)];
+        }
     }
-    // A full disk must not keep it from starting.
-    if let Err(error) = disk::write(note, new.as_os_str().as_encoded_bytes(), Care::Durable) {
-        tracing::warn!(%error, "cannot note a database's directory");
-    }
-    None
+    let old = mounts.into_iter().find_map(|(target, source)| {
+        let mut entries = WalkDir::new(source).max_depth(3).into_iter().take(MAX_ENTRIES).flatten();
+        let found = entries.find(|it| it.path().join("PG_VERSION").exists())?;
+        Some(target.join(found.path().strip_prefix(source).ok()?))
+    })?;
+    let (old, new) = (old.components().as_path().display(), new.display());
+    Some(format!(
+        "its data is in {old}, but this image would start empty in {new}. Go back to the previous \
+         image, or give the service the variable PGDATA={old}. To start empty, as for a new major \
+         version, give it PGDATA={new}. Either variable may need --accept-data-loss"
+    ))
 }
 
-/// Whether a mount has something at this path of the container.
-fn has_files(container: &Value, path: &Path) -> bool {
-    let places = container["Mounts"].as_array().into_iter().flatten().filter_map(|mount| {
-        let target = mount["Destination"].as_str()?;
-        let source = mount["Source"].as_str().filter(|it| !it.is_empty())?;
-        Some((target.len(), Path::new(source).join(path.strip_prefix(target).ok()?)))
+/// Tools and Patroni inherit `PGDATA` without using it, and an argument may override it.
+fn server_directory(config: &Value) -> Option<&Path> {
+    let [entrypoint, command, env] = ["Entrypoint", "Cmd", "Env"].map(|key| {
+        Vec::from_iter(config[key].as_array().into_iter().flatten().filter_map(Value::as_str))
     });
-    places.max().is_some_and(|it| it.1.read_dir().is_ok_and(|mut all| all.next().is_some()))
+    let is_server = |it: &&str| Path::new(it).ends_with("postgres");
+    // The image's script takes options for those of the server.
+    let has_options = command.first().is_some_and(|it| it.starts_with('-'))
+        && entrypoint.last().is_some_and(|it| it.ends_with("entrypoint.sh"));
+    let is_overridden = entrypoint.iter().chain(&command).any(|it| {
+        let option = it.replace('-', "_");
+        it.starts_with("-D") || option.contains("data_directory") || option.contains("config_file")
+    });
+    let runs = has_options || entrypoint.first().into_iter().chain(command.first()).any(is_server);
+    let directory = env.into_iter().find_map(|it| it.strip_prefix("PGDATA=")).map(Path::new);
+    directory.filter(|it| runs && !is_overridden && it.has_root())
 }
 
 #[cfg(test)]
@@ -83,29 +92,35 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::disk::{self, Care};
 
     #[test]
-    fn image_does_not_move_the_data_directory_to_an_empty_place() -> std::io::Result<()> {
-        let home = tempfile::tempdir()?;
-        for file in ["one/base", "upgraded/base"] {
-            disk::write(&home.path().join(file), b"", Care::Quick)?;
+    fn server_does_not_start_empty_beside_its_data() -> std::io::Result<()> {
+        let (full, empty) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        for file in ["one/PG_VERSION", "upgraded/PG_VERSION"] {
+            disk::write(&full.path().join(file), b"", Care::Quick)?;
         }
-        for (directory, is_in_spec, starts) in [
-            ("/pg/one", false, true),
-            ("/pg/two", false, false),
-            ("/pg/two", false, false),
-            ("/unmounted", false, false),
-            ("/pg/one", false, true),
-            ("/pg/upgraded", false, true),
-            ("/pg/two", true, true),
+        let mounts = json!([
+            {"Source": full.path(), "Destination": "/pg"},
+            {"Source": empty.path(), "Destination": "/new"},
+        ]);
+        for (directory, command, starts) in [
+            ("/pg/one", "postgres", true),
+            ("/pg/upgraded", "postgres", true),
+            ("/new/data", "postgres", true),
+            ("/pg/two", "postgres", false),
+            ("/pg/one/pgdata", "-c fsync=on", false),
+            ("/unmounted", "postgres", false),
+            ("/pg/two", "postgres -D /pg/one", true),
+            ("/pg/two", "patroni", true),
+            ("/unmounted", "pg_dump -h postgres", true),
         ] {
-            let variable = format!("PGDATA={directory}");
-            let mounts = json!([{"Source": home.path(), "Destination": "/pg"}]);
-            let container = json!({"Config": {"Env": [variable]}, "Mounts": mounts});
-            let env = Vec::from_iter(is_in_spec.then_some(variable));
-            let spec = ContainerSpec { env, ..ContainerSpec::default() };
-            let refusal = refuse_or_note(spec, &container, &home.path().join("notes/db.1"), true);
-            assert_eq!(refusal.is_none(), starts, "{directory}: {refusal:?}");
+            let (variable, words) =
+                (format!("PGDATA={directory}"), Vec::from_iter(command.split(' ')));
+            let config =
+                json!({"Env": [variable], "Entrypoint": ["docker-entrypoint.sh"], "Cmd": words});
+            let found = refusal(&json!({"Config": config, "Mounts": mounts}));
+            assert_eq!(found.is_none(), starts, "{directory} {command}: {found:?}");
         }
         Ok(())
     }

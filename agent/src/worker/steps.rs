@@ -112,8 +112,7 @@ async fn act(
             let named = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
             let mounted = named.as_ref().unwrap_or(order.as_ref());
             super::data_check::run(tools, orders, mounted).await?;
-            let notes = tools.local_store.beside(data_directory::NOTES);
-            data_directory::check(engine, orders, &order, container, &notes).await?;
+            data_directory::check(engine, orders, mounted, container).await?;
             super::data_check::note_mounts(tools, orders, mounted).await;
             if named.is_some() {
                 match start(tools, &order, container).await {
