@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::TaskState;
+use model::api::StackRequest;
 use model::object::{
     FormerService, Meta, Service, Template, TemplateVersion, Volume, VolumeContent,
 };
@@ -40,6 +41,32 @@ pub(super) fn outline(service: &Service) -> ServiceSpec {
         task_template: TaskSpec { container_spec, ..TaskSpec::default() },
         ..ServiceSpec::default()
     }
+}
+
+pub(crate) fn lists(request: &StackRequest, service: &str) -> bool {
+    request.services.iter().any(|it| it.name == service)
+}
+
+/// Whether both are from the same files, or share a service. If not, they are two parts of a stack.
+pub(crate) fn is_version_of(new: &StackRequest, old: &StackRequest) -> bool {
+    let files = |request: &StackRequest| {
+        let source = request.source.as_ref()?;
+        let names = Vec::from_iter(source.files.iter().map(|it| it.name.clone()));
+        Some((source.directory.clone(), names, source.profiles.clone()))
+    };
+    // Without files, only the replacement of a sole service looks like a new version.
+    files(old) == files(new) && (old.source.is_some() || old.services.len() == 1)
+        || old.services.iter().any(|it| lists(new, &it.name))
+}
+
+/// Whether its file has been deployed without it. Pruning it later makes no revision.
+pub(super) fn was_dropped(state: &State, service: &Service) -> bool {
+    let Some(history) = service.spec.stack().and_then(|it| state.stack(it)) else { return false };
+    let all = &history.revisions;
+    let last = all.iter().rposition(|it| lists(&it.request, &service.spec.name));
+    last.is_some_and(|at| {
+        all[at + 1..].iter().any(|it| is_version_of(&it.request, &all[at].request))
+    })
 }
 
 /// The service of each claim on the copy, and what is kept of it.

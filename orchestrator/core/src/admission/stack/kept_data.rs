@@ -9,7 +9,8 @@ use model::spec::Project;
 use super::dry_run::DryRun;
 use super::services_of;
 use crate::State;
-use crate::volumes::{data_loss, former};
+use crate::volumes::data_loss;
+use crate::volumes::former::{self, is_version_of, lists};
 
 impl DryRun {
     /// Refuses what the deploy so far would leave behind. `before` is the state without it.
@@ -59,25 +60,12 @@ impl DryRun {
     }
 }
 
-fn lists(request: &StackRequest, service: &str) -> bool {
-    request.services.iter().any(|it| it.name == service)
-}
-
-/// Whether the request's previous version had the service: the last revision from the same files, or
-/// with one of the same services. Other revisions are other parts of the stack.
+/// Whether the request's previous version had the service.
 fn has_dropped(state: &State, stack: &str, request: &StackRequest, service: &str) -> bool {
     let Some(history) = state.stack(stack) else {
         return request.services.iter().any(|it| state.service_named(&it.name).is_some());
     };
-    let files = |request: &StackRequest| {
-        let source = request.source.as_ref()?;
-        let names = Vec::from_iter(source.files.iter().map(|it| it.name.clone()));
-        Some((source.directory.clone(), names, source.profiles.clone()))
-    };
-    let previous = history.revisions.iter().map(|it| &it.request).rfind(|old| {
-        // Without files, only the replacement of a sole service looks like a new version.
-        files(old) == files(request) && (old.source.is_some() || old.services.len() == 1)
-            || old.services.iter().any(|it| lists(request, &it.name))
-    });
+    let mut all = history.revisions.iter().map(|it| &it.request);
+    let previous = all.rfind(|old| is_version_of(request, old));
     previous.is_some_and(|it| lists(it, service))
 }

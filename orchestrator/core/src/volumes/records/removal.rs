@@ -14,8 +14,10 @@ impl State {
         let name = &service.spec.name;
         let has_worked =
             self.claimed_by(name).iter().any(|it| !has_never_worked(self, service, it));
-        let former = (has_worked && service.spec.stack().is_some())
-            .then(|| FormerService { spec: outline(service), is_settled: false });
+        let former = (has_worked && service.spec.stack().is_some()).then(|| FormerService {
+            spec: outline(service),
+            is_settled: former::was_dropped(self, service),
+        });
         self.put_former(name, former);
     }
 
