@@ -69,20 +69,21 @@ fn refusal(container: &Value) -> Option<String> {
     ))
 }
 
-/// Tools and Patroni inherit `PGDATA` without using it, and an argument may override it.
+/// Tools and Patroni inherit `PGDATA` without using it, and an argument or any entrypoint but the
+/// official image's may override it.
 fn server_directory(config: &Value) -> Option<&Path> {
     let [entrypoint, command, env] = ["Entrypoint", "Cmd", "Env"].map(|key| {
         Vec::from_iter(config[key].as_array().into_iter().flatten().filter_map(Value::as_str))
     });
-    let is_server = |it: &&str| Path::new(it).ends_with("postgres");
-    // The image's script takes options for those of the server.
-    let has_options = command.first().is_some_and(|it| it.starts_with('-'))
-        && entrypoint.last().is_some_and(|it| it.ends_with("entrypoint.sh"));
-    let is_overridden = entrypoint.iter().chain(&command).any(|it| {
+    let runs = match (&entrypoint[..], &command[..]) {
+        (["docker-entrypoint.sh"], [first, ..]) => *first == "postgres" || first.starts_with('-'),
+        ([], [first, ..]) => Path::new(first).ends_with("postgres"),
+        _ => false,
+    };
+    let is_overridden = command.iter().any(|it| {
         let option = it.replace('-', "_");
         it.starts_with("-D") || option.contains("data_directory") || option.contains("config_file")
     });
-    let runs = has_options || entrypoint.first().into_iter().chain(command.first()).any(is_server);
     let directory = env.into_iter().find_map(|it| it.strip_prefix("PGDATA=")).map(Path::new);
     directory.filter(|it| runs && !is_overridden && it.has_root())
 }
@@ -121,6 +122,11 @@ mod tests {
                 json!({"Env": [variable], "Entrypoint": ["docker-entrypoint.sh"], "Cmd": words});
             let found = refusal(&json!({"Config": config, "Mounts": mounts}));
             assert_eq!(found.is_none(), starts, "{directory} {command}: {found:?}");
+        }
+        for (entrypoint, starts) in [(json!(null), false), (json!(["/own-entrypoint.sh"]), true)] {
+            let config =
+                json!({"Env": ["PGDATA=/pg/two"], "Entrypoint": entrypoint, "Cmd": ["postgres"]});
+            assert_eq!(refusal(&json!({"Config": config, "Mounts": mounts})).is_none(), starts);
         }
         Ok(())
     }
