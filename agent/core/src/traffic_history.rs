@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 const RANGES: [UsageRange; 2] = [UsageRange::Hour, UsageRange::Day];
 /// Further services get no history.
 const MAX_SERVICES: usize = 256;
+/// So many readings stay apart, each at its own time, to show whether errors have just ended.
+const READINGS: usize = 12;
 
 /// Sums for the steps of an hour and of a day.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -29,8 +31,12 @@ impl TrafficHistory {
             let gain = gain(new, same.and_then(|last| last.services.get(id)));
             let has_room = self.services.len() < MAX_SERVICES || self.services.contains_key(id);
             if has_room && gain != RequestStats::default() {
-                for (steps, range) in self.services.entry(*id).or_default().iter_mut().zip(RANGES) {
-                    steps.entry(now - now % range.step()).or_default().add(&gain, None);
+                let [hour, day] = self.services.entry(*id).or_default();
+                day.entry(now - now % RANGES[1].step()).or_default().add(&gain, None);
+                hour.entry(now).or_default().add(&gain, None);
+                let aged = hour.keys().nth_back(READINGS).copied();
+                if let Some((at, stats)) = aged.and_then(|at| hour.remove_entry(&at)) {
+                    hour.entry(at - at % RANGES[0].step()).or_default().add(&stats, None);
                 }
             }
         }
@@ -83,8 +89,10 @@ mod tests {
             Vec::from_iter(steps.into_iter().map(|(start, it)| (start, it.requests, it.errors)))
         };
         assert_eq!(record(0, 1, 100), []);
-        assert_eq!(record(15, 1, 103), [(0, 3, 3)]);
-        assert_eq!(record(70, 2, 200), [(0, 3, 3), (60, 200, 200)]);
-        assert_eq!(record(3_650, 2, 200), [(60, 200, 200)]);
+        assert_eq!(record(15, 1, 103), [(15, 3, 3)]);
+        assert_eq!(record(70, 2, 200), [(15, 3, 3), (70, 200, 200)]);
+        assert_eq!(record(3_650, 2, 200), [(70, 200, 200)]);
+        let rounds = Vec::from_iter((0..16).map(|it| record(6_001 + 15 * it, 2, 201 + it)));
+        assert_eq!(rounds[15][..2], [(6_000, 4, 4), (6_061, 1, 1)]);
     }
 }

@@ -99,7 +99,13 @@ fn answers(state: &State, service: &Service) -> Option<String> {
         let is_first = service.previous_spec.is_none() && state.is_routed(&service.spec);
         return is_first.then(|| "the answers of a first deploy are not judged; `swarmctl status` reports server errors".to_owned());
     };
-    let has_visitors = state.is_routed(&service.spec) || !service.endpoint.ports.is_empty();
+    let stack = service.spec.stack();
+    let is_behind_route = stack.is_some()
+        && !service.settings.is_scheduled
+        && !state.is_awaited(service)
+        && state.routed_services().any(|it| it.spec.stack() == stack);
+    let has_visitors =
+        is_behind_route || state.is_routed(&service.spec) || !service.endpoint.ports.is_empty();
     let is_expected = state.judges_answers(service)
         || (has_visitors
             && rollout.kind == RolloutKind::Update

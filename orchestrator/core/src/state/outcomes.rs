@@ -105,7 +105,7 @@ impl State {
     }
 
     /// The services whose requests show how an update does: its own, or else the routed ones of its
-    /// stack that have not changed with it, such as its web server. An old version may not read
+    /// stack, such as its web server. An old version may not read
     /// what a new one has written, so a database has none, and other data only its dependents.
     pub(crate) fn witnesses(&self, service: &Service) -> Vec<ServiceId> {
         if self.is_routed(&service.spec) {
@@ -123,12 +123,20 @@ impl State {
             return Vec::new();
         }
         let own = self.routed_services().filter(|it| self.is_behind(service, it));
-        own.filter(|it| !it.has_open_rollout() && began(it) < began(service))
-            .filter(|it| Some(it.meta.created_at) < began(service))
+        own.filter(|it| Some(it.meta.created_at) < began(service))
             .filter(|it| {
                 !has_data || it.spec.depends_on.iter().any(|it| it.service == service.spec.name)
             })
             .map(|it| it.id)
+            .collect()
+    }
+
+    /// The services that judge this one or are judged by it. An error may come from either.
+    pub(crate) fn partners(&self, service: &Service) -> Vec<&Arc<Service>> {
+        let (stack, witnesses) = (service.spec.stack(), self.witnesses(service));
+        self.live_services()
+            .filter(|it| it.id != service.id && stack.is_some() && it.spec.stack() == stack)
+            .filter(|it| witnesses.contains(&it.id) || self.witnesses(it).contains(&service.id))
             .collect()
     }
 
@@ -158,7 +166,7 @@ impl State {
     }
 
     /// Whether another service waits for it to complete. It answers no request then.
-    fn is_awaited(&self, service: &Service) -> bool {
+    pub(crate) fn is_awaited(&self, service: &Service) -> bool {
         let others = self.dependents(&service.spec.name).filter_map(|id| self.service(id));
         others.flat_map(|it| &it.spec.depends_on).any(|it| {
             it.service == service.spec.name
@@ -168,6 +176,28 @@ impl State {
 }
 
 impl Transaction<'_> {
+    /// Judges again the updates that were paused for errors which `fixed` may have caused. One that
+    /// has old tasks left stays paused, because it would replace them.
+    pub(super) fn retry_partners(&mut self, fixed: &Service) {
+        let blamed = self.state.partners(fixed).into_iter().filter(|it| {
+            it.answers().is_some_and(Answers::are_worse)
+                && self.state.wanted_tasks(it.id).all(|task| it.is_current(task.template))
+        });
+        let blamed = Vec::from_iter(blamed.map(|it| Service::clone(it)));
+        for mut service in blamed {
+            let fresh = first_answers(&service, None, self.now).unwrap_or_default();
+            if let Some(rollout) = &mut service.rollout
+                && rollout.state == RolloutState::Paused
+            {
+                rollout.state = RolloutState::Running;
+                "update in progress".clone_into(&mut rollout.message);
+                rollout.answers =
+                    Some(Box::new(Answers { verdict: AnswerVerdict::Doubtful, ..fresh }));
+                self.put_service(service);
+            }
+        }
+    }
+
     pub(super) fn record_answers(
         &mut self,
         id: ServiceId,

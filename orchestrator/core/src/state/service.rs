@@ -280,6 +280,9 @@ impl Transaction<'_> {
             answers: first_answers(&service, rollback.map(|(cause, _)| cause), self.now)
                 .map(Box::new),
         });
+        if rollback.is_none() && !keeps_template && service.has_open_rollout() {
+            self.retry_partners(&service);
+        }
         service.rollout = match (begun, watched) {
             (Some(new), Some(old)) if !was_on_trial && is_same() => {
                 Some(Rollout { open_ports: new.open_ports, ..old })

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Service, Task};
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
-use model::{Millis, NodeId, ServiceId, Timestamp};
+use model::{Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::analysis::error_rate;
 use super::evidence::{Evidence, Round, WARM_UP, figures, grade};
@@ -37,6 +37,10 @@ struct Window {
     /// The part of `old` from rounds in which it mostly failed, as when a database is away.
     outage: RequestStats,
     old_overdue_percent: u64,
+    /// Requests that were served around a gap. They are no sample, but show that the service worked.
+    served: u64,
+    /// When an old task could last have been behind the answer of another service.
+    mixed_at: Option<Timestamp>,
     new: Evidence,
     /// An earlier leader has seen errors, and left the update in doubt.
     inherits_errors: bool,
@@ -143,16 +147,27 @@ fn last_requests(
         AnswerBaseline::Since(end) => end + WARM_UP,
         AnswerBaseline::Recent | AnswerBaseline::Inherited => Timestamp::default(),
     };
-    let versions = version_starts(state, service, until);
+    let is_clean = |it: &RequestStats| it.errors + it.overdue == 0 && it.exceeded_by(0) < LONG_POLL;
+    let gaps =
+        Vec::from_iter(version_starts(state, service, until).into_iter().map(|(id, start)| {
+            let clean = steps
+                .range(start.0 / 1_000 + 1..)
+                .find(|(_, it)| is_clean(it) && !it.latency.is_empty());
+            let end = clean.map_or(start + GAP, |(seconds, _)| Timestamp(seconds * 1_000));
+            (id, start, end.min(start + GAP))
+        }));
     for (seconds, stats) in steps.iter().rev() {
         let at = Timestamp(seconds * 1_000);
-        let is_steady = versions
+        let is_steady = gaps
             .iter()
-            .all(|&(id, start)| start + GAP <= at || (id != service.id && at + GAP < start));
+            .all(|&(id, start, end)| end <= at || (id != service.id && at + GAP < start));
         let are_rare = sum.errors.max(stats.errors) < OUTAGE_ERRORS;
         if at < since || !is_steady {
             // A version that has mostly failed must not look better than its hotfix.
             served += if error_rate(stats) < 0.5 { stats.requests - stats.errors } else { 0 };
+        } else if is_better(stats, &sum) || (sum.errors >= OUTAGE_ERRORS && is_better(&sum, stats))
+        {
+            break;
         } else if sum.requests < if are_rare { LARGE_SAMPLE } else { SAMPLE } {
             sum.add(stats, None);
         }
@@ -160,6 +175,23 @@ fn last_requests(
     // Retries count as errors, but not as requests.
     sum.errors = sum.errors.min(sum.requests);
     (sum, served)
+}
+
+/// Whether `stats` lacks most of the errors that the rate of `than` would predict.
+fn is_better(than: &RequestStats, stats: &RequestStats) -> bool {
+    error_rate(than) * stats.requests as f64 >= (2 * stats.errors + OUTAGE_ERRORS) as f64
+}
+
+/// The last start of a rollout or a version among the partners that change together with the service.
+fn partner_start(state: &State, service: &Service) -> Option<Timestamp> {
+    let began = service.rollout.as_ref()?.started_at;
+    let changes = state.partners(service).into_iter().filter_map(|it| {
+        let rollout = it.rollout.as_ref().filter(|_| state.measures_answers(it))?;
+        let first = starts(state, it).flatten().min().unwrap_or_default();
+        (rollout.state == RolloutState::Running || rollout.started_at >= began)
+            .then_some(first.max(rollout.started_at))
+    });
+    changes.max()
 }
 
 /// Since when each new task runs.
@@ -196,21 +228,18 @@ fn strictly(stats: &RequestStats) -> RequestStats {
 }
 
 impl Window {
-    /// The figures of the last rollout stand in for a history that is too short. The requests that
-    /// were `served` at other times fill up a sample without errors.
+    /// The figures of the last rollout stand in for a history that is too short.
     fn learn(&mut self, history: RequestStats, served: u64, stored: Answers) {
         let is_telling =
             history.requests >= SAMPLE.min(stored.old_requests) || history.errors >= OUTAGE_ERRORS;
-        let (percent, mut past) = if !is_telling || stored.baseline == AnswerBaseline::Inherited {
+        let (percent, past) = if !is_telling || stored.baseline == AnswerBaseline::Inherited {
             (stored.old_overdue_percent, figures(stored.old_requests, stored.old_errors))
         } else if history.exceeded_by(history.requests / 100) >= LONG_POLL {
             (100, history)
         } else {
             (100 * history.overdue / (history.requests + history.overdue + 1), history)
         };
-        if past.errors == 0 {
-            past.requests = past.requests.max(served.min(LARGE_SAMPLE));
-        }
+        self.served = served.min(LARGE_SAMPLE);
         (self.old_overdue_percent, self.past) = (percent, Some(past));
     }
 
@@ -225,9 +254,25 @@ impl Window {
         let counted = Vec::from_iter(witnesses.iter().filter_map(|it| traffic.services.get(it)));
         new.open = counted.iter().map(|it| it.uncounted).sum();
         new.overdue = last_start.map_or(0, |_| overdue(state, service, &counted));
+        let is_behind = !witnesses.contains(&service.id);
+        let is_old = |it: &Task| {
+            it.status.state == TaskState::Running
+                && !service.is_current(it.template)
+                && !state.is_out_of_reach(it)
+        };
+        // An old task may itself be waiting for the verdict.
+        if is_behind
+            && now < last_start.unwrap_or(self.began) + GAP
+            && state.tasks_of(service.id).any(|it| is_old(it))
+        {
+            (self.mixed_at, self.new) = (Some(now), Evidence::default());
+        }
+        let is_mixed = self.mixed_at.is_some_and(|it| now <= it + traffic.span);
+        let partner = partner_start(state, service);
         self.new.note_waits(&new, now);
-        self.new.is_indirect = !witnesses.contains(&service.id);
+        self.new.is_indirect = is_behind || partner.is_some();
         let is_warm = |since: Option<Timestamp>| {
+            let since = since.map(|it| it.max(partner.unwrap_or_default()));
             since.is_some_and(|it| self.new.warm_at(it) + traffic.span <= now)
         };
         new.is_warm = is_warm(all_since);
@@ -239,7 +284,7 @@ impl Window {
                 {
                     old.add(stats, None);
                 }
-            } else if is_own || last_start.is_some() {
+            } else if is_own || (last_start.is_some() && !is_mixed) {
                 new.ended.add(stats, None);
                 let since = if is_own { task.status.running_since } else { all_since };
                 if is_warm(since) {
@@ -264,7 +309,7 @@ impl Window {
             self.inherits_errors || self.requested_at.is_some_and(|it| now.since(it) < QUIET);
         // A round without figures says nothing of the requests that were open.
         if !counted.is_empty() {
-            let baseline = self.baseline(stored);
+            let baseline = self.expected(&self.baseline(stored));
             self.new.add(&new, &baseline, now);
         }
         self.old.add(&old, None);
@@ -273,10 +318,18 @@ impl Window {
         }
     }
 
-    /// The larger sample of the old version, unless its tasks have done worse during the update.
+    /// What the new version is held to. Without a sample, one that worked is expected to go on so.
+    fn expected(&self, old: &RequestStats) -> RequestStats {
+        if old.errors == 0 { figures(old.requests.max(self.served), 0) } else { old.clone() }
+    }
+
+    /// The larger sample of the old version, unless its tasks have done otherwise during the update.
     fn baseline(&self, stored: Answers) -> RequestStats {
         let inherited = figures(stored.old_requests, stored.old_errors);
-        let past = self.past.as_ref().filter(|it| it.requests > self.old.requests);
+        let past = self
+            .past
+            .as_ref()
+            .filter(|it| it.requests > self.old.requests && !is_better(it, &self.old));
         let lacks_past = self.past.is_none() && inherited.requests > self.old.requests;
         let mut worst = if stored.baseline == AnswerBaseline::Inherited || lacks_past {
             &inherited
@@ -294,11 +347,19 @@ impl Window {
     fn judge(&self, state: &State, service: &Service, now: Timestamp) -> Answers {
         let stored = recorded(service).unwrap_or_default();
         let old = self.baseline(stored);
-        let newest = starts(state, service).max().flatten().unwrap_or_default();
+        let newest = starts(state, service)
+            .chain([self.mixed_at, partner_start(state, service)])
+            .max()
+            .flatten()
+            .unwrap_or_default();
         let percent =
             if self.past.is_some() { self.old_overdue_percent } else { stored.old_overdue_percent };
-        let (verdict, new) =
-            self.new.judge(&old, percent as f64 / 100.0, newest.max(self.began), now);
+        let (verdict, new) = self.new.judge(
+            &self.expected(&old),
+            percent as f64 / 100.0,
+            newest.max(self.began),
+            now,
+        );
         // A version that keeps nobody waiting passes no such excuse on to the next.
         let is_prompt = verdict == AnswerVerdict::Good && !self.new.has_open_requests();
         Answers {

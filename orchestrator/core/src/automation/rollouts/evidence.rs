@@ -56,7 +56,7 @@ pub(super) struct Evidence {
     /// When requests last waited for the first good answer.
     held_at: Timestamp,
     active_at: Timestamp,
-    /// Another service takes the requests. Its answers do not tell when the new tasks begin to serve.
+    /// The requests pass another service too, so answers do not tell when the new tasks begin to serve.
     pub(super) is_indirect: bool,
     /// The service has clients, so answers can be expected.
     pub(super) has_traffic: bool,

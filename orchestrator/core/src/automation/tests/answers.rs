@@ -308,14 +308,53 @@ fn requests_that_stay_open_fail_an_update_unless_they_always_did() {
     }
 }
 
+fn app_behind_web() -> TestCluster {
+    let mut world = routed(1, model::spec::STACK_LABEL, "=shop");
+    let mut app = labelled(&crate::test_kit::web(1), model::spec::STACK_LABEL, "=shop");
+    app.name = "app".to_owned();
+    world.create(&serde_json::to_string(&app).expect("JSON"));
+    pass(&mut world, 150);
+    world
+}
+
+#[test]
+fn app_and_web_server_that_fail_together_pass_with_a_hotfix_of_the_app() {
+    let mut world = app_behind_web();
+    world.update("app", new_image);
+    edit(&mut world, new_image);
+    for (bad_rounds, state) in [(34, "paused"), (22, "completed")] {
+        serve(&mut world, 0, &[vec![100; bad_rounds], vec![0; 4]].concat());
+        for it in world.state.live_services() {
+            assert_eq!(it.rollout.as_ref().expect("an update").docker_state(), state);
+        }
+        world.update("app", |spec| spec.task_template.force_update += 1);
+        world.settle();
+    }
+}
+
+#[test]
+fn baseline_is_the_latest_state_of_the_old_version() {
+    for (errors, expected) in [([15, 0], 0), ([0, 5], 5)] {
+        let mut world = updated("pause");
+        let mut steps = TrafficSteps::new();
+        for (at, errors) in [1_030, 1_045].into_iter().zip(errors).chain([(1_015, 0)]) {
+            (0..15).for_each(|it| steps.entry(at).or_default().record(20.0, it < errors));
+        }
+        let past_traffic = [(service(&world).id, vec![(world.node("m1"), steps)])].into();
+        control(
+            &mut world,
+            &mut Trials::default(),
+            Findings { past_traffic, ..Findings::default() },
+        );
+        let answers = *service(&world).answers().expect("recorded");
+        assert_eq!((answers.old_requests, answers.old_errors), (15, expected));
+    }
+}
+
 #[test]
 fn app_without_a_route_is_judged_by_its_web_server() {
     for (errors, state) in [(0, "completed"), (100, "paused")] {
-        let mut world = routed(1, model::spec::STACK_LABEL, "=shop");
-        let mut app = labelled(&crate::test_kit::web(1), model::spec::STACK_LABEL, "=shop");
-        app.name = "app".to_owned();
-        world.create(&serde_json::to_string(&app).expect("JSON"));
-        pass(&mut world, 150);
+        let mut world = app_behind_web();
         world.update("app", new_image);
         world.settle();
         serve(&mut world, 0, &[errors; 34]);
