@@ -49,11 +49,17 @@ impl TrafficHistory {
         });
     }
 
-    /// Those of one service.
+    /// Those of one service. With `readings`, the newest are not summed into steps.
     #[must_use]
-    pub fn steps(&self, query: &UsageQuery) -> TrafficSteps {
+    pub fn steps(&self, query: &UsageQuery, readings: bool) -> TrafficSteps {
         let both = query.service.and_then(|id| self.services.get(&id));
-        both.map(|both| both[usize::from(query.range == RANGES[1])].clone()).unwrap_or_default()
+        let (step, mut sums) = (if readings { 1 } else { query.range.step() }, TrafficSteps::new());
+        for (at, stats) in
+            both.into_iter().flat_map(|it| &it[usize::from(query.range == RANGES[1])])
+        {
+            sums.entry(at - at % step).or_default().add(stats, None);
+        }
+        sums
     }
 }
 
@@ -81,11 +87,9 @@ mod tests {
         let mut record = |seconds: u64, epoch, requests| {
             let services = [(id, ServiceTraffic { requests, ..ServiceTraffic::default() })].into();
             history.record(NodeTraffic { epoch, services }, Timestamp(seconds * 1_000));
-            let steps = history.steps(&UsageQuery {
-                range: UsageRange::Hour,
-                service: Some(id),
-                slot: None,
-            });
+            let query = UsageQuery { range: UsageRange::Hour, service: Some(id), slot: None };
+            assert!(history.steps(&query, false).keys().all(|it| it.is_multiple_of(60)));
+            let steps = history.steps(&query, true);
             Vec::from_iter(steps.into_iter().map(|(start, it)| (start, it.requests, it.errors)))
         };
         assert_eq!(record(0, 1, 100), []);

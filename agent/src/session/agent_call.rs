@@ -86,7 +86,9 @@ pub(super) async fn serve(host: &HostServices, path: &str, body: &[u8]) -> io::R
         COMPARE_PATHS => to_vec(&super::compare_paths::compare_all(from_slice(body)?).await?),
         LOGS => to_vec(&logs.search(from_slice(body)?).await?),
         TRAFFIC_HISTORY => {
-            let steps = usage.lock().traffic.steps(&from_slice(body)?);
+            let readings =
+                from_slice::<serde_json::Value>(body)?["readings"].as_bool().unwrap_or(false);
+            let steps = usage.lock().traffic.steps(&from_slice(body)?, readings);
             to_vec(&steps)
         }
         USAGE_HISTORY => {

@@ -129,6 +129,9 @@ impl ControllerDriver {
         id: ServiceId,
     ) -> (ServiceId, Vec<(NodeId, TrafficSteps)>) {
         let query = UsageQuery { range: UsageRange::Hour, service: Some(id), slot: None };
+        // Older agents ignore this, and answer in minutes.
+        let mut query = serde_json::json!(query);
+        query["readings"] = true.into();
         (id, self.ask(nodes, || NodeCall::post(TRAFFIC_HISTORY, &query)).await)
     }
 

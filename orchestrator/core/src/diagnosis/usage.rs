@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{
-    ClusterUsage, ResourceAmounts, TrafficPoint, UsagePoint, UsageRange, UsageRow, UsageSample,
-};
+use model::api::{ClusterUsage, ResourceAmounts, TrafficPoint, UsagePoint, UsageRow, UsageSample};
 use model::object::{Node, Task};
 use model::wire::agent_call::{NodeUsage, SAMPLE_INTERVAL, UsageQuery};
 use model::wire::traffic::TrafficSteps;
@@ -111,8 +109,7 @@ fn task_row(state: &State, task: &Task, used: UsageSample) -> UsageRow {
 pub fn traffic(responses: Vec<(NodeId, TrafficSteps)>) -> Vec<TrafficPoint> {
     let mut sums = TrafficSteps::new();
     for (time, stats) in responses.into_iter().flat_map(|(_, steps)| steps) {
-        // The newest steps of a node are single readings.
-        sums.entry(time - time % UsageRange::Hour.step()).or_default().add(&stats, None);
+        sums.entry(time).or_default().add(&stats, None);
     }
     let points = sums.into_iter().map(|(time, sum)| {
         let attempts = sum.latency.values().fold(0_u64, |all, count| all.saturating_add(*count));

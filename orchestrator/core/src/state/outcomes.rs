@@ -123,7 +123,11 @@ impl State {
             return Vec::new();
         }
         let own = self.routed_services().filter(|it| self.is_behind(service, it));
-        own.filter(|it| Some(it.meta.created_at) < began(service))
+        let image = |it: &Service| it.task().container_spec.as_ref().map(|it| it.image.clone());
+        let is_unchanged = |it: &Service| !it.has_open_rollout() && began(it) < began(service);
+        // An app that changes with its worker is no proxy of it, and answers for the image itself.
+        own.filter(|it| is_unchanged(it) || image(it) != image(service))
+            .filter(|it| Some(it.meta.created_at) < began(service))
             .filter(|it| {
                 !has_data || it.spec.depends_on.iter().any(|it| it.service == service.spec.name)
             })

@@ -321,7 +321,7 @@ fn app_behind_web() -> TestCluster {
 fn app_and_web_server_that_fail_together_pass_with_a_hotfix_of_the_app() {
     let mut world = app_behind_web();
     world.update("app", new_image);
-    edit(&mut world, new_image);
+    edit(&mut world, |spec| spec.task_template.force_update += 1);
     for (bad_rounds, state) in [(34, "paused"), (22, "completed")] {
         serve(&mut world, 0, &[vec![100; bad_rounds], vec![0; 4]].concat());
         for it in world.state.live_services() {
@@ -330,6 +330,35 @@ fn app_and_web_server_that_fail_together_pass_with_a_hotfix_of_the_app() {
         world.update("app", |spec| spec.task_template.force_update += 1);
         world.settle();
     }
+}
+
+#[test]
+fn worker_of_the_same_image_delays_no_verdict_and_is_noted_as_unjudged() {
+    let mut world = app_behind_web();
+    world.update("app", new_image);
+    edit(&mut world, new_image);
+    serve(&mut world, 0, &[100; 12]);
+    expect(&world, "paused", Some("the new tasks failed"));
+    let worker = world.state.service_named("app").expect("there");
+    let progress = report(&world.state, worker, Vec::new(), world.now);
+    assert_eq!(progress.update.expect("an update").state, "completed");
+    assert!(progress.answers.expect("a note").contains("no answer"));
+}
+
+#[test]
+fn answers_behind_a_proxy_prove_nothing_while_an_old_task_runs() {
+    let mut world = app_behind_web();
+    world.frozen = true;
+    world.update("app", |spec| {
+        new_image(spec);
+        spec.update_config.get_or_insert_default().order = "start-first".to_owned();
+    });
+    world.settle();
+    let new = world.newest("app", 1);
+    world.say(&new, model::TaskState::Running, None);
+    serve(&mut world, 0, &[0; 5]);
+    let answers = world.state.service_named("app").and_then(|it| it.answers()).expect("recorded");
+    assert_eq!((answers.verdict, answers.requests), (model::object::AnswerVerdict::Doubtful, 0));
 }
 
 #[test]
