@@ -54,7 +54,9 @@ pub fn take(state: &State) -> Backup {
         identity_providers: state.providers().map(|it| (**it).clone()).collect(),
         grants: state.grants().cloned().collect(),
         restored: crate::volumes::backups::all_targets(state)
-            .filter_map(|it| Some((it.replica.to_string(), it.record(state)?.restored.clone()?)))
+            .filter_map(|it| {
+                Some((it.replica.to_string(), it.data_record(state)?.restored.clone()?))
+            })
             .collect(),
         volumes: used.map(|it| crate::volumes::slots::noted(state, it, |_| true)).collect(),
         unsaved: Vec::new(),

@@ -101,8 +101,11 @@ async fn search(api: &Api, state: &State, name: &str, scope: Scope) -> Search {
     };
     for it in Vec::from_iter(state.repositories().filter(|it| is_asked(&it.spec.name))) {
         let all = repositories::snapshots_in(api, &it.spec.access).await;
-        let all =
+        let mut all =
             all.map_err(|error| unreadable.push((it.spec.name.clone(), error))).unwrap_or_default();
+        for target in targets.iter().flatten() {
+            all = target.with_inherited(state, &all).into_owned();
+        }
         let named = all.into_iter().filter(|it| restores::is_named(it, name));
         found.extend(named.map(|snapshot| (it.spec.name.clone(), snapshot)));
     }
@@ -133,7 +136,9 @@ pub(super) async fn snapshots(api: Api, params: Params) -> ApiResult {
         let access = repositories::access(&state, &same[0].policy.repository)?;
         let all = repositories::snapshots_in(&api, &access).await?;
         let subjects = Vec::from_iter(same.iter().map(|target| target.replica.to_string()));
-        found.extend(all.into_iter().filter(|it| subjects.contains(&it.subject)));
+        found.extend(all.into_iter().filter(|it| {
+            subjects.contains(&it.subject) || same.iter().any(|target| target.inherits(&state, it))
+        }));
     }
     Ok(repositories::listed(found, &params))
 }
@@ -165,6 +170,7 @@ pub(super) async fn restore(api: Api, JsonBody(wish): JsonBody<VolumeRestoreRequ
             let repository = &target.policy.repository;
             let access = repositories::access(&state, repository)?;
             let all = repositories::snapshots_in(&api, &access).await?;
+            let all = target.with_inherited(&state, &all).into_owned();
             Vec::from_iter(all.into_iter().map(|it| (repository.clone(), it)))
         }
         None => {

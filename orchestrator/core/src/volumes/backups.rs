@@ -1,6 +1,7 @@
 //! Which data the backups of a service include.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{BackupSnapshot, Moment};
 use model::automation::{BackupMode, BackupPolicy};
@@ -138,11 +139,68 @@ impl BackupTarget<'_> {
             .record(&BackupSubject::Replica(self.replica.clone()))
     }
 
+    /// The latest record of its data, which may be from under another name.
+    pub(crate) fn data_record<'s>(&self, state: &'s State) -> Option<&'s BackupRecord> {
+        let written = |of: &Replica| {
+            let claims = state.claims_of(&of.service, of.slot).into_iter();
+            let current = claims.filter(|(copy, claim)| claim.writes && copy.dropped_at.is_none());
+            BTreeSet::from_iter(current.map(|(copy, _)| (copy.name.clone(), copy.node)))
+        };
+        let own = written(&self.replica);
+        let records = state.repository(&self.policy.repository)?.records.iter().filter(|it| {
+            let BackupSubject::Replica(of) = &it.subject else { return false };
+            *of == self.replica
+                || (self.may_succeed(state, of) && !own.is_empty() && written(of) == own)
+        });
+        records.max_by_key(|it| {
+            it.last_success.or(it.inherited).max(it.restored.as_ref().map(|it| it.at))
+        })
+    }
+
+    /// A service that still makes backups keeps its own, also of a volume that it shares.
+    fn may_succeed(&self, state: &State, other: &Replica) -> bool {
+        other.slot == self.replica.slot
+            && !level3::has_loose_backups(state)
+            && state.service_named(&other.service).is_none_or(|it| it.settings.backup.is_none())
+    }
+
+    /// Whether the snapshot has all of its data under another service's name, as around a renaming.
+    #[must_use]
+    pub fn inherits(&self, state: &State, snapshot: &BackupSnapshot) -> bool {
+        let of = super::restores::replica_of(snapshot).filter(|it| self.may_succeed(state, it));
+        let Some(of) = of.filter(|_| !self.volumes.is_empty()) else { return false };
+        let is_saved =
+            |copy: &Volume| match copy.expected().zip(snapshot.generations.get(&copy.name.0)) {
+                Some((own, saved)) => {
+                    own.data == saved.data || snapshot.sizes.get(&copy.name.0) == Some(&0)
+                }
+                None => copy.is_owned_by(&of),
+            };
+        self.volumes.iter().all(|name| {
+            snapshot.volumes.contains_key(&name.0)
+                && state.volumes_named(name).any(|it| it.is_owned_by(&self.replica) && is_saved(it))
+        })
+    }
+
+    /// A repository's snapshots, with this replica as the subject of those that it inherits.
+    #[must_use]
+    pub fn with_inherited<'s>(
+        &self,
+        state: &State,
+        all: &'s [BackupSnapshot],
+    ) -> Cow<'s, [BackupSnapshot]> {
+        let mut found = Cow::Borrowed(all);
+        for (index, _) in all.iter().enumerate().filter(|(_, it)| self.inherits(state, it)) {
+            found.to_mut()[index].subject = self.replica.to_string();
+        }
+        found
+    }
+
     /// Data that is older than this cluster's repository may have been saved by a lost cluster.
     pub(crate) fn may_have_snapshot(&self, state: &State) -> bool {
         let since = super::data_since(state, self.service, Slot::Replica(self.replica.slot));
         let added = state.repository(&self.policy.repository).map(|it| it.created_at);
-        self.record(state).is_some_and(|it| it.last_success.is_some() || it.restored.is_some())
+        self.data_record(state).is_some_and(|it| it.last_success.is_some() || it.restored.is_some())
             || since < added
     }
 
@@ -163,13 +221,13 @@ impl BackupTarget<'_> {
     /// When its last good backup ended, which may be that of a lost cluster.
     #[must_use]
     pub fn last_success(&self, state: &State) -> Option<Timestamp> {
-        self.record(state).and_then(|it| it.last_success.or(it.inherited))
+        self.data_record(state).and_then(|it| it.last_success.or(it.inherited))
     }
 
     /// The same for the last one that was also verified.
     #[must_use]
     pub fn last_verified(&self, state: &State) -> Option<Timestamp> {
-        self.record(state)?.last_verified
+        self.data_record(state)?.last_verified
     }
 }
 

@@ -12,7 +12,7 @@ use crate::english::few;
 /// Stands for the paths that an older agent or cluster does not tell.
 pub(super) const UNKNOWN_PATH: &str = "the image's VOLUME";
 
-/// Where the task has anonymous volumes that the managers have not named.
+/// Where the task has anonymous volumes that neither its spec nor the managers have named.
 pub(crate) fn paths<'a>(service: &'a Service, task: &'a Task) -> Vec<&'a str> {
     let both = service.templates.get(&task.template).zip(task.status.container.as_ref());
     let Some((template, container)) = both else { return Vec::new() };
@@ -29,7 +29,10 @@ pub(crate) fn paths<'a>(service: &'a Service, task: &'a Task) -> Vec<&'a str> {
 }
 
 fn is_named(template: &Template, path: &str) -> bool {
-    template.named_mounts().any(|it| it.target.trim_end_matches('/') == path)
+    template
+        .task
+        .mounts()
+        .any(|it| !it.source.is_empty() && it.target.trim_end_matches('/') == path)
 }
 
 /// The container of a task that may have such data, and is not meant to start afresh.
@@ -67,10 +70,7 @@ pub fn coverage(state: &State, task: &Task, task_name: &str, volume: &AnonymousV
         return Coverage::IfUnwritten;
     };
     let path = &volume.path;
-    let is_mounted = template
-        .task
-        .mounts()
-        .any(|it| !it.source.is_empty() && it.target.trim_end_matches('/') == path);
+    let is_mounted = is_named(template, path);
     if is_mounted && volume.is_named() || !is_for_data(path) {
         return Coverage::Complete;
     }

@@ -206,7 +206,7 @@ pub fn to_restore(
 ) -> Result<OperationSpec, Refusal> {
     // Whoever has the data at hand may want to go forward again.
     let lost = target.filter(|it| it.node.is_none_or(|node| !is_ready(state, node)));
-    let restored = lost.and_then(|it| it.record(state)?.restored.as_ref());
+    let restored = lost.and_then(|it| it.data_record(state)?.restored.as_ref());
     if let Some(it) = restored.filter(|it| it.id != snapshot.id && snapshot.time.0 < it.at)
         && request.snapshot.is_empty()
         && request.from.is_empty()

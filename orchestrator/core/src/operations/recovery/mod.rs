@@ -6,6 +6,7 @@
 mod guards;
 mod preview;
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -253,10 +254,13 @@ fn snapshots_of<'a>(
     state: &State,
     target: &BackupTarget<'_>,
     source: Source<'a>,
-) -> Step<Result<&'a [BackupSnapshot], JobError>> {
+) -> Step<Result<Cow<'a, [BackupSnapshot]>, JobError>> {
     let name = &target.policy.repository;
     match state.repository(name) {
-        Some(it) => source.facts.snapshots(source.reader, &it.spec.access),
+        Some(it) => {
+            let listed = source.facts.snapshots(source.reader, &it.spec.access)?;
+            Ok(listed.map(|all| target.with_inherited(state, all)))
+        }
         None => Ok(Err(JobError::permanent(format!("there is no repository {name}")))),
     }
 }
@@ -268,9 +272,9 @@ fn next_heir(state: &State, source: Source<'_>) -> Step<Option<Batch>> {
         let mut snapshot = None;
         if let Some(target) = backups::target_of(state, lost) {
             let Ok(all) = snapshots_of(state, &target, source)? else { continue };
-            snapshot = restores::last_snapshot(all, &target.replica, &backup.cluster_id);
+            snapshot = restores::last_snapshot(&all, &target.replica, &backup.cluster_id).cloned();
         }
-        if let Some(copy) = heirs::heir(state, backup, lost, snapshot) {
+        if let Some(copy) = heirs::heir(state, backup, lost, snapshot.as_ref()) {
             let commands = vec![Command::UseVolume { name: copy.name.clone(), node: copy.node }];
             return Ok(Some(Batch { commands, base: None }));
         }
@@ -395,7 +399,7 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
             found.is_transient |= error.is_transient;
             format!("{replica}: {}", error.message)
         });
-        match plan.and_then(|all| recovery::plan(state, backup, &target, all)) {
+        match plan.and_then(|all| recovery::plan(state, backup, &target, &all)) {
             Ok(DataPlan::Nothing) => {}
             Ok(DataPlan::Follow(_)) => found.under_way += 1,
             Ok(DataPlan::Restore(spec)) => {
@@ -441,6 +445,7 @@ fn add_strays(found: &mut Survey, state: &State, source: Source<'_>) -> Step<()>
             && (it.cluster_id != chosen.cluster_id || it.time.0 > chosen.time.0)
     });
     let declined = others.map(|it| &*it.cluster_id).collect();
+    let mut planned = Vec::new();
     let mut snapshots = Snapshots { declined, ..Snapshots::default() };
     let added = || state.repositories().map(|it| &it.spec.access);
     // A cluster whose services were deployed first has not got the backup's repositories.
@@ -467,8 +472,9 @@ fn add_strays(found: &mut Survey, state: &State, source: Source<'_>) -> Step<()>
     }
     for target in backups::all_targets(state) {
         let all = snapshots_of(state, &target, source)?.unwrap_or_default();
-        snapshots.planned.extend(restores::last_snapshot(all, &target.replica, &backup.cluster_id));
+        planned.extend(restores::last_snapshot(&all, &target.replica, &backup.cluster_id).cloned());
     }
+    snapshots.planned = planned.iter().collect();
     for Stray { problem, holds } in snapshots.problems(state, backup).into_iter().rev() {
         found.restores.retain(|spec| holds.as_ref().is_none_or(|it| !restores(spec, it)));
         found.problems.insert(0, problem);

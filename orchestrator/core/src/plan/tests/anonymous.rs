@@ -151,3 +151,12 @@ fn cache_gets_no_volume_that_it_could_return_to() {
     let order = &world.told("w1").tasks[&world.newest("db", 1).id];
     assert_eq!((order.database_volume("/data"), world.state.volumes().count()), (None, 0));
 }
+
+#[test]
+fn volume_that_a_renamed_database_mounts_by_name_is_not_anonymous() {
+    let mount = json!({"Type": "volume", "Source": "old.1.anonymous.data", "Target": "/data"});
+    let task = json!({"ContainerSpec": {"Image": "redis:7", "Mounts": [mount]}});
+    let world =
+        on_w1(FeatureLevel::LATEST, &json!({"Name": "db", "TaskTemplate": task}).to_string());
+    assert!(crate::volumes::recovery::unsaved::Census::of(&world.state).containers().is_empty());
+}

@@ -165,8 +165,13 @@ impl Transaction<'_> {
             }),
             failures: if is_worth_retry { old.map_or(0, |it| it.failures) + 1 } else { 0 },
         };
+        // A renamed service goes on with the data, and with its backups.
+        let has_data = |of: &Replica| {
+            !level3::has_loose_backups(self.state)
+                && !self.state.claims_of(&of.service, of.slot).is_empty()
+        };
         repository.records.retain(|it| {
-            let is_orphan = matches!(&it.subject, BackupSubject::Replica(of) if self.state.service_named(&of.service).is_none());
+            let is_orphan = matches!(&it.subject, BackupSubject::Replica(of) if self.state.service_named(&of.service).is_none() && !has_data(of));
             it.subject != record.subject && !is_orphan
         });
         repository.records.push(record);

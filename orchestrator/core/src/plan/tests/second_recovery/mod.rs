@@ -1,5 +1,6 @@
 //! Whole recoveries onto hosts that an earlier recovery has used, and what their plans predict.
 
+mod renamed;
 mod unsaved_data;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,67 @@
+//! Backups stay with their data when its service gets another name.
+
+use super::*;
+use crate::plan::tests::recovery::finish_operation;
+use crate::volumes::operations::schedule::on_manager;
+use crate::volumes::{requests, restores};
+
+fn saved_as(subject: &str, generation: Generation) -> BackupSnapshot {
+    BackupSnapshot { id: "later".into(), subject: subject.into(), ..saved_in("", 2, generation) }
+}
+
+#[test]
+fn restore_takes_the_newest_snapshot_of_the_data_under_any_name() {
+    let world = database(|_| first(8));
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let of_clone = BackupSnapshot {
+        volumes: [("other".into(), String::new())].into(),
+        ..saved_as("store.1", first(7))
+    };
+    for (later, is_taken) in [
+        (saved_as("store.1", first(7)), true),
+        (saved_as("store.2", first(7)), false),
+        (saved_as("store.1", begun(2, 1)), false),
+        (of_clone, false),
+    ] {
+        let listed = [saved_in("vault", 1, first(5)), later];
+        let all = targets[0].with_inherited(&world.state, &listed);
+        let chosen = restores::choose_snapshot(all.iter(), "db.1", "", "lost").expect("the newest");
+        assert_eq!(chosen.id == "later", is_taken, "{listed:?}");
+    }
+}
+
+#[test]
+fn recovery_takes_the_snapshot_of_another_name_without_a_person() {
+    let copies = [("w1", Some(restored(first(7))))];
+    let foreign = Some(saved_as("store.1", first(7).of_snapshot()));
+    let mut disaster = Disaster { foreign, ..Disaster::of(&[]) };
+    let plan = disaster.plan();
+    assert!(plan.data[0].snapshot == "later" && plan.problems.is_empty(), "{plan:?}");
+    disaster.run_until(|it| it.step.phase == Installing);
+    disaster.copies = &copies;
+    assert_eq!(disaster.finish(), ("w1".to_owned(), None));
+}
+
+#[test]
+fn renamed_service_keeps_the_time_of_its_last_backup() {
+    let last = |world: &TestCluster, name: &str| {
+        requests::targets(&world.state, name).expect("a target")[0].last_success(&world.state)
+    };
+    let mut world = database(|_| first(8));
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let backup = targets[0].backup(&world.state, Default::default(), world.now).expect("a backup");
+    world.client(VolumeChange::Begin(backup).into()).expect("begun");
+    finish_operation(&mut world);
+    let saved = last(&world, "db").expect("saved");
+    let mut spec = serde_json::json!(world.state.service_named("db").expect("db").spec);
+    spec["Name"] = "store".into();
+    world.remove("db");
+    world.create(&spec.to_string());
+    list(&mut world, &[("w1", Some(first(8)))]);
+    // The end of any backup tidies the records.
+    let kind = model::object::OperationKind::ClusterBackup { repository: "vault".into() };
+    let of_cluster = on_manager(kind, world.node("m1"));
+    world.client(VolumeChange::Begin(of_cluster).into()).expect("begun");
+    finish_operation(&mut world);
+    assert_eq!(last(&world, "store"), Some(saved));
+}
