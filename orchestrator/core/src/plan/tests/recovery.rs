@@ -581,3 +581,24 @@ fn host_that_joined_again_is_not_drained_for_its_former_node() {
     let world = restored(&saved, &[]);
     assert!(world.state.nodes().all(|it| it.spec.availability == Availability::Active));
 }
+
+#[test]
+fn volume_around_a_database_may_be_empty_unless_it_had_files() {
+    let mounts = [("home", "/var/lib/postgresql"), ("data", "/var/lib/postgresql/data")]
+        .map(|(source, target)| json!({"Type": "volume", "Source": source, "Target": target}));
+    let found = [("w1", "home", Empty), DATA];
+    for (content, runs) in [(Empty, true), (Data, false)] {
+        let saved = lost_cluster(&mounts, &[("w1", "home", content), DATA]);
+        let mut world = restored(&saved, &found);
+        scan(&mut world, &found);
+        assert_eq!(plan(&world, &saved) == Ok(DataPlan::Nothing), runs);
+        assert_eq!(world.running("db") == "1 running w1", runs);
+    }
+    let mut world = cluster();
+    deploy(&mut world, &mounts, &[("w1", "home", Data), DATA]);
+    scan(&mut world, &[("w1", "home", Data), ("w1", "data", Empty)]);
+    assert_eq!(
+        volumes::vanished(&world.state, world.state.service_named("db").expect("db")).len(),
+        1
+    );
+}

@@ -43,7 +43,8 @@ impl State {
                 }
                 (content, VolumeContent::Empty)
                     if known.is_some_and(|it| {
-                        self.must_have_data(it) || self.awaits_restore(it, inventory)
+                        (self.must_have_data(it) && !self.is_beside_database(it, inventory))
+                            || self.awaits_restore(it, inventory)
                     }) =>
                 {
                     (content != Some(VolumeContent::Missing))
@@ -103,6 +104,19 @@ impl State {
     pub(super) fn must_have_data(&self, volume: &Volume) -> bool {
         matches!(volume.content, VolumeContent::Data | VolumeContent::Missing)
             && mounts::is_exclusive(self, volume)
+    }
+
+    /// Whether no file was ever seen in a missing copy, and its database has its files in another
+    /// volume, as in an image's `VOLUME` below this one.
+    fn is_beside_database(&self, volume: &Volume, inventory: &Inventory) -> bool {
+        let mut others = volume.writers().flat_map(|it| self.claims_of(&it.service, it.slot));
+        !level3::trusts_emptied_volumes(self)
+            && (volume.content, volume.modified) == (VolumeContent::Missing, None)
+            && others.any(|(it, _)| {
+                inventory.volumes.get(&it.name).is_some_and(|it| it.content == VolumeContent::Data)
+                    && it.dropped_at.is_none()
+                    && mounts::is_exclusive(self, it)
+            })
     }
 
     /// An empty place does not stand in for lost data that can come back. It may have been empty all
@@ -188,7 +202,9 @@ impl State {
                 volume.content = VolumeContent::Missing;
             }
             if volume.content == VolumeContent::Missing {
-                volume.modified = old.modified.filter(|_| old.content != VolumeContent::Empty);
+                let seen = (old.content == VolumeContent::Data).then_some(self.clock());
+                volume.modified =
+                    old.modified.filter(|_| old.content != VolumeContent::Empty).or(seen);
             }
         }
         // The next report is held against it. The node starts nothing on other data meanwhile.
@@ -320,7 +336,13 @@ impl Transaction<'_> {
                 volume.copied_at =
                     copied_at.filter(|_| is_unused && report.content == VolumeContent::Data);
             }
-            (volume.content, volume.modified) = (report.content, report.modified);
+            // The record of a database has to show that it had files.
+            let has_lost_files = !level3::trusts_emptied_volumes(self.state)
+                && (volume.content, report.content)
+                    == (VolumeContent::Data, VolumeContent::Missing)
+                && self.state.must_have_data(&volume);
+            volume.modified = report.modified.or(has_lost_files.then_some(self.now));
+            volume.content = report.content;
             volume.digest = report.digest;
             if self.state.is_abandoned_copy(&volume) {
                 (volume.forgotten, volume.superseded) = (true, true);
