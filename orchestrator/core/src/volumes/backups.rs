@@ -168,18 +168,24 @@ impl BackupTarget<'_> {
     #[must_use]
     pub fn inherits(&self, state: &State, snapshot: &BackupSnapshot) -> bool {
         let of = super::restores::replica_of(snapshot).filter(|it| self.may_succeed(state, it));
-        let Some(of) = of.filter(|_| !self.volumes.is_empty()) else { return false };
+        let Some(of) = of else { return false };
         let is_saved =
             |copy: &Volume| match copy.expected().zip(snapshot.generations.get(&copy.name.0)) {
+                // A clone has the same id, on a timeline of its own.
                 Some((own, saved)) => {
-                    own.data == saved.data || snapshot.sizes.get(&copy.name.0) == Some(&0)
+                    own.data == saved.data
+                        && (own.passes_through(saved.timeline.id) || copy.is_owned_by(&of))
                 }
                 None => copy.is_owned_by(&of),
             };
-        self.volumes.iter().all(|name| {
-            snapshot.volumes.contains_key(&name.0)
-                && state.volumes_named(name).any(|it| it.is_owned_by(&self.replica) && is_saved(it))
-        })
+        let is_same = |name: &VolumeName| {
+            state.volumes_named(name).any(|it| it.is_owned_by(&self.replica) && is_saved(it))
+        };
+        // An empty volume may have got another id, but proves nothing.
+        let (same, others): (Vec<_>, Vec<_>) = self.volumes.iter().partition(|it| is_same(it));
+        !same.is_empty()
+            && others.iter().all(|it| snapshot.sizes.get(&it.0) == Some(&0))
+            && self.volumes.iter().all(|it| snapshot.volumes.contains_key(&it.0))
     }
 
     /// A repository's snapshots, with this replica as the subject of those that it inherits.
@@ -258,7 +264,7 @@ pub(crate) fn restore_advice(state: &State, copy: &Volume) -> Option<String> {
     let mut copies = target.volumes.iter().flat_map(|it| state.volumes_named(it));
     let command = format!("swarmctl volume restore {}", target.replica);
     let how = if copies.any(|it| may_be_newer(it)) {
-        compare_first(&command, &target.replica)
+        compare_first(state, &command, &target.replica)
     } else {
         format!("`{command}`")
     };
@@ -266,8 +272,14 @@ pub(crate) fn restore_advice(state: &State, copy: &Volume) -> Option<String> {
 }
 
 /// Stands in advice for a restore that would replace data which may be newer than its snapshot.
-pub(crate) fn compare_first(restore: &str, replica: &Replica) -> String {
+pub(crate) fn compare_first(state: &State, restore: &str, replica: &Replica) -> String {
+    let (mut name, mut number) = (format!("compare-{replica}"), 1);
+    // With several volumes it is a prefix.
+    while state.volume_names(name.clone()).next().is_some() {
+        number += 1;
+        name = format!("compare-{replica}-{number}");
+    }
     format!(
-        "first compare it with the present data, which may be newer, by `{restore} --into compare-{replica}`; without --into, that replaces the data"
+        "first compare it with the present data, which may be newer, by `{restore} --into {name}`; without --into, that replaces the data"
     )
 }

@@ -1,10 +1,13 @@
 //! The mounts of a task that may hold local data, by their expanded names.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use model::exclusive::exclusive_mounts;
+use model::exclusive::{
+    database_directories, exclusive_mounts, innermost_mount, known_directories,
+};
 use model::object::{Node, Service, Slot, Task, Template, Volume};
-use model::spec::{ModeKind, Mount};
+use model::spec::{ModeKind, Mount, TaskSpec};
 use model::storage::VolumeName;
 pub(crate) use model::storage::directory;
 
@@ -70,12 +73,33 @@ pub(crate) fn of(
 
 /// Whether a service has written to the copy through an exclusive mount.
 pub(crate) fn is_exclusive(state: &State, volume: &Volume) -> bool {
+    has_exclusive_mount(state, volume, |_, _| true)
+}
+
+/// Whether a database's own directory is in the copy, and not in a mount inside of it or beside it.
+pub(super) fn has_data_directory(state: &State, volume: &Volume) -> bool {
+    has_exclusive_mount(state, volume, |task, mount| {
+        let known = Vec::from_iter(task.container_spec.iter().flat_map(known_directories));
+        if !known.is_empty() {
+            return known.iter().any(|it| innermost_mount(task, it) == Some(mount));
+        }
+        let is_inner = |it: &Mount| it != mount && Path::new(&it.target).starts_with(&mount.target);
+        database_directories(task, mount, task).is_some() && !exclusive_mounts(task).any(is_inner)
+    })
+}
+
+fn has_exclusive_mount(
+    state: &State,
+    volume: &Volume,
+    counts: fn(&TaskSpec, &Mount) -> bool,
+) -> bool {
     let node = state.node(volume.node).map(AsRef::as_ref);
     volume.writers().any(|claim| {
         let Some(service) = state.service_named(&claim.service) else { return false };
         let value =
             |word: &str| placeholders::value(word, service, Slot::Replica(claim.slot), node);
         exclusive_mounts(service.task())
+            .filter(|mount| counts(service.task(), mount))
             .filter_map(|mount| expand(&mount.source, value))
             .any(|name| directory(&name).unwrap_or(VolumeName(name)) == volume.name)
     })

@@ -602,3 +602,22 @@ fn volume_around_a_database_may_be_empty_unless_it_had_files() {
         1
     );
 }
+
+#[test]
+fn files_around_an_empty_data_directory_do_not_pass_for_the_database() {
+    let mounts = [("home", "/var/lib/postgresql"), ("data", "/var/lib/postgresql/data")]
+        .map(|(source, target)| json!({"Type": "volume", "Source": source, "Target": target}));
+    // The cluster's backup is from before the database's first files were seen.
+    let found = [("w1", "home", Data), ("w1", "data", Empty)];
+    let mut world = restored(&lost_cluster(&mounts, &found), &found);
+    scan(&mut world, &found);
+    assert_eq!(world.running("db"), "");
+}
+
+#[test]
+fn volume_for_a_comparison_gets_an_unused_name() {
+    let world = new_cluster(&[("w1", "compare-db.1", Data), ("w2", "compare-db.1-2_data", Data)]);
+    let replica = model::object::Replica { service: "db".into(), slot: 1 };
+    let advice = volumes::backups::compare_first(&world.state, "restore", &replica);
+    assert!(advice.contains("--into compare-db.1-3`"), "{advice}");
+}

@@ -112,6 +112,7 @@ impl State {
         let mut others = volume.writers().flat_map(|it| self.claims_of(&it.service, it.slot));
         !level3::trusts_emptied_volumes(self)
             && (volume.content, volume.modified) == (VolumeContent::Missing, None)
+            && !mounts::has_data_directory(self, volume)
             && others.any(|(it, _)| {
                 inventory.volumes.get(&it.name).is_some_and(|it| it.content == VolumeContent::Data)
                     && it.dropped_at.is_none()

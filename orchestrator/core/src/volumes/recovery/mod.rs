@@ -459,7 +459,7 @@ fn restore_command(
             && may_be_newer(it)
     });
     let command = format!("swarmctl volume restore {replica} --snapshot {:.8}{flags}", snapshot.id);
-    if is_risky { compare_first(&command, replica) } else { command }
+    if is_risky { compare_first(state, &command, replica) } else { command }
 }
 
 fn node_flag(node: Option<&Arc<Node>>) -> String {

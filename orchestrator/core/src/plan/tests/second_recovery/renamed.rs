@@ -17,11 +17,15 @@ fn restore_takes_the_newest_snapshot_of_the_data_under_any_name() {
         volumes: [("other".into(), String::new())].into(),
         ..saved_as("store.1", first(7))
     };
+    let empty =
+        BackupSnapshot { sizes: [("data".into(), 0)].into(), ..saved_as("store.1", begun(2, 1)) };
     for (later, is_taken) in [
         (saved_as("store.1", first(7)), true),
         (saved_as("store.2", first(7)), false),
         (saved_as("store.1", begun(2, 1)), false),
         (of_clone, false),
+        (saved_as("store.1", restored(first(7))), false),
+        (empty, false),
     ] {
         let listed = [saved_in("vault", 1, first(5)), later];
         let all = targets[0].with_inherited(&world.state, &listed);
