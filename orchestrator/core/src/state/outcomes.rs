@@ -125,22 +125,22 @@ impl State {
         let own = self.routed_services().filter(|it| self.is_behind(service, it));
         let image = |it: &Service| it.task().container_spec.as_ref().map(|it| it.image.clone());
         let is_unchanged = |it: &Service| !it.has_open_rollout() && began(it) < began(service);
+        let needs_it =
+            |it: &Service| it.spec.depends_on.iter().any(|it| it.service == service.spec.name);
         // An app that changes with its worker is no proxy of it, and answers for the image itself.
-        own.filter(|it| is_unchanged(it) || image(it) != image(service))
+        own.filter(|it| is_unchanged(it) || needs_it(it) || image(it) != image(service))
             .filter(|it| Some(it.meta.created_at) < began(service))
-            .filter(|it| {
-                !has_data || it.spec.depends_on.iter().any(|it| it.service == service.spec.name)
-            })
+            .filter(|it| !has_data || needs_it(it))
             .map(|it| it.id)
             .collect()
     }
 
-    /// The services that judge this one or are judged by it. An error may come from either.
+    /// The other services that are judged by the same requests. An error may come from any.
     pub(crate) fn partners(&self, service: &Service) -> Vec<&Arc<Service>> {
         let (stack, witnesses) = (service.spec.stack(), self.witnesses(service));
         self.live_services()
             .filter(|it| it.id != service.id && stack.is_some() && it.spec.stack() == stack)
-            .filter(|it| witnesses.contains(&it.id) || self.witnesses(it).contains(&service.id))
+            .filter(|it| self.witnesses(it).iter().any(|id| witnesses.contains(id)))
             .collect()
     }
 

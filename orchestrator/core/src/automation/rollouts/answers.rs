@@ -165,8 +165,7 @@ fn last_requests(
         if at < since || !is_steady {
             // A version that has mostly failed must not look better than its hotfix.
             served += if error_rate(stats) < 0.5 { stats.requests - stats.errors } else { 0 };
-        } else if is_better(stats, &sum) || (sum.errors >= OUTAGE_ERRORS && is_better(&sum, stats))
-        {
+        } else if is_better(stats, &sum) || is_better(&sum, stats) {
             break;
         } else if sum.requests < if are_rare { LARGE_SAMPLE } else { SAMPLE } {
             sum.add(stats, None);
@@ -177,9 +176,11 @@ fn last_requests(
     (sum, served)
 }
 
-/// Whether `stats` lacks most of the errors that the rate of `than` would predict.
+/// Whether `stats` lacks most of the errors that the rate of `than` would predict. Single errors
+/// predict nothing.
 fn is_better(than: &RequestStats, stats: &RequestStats) -> bool {
-    error_rate(than) * stats.requests as f64 >= (2 * stats.errors + OUTAGE_ERRORS) as f64
+    than.errors >= OUTAGE_ERRORS
+        && error_rate(than) * stats.requests as f64 >= (2 * stats.errors + OUTAGE_ERRORS) as f64
 }
 
 /// The last start of a rollout or a version among the partners that change together with the service.

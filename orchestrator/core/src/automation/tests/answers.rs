@@ -333,6 +333,46 @@ fn app_and_web_server_that_fail_together_pass_with_a_hotfix_of_the_app() {
 }
 
 #[test]
+fn hotfix_of_one_app_clears_another_behind_the_same_web_server() {
+    let mut world = app_behind_web();
+    let mut other = labelled(&crate::test_kit::web(1), model::spec::STACK_LABEL, "=shop");
+    other.name = "other".to_owned();
+    world.create(&serde_json::to_string(&other).expect("JSON"));
+    pass(&mut world, 150);
+    world.update("other", new_image);
+    for (bad_rounds, state) in [(34, "paused"), (22, "completed")] {
+        world.update("app", |spec| spec.task_template.force_update += 1);
+        world.settle();
+        serve(&mut world, 0, &[vec![100; bad_rounds], vec![0; 4]].concat());
+        let rollouts = world.state.live_services().filter_map(|it| it.rollout.as_ref());
+        assert_eq!(Vec::from_iter(rollouts.map(|it| it.docker_state())), [state; 2]);
+    }
+}
+
+#[test]
+fn web_server_of_the_same_image_judges_an_app_that_it_depends_on() {
+    let mut world = app_behind_web();
+    world.update("app", new_image);
+    edit(&mut world, |spec| {
+        new_image(spec);
+        spec.depends_on
+            .push(model::spec::Dependency { service: "app".to_owned(), ..Default::default() });
+    });
+    let app = world.state.service_named("app").expect("there");
+    assert_eq!(world.state.witnesses(app), [service(&world).id]);
+}
+
+#[test]
+fn single_errors_of_a_quiet_site_stay_in_its_baseline() {
+    let (mut world, mut steps) = (updated("pause"), TrafficSteps::new());
+    (0..20).for_each(|it| steps.entry(1_100 + it).or_default().record(20.0, it % 5 == 1));
+    let past_traffic = [(service(&world).id, vec![(world.node("m1"), steps)])].into();
+    control(&mut world, &mut Trials::default(), Findings { past_traffic, ..Findings::default() });
+    let answers = *service(&world).answers().expect("recorded");
+    assert_eq!((answers.old_requests, answers.old_errors), (20, 4));
+}
+
+#[test]
 fn worker_of_the_same_image_delays_no_verdict_and_is_noted_as_unjudged() {
     let mut world = app_behind_web();
     world.update("app", new_image);
