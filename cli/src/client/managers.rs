@@ -256,7 +256,7 @@ impl Managers {
 
     /// Judges a host, and learns the cluster's id and managers from one that is ready.
     async fn probe(&self, link: &Link, token: Option<&Token>) -> Result<Fitness, CallError> {
-        let info = match swarm_info(link, token).await {
+        let info = match swarm_info(link, token, self.are_several()).await {
             Err(CallError::Refused { .. }) => return Ok(Fitness::Refusing),
             // The user's request was not sent, so its outcome is not in doubt.
             Err(CallError::Silent { host, .. }) => {
@@ -283,7 +283,11 @@ impl Managers {
     }
 }
 
-async fn swarm_info(link: &Link, token: Option<&Token>) -> Result<SwarmInfo, CallError> {
+async fn swarm_info(
+    link: &Link,
+    token: Option<&Token>,
+    may_give_up: bool,
+) -> Result<SwarmInfo, CallError> {
     #[derive(serde::Deserialize)]
     struct Info {
         #[serde(rename = "Swarm", default)]
@@ -291,7 +295,7 @@ async fn swarm_info(link: &Link, token: Option<&Token>) -> Result<SwarmInfo, Cal
     }
     let request = link::request(Method::GET, "/info", token).body(full(""));
     let request = request.map_err(|_| CallError::Address(link.url.clone()))?;
-    let stream = Watched::new(link.connect().await?, link.clone(), true);
+    let stream = Watched::new(link.connect().await?, link.clone(), may_give_up);
     let response = link.exchange(stream, request, PROBE_TIMEOUT).await?;
     Ok(read::<Info>(&link.url, "/info", response).await?.swarm)
 }

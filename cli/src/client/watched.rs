@@ -1,7 +1,8 @@
-//! Ends a connection whose host has died without closing it.
+//! Ends a connection whose host has died or frozen without closing it.
 //!
 //! A slow answer and a quiet stream look the same as a power cut, so a silent connection's host is
-//! asked for another connection. A tunnel needs none of this: `ssh` has keepalives.
+//! pinged: a frozen agent's kernel still accepts connections.
+//! A tunnel needs none of this: `ssh` has keepalives.
 
 use std::io;
 use std::pin::Pin;
@@ -13,9 +14,11 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Fuse};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use transport::client::full;
 use transport::{Connection, Endpoint};
 
-use super::link::{CONNECT_TIMEOUT, Link};
+use super::CallError;
+use super::link::{CONNECT_TIMEOUT, Link, request};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -36,21 +39,26 @@ impl Watched {
 }
 
 async fn lost(link: Link, may_give_up: bool, has_traffic: Arc<AtomicBool>) {
-    let port = match &link.endpoint {
-        Endpoint::Tcp(address) | Endpoint::Tls { address, .. } if may_give_up => {
-            Endpoint::Tcp(address.clone())
-        }
-        _ => return std::future::pending().await,
-    };
+    let is_direct = link.url.starts_with("unix://")
+        || matches!(link.endpoint, Endpoint::Tcp(_) | Endpoint::Tls { .. });
+    if !may_give_up || !is_direct {
+        return std::future::pending().await;
+    }
     loop {
         tokio::time::sleep(INTERVAL).await;
-        if !has_traffic.swap(false, Relaxed)
-            && port.connect(CONNECT_TIMEOUT).await.is_err()
-            && !has_traffic.load(Relaxed)
+        if !has_traffic.swap(false, Relaxed) && !answers(&link).await && !has_traffic.load(Relaxed)
         {
             return;
         }
     }
+}
+
+/// Agents answer this by themselves, and do not audit it without a token. A refusal is an answer.
+async fn answers(link: &Link) -> bool {
+    let Ok(stream) = link.connect().await else { return false };
+    let ping = request(http::Method::GET, "/_ping", None).body(full("")).expect("a valid request");
+    let answer = link.exchange(stream, ping, CONNECT_TIMEOUT).await;
+    matches!(answer, Ok(_) | Err(CallError::Refused { .. }))
 }
 
 impl AsyncRead for Watched {
@@ -95,6 +103,16 @@ mod tests {
 
     use super::super::link::Address;
     use super::*;
+
+    #[tokio::test]
+    async fn silent_connection_ends_when_its_host_is_frozen() {
+        let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("tcp://{}", frozen.local_addr().expect("an address"));
+        let link =
+            Address::parse(&url, None).expect("valid").open(false, true).await.expect("a link");
+        let lost = lost(link, true, Arc::default());
+        tokio::time::timeout(Duration::from_secs(60), lost).await.expect("noticed");
+    }
 
     #[tokio::test]
     async fn silent_connection_ends_when_its_host_accepts_no_other() {
