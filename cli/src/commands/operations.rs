@@ -37,8 +37,13 @@ pub async fn run(client: &Client, command: &OperationCommand) -> anyhow::Result<
     match command {
         OperationCommand::Ls(args) => list_kinds(client, args, |_| true).await,
         OperationCommand::Wait { id, timeout } => {
-            let end = tokio::time::timeout(timeout.unwrap_or(Duration::MAX), finished(client, *id));
-            end.await.map_err(|_| anyhow!("operation {id} has not ended in time, and goes on"))?
+            let end = tokio::time::timeout(
+                timeout.unwrap_or(Duration::MAX),
+                finished(client, *id, *timeout),
+            );
+            end.await.map_err(|_| {
+                anyhow!("operation {id} was not seen to end in time, and may still be running")
+            })?
         }
     }
 }
@@ -104,7 +109,7 @@ pub(crate) async fn follow(
         warning.lines().for_each(|it| eprintln!("warning: {it}"));
         if args.detach {
             println!("{id}");
-        } else if let Err(error) = finished(client, id).await {
+        } else if let Err(error) = finished(client, id, None).await {
             errors.push(format!("{error:#}"));
         }
     }

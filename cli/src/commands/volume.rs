@@ -118,7 +118,7 @@ pub async fn run(client: &Client, command: &VolumeCommand) -> anyhow::Result<()>
         VolumeCommand::Snapshots(args) => backups::snapshots(client, args).await?,
         VolumeCommand::Restore(args) => backups::restore(client, args).await?,
         VolumeCommand::Operations(args) => operations::list(client, args).await?,
-        VolumeCommand::Wait { id } => operation::finished(client, *id).await?,
+        VolumeCommand::Wait { id } => operation::finished(client, *id, None).await?,
         VolumeCommand::Cancel { id } => operations::cancel(client, *id).await?,
     }
     Ok(())

@@ -5,11 +5,11 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use anyhow::bail;
-use model::api::{OperationStatus, TransferProgress};
+use model::api::{ClusterVolumes, OperationStatus, TransferProgress};
 use model::object::{Goal, OperationPhase};
 
 use super::{WaitArgs, Waiter, converged, interrupted, until};
-use crate::client::{Client, is_transient};
+use crate::client::{Client, encoded, is_transient};
 use crate::output::bytes;
 use crate::screen::printable;
 
@@ -30,7 +30,12 @@ async fn poll<T>(
     mut judge: impl AsyncFnMut(&mut Waiter, OperationStatus) -> anyhow::Result<Option<T>>,
 ) -> anyhow::Result<T> {
     let path = format!("{PATH}/{id}");
-    match until(timeout, async |waiter| judge(waiter, client.get(&path).await?).await).await {
+    let end = until(timeout, async |waiter| {
+        let now: OperationStatus = client.get(&path).await?;
+        judge(waiter, OperationStatus { phase: exact_phase(&now), ..now }).await
+    })
+    .await;
+    match end {
         Err(error) if is_transient(&error) => {
             let hint = format!("the operation may still be running (swarmctl operation wait {id})");
             Err(error.context(hint))
@@ -77,10 +82,16 @@ pub(crate) async fn verdict(client: &Client, id: u64) -> anyhow::Result<()> {
 }
 
 /// Waits for the operation, and for the services that it has stopped.
-pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<()> {
-    let end = Follower::new(client, id).until(OperationPhase::Done).await?;
+/// A lost connection is retried until `timeout`.
+pub(crate) async fn finished(
+    client: &Client,
+    id: u64,
+    timeout: Option<Duration>,
+) -> anyhow::Result<()> {
+    let mut follower = Follower { timeout, ..Follower::new(client, id) };
+    let end = follower.until(OperationPhase::Done).await?;
     if end.leaves_service_waiting {
-        print_kept(&end);
+        print_kept(client, &end).await;
         bail!(
             "the snapshot is restored, but the service cannot start yet\n{}",
             lines(&end.warning)
@@ -92,7 +103,7 @@ pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<()> {
         converged(client, &services, &WaitArgs::default()).await?;
     }
     // Only now, when the services run with the new data.
-    print_kept(&end);
+    print_kept(client, &end).await;
     Ok(())
 }
 
@@ -100,13 +111,14 @@ pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<()> {
 pub(crate) struct Follower<'a> {
     client: &'a Client,
     id: u64,
+    timeout: Option<Duration>,
     /// The phase and the error that were last shown, by operation.
     shown: BTreeMap<u64, (OperationPhase, String)>,
 }
 
 impl Follower<'_> {
     pub(crate) fn new(client: &Client, id: u64) -> Follower<'_> {
-        Follower { client, id, shown: BTreeMap::new() }
+        Follower { client, id, timeout: None, shown: BTreeMap::new() }
     }
 
     /// Returns once the operation has reached `goal`. Fails if it has failed or was cancelled.
@@ -117,7 +129,7 @@ impl Follower<'_> {
                 std::eprint!("\r\x1b[K");
             }
         };
-        let reached = poll(client, id, None, async |_, now| {
+        let reached = poll(client, id, self.timeout, async |_, now| {
             clear_bar();
             if self.shown.is_empty() && !now.phase.is_final() && DATA_KINDS.contains(&&*now.kind) {
                 eprintln!(
@@ -134,10 +146,6 @@ impl Follower<'_> {
             all().filter(|it| !is_early(it)).for_each(|it| self.show(it));
             if now.phase >= goal {
                 check(&now)?;
-                // Only now, when the services run with the new data.
-                let is_done =
-                    |it: &&OperationStatus| it.phase == OperationPhase::Done && goal.is_final();
-                now.children.iter().filter(is_done).for_each(print_kept);
                 return Ok(Some(now));
             }
             let progress = all().find_map(|it| it.progress.as_ref().filter(|it| it.done > 0));
@@ -146,7 +154,14 @@ impl Follower<'_> {
             }
             Ok(None)
         });
-        reached.await.inspect_err(|_| clear_bar())
+        let end = reached.await.inspect_err(|_| clear_bar())?;
+        for child in &end.children {
+            // Only now, when the services run with the new data.
+            if child.phase == OperationPhase::Done && goal.is_final() {
+                print_kept(client, child).await;
+            }
+        }
+        Ok(end)
     }
 
     fn show(&mut self, operation: &OperationStatus) {
@@ -233,13 +248,23 @@ fn check(operation: &OperationStatus) -> anyhow::Result<()> {
     }
 }
 
-fn print_kept(end: &OperationStatus) {
+/// A later move may have made it the valid one again.
+async fn is_old_copy(client: &Client, name: &str, host: &str) -> bool {
+    let path = format!("/cluster-volumes?name={}&node={}", encoded(name), encoded(host));
+    let listed = client.get::<ClusterVolumes>(&path).await;
+    listed.is_ok_and(|it| !it.volumes.is_empty() && it.volumes.iter().all(|it| it.superseded))
+}
+
+async fn print_kept(client: &Client, end: &OperationStatus) {
     let OperationStatus { node, source, outcome, .. } = end;
-    // A reinstalled host has the name of the lost one, and its copy is the restored one.
-    let moved = end.volumes.iter().filter(|_| !source.is_empty() && source != node);
-    let old = moved.map(|name| ("The copy that was in use", name, source));
+    let mut old = Vec::new();
+    for name in &end.volumes {
+        if !source.is_empty() && is_old_copy(client, name, source).await {
+            old.push(("The copy that was in use", name, source));
+        }
+    }
     let replaced = outcome.kept.iter().map(|name| ("The replaced data", name, node));
-    for (what, name, host) in old.chain(replaced) {
+    for (what, name, host) in old.into_iter().chain(replaced) {
         if name.starts_with('/') {
             println!("{what} is kept in {name} on {host}.");
         } else {
@@ -254,4 +279,18 @@ fn bar(&TransferProgress { done, total }: &TransferProgress) -> String {
     }
     let filled = "=".repeat((done as f64 / total as f64 * BAR_WIDTH as f64) as usize);
     format!("[{filled:<BAR_WIDTH$}] {} of {}", bytes(done as f64), bytes(total as f64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn lost_connection_is_retried_for_the_given_time() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let client =
+            Client::new(&format!("unix://{}/none", folder.path().display())).expect("valid");
+        let end = finished(&client, 1, Some(Duration::ZERO));
+        assert!(tokio::time::timeout(Duration::from_secs(60), end).await.expect("ended").is_err());
+    }
 }

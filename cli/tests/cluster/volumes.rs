@@ -174,4 +174,21 @@ async fn drain_with_data_goes_on_without_its_client() {
     assert_eq!(world.get("/operations/2").await["ServicesVerdict"], "converged");
     let of_released_clients = world.get("/cluster-volumes/operations").await;
     assert_eq!(of_released_clients, json!([all[1]]));
+
+    world.ok("node update --availability active w1").await;
+    world.ok("volume move data w1").await;
+    for line in ["operation wait 1", "operation wait 2"] {
+        assert!(!world.ok(line).await.contains("volume rm"), "that copy is the valid one again");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drain_tells_the_api_what_it_has_left_down() {
+    let world = TestCluster::start(1);
+    world
+        .ok("service create --name pinned --constraint node.hostname==w1 --verify 0 demo/web:1")
+        .await;
+    world.ok("node drain --with-data w1").await;
+    let drain = world.get("/operations/1").await;
+    assert!(drain["Warning"].to_string().contains("pinned"), "{drain}");
 }

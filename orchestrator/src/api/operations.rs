@@ -5,12 +5,13 @@ use std::time::Duration;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
-use model::api::{DrainRequest, OperationPlan, OperationStatus, RecoveryRequest};
+use model::api::{DrainRequest, ImpactKind, OperationPlan, OperationStatus, RecoveryRequest};
 use model::object::{Operation, OperationKind, OperationPhase, OperationSpec};
 use model::wire::volumes::VolumeCall;
 use orchestrator_core::State;
 use orchestrator_core::access::ownership;
 use orchestrator_core::command::{StepResult, VolumeChange};
+use orchestrator_core::diagnosis::impact::of_drain;
 use orchestrator_core::operations::{drain, recovery, restart};
 use orchestrator_core::volumes::operations::describe;
 use orchestrator_core::volumes::requests;
@@ -108,6 +109,19 @@ fn find<'a>(state: &'a State, id: &str) -> ApiResult<&'a Operation> {
 }
 
 pub(super) async fn inspect(api: Api, Path(id): Path<String>) -> ApiResult {
+    ok(&status_of(api, id).await?)
+}
+
+/// With a phase that clients of 0.2.0 can parse. `Step` has the exact one.
+pub(super) async fn inspect_of_volumes(api: Api, Path(id): Path<String>) -> ApiResult {
+    let mut status = status_of(api, id).await?;
+    if status.phase > OperationPhase::Completing && !status.phase.is_final() {
+        status.phase = OperationPhase::Copying;
+    }
+    ok(&status)
+}
+
+async fn status_of(api: Api, id: String) -> ApiResult<OperationStatus> {
     let state = api.read().await?;
     let operation = find(&state, &id)?;
     let children = state.child_operations(operation.number);
@@ -123,7 +137,13 @@ pub(super) async fn inspect(api: Api, Path(id): Path<String>) -> ApiResult {
         status.services_verdict =
             Some(queries::resolve(api.cluster(), verdict).await.unwrap_or_default());
     }
-    ok(&status)
+    let drained = spec.drained().iter().filter_map(|it| state.node(*it));
+    for impact in drained.flat_map(|it| of_drain(&state, it)) {
+        if matches!(impact.kind, ImpactKind::Down | ImpactKind::MajorityLost) {
+            status.warning = format!("{}\n{}", status.warning, impact.summary).trim().to_owned();
+        }
+    }
+    Ok(status)
 }
 
 async fn with_progress(api: &Api, state: &State, operation: &Operation) -> OperationStatus {

@@ -398,8 +398,10 @@ fn operation(name: RouteName) -> Option<Operation> {
             serve(operations::list_of_volumes, "List moves, backups and restores")
                 .returns::<Vec<api::OperationStatus>>()
         }
-        VolumeOperationInspect => serve(operations::inspect, "Inspect a volume operation")
-            .returns::<api::OperationStatus>(),
+        VolumeOperationInspect => {
+            serve(operations::inspect_of_volumes, "Inspect a volume operation")
+                .returns::<api::OperationStatus>()
+        }
         VolumeOperationCancel => serve(operations::cancel, "Cancel a volume operation").status(204),
         RepositoryList => serve(repositories::list, "List backup repositories")
             .returns::<Vec<api::RepositoryStatus>>(),

@@ -233,6 +233,9 @@ async fn deploy_names_its_operation_which_only_its_stack_sees() {
         .map(|it| json!([it["ID"], it["Stack"], it["Author"]]));
     assert_eq!(Value::from_iter(seen), json!([[2, "shop", "ann"], [3, "shop", "ann"]]));
     assert_eq!(client.get("/cluster-volumes/operations").await.ok(), json!([]));
+    let of_released_clients = client.get("/cluster-volumes/operations/3").await.ok();
+    assert_eq!(of_released_clients["Step"], "starting");
+    assert_eq!(of_released_clients["Phase"], "copying");
     let swarm = client.get("/swarm").await.ok();
     let mut spec = swarm["Spec"].clone();
     spec["CAConfig"]["ForceRotate"] = json!(1);
