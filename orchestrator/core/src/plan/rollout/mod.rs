@@ -132,6 +132,11 @@ fn act<'a>(
     // Free replacements first, then by number: cases are in the order of their slots.
     cases.sort_by_key(|case| case.serves);
     for case in &cases {
+        // A stranded slot that finds a node after all comes before one that serves.
+        if case.serves && !engine.stranded_slots.is_empty() {
+            let stranded = std::mem::take(&mut engine.stranded_slots);
+            engine.in_flight += work.assign_early().intersection(&stranded).count() as u64;
+        }
         if case.need != SlotNeed::Nothing && engine.allows(case) {
             engine.replace(work, case);
         } else {
@@ -215,6 +220,7 @@ struct RolloutEngine {
     /// Replicas that only nodes that are down have room for, less the slots found stranded.
     /// None while a quorum is at risk: its members are waited for.
     stranded: u64,
+    stranded_slots: BTreeSet<Slot>,
     /// No node that is left may take another replica, so any slot can be the stranded one.
     fills_nodes: bool,
     has_deferred: bool,
@@ -268,6 +274,7 @@ impl RolloutEngine {
             away_limit,
             stranded: if stranded > 0 && risks_quorum(state, service) { 0 } else { stranded },
             fills_nodes: stranded > 0 && state.fills_nodes(service),
+            stranded_slots: BTreeSet::new(),
             has_deferred: false,
             is_finishing: false,
             // A held update is not done even without slots: new ones get the old template.
@@ -353,6 +360,7 @@ impl RolloutEngine {
         };
         if self.is_stranded(work, &case) {
             self.stranded -= 1;
+            self.stranded_slots.insert(view.slot);
             case.is_deferred = old.is_some_and(|it| !self.is_good(it));
             self.has_deferred |= case.is_deferred;
         } else {

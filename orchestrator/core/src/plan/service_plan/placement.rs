@@ -1,6 +1,6 @@
 //! The last step of a service's plan: nodes for the tasks that have none, and the new tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::lifecycle::Desired;
 use model::object::{Slot, Task, Template, TemplateVersion};
@@ -45,27 +45,45 @@ impl<'a> ServicePlan<'_, 'a> {
         names.iter().any(|name| self.state.volumes_named(name).any(|it| !it.forgotten))
     }
 
+    /// Places now those tasks that `finish` would place first, as far as they have room already.
+    /// Returns their slots.
+    pub(in crate::plan) fn assign_early(&mut self) -> BTreeSet<Slot> {
+        let mut placed = BTreeSet::new();
+        for it in std::mem::take(&mut self.unplaced) {
+            if it.had_place && matches!(self.try_assign(it.task), Some(Ok(()))) {
+                placed.insert(it.task.slot);
+                self.plan_builder.may_cut();
+            } else {
+                self.unplaced.push(it);
+            }
+        }
+        // They forget full nodes, on which the rest of the plan may make room.
+        self.schedulers.clear();
+        placed
+    }
+
+    fn try_assign(&mut self, task: &Task) -> Option<Result<(), Reason>> {
+        let shared = task.is_staged.then(|| self.predecessors(task.slot, Some(task.id)));
+        let place = self.place(task.slot, task.template, &shared.unwrap_or_default())?;
+        Some(place.map(|node| {
+            self.plan_builder.volumes.claim(
+                self.state,
+                self.service,
+                task.template,
+                task.slot,
+                node,
+            );
+            self.plan_builder.push(Command::Assign { task: task.id, node });
+        }))
+    }
+
     fn assign(&mut self, unplaced: Vec<UnplacedTask<'a>>) {
         for UnplacedTask { task, old, .. } in unplaced {
-            let shared = task.is_staged.then(|| self.predecessors(task.slot, Some(task.id)));
-            match self.place(task.slot, task.template, &shared.unwrap_or_default()) {
-                Some(Ok(node)) => {
-                    self.plan_builder.volumes.claim(
-                        self.state,
-                        self.service,
-                        task.template,
-                        task.slot,
-                        node,
-                    );
-                    self.plan_builder.push(Command::Assign { task: task.id, node });
+            if let Some(Err(reason)) = self.try_assign(task) {
+                if let Some(old) = old.filter(|old| self.gives_way(old, &reason)) {
+                    self.stop_within_budget(old);
                 }
-                Some(Err(reason)) => {
-                    if let Some(old) = old.filter(|old| self.gives_way(old, &reason)) {
-                        self.stop_within_budget(old);
-                    }
-                    self.wait(task, reason);
-                }
-                None => {}
+                self.wait(task, reason);
             }
             self.plan_builder.may_cut();
         }

@@ -327,6 +327,29 @@ fn update_stops_stranded_replicas_only_after_the_others_are_done() {
 }
 
 #[test]
+fn stranded_slot_that_finds_a_node_takes_the_budget_of_the_update() {
+    let mut world = TestCluster::with_workers(2);
+    set(&mut world, "m1", Availability::Pause);
+    world.create(&web(2).replacen(
+        '{',
+        r#"{"UpdateConfig":{"Parallelism":1,"Order":"start-first"},"#,
+        1,
+    ));
+    world.advance(MINUTE);
+    let second = world.newest("web", 2);
+    world.silence("w2");
+    silence_for(&mut world, MINUTE);
+    world.update("web", |spec| spec.task_template.force_update += 1);
+    world.advance(SECOND);
+    world.hear(if second.node == Some(world.node("w1")) { "w1" } else { "w2" });
+    // No agent acts, so the first replacement stays under way.
+    while world.plan_once() {}
+    let begun =
+        world.state.tasks().filter(|it| it.template != second.template && it.node.is_some());
+    assert_eq!(begun.count(), 1, "{}", world.show("web"));
+}
+
+#[test]
 fn update_does_not_stop_all_cut_off_replicas_that_lack_resources_elsewhere() {
     let mut world = TestCluster::with_workers(2);
     let needs = r#""Resources":{"Reservations":{"MemoryBytes":6000000000}},"ContainerSpec""#;
