@@ -21,7 +21,7 @@ use super::liveness::Liveness;
 use super::nodes::heartbeat_timeout;
 use super::restart::{self, Prepare};
 use super::service_plan::{ServicePlan, TaskStart};
-use super::slots::{SlotView, is_dealt_with, is_lost, is_released, wanted};
+use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost, is_released, wanted};
 use crate::command::Command;
 use crate::node_filter::TaskRequirements;
 use crate::stateful::has_state_or_identity;
@@ -144,7 +144,7 @@ fn plan_standby<'a>(work: &mut ServicePlan<'_, 'a>, view: &SlotView<'a>, standby
     let is_needed = work.state.is_unreachable(old);
     if standby.status.state.is_terminal() {
         // A rejected one stays until `add_standby` has passed its back-off on.
-        if !is_needed || is_lost(standby) {
+        if (!is_needed && !ends_update(standby, old)) || is_lost(standby) {
             work.raise(standby, Desired::Shutdown);
         }
     } else if is_lost(old) {
@@ -157,6 +157,11 @@ fn plan_standby<'a>(work: &mut ServicePlan<'_, 'a>, view: &SlotView<'a>, standby
     } else {
         work.failover.held.insert(standby.id);
     }
+}
+
+/// It was an update's last attempt, and stays as the record of why the slot has an old template.
+fn ends_update(standby: &Task, old: &Task) -> bool {
+    is_given_up(standby) && standby.template != old.template
 }
 
 /// Orphans a task whose replacement is in the same batch.
@@ -189,7 +194,8 @@ pub(super) fn add_standby<'a>(
         let failures = rejected.restarts.in_a_row;
         start.restarts.in_a_row = failures.saturating_add(1);
         start.not_before = Some(work.now + restart::retry_delay(failures));
-        (start.follows, start.prepare) = (Some(rejected), Prepare::InTime);
+        start.follows = Some(rejected).filter(|it| !ends_update(it, old));
+        start.prepare = Prepare::InTime;
     }
     work.start(start);
 }

@@ -138,6 +138,32 @@ fn rejected_standby_backs_off_and_task_is_kept() {
 }
 
 #[test]
+fn slot_that_an_update_gave_up_after_a_standby_still_says_so() {
+    let mut spec: serde_json::Value = serde_json::from_str(&web(2)).expect("a spec");
+    spec["TaskTemplate"]["RestartPolicy"] = serde_json::json!({"Condition": "none"});
+    spec["UpdateConfig"] = serde_json::json!({"Parallelism": 1, "FailureAction": "continue"});
+    let mut world = movable(&spec.to_string());
+    let old = world.newest("web", 2);
+    world.lose_image("web:1", Some("w1"));
+    silence_for(&mut world, Millis::from_secs(20));
+    world.lose_image("web:2", None);
+    world.update("web", |spec| {
+        spec.task_template.container_spec.as_mut().expect("a container").image = "web:2".into();
+    });
+    // The second slot gets a standby of the new template while the first has the budget.
+    for _ in 0..5 {
+        world.plan_once();
+    }
+    world.advance(MINUTE);
+    for _ in 0..2 {
+        let slot = || world.state.wanted_tasks(old.service).filter(|it| it.slot == old.slot);
+        let is_explained = slot().any(crate::plan::slots::is_given_up);
+        assert!(slot().any(|it| it.id == old.id) && is_explained, "{}", world.show("web"));
+        return_of_w1(&mut world);
+    }
+}
+
+#[test]
 fn move_does_not_inherit_the_back_off_of_rejected_standbys() {
     let mut world = movable(&web(1));
     world.lose_image("web:1", Some("w1"));
