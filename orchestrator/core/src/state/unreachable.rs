@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::ServiceId;
+use model::lifecycle::Desired;
 use model::object::{Node, NodeState, Service, Slot, Task, Template};
 use model::reason::Reason;
 use model::spec::TaskSpec;
+use model::{ServiceId, TaskState};
 
 use super::State;
 use super::node_filter::TaskRequirements;
@@ -56,7 +57,26 @@ impl State {
     /// Whether the slot has had a task on a node that is down.
     pub(crate) fn has_lost_node(&self, service: ServiceId, slot: Slot) -> bool {
         let mut nodes = self.tasks_in(service, slot).filter_map(|it| self.node_of(it));
-        nodes.any(|it| is_down(it.status.state))
+        nodes.any(|it| is_down(it.status.state)) && !self.lacked_room_before(service, slot)
+    }
+
+    fn last_placed(&self, service: ServiceId, slot: Slot) -> Option<&Arc<Task>> {
+        self.tasks_in(service, slot)
+            .filter(|it| it.node.is_some())
+            .max_by_key(|it| it.meta.created_at)
+    }
+
+    /// An update has emptied the slot, and found no room even while the slot's last node was up.
+    fn lacked_room_before(&self, service: ServiceId, slot: Slot) -> bool {
+        let Some(last) = self.last_placed(service, slot) else { return false };
+        let lost = self.node_of(last).filter(|it| is_down(it.status.state));
+        last.status.state == TaskState::Shutdown
+            && self.tasks_in(service, slot).any(|task| {
+                matches!(task.waiting, Some(Reason::NoSuitableNode { volumes_on: None, .. }))
+                    && task.desired <= Desired::Running
+                    && task.template != last.template
+                    && lost.is_some_and(|it| task.meta.created_at < it.status.since)
+            })
     }
 
     /// Whether the service has a limit for each node, and has reached it on all that are left.
@@ -101,10 +121,9 @@ impl State {
         let homeless = self.wanted_tasks(service.id).filter(|task| {
             matches!(task.waiting, Some(Reason::NoSuitableNode { .. }))
                 && task.node.is_none()
+                && !self.lacked_room_before(service.id, task.slot)
                 && self
-                    .tasks_in(service.id, task.slot)
-                    .filter(|it| it.node.is_some())
-                    .max_by_key(|it| it.meta.created_at)
+                    .last_placed(service.id, task.slot)
                     .and_then(|it| self.node_of(it))
                     .is_some_and(|it| is_down(it.status.state))
         });

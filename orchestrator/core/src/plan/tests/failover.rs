@@ -376,6 +376,27 @@ fn stranded_slot_that_finds_a_node_takes_the_budget_of_the_update() {
 }
 
 #[test]
+fn update_without_room_stays_stuck_when_the_node_that_it_has_left_is_lost() {
+    let mut world = TestCluster::with_workers(3);
+    let needs = r#""Resources":{"Reservations":{"MemoryBytes":6000000000}},
+        "Placement":{"Constraints":["node.role==worker"]},"ContainerSpec""#;
+    world.create(&web(3).replace("\"ContainerSpec\"", needs));
+    world.advance(MINUTE);
+    let first = world.newest("web", 1).node;
+    let host = ["w1", "w2", "w3"].into_iter().find(|it| Some(world.node(it)) == first);
+    let host = host.expect("a worker");
+    world.update("web", image("web:2"));
+    set(&mut world, host, Availability::Drain);
+    world.advance(MINUTE);
+    let others = |world: &TestCluster| [2, 3].map(|slot| world.newest("web", slot).id);
+    let before = others(&world);
+    assert_eq!(world.newest("web", 1).node, None);
+    world.silence(host);
+    world.advance(MINUTE);
+    assert_eq!(others(&world), before, "{}", world.show("web"));
+}
+
+#[test]
 fn update_does_not_stop_all_cut_off_replicas_that_lack_resources_elsewhere() {
     let mut world = TestCluster::with_workers(2);
     let needs = r#""Resources":{"Reservations":{"MemoryBytes":6000000000}},"ContainerSpec""#;
