@@ -23,15 +23,13 @@ const SPREAD_TIME: Millis = Millis::from_secs(60);
 type Notices = BTreeMap<String, Notice>;
 
 /// A failure speaks for its whole cause, and a problem only for the services that it names.
-/// Failed requests also speak for the verdict on them.
+/// Failed requests also speak for the failure of their change, which then hides no other problem.
 fn tells_of(first: &Notice, new: &Notice) -> bool {
     let names_all = !new.services.is_empty() && first.services.is_superset(&new.services);
     let says_as_much = (first.critical || !new.critical)
         && first.outages.is_superset(&new.outages)
         && (first.status == Failed || names_all);
-    let is_verdict = new.status == Failed
-        && !new.requests.is_empty()
-        && first.requests.is_superset(&new.requests);
+    let is_verdict = new.status == Failed && !first.requests.is_empty();
     first.cause.is_some() && first.cause == new.cause && (says_as_much || is_verdict)
 }
 
@@ -40,7 +38,9 @@ pub(super) fn leave_to_first(notices: &mut Notices, open: &Notices) {
     let mut sent = Vec::from_iter(open.values().filter(|it| it.told_by.is_none()).cloned());
     for new in notices.values_mut().filter(|it| it.status == Failed && !open.contains_key(&it.key))
     {
-        let first = sent.iter().find(|it| it.status == Firing && tells_of(it, new));
+        let telling = sent.iter().filter(|it| it.status == Firing && tells_of(it, new));
+        // Every channel has got a critical one.
+        let first = telling.max_by_key(|it| it.critical);
         new.told_by = first.map(|it| it.key.clone());
         sent.extend(new.told_by.is_none().then(|| new.clone()));
     }
@@ -172,6 +172,35 @@ pub(super) fn spreading(
     }
     let keeps_crashing = state.incident((service.id.0, IncidentKind::Crashes)).is_some();
     (is_awaited && !keeps_crashing && now.since(first) < SPREAD_TIME).then_some(service.id)
+}
+
+/// Whether it warns of requests that a change has just begun to fail. They may be an outage once
+/// more tasks are replaced.
+pub(super) fn may_grow(state: &State, notice: &Notice, now: Timestamp) -> bool {
+    let incidents =
+        notice.requests.iter().filter_map(|id| state.incident((id.0, IncidentKind::Errors)));
+    let keeps_crashing =
+        notice.services.iter().any(|id| state.incident((id.0, IncidentKind::Crashes)).is_some());
+    !notice.critical
+        && !keeps_crashing
+        && notice.told_by.is_none()
+        && incidents.map(|it| it.since).min().is_some_and(|it| now.since(it) < SPREAD_TIME)
+}
+
+/// Lets a notice say so if it will stand for the failure of a running change.
+pub(super) fn name_change(notice: &mut Notice, failures: &[&Notice]) {
+    let change = match &notice.cause {
+        Some(NoticeCause::Deploy { stack, revision }) => {
+            format!("The deploy of {stack} (revision {revision})")
+        }
+        _ => "An update".to_owned(),
+    };
+    if !notice.requests.is_empty() && failures.iter().all(|it| it.cause != notice.cause) {
+        notice.remedy = format!(
+            "{change} is still running. If it fails, this message stands for that too. {}",
+            notice.remedy
+        );
+    }
 }
 
 /// An update and its automatic rollback are one cause.

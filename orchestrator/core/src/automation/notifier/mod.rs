@@ -186,7 +186,7 @@ impl Notifier {
         is_news.then_some(NotificationChange::Failing { channel, error })
     }
 
-    /// The keys of the notices that wait, so that one can report a backend's outage with its effects.
+    /// The keys of the notices that wait, so that one can report a cause with all its effects.
     fn held(
         &self,
         state: &State,
@@ -203,7 +203,10 @@ impl Notifier {
             let can_wait =
                 it.kind == "stack" || (it.kind == "service" && it.status == NoticeStatus::Firing);
             let follows = it.told_by.as_ref().is_some_and(|key| held.contains(key));
-            if follows || (can_wait && !it.services.is_disjoint(&spreading)) {
+            if follows
+                || causes::may_grow(state, it, now)
+                || (can_wait && !it.services.is_disjoint(&spreading))
+            {
                 held.insert(it.key.clone());
             }
         }

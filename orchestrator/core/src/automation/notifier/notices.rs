@@ -111,6 +111,7 @@ pub(super) fn current(
     }
     if has_record {
         causes::leave_to_first(&mut current.notices, open);
+        current.notices.values_mut().for_each(|it| causes::name_change(it, &failed));
         let needed = failed.iter().filter(|it| causes::is_needed(it, open, now));
         current.ongoing.extend(needed.map(|it| it.key.clone()));
     } else {

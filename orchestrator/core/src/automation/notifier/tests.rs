@@ -433,8 +433,10 @@ fn problem_tells_of_nothing_worse_and_of_no_other_service() {
         causes::leave_to_first(&mut new, &notices("first", Firing, was_critical, 0));
         assert_eq!(new.values().any(|it| it.told_by.is_none()), is_sent, "{new:?}");
     }
-    // A warning about requests tells of the verdict on the same ones, but not of their outage.
-    for (status, witness, is_sent) in [(Failed, 0, false), (Failed, 1, true), (Firing, 0, true)] {
+    // A warning about requests tells of the failure of their deploy, but not of their outage.
+    for (status, witness, is_sent) in
+        [(Failed, 0, false), (Failed, 1, false), (Firing, 0, true), (Firing, 1, true)]
+    {
         let (mut open, mut new) =
             (notices("first", Firing, false, 0), notices("new", status, true, 1));
         open.values_mut().for_each(|it| it.requests = [ids[0]].into());

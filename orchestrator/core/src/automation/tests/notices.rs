@@ -285,3 +285,24 @@ fn errors_from_before_an_update_do_not_stand_in_for_its_failure() {
         it.check(statuses == [Firing, Failed], "two causes have two starts");
     }
 }
+
+#[test]
+fn errors_that_grow_before_their_verdict_have_one_start_and_one_end() {
+    for seed in [2, 5] {
+        let mut it = History::new(seed);
+        it.update();
+        it.judge(AnswerVerdict::Doubtful);
+        it.spared = 2_200;
+        it.run(8, true);
+        it.spared = 0;
+        it.run(6, true);
+        it.judge(AnswerVerdict::Worse);
+        it.run(2, true);
+        it.good_update();
+        it.run(24, false);
+        let all = it.messages("ops");
+        let statuses = Vec::from_iter(all.iter().map(|it| it.status));
+        it.check(statuses == [Firing, Resolved], "one start and one end");
+        it.check(all[0].critical && all[0].remedy.contains("If it fails"), "the start says so");
+    }
+}
