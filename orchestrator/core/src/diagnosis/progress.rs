@@ -111,7 +111,7 @@ fn answers(state: &State, service: &Service) -> Option<String> {
             && rollout.kind == RolloutKind::Update
             && service.settings.canary.is_none());
     let answers = rollout.answers.as_deref().copied().or(is_expected.then(Default::default))?;
-    (answers.verdict != AnswerVerdict::Good).then(|| answers.to_string())
+    (answers.verdict != AnswerVerdict::Good).then(|| state.describe_answers(service, &answers))
 }
 
 /// A stack's rollback goes on through later scaling, whose client must not take it for its own.

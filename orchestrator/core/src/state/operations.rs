@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::Id;
 use model::object::{
-    Operation, OperationKind, OperationOutcome, OperationPhase, OperationSpec, OperationStep,
+    Goal, Operation, OperationKind, OperationOutcome, OperationPhase, OperationSpec, OperationStep,
     Repository, RepositoryAccess, RepositorySpec, Service, Task, Volume,
 };
 
@@ -126,6 +126,12 @@ impl Transaction<'_> {
     fn begin_operation(&mut self, spec: &OperationSpec, parent: Option<&Operation>) -> Response {
         let created =
             |number: u64| Response::Created { id: Id(number.into()), warnings: Vec::new() };
+        if let OperationKind::Deploy(it) = &spec.kind {
+            self.retry_updates(
+                &it.stack,
+                it.services.values().any(|(goal, _)| *goal != Goal::Rest),
+            );
+        }
         if let Some(same) = self.state.equal_operation(spec) {
             return created(same.number);
         }

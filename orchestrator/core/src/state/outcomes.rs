@@ -6,7 +6,8 @@ use model::object::{
     AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, OperationKind, RollbackCause,
     RolloutKind, RolloutState, Service, StackRevision, Task, Version,
 };
-use model::spec::{DependencyCondition, Mount, ServiceSpec, UpdateConfig};
+use model::spec::{DependencyCondition, ServiceSpec, UpdateConfig};
+use model::wire::traffic::OUTAGE_ERRORS;
 use model::{Millis, ServiceId, Timestamp};
 
 use super::transaction::Transaction;
@@ -106,7 +107,7 @@ impl State {
 
     /// The services whose requests show how an update does: its own, or else the routed ones of its
     /// stack, such as its web server. An old version may not read
-    /// what a new one has written, so a database has none, and other data only its dependents.
+    /// what a new one has written, so a database has none.
     pub(crate) fn witnesses(&self, service: &Service) -> Vec<ServiceId> {
         if self.is_routed(&service.spec) {
             return vec![service.id];
@@ -115,11 +116,11 @@ impl State {
         if service.spec.stack().is_none() {
             return Vec::new();
         }
-        let mut containers =
-            self.tasks_of(service.id).filter_map(|it| it.status.container.as_ref());
-        let has_data = service.task().mounts().any(Mount::is_writable_data)
-            || containers.any(|it| it.has_writable_volume);
-        if model::exclusive::exclusive_mounts(service.task()).next().is_some() {
+        let containers = self.tasks_of(service.id).filter_map(|it| it.status.container.as_ref());
+        let mut anonymous = containers.flat_map(|it| &it.anonymous_volumes);
+        if model::exclusive::exclusive_mounts(service.task()).next().is_some()
+            || anonymous.any(|path| model::exclusive::is_database(service.task(), path))
+        {
             return Vec::new();
         }
         let own = self.routed_services().filter(|it| self.is_behind(service, it));
@@ -130,7 +131,6 @@ impl State {
         // An app that changes with its worker is no proxy of it, and answers for the image itself.
         own.filter(|it| is_unchanged(it) || needs_it(it) || image(it) != image(service))
             .filter(|it| Some(it.meta.created_at) < began(service))
-            .filter(|it| !has_data || needs_it(it))
             .map(|it| it.id)
             .collect()
     }
@@ -142,6 +142,30 @@ impl State {
             .filter(|it| it.id != service.id && stack.is_some() && it.spec.stack() == stack)
             .filter(|it| self.witnesses(it).iter().any(|id| witnesses.contains(id)))
             .collect()
+    }
+
+    /// The answers in words. Bad ones name the partners that have changed too.
+    pub(crate) fn describe_answers(&self, service: &Service, answers: &Answers) -> String {
+        let rejected = service.outcomes.rejected.filter(|_| answers.are_worse());
+        let Some((began, _)) = rejected else { return answers.to_string() };
+        let changed = self
+            .partners(service)
+            .into_iter()
+            .filter(|it| it.rollout.as_ref().is_some_and(|it| it.started_at >= began));
+        let names = Vec::from_iter(changed.map(|it| it.spec.name.as_str())).join(" or ");
+        if names.is_empty() {
+            answers.to_string()
+        } else {
+            format!("{answers}; the cause may also be the update of {names}")
+        }
+    }
+
+    /// Whether errors keep an update from replacing more replicas until its verdict.
+    pub(crate) fn holds_replicas(answers: &Answers) -> bool {
+        answers.verdict == AnswerVerdict::Doubtful
+            && answers.errors >= OUTAGE_ERRORS
+            && answers.errors.saturating_mul(answers.old_requests.max(1))
+                > answers.old_errors.saturating_mul(answers.requests)
     }
 
     /// Whether the service's last rollout is judged by its answers. A canary has its own trial.
@@ -180,16 +204,21 @@ impl State {
 }
 
 impl Transaction<'_> {
-    /// Judges again the updates that were paused for errors which `fixed` may have caused. One that
-    /// has old tasks left stays paused, because it would replace them.
-    pub(super) fn retry_partners(&mut self, fixed: &Service) {
-        let blamed = self.state.partners(fixed).into_iter().filter(|it| {
+    /// Judges again the stack's updates that are paused for their answers. Without a change, their
+    /// errors stay on record. One that has old tasks left stays paused, because it would replace them.
+    pub(super) fn retry_updates(&mut self, stack: &str, has_changed: bool) {
+        let blamed = self.state.live_services().filter(|it| {
             it.answers().is_some_and(Answers::are_worse)
+                && it.spec.stack() == Some(stack)
+                && (has_changed || self.state.judges_answers(it))
                 && self.state.wanted_tasks(it.id).all(|task| it.is_current(task.template))
         });
         let blamed = Vec::from_iter(blamed.map(|it| Service::clone(it)));
         for mut service in blamed {
-            let fresh = first_answers(&service, None, self.now).unwrap_or_default();
+            let mut fresh = first_answers(&service, None, self.now).unwrap_or_default();
+            if let Some(bad) = service.answers().filter(|_| !has_changed) {
+                (fresh.requests, fresh.errors) = (bad.requests, bad.errors);
+            }
             if let Some(rollout) = &mut service.rollout
                 && rollout.state == RolloutState::Paused
             {

@@ -280,8 +280,12 @@ impl Transaction<'_> {
             answers: first_answers(&service, rollback.map(|(cause, _)| cause), self.now)
                 .map(Box::new),
         });
-        if rollback.is_none() && !keeps_template && service.has_open_rollout() {
-            self.retry_partners(&service);
+        if rollback.is_none()
+            && !keeps_template
+            && !service.settings.is_scheduled
+            && let Some(stack) = service.spec.stack()
+        {
+            self.retry_updates(stack, true);
         }
         service.rollout = match (begun, watched) {
             (Some(new), Some(old)) if !was_on_trial && is_same() => {

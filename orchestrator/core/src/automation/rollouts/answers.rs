@@ -9,7 +9,7 @@ use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficS
 use model::{Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::analysis::error_rate;
-use super::evidence::{Evidence, Round, WARM_UP, figures, grade};
+use super::evidence::{Evidence, Round, WARM_UP, allowed, figures, grade};
 use crate::State;
 use crate::automation::traffic::Traffic;
 use crate::command::{Batch, Command};
@@ -34,15 +34,19 @@ struct Window {
     /// The last requests before the update; `None` until the nodes were asked.
     past: Option<RequestStats>,
     old: RequestStats,
-    /// The part of `old` from rounds in which it mostly failed, as when a database is away.
-    outage: RequestStats,
+    /// Every request has failed since before the update.
+    has_outage: bool,
     old_overdue_percent: u64,
     /// Requests that were served around a gap. They are no sample, but show that the service worked.
     served: u64,
     /// When an old task could last have been behind the answer of another service.
     mixed_at: Option<Timestamp>,
+    /// The answers while that is so. They can only speak against the update.
+    mixed: Option<Evidence>,
+    /// The last start of another change that the answers depend on.
+    changed_at: Option<Timestamp>,
     new: Evidence,
-    /// An earlier leader has seen errors, and left the update in doubt.
+    /// Errors from before this measuring have left the update in doubt.
     inherits_errors: bool,
     requested_at: Option<Timestamp>,
 }
@@ -95,7 +99,7 @@ impl Updates {
             }
             window.measure(state, service, traffic, now);
             let answers = window.judge(state, service, now);
-            let gist = |it: Answers| (it.verdict, it.has_only_errors());
+            let gist = |it: Answers| (it.verdict, it.has_only_errors(), State::holds_replicas(&it));
             // An update that replaces this one needs its baseline.
             let is_first = learns_past && state.judges_answers(service);
             if is_first || gist(answers) != gist(stored) {
@@ -195,6 +199,40 @@ fn partner_start(state: &State, service: &Service) -> Option<Timestamp> {
     changes.max()
 }
 
+/// The other services of the stack that have changed with the update, or since.
+fn other_changes<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Service> {
+    let (stack, began) = (service.spec.stack(), service.rollout.as_ref().map(|it| it.started_at));
+    let others = state
+        .live_services()
+        .filter(move |it| it.id != service.id && stack.is_some() && it.spec.stack() == stack);
+    others
+        .filter(move |it| !it.settings.is_scheduled && Some(it.meta.updated_at) >= began)
+        .map(|it| &**it)
+}
+
+fn runs_once(state: &State, service: &Service) -> bool {
+    service.job.is_some() || state.is_awaited(service)
+}
+
+/// Whether the update has failed by its answers before, and no operator has resumed it.
+fn is_retried(service: &Service) -> bool {
+    service.outcomes.rejected.map(|it| it.0) == service.rollout.as_ref().map(|it| it.started_at)
+        && recorded(service).is_some_and(|it| it.baseline == AnswerBaseline::Inherited)
+}
+
+/// When a possible fix of a failed update was made, or `now` while it has yet to run.
+fn fix_time(state: &State, service: &Service, now: Timestamp) -> Option<Timestamp> {
+    let times = other_changes(state, service).map(|other| {
+        let is_due = state.wanted_tasks(other.id).any(|it| {
+            it.restarts.in_a_row == 0
+                && !it.status.state.is_terminal()
+                && (it.status.state != TaskState::Running || runs_once(state, other))
+        });
+        if is_due { now } else { other.meta.updated_at }
+    });
+    if is_retried(service) { times.max() } else { None }
+}
+
 /// Since when each new task runs.
 fn starts(state: &State, service: &Service) -> impl Iterator<Item = Option<Timestamp>> {
     let tasks = state
@@ -269,7 +307,9 @@ impl Window {
             (self.mixed_at, self.new) = (Some(now), Evidence::default());
         }
         let is_mixed = self.mixed_at.is_some_and(|it| now <= it + traffic.span);
-        let partner = partner_start(state, service);
+        self.changed_at =
+            self.changed_at.max(partner_start(state, service)).max(fix_time(state, service, now));
+        let partner = self.changed_at;
         self.new.note_waits(&new, now);
         self.new.is_indirect = is_behind || partner.is_some();
         let is_warm = |since: Option<Timestamp>| {
@@ -285,7 +325,7 @@ impl Window {
                 {
                     old.add(stats, None);
                 }
-            } else if is_own || (last_start.is_some() && !is_mixed) {
+            } else if is_own || last_start.is_some() {
                 new.ended.add(stats, None);
                 let since = if is_own { task.status.running_since } else { all_since };
                 if is_warm(since) {
@@ -293,14 +333,9 @@ impl Window {
                 }
             }
         }
-        if self.outage.errors < OUTAGE_ERRORS
-            && [&old, &self.old, &new.ended, &self.new.all]
-                .iter()
-                .all(|it| it.errors >= it.requests)
-            && counted.iter().any(|it| has_found_outage(service, it, now))
-        {
-            (self.outage.requests, self.outage.errors) = (OUTAGE_ERRORS, OUTAGE_ERRORS);
-        }
+        self.has_outage |=
+            [&old, &self.old, &new.ended, &self.new.all].iter().all(|it| it.errors >= it.requests)
+                && counted.iter().any(|it| has_found_outage(service, it, now));
         let takes_doubt_over = stored.verdict == AnswerVerdict::Doubtful && now == self.began;
         if takes_doubt_over || counted.iter().any(|it| it.requests + it.active > 0) {
             self.requested_at = Some(now);
@@ -308,15 +343,25 @@ impl Window {
         self.inherits_errors |= takes_doubt_over && stored.errors > 0;
         self.new.has_traffic =
             self.inherits_errors || self.requested_at.is_some_and(|it| now.since(it) < QUIET);
+        // After a bad version or a migration the old tasks may be those that fail, and have to go.
+        let blames_new = is_mixed
+            && stored.baseline != AnswerBaseline::Inherited
+            && !other_changes(state, service).any(|it| runs_once(state, it));
+        self.mixed = blames_new.then(|| self.mixed.take().unwrap_or_default());
         // A round without figures says nothing of the requests that were open.
         if !counted.is_empty() {
-            let baseline = self.expected(&self.baseline(stored));
+            let baseline = self.expected(&self.baseline(state, service));
+            if let Some(mixed) = &mut self.mixed {
+                mixed.is_indirect = true;
+                mixed.note_waits(&new, now);
+                mixed.add(&new, &baseline, now);
+            }
+            if is_mixed {
+                (new.ended, new.warm) = (RequestStats::default(), RequestStats::default());
+            }
             self.new.add(&new, &baseline, now);
         }
         self.old.add(&old, None);
-        if error_rate(&old) >= 0.5 {
-            self.outage.add(&old, None);
-        }
     }
 
     /// What the new version is held to. Without a sample, one that worked is expected to go on so.
@@ -324,43 +369,48 @@ impl Window {
         if old.errors == 0 { figures(old.requests.max(self.served), 0) } else { old.clone() }
     }
 
-    /// The larger sample of the old version, unless its tasks have done otherwise during the update.
-    fn baseline(&self, stored: Answers) -> RequestStats {
-        let inherited = figures(stored.old_requests, stored.old_errors);
-        let past = self
-            .past
-            .as_ref()
-            .filter(|it| it.requests > self.old.requests && !is_better(it, &self.old));
-        let lacks_past = self.past.is_none() && inherited.requests > self.old.requests;
-        let mut worst = if stored.baseline == AnswerBaseline::Inherited || lacks_past {
-            &inherited
-        } else {
-            past.unwrap_or(&self.old)
-        };
-        for it in [&self.old, &self.outage] {
-            if it.errors >= OUTAGE_ERRORS && error_rate(it) > error_rate(worst) {
-                worst = it;
-            }
+    /// What visitors saw before the update. The deploy itself may break the old tasks, so their later
+    /// errors count only if there is no history and nothing else changes.
+    fn baseline(&self, state: &State, service: &Service) -> RequestStats {
+        let stored = recorded(service).unwrap_or_default();
+        let mut past =
+            self.past.clone().unwrap_or_else(|| figures(stored.old_requests, stored.old_errors));
+        if self.has_outage && past.errors < past.requests.max(OUTAGE_ERRORS) {
+            past = figures(OUTAGE_ERRORS, OUTAGE_ERRORS);
         }
-        worst.clone()
+        let stands_in =
+            past.requests + self.served == 0 && other_changes(state, service).next().is_none();
+        let confirms =
+            self.old.requests > past.requests && error_rate(&self.old) <= error_rate(&past);
+        if stands_in || confirms || is_better(&past, &self.old) { self.old.clone() } else { past }
     }
 
     fn judge(&self, state: &State, service: &Service, now: Timestamp) -> Answers {
         let stored = recorded(service).unwrap_or_default();
-        let old = self.baseline(stored);
-        let newest = starts(state, service)
-            .chain([self.mixed_at, partner_start(state, service)])
-            .max()
-            .flatten()
-            .unwrap_or_default();
+        let old = self.baseline(state, service);
+        let newest =
+            starts(state, service).chain([self.changed_at]).flatten().fold(self.began, Ord::max);
         let percent =
             if self.past.is_some() { self.old_overdue_percent } else { stored.old_overdue_percent };
-        let (verdict, new) = self.new.judge(
-            &self.expected(&old),
-            percent as f64 / 100.0,
-            newest.max(self.began),
-            now,
-        );
+        let (expected, usual) = (self.expected(&old), percent as f64 / 100.0);
+        let mixed = self.mixed.as_ref().map(|it| it.judge(&expected, usual, newest, now));
+        let (mut verdict, mut new) = match mixed {
+            Some(it @ (AnswerVerdict::Doubtful | AnswerVerdict::Worse, _)) => it,
+            _ => {
+                self.new.judge(&expected, usual, newest.max(self.mixed_at.unwrap_or_default()), now)
+            }
+        };
+        // The errors of a failed update stand until better answers are seen.
+        if self.inherits_errors && is_retried(service) {
+            if new.requests == 0 {
+                new = figures(stored.requests, stored.errors);
+            }
+            if verdict == AnswerVerdict::Unobserved
+                || (verdict == AnswerVerdict::Poor && error_rate(&new) > allowed(&expected))
+            {
+                verdict = AnswerVerdict::Worse;
+            }
+        }
         // A version that keeps nobody waiting passes no such excuse on to the next.
         let is_prompt = verdict == AnswerVerdict::Good && !self.new.has_open_requests();
         Answers {

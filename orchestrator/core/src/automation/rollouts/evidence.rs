@@ -64,7 +64,7 @@ pub(super) struct Evidence {
 
 /// The highest error rate that is no worse than `old`. The fewer its requests, the more is allowed:
 /// about half without any.
-fn allowed(old: &RequestStats) -> f64 {
+pub(super) fn allowed(old: &RequestStats) -> f64 {
     let rate = error_rate(old);
     let deviation = (old.errors as f64 * (1.0 - rate).max(0.0)).sqrt();
     let limit = rate + (2.0 * deviation + 0.5) / (old.requests as f64 + 1.0) + MARGIN;

@@ -131,14 +131,14 @@ fn history_from_before_the_end_of_a_hotfix_excuses_nothing() {
 }
 
 #[test]
-fn outage_that_the_old_tasks_share_fails_no_update() {
+fn errors_of_old_tasks_that_begin_during_the_update_excuse_nothing() {
     let mut world = updated("pause");
     let new = world.newest("web", 1).id;
     let old = world.state.tasks().find(|it| it.id != new).expect("on record").id;
     let mut rounds = vec![(old, 0, 0), (old, 500, 0), (old, 15, 15)];
-    rounds.extend([(new, 50, 50); 4]);
+    rounds.extend([(new, 50, 50); 18]);
     serve_tasks(&mut world, 0, &rounds);
-    expect(&world, "completed", Some("the old ones 15 of 15"));
+    expect(&world, "paused", Some("the old ones 0 of 100"));
 }
 
 #[test]
@@ -399,6 +399,88 @@ fn answers_behind_a_proxy_prove_nothing_while_an_old_task_runs() {
     serve(&mut world, 0, &[0; 5]);
     let answers = world.state.service_named("app").and_then(|it| it.answers()).expect("recorded");
     assert_eq!((answers.verdict, answers.requests), (model::object::AnswerVerdict::Doubtful, 0));
+}
+
+#[test]
+fn new_version_of_any_service_has_a_paused_update_judged_again() {
+    let mut world = app_behind_web();
+    edit(&mut world, new_image);
+    serve(&mut world, 0, &[100; 18]);
+    assert!(service(&world).rollout.as_ref().expect("paused").message.contains("rollout resume"));
+    world.update("app", new_image);
+    world.settle();
+    serve(&mut world, 0, &[100, 100, 100, 0, 0]);
+    expect(&world, "completed", None);
+}
+
+#[test]
+fn repeated_deploy_passes_only_with_good_answers() {
+    let mut world = app_behind_web();
+    edit(&mut world, new_image);
+    serve(&mut world, 0, &[100; 18]);
+    for (requests, state, note) in [(0, "paused", Some("failed")), (100, "completed", None)] {
+        let deploy = model::object::OperationKind::Deploy(model::object::DeploySpec {
+            stack: "shop".to_owned(),
+            revision: 1,
+            services: Default::default(),
+            spares_one_shots: false,
+            is_repeated: false,
+            replaced: Default::default(),
+            verify: None,
+        });
+        world.propose(crate::command::VolumeChange::Begin(deploy.into()).into()).expect("begun");
+        let task = world.newest("web", 1).id;
+        serve_tasks(&mut world, 0, &[(task, requests, 0); 18]);
+        expect(&world, state, note);
+    }
+}
+
+#[test]
+fn app_with_uploads_is_judged_but_a_database_is_not() {
+    for (image, target, witnesses) in
+        [("web:2", "/uploads", 1), ("postgres:17", "/var/lib/postgresql/data", 0)]
+    {
+        let mut world = app_behind_web();
+        world.update("app", |spec| {
+            let container = spec.task_template.container_spec.get_or_insert_default();
+            let mount = serde_json::json!({"Type": "volume", "Source": "data", "Target": target});
+            container.mounts.push(serde_json::from_value(mount).expect("a mount"));
+            image.clone_into(&mut container.image);
+        });
+        let app = world.state.service_named("app").expect("there");
+        assert_eq!(world.state.witnesses(app).len(), witnesses);
+    }
+}
+
+#[test]
+fn errors_behind_a_proxy_hold_the_next_replica_until_the_verdict() {
+    for (later, state, replaced) in [(33, "paused", 1), (0, "completed", 3)] {
+        let mut world = app_behind_web();
+        world.update("app", |spec| spec.mode = ServiceMode::replicated(3));
+        world.settle();
+        pass(&mut world, 10);
+        world.update("app", |spec| {
+            new_image(spec);
+            let config = spec.update_config.get_or_insert_default();
+            (config.parallelism, config.delay) = (1, 10_000_000_000);
+        });
+        world.settle();
+        serve(&mut world, 0, &[vec![33; 10], vec![later; 30]].concat());
+        let app = world.state.service_named("app").expect("there");
+        let new = world.state.wanted_tasks(app.id).filter(|it| app.is_current(it.template));
+        assert_eq!(new.count(), replaced);
+        assert_eq!(app.rollout.as_ref().expect("an update").docker_state(), state);
+    }
+}
+
+#[test]
+fn failure_names_the_other_updates_behind_the_same_requests() {
+    let mut world = app_behind_web();
+    edit(&mut world, |spec| spec.task_template.force_update += 1);
+    world.update("app", new_image);
+    world.settle();
+    serve(&mut world, 0, &[100; 36]);
+    expect(&world, "paused", Some("the update of app"));
 }
 
 #[test]

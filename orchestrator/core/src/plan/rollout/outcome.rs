@@ -71,7 +71,11 @@ impl RolloutEngine {
         let answers = work.service.answers().filter(|_| work.state.judges_answers(work.service));
         let why = failed
             .map(|task| format!("due to failure or early termination of task {task}"))
-            .or_else(|| answers.filter(|it| it.are_worse()).map(|it| format!("because {it}")));
+            .or_else(|| {
+                answers
+                    .filter(|it| it.are_worse())
+                    .map(|it| format!("because {}", work.state.describe_answers(work.service, it)))
+            });
         let is_in_doubt = answers.is_some_and(|it| it.verdict == AnswerVerdict::Doubtful);
         let measured_at = work.live.counting_since + MEASURING_TIME;
         let is_unmeasured = rollout.started_at < work.live.counting_since
@@ -91,7 +95,11 @@ impl RolloutEngine {
             }
             course = RolloutDecision::Pause;
             next.state = RolloutState::Paused;
-            next.message = format!("{word} paused {why}");
+            let name = &work.service.spec.name;
+            next.message = match failed {
+                Some(_) => format!("{word} paused {why}"),
+                None => format!("{word} paused {why}; to go on: `swarmctl rollout resume {name}`"),
+            };
         } else if self.left == 0 && self.watched == 0 && is_clear && !work.is_cut() {
             if self.has_deferred {
                 return RolloutDecision::Finish;
