@@ -114,6 +114,7 @@ impl Search<'_> {
         let by = revision.author.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
         notice.summary =
             format!("The deploy of {} (revision {}{by}) {what}.", stack.name, revision.number);
+        let headline = notice.summary.len();
         for service in services() {
             // A pipeline's next deploy may have replaced the rollout already.
             let rollout =
@@ -128,6 +129,14 @@ impl Search<'_> {
         let troubled = BTreeSet::from_iter(left.filter_map(harmed));
         notice.services.extend(changed().map(|it| it.id).filter(|it| troubled.contains(it)));
         self.add_harm(&mut notice, revision.at, is_undone);
+        // The reason may be a service that the deploy has not changed.
+        if notice.summary.len() == headline && !is_undone {
+            let own = self
+                .problems
+                .iter()
+                .filter(|it| harmed(it).is_some() && specs().any(|spec| spec.name == it.name));
+            own.for_each(|it| say(&mut notice, &it.summary, None));
+        }
         notice.cause =
             Some(NoticeCause::Deploy { stack: stack.name.clone(), revision: revision.number });
         Some(shortened(notice))

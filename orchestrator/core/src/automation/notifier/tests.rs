@@ -445,3 +445,22 @@ fn problem_tells_of_nothing_worse_and_of_no_other_service() {
         assert_eq!(new.values().any(|it| it.told_by.is_none()), is_sent, "{new:?}");
     }
 }
+
+#[test]
+fn deploy_that_fails_for_an_earlier_pause_says_so() {
+    let (mut it, _) = paused();
+    it.run(300);
+    let record = Command::RecordStack {
+        terms: None,
+        name: "s".to_owned(),
+        number: 1,
+        at: None,
+        rollback_to: None,
+        author: None,
+        outcome: Some(model::object::DeployOutcome::Failed),
+        request: serde_json::from_value(json!({"Services": [{"Name": "web"}]})).expect("a request"),
+    };
+    it.world.propose(record).expect("accepted");
+    let sent = it.run(15).concat();
+    assert!(sent.contains("The deploy of s") && sent.contains("of web is paused"), "{sent}");
+}

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Service, Task};
+use model::reason::Reason;
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, TaskState, Timestamp};
 
@@ -224,7 +225,11 @@ fn is_retried(service: &Service) -> bool {
 fn fix_time(state: &State, service: &Service, now: Timestamp) -> Option<Timestamp> {
     let times = other_changes(state, service).map(|other| {
         let is_due = state.wanted_tasks(other.id).any(|it| {
+            // One that lacks a node or waits for another service may never run.
             it.restarts.in_a_row == 0
+                && it.node.is_some()
+                && !state.is_out_of_reach(it)
+                && !matches!(it.waiting, Some(Reason::Dependency { .. }))
                 && !it.status.state.is_terminal()
                 && (it.status.state != TaskState::Running || runs_once(state, other))
         });
@@ -343,10 +348,12 @@ impl Window {
         self.inherits_errors |= takes_doubt_over && stored.errors > 0;
         self.new.has_traffic =
             self.inherits_errors || self.requested_at.is_some_and(|it| now.since(it) < QUIET);
-        // After a bad version or a migration the old tasks may be those that fail, and have to go.
+        // After a bad version, a migration, or a change of their database or proxy, the old tasks may
+        // be those that fail, and have to go.
         let blames_new = is_mixed
             && stored.baseline != AnswerBaseline::Inherited
-            && !other_changes(state, service).any(|it| runs_once(state, it));
+            && !other_changes(state, service)
+                .any(|it| witnesses.contains(&it.id) || state.witnesses(it).is_empty());
         self.mixed = blames_new.then(|| self.mixed.take().unwrap_or_default());
         // A round without figures says nothing of the requests that were open.
         if !counted.is_empty() {
