@@ -27,6 +27,61 @@ deploy_on_volume() { # stack, service, volume
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
+# The site answers with the status that the last migration has left in the memory of `store`.
+deploy_with_migration() { # stack, the site's version, status
+  cat >"../$1.yml" <<END
+x-python: &python
+  image: swarm-demo/python:1
+  init: true
+  entrypoint:
+    - python3
+    - -c
+    - |
+      import http.server, sys, time, urllib.request
+      role, value = sys.argv[1:]
+      def ask(path=""):
+          return int(urllib.request.urlopen("http://store:8000/" + path, timeout=5).read())
+      class Handler(http.server.BaseHTTPRequestHandler):
+          def do_GET(self):
+              global value
+              if role == "store":
+                  value = self.path[1:] or value
+              self.send_response(ask() if role == "site" else 200)
+              self.send_header("Content-Length", len(value))
+              self.end_headers()
+              self.wfile.write(value.encode())
+      if role == "migrate":
+          ask(value)
+          time.sleep(8)  # The old tasks answer meanwhile.
+      else:
+          http.server.ThreadingHTTPServer(("", 8000), Handler).serve_forever()
+services:
+  store: {<<: *python, command: [store, "200"]}
+  migrate:
+    <<: *python
+    command: [migrate, "$3"]
+    depends_on: [store]
+    deploy: {restart_policy: {condition: on-failure}}
+  site:
+    <<: *python
+    command: [site, "$2"]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {x-routes: [{host: site.$1.test, port: 8000}]}
+END
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
+visited() { # stack, command...: requests its site while the command runs, for at most 200 s
+  local deadline=$((SECONDS + 200)) visitor code=0
+  while ((SECONDS < deadline)); do
+    serves "$1" any || sleep 0.2
+  done &>/dev/null &
+  visitor=$!
+  "${@:2}" || code=$?
+  kill "$visitor"
+  return $code
+}
+
 deploy_all() {
   local stack
   add_repository
