@@ -330,6 +330,25 @@ fn standby_claims_no_volume() {
 }
 
 #[test]
+fn slot_whose_standby_is_rejected_does_not_pass_for_stranded() {
+    let mut spec: serde_json::Value = serde_json::from_str(&web(3)).expect("a spec");
+    spec["TaskTemplate"]["Placement"] = serde_json::json!({"MaxReplicas": 1});
+    spec["UpdateConfig"] = serde_json::json!({"Parallelism": 0, "FailureAction": "continue"});
+    let mut world = TestCluster::with_workers(2);
+    world.lose_image("web:1", None);
+    world.lose_image("web:2", Some("w1"));
+    world.create(&spec.to_string());
+    world.settle();
+    world.update("web", image("web:2"));
+    world.settle();
+    silence_for(&mut world, Millis::from_secs(12));
+    assert_eq!(state_of(&world, "web"), RolloutState::Running, "{}", world.show("web"));
+    return_of_w1(&mut world);
+    world.advance(MINUTE);
+    assert_eq!(state_of(&world, "web"), RolloutState::Completed, "{}", world.show("web"));
+}
+
+#[test]
 fn update_stops_stranded_replicas_only_after_the_others_are_done() {
     // Before they have standbys, and after.
     for silence in [Millis(3_000), MINUTE] {
