@@ -38,6 +38,7 @@ use crate::outcomes::Recorder;
 use crate::plan::{Liveness, PlanLimits, WorkQueue, heartbeat_timeout, plan, ready};
 use crate::project::Projector;
 use crate::released::Lower;
+use crate::released::level2::IgnoredEnds;
 use coalescer::Coalescer;
 use inventories::Inventories;
 
@@ -79,6 +80,7 @@ pub struct LeaderState {
     /// The nodes that have sent an ordinary heartbeat since the last round.
     present: BTreeSet<NodeId>,
     inventories: Inventories,
+    ignored_ends: IgnoredEnds,
     /// Nodes that have reports to be written.
     reporting: BTreeMap<NodeId, NodeReports>,
     /// The number of the newest frame with reports in each node's session.
@@ -366,6 +368,7 @@ impl LeaderState {
         if !self.in_flight.is_empty() {
             return Effects::default();
         }
+        self.commands.extend(self.ignored_ends.due(state));
         let (most, mut frames) = (limits.commands.div_ceil(limits.batch), Vec::new());
         let batches = std::iter::from_fn(|| self.next_reports(state, limits.batch, &mut frames));
         Effects { batches: batches.take(most).collect(), frames }
@@ -404,6 +407,7 @@ impl LeaderState {
                 frames.push(ack);
             } else {
                 count += statuses.len();
+                self.ignored_ends.note(state, node, &statuses);
                 acks.push(ack);
                 commands.push(Command::Report { node, statuses });
             }

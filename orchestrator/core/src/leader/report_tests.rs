@@ -208,3 +208,39 @@ fn lost_description_is_proposed_again() {
     session.write_round();
     assert_eq!(session.stored().description.hostname, "b");
 }
+
+#[test]
+fn end_of_a_lost_task_frees_its_address_once_the_upgrade_is_finalized() {
+    let mut world = TestCluster::at_level(model::FeatureLevel::V2, 2);
+    let spec = serde_json::from_str(r#"{"Name":"back"}"#).expect("a spec");
+    world.client(Command::CreateNetwork { spec }).expect("created");
+    let attached = r#""Networks":[{"Target":"back"}],"ContainerSpec""#;
+    world.create(&web(3).replace("\"ContainerSpec\"", attached));
+    world.advance(Millis::from_secs(60));
+    let node = world.node("w1");
+    let task = world.state.tasks_on(node).next().expect("a task").id;
+    world.silence("w1");
+    world.advance(Millis::from_secs(60));
+    let leader = LeaderState::new(1, &world.state, world.now);
+    let mut session = Session { world, leader, node, seq: 0 };
+    session.connect();
+    let report = TaskReport {
+        task,
+        state: TaskState::Shutdown,
+        at: session.world.now,
+        message: String::new(),
+        not_ready: None,
+        error: String::new(),
+        container: None,
+        ports: Vec::new(),
+    };
+    session.send(FromAgent::Statuses { seq: 0, statuses: vec![report] });
+    let addresses = |session: &mut Session| {
+        session.write_round();
+        assert_eq!(session.round().batches, []);
+        session.world.state.task(task).expect("on record").attachments.len()
+    };
+    assert_eq!(addresses(&mut session), 1);
+    session.world.propose(Command::RaiseLevel { to: model::FeatureLevel::LATEST }).expect("raised");
+    assert_eq!(addresses(&mut session), 0);
+}

@@ -2,11 +2,13 @@
 //!
 //! Their logs also hold the requests that were refused, which must be refused again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::FeatureLevel;
 use model::object::{Service, StackHistory, StackRevision};
 use model::spec::{LOCAL_VOLUMES_LABEL, ServiceSpec};
+use model::wire::session::TaskReport;
+use model::{FeatureLevel, NodeId, TaskId, TaskState};
 
 use super::{AtLevel, level1};
 use crate::check;
@@ -70,6 +72,32 @@ pub(crate) fn restorable<'a>(state: &State, stack: &'a StackHistory) -> &'a [Arc
         .revisions
         .chunk_by(|a, b| !applies(state) || a.number.checked_add(1) == Some(b.number));
     unbroken.next_back().unwrap_or_default()
+}
+
+/// A leader's memory of the ends of lost tasks, which free their addresses once the level has risen.
+/// Agents repeat an acknowledged report only in a new session.
+#[derive(Debug, Default)]
+pub(crate) struct IgnoredEnds(BTreeMap<(NodeId, TaskId), TaskReport>);
+
+impl IgnoredEnds {
+    pub(crate) fn note(&mut self, state: &State, node: NodeId, reports: &[TaskReport]) {
+        let ends = reports.iter().filter(|it| applies(state) && it.state.is_terminal());
+        self.0.extend(ends.map(|it| ((node, it.task), it.clone())));
+    }
+
+    /// The reports to write again. `state` must include those that were noted.
+    pub(crate) fn due(&mut self, state: &State) -> Vec<Command> {
+        self.0.retain(|(node, id), _| {
+            state.task(*id).is_some_and(|it| {
+                it.status.state == TaskState::Orphaned
+                    && it.node == Some(*node)
+                    && !it.attachments.is_empty()
+            })
+        });
+        let due = self.0.iter().filter(|_| !applies(state));
+        due.map(|((node, _), it)| Command::Report { node: *node, statuses: vec![it.clone()] })
+            .collect()
+    }
 }
 
 impl State {
