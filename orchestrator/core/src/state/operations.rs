@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::Id;
 use model::object::{
-    Goal, Operation, OperationKind, OperationOutcome, OperationPhase, OperationSpec, OperationStep,
+    Operation, OperationKind, OperationOutcome, OperationPhase, OperationSpec, OperationStep,
     Repository, RepositoryAccess, RepositorySpec, Service, Task, Volume,
 };
 
@@ -127,10 +127,7 @@ impl Transaction<'_> {
         let created =
             |number: u64| Response::Created { id: Id(number.into()), warnings: Vec::new() };
         if let OperationKind::Deploy(it) = &spec.kind {
-            self.retry_updates(
-                &it.stack,
-                it.services.values().any(|(goal, _)| *goal != Goal::Rest),
-            );
+            self.retry_updates(&it.stack);
         }
         if let Some(same) = self.state.equal_operation(spec) {
             return created(same.number);

@@ -7,7 +7,6 @@ use model::object::{
     RolloutKind, RolloutState, Service, StackRevision, Task, Version,
 };
 use model::spec::{DependencyCondition, ServiceSpec, UpdateConfig};
-use model::wire::traffic::OUTAGE_ERRORS;
 use model::{Millis, ServiceId, Timestamp};
 
 use super::transaction::Transaction;
@@ -129,10 +128,13 @@ impl State {
         let needs_it =
             |it: &Service| it.spec.depends_on.iter().any(|it| it.service == service.spec.name);
         // An app that changes with its worker is no proxy of it, and answers for the image itself.
-        own.filter(|it| is_unchanged(it) || needs_it(it) || image(it) != image(service))
+        let (dependents, others): (Vec<&Arc<Service>>, _) = own
+            .filter(|it| is_unchanged(it) || needs_it(it) || image(it) != image(service))
             .filter(|it| Some(it.meta.created_at) < began(service))
-            .map(|it| it.id)
-            .collect()
+            .partition(|it| needs_it(it));
+        // The requests of an unrelated site would dilute the errors.
+        let chosen = if dependents.is_empty() { others } else { dependents };
+        chosen.into_iter().map(|it| it.id).collect()
     }
 
     /// The other services that are judged by the same requests. An error may come from any.
@@ -158,14 +160,6 @@ impl State {
         } else {
             format!("{answers}; the cause may also be the update of {names}")
         }
-    }
-
-    /// Whether errors keep an update from replacing more replicas until its verdict.
-    pub(crate) fn holds_replicas(answers: &Answers) -> bool {
-        answers.verdict == AnswerVerdict::Doubtful
-            && answers.errors >= OUTAGE_ERRORS
-            && answers.errors.saturating_mul(answers.old_requests.max(1))
-                > answers.old_errors.saturating_mul(answers.requests)
     }
 
     /// Whether the service's last rollout is judged by its answers. A canary has its own trial.
@@ -204,19 +198,19 @@ impl State {
 }
 
 impl Transaction<'_> {
-    /// Judges again the stack's updates that are paused for their answers. Without a change, their
+    /// Judges again the stack's updates that are paused for their answers. Their
     /// errors stay on record. One that has old tasks left stays paused, because it would replace them.
-    pub(super) fn retry_updates(&mut self, stack: &str, has_changed: bool) {
+    pub(super) fn retry_updates(&mut self, stack: &str) {
         let blamed = self.state.live_services().filter(|it| {
             it.answers().is_some_and(Answers::are_worse)
                 && it.spec.stack() == Some(stack)
-                && (has_changed || self.state.judges_answers(it))
+                && self.state.judges_answers(it)
                 && self.state.wanted_tasks(it.id).all(|task| it.is_current(task.template))
         });
         let blamed = Vec::from_iter(blamed.map(|it| Service::clone(it)));
         for mut service in blamed {
             let mut fresh = first_answers(&service, None, self.now).unwrap_or_default();
-            if let Some(bad) = service.answers().filter(|_| !has_changed) {
+            if let Some(bad) = service.answers() {
                 (fresh.requests, fresh.errors) = (bad.requests, bad.errors);
             }
             if let Some(rollout) = &mut service.rollout

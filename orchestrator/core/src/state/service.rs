@@ -285,7 +285,7 @@ impl Transaction<'_> {
             && !service.settings.is_scheduled
             && let Some(stack) = service.spec.stack()
         {
-            self.retry_updates(stack, true);
+            self.retry_updates(stack);
         }
         service.rollout = match (begun, watched) {
             (Some(new), Some(old)) if !was_on_trial && is_same() => {

@@ -42,8 +42,6 @@ struct Window {
     served: u64,
     /// When an old task could last have been behind the answer of another service.
     mixed_at: Option<Timestamp>,
-    /// The answers while that is so. They can only speak against the update.
-    mixed: Option<Evidence>,
     /// The last start of another change that the answers depend on.
     changed_at: Option<Timestamp>,
     new: Evidence,
@@ -100,7 +98,7 @@ impl Updates {
             }
             window.measure(state, service, traffic, now);
             let answers = window.judge(state, service, now);
-            let gist = |it: Answers| (it.verdict, it.has_only_errors(), State::holds_replicas(&it));
+            let gist = |it: Answers| (it.verdict, it.has_only_errors());
             // An update that replaces this one needs its baseline.
             let is_first = learns_past && state.judges_answers(service);
             if is_first || gist(answers) != gist(stored) {
@@ -330,7 +328,7 @@ impl Window {
                 {
                     old.add(stats, None);
                 }
-            } else if is_own || last_start.is_some() {
+            } else if is_own || (last_start.is_some() && !is_mixed) {
                 new.ended.add(stats, None);
                 let since = if is_own { task.status.running_since } else { all_since };
                 if is_warm(since) {
@@ -348,24 +346,9 @@ impl Window {
         self.inherits_errors |= takes_doubt_over && stored.errors > 0;
         self.new.has_traffic =
             self.inherits_errors || self.requested_at.is_some_and(|it| now.since(it) < QUIET);
-        // After a bad version, a migration, or a change of their database or proxy, the old tasks may
-        // be those that fail, and have to go.
-        let blames_new = is_mixed
-            && stored.baseline != AnswerBaseline::Inherited
-            && !other_changes(state, service)
-                .any(|it| witnesses.contains(&it.id) || state.witnesses(it).is_empty());
-        self.mixed = blames_new.then(|| self.mixed.take().unwrap_or_default());
         // A round without figures says nothing of the requests that were open.
         if !counted.is_empty() {
             let baseline = self.expected(&self.baseline(state, service));
-            if let Some(mixed) = &mut self.mixed {
-                mixed.is_indirect = true;
-                mixed.note_waits(&new, now);
-                mixed.add(&new, &baseline, now);
-            }
-            if is_mixed {
-                (new.ended, new.warm) = (RequestStats::default(), RequestStats::default());
-            }
             self.new.add(&new, &baseline, now);
         }
         self.old.add(&old, None);
@@ -395,20 +378,16 @@ impl Window {
     fn judge(&self, state: &State, service: &Service, now: Timestamp) -> Answers {
         let stored = recorded(service).unwrap_or_default();
         let old = self.baseline(state, service);
-        let newest =
-            starts(state, service).chain([self.changed_at]).flatten().fold(self.began, Ord::max);
+        let newest = starts(state, service)
+            .chain([self.mixed_at, self.changed_at])
+            .flatten()
+            .fold(self.began, Ord::max);
         let percent =
             if self.past.is_some() { self.old_overdue_percent } else { stored.old_overdue_percent };
         let (expected, usual) = (self.expected(&old), percent as f64 / 100.0);
-        let mixed = self.mixed.as_ref().map(|it| it.judge(&expected, usual, newest, now));
-        let (mut verdict, mut new) = match mixed {
-            Some(it @ (AnswerVerdict::Doubtful | AnswerVerdict::Worse, _)) => it,
-            _ => {
-                self.new.judge(&expected, usual, newest.max(self.mixed_at.unwrap_or_default()), now)
-            }
-        };
+        let (mut verdict, mut new) = self.new.judge(&expected, usual, newest, now);
         // The errors of a failed update stand until better answers are seen.
-        if self.inherits_errors && is_retried(service) {
+        if is_retried(service) {
             if new.requests == 0 {
                 new = figures(stored.requests, stored.errors);
             }

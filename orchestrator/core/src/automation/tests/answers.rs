@@ -453,24 +453,30 @@ fn app_with_uploads_is_judged_but_a_database_is_not() {
 }
 
 #[test]
-fn errors_behind_a_proxy_hold_the_next_replica_until_the_verdict() {
-    for (later, state, replaced) in [(33, "paused", 1), (0, "completed", 3)] {
-        let mut world = app_behind_web();
-        world.update("app", |spec| spec.mode = ServiceMode::replicated(3));
-        world.settle();
-        pass(&mut world, 10);
-        world.update("app", |spec| {
-            new_image(spec);
-            let config = spec.update_config.get_or_insert_default();
-            (config.parallelism, config.delay) = (1, 10_000_000_000);
-        });
-        world.settle();
-        serve(&mut world, 0, &[vec![33; 10], vec![later; 30]].concat());
-        let app = world.state.service_named("app").expect("there");
-        let new = world.state.wanted_tasks(app.id).filter(|it| app.is_current(it.template));
-        assert_eq!(new.count(), replaced);
-        assert_eq!(app.rollout.as_ref().expect("an update").docker_state(), state);
-    }
+fn change_of_another_service_clears_no_failure_without_answers() {
+    let mut world = app_behind_web();
+    edit(&mut world, new_image);
+    serve(&mut world, 0, &[100; 18]);
+    world.update("app", new_image);
+    world.settle();
+    let task = world.newest("web", 1).id;
+    serve_tasks(&mut world, 0, &[(task, 0, 0); 20]);
+    expect(&world, "paused", Some("the new tasks failed"));
+}
+
+#[test]
+fn unrelated_site_is_no_witness_beside_a_dependent() {
+    let mut world = app_behind_web();
+    let mut site = routed_spec(1, model::spec::STACK_LABEL, "=shop");
+    site.name = "site".to_owned();
+    site.labels.insert("swarmctl.route.host".to_owned(), "site.localhost".to_owned());
+    site.depends_on
+        .push(model::spec::Dependency { service: "app".to_owned(), ..Default::default() });
+    let site = world.create(&serde_json::to_string(&site).expect("JSON"));
+    pass(&mut world, 10);
+    world.update("app", new_image);
+    let app = world.state.service_named("app").expect("there");
+    assert_eq!(world.state.witnesses(app), [site]);
 }
 
 #[test]

@@ -255,14 +255,12 @@ impl RolloutEngine {
         let state = work.state;
         let stranded = if changes { state.stranded_replicas(service) } else { 0 };
         let incomplete = service.templates.iter().filter(|(_, t)| !state.has_files_of(t));
-        let awaits_verdict =
-            service.answers().is_some_and(State::holds_replicas) && state.judges_answers(service);
         RolloutEngine {
             runs: rollout.is_some_and(|r| r.state == RolloutState::Running),
             paused: rollout.is_some_and(|r| r.state == RolloutState::Paused),
             is_held: work.stable.is_some(),
             is_migrating: migration_using(state, service).is_some(),
-            parallel: if awaits_verdict { 0 } else { limit(config.parallelism) },
+            parallel: limit(config.parallelism),
             monitor: state.monitor_time(service, &config),
             config,
             current: service.template,
