@@ -78,7 +78,8 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
                 // The end of a problem says what has become of the update.
                 let first = notice.told_by.as_ref().and_then(|key| open.get_mut(key));
                 if let Some(first) = first.filter(|it| it.status == NoticeStatus::Firing) {
-                    first.summary = format!("{} {}", first.summary, notice.summary);
+                    let news = notice.summary.replace(&format!(" {}", first.summary), "");
+                    first.summary = format!("{} {news}", first.summary);
                     first.services.extend(&notice.services);
                 }
                 open.insert(notice.key.clone(), notice.clone());
