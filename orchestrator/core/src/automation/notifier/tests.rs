@@ -454,7 +454,7 @@ fn deploy_that_fails_for_an_earlier_pause_says_so() {
         terms: None,
         name: "s".to_owned(),
         number: 1,
-        at: None,
+        at: Some(it.world.now),
         rollback_to: None,
         author: None,
         outcome: Some(model::object::DeployOutcome::Failed),
