@@ -383,10 +383,11 @@ impl RolloutEngine {
     fn is_stranded(&self, work: &ServicePlan<'_, '_>, case: &RolloutSlot<'_, '_>) -> bool {
         let Some(old) = case.old.filter(|_| self.runs && self.stranded > 0) else { return false };
         let newest = case.new.unwrap_or(old);
-        let backs_off = matches!(newest.waiting, Some(Reason::BackOff { .. }));
+        let is_retry = newest.restarts.in_a_row > old.restarts.in_a_row
+            || matches!(newest.waiting, Some(Reason::BackOff { .. }));
         let lacks_room = match newest.node {
             // Its last standby had a node, and failed there.
-            None if backs_off && case.new.is_some() && self.is_good(old) => false,
+            None if is_retry && case.new.is_some() && self.is_good(old) => false,
             None => self.is_good(newest),
             Some(_) => case.need == SlotNeed::Outdated && !case.evicted,
         };
