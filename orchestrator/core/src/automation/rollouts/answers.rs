@@ -38,7 +38,7 @@ struct Window {
     /// Every request has failed since before the update.
     has_outage: bool,
     old_overdue_percent: u64,
-    /// Requests that were served around a gap. They are no sample, but show that the service worked.
+    /// Requests that were served around a gap. They show that the service worked, but not how well.
     served: u64,
     /// When an old task could last have been behind the answer of another service.
     mixed_at: Option<Timestamp>,
