@@ -139,9 +139,6 @@ pub(crate) fn of_replaced(
     newcomers: &[&ServiceSpec],
     follows: Follows<'_>,
 ) -> Option<(String, Vec<Loss>)> {
-    let image = |task: &TaskSpec| {
-        task.container_spec.as_ref().map(|it| model::exclusive::image_name(it).to_owned())
-    };
     let paths = |task: &TaskSpec| {
         let data = task.mounts().filter(|it| it.is_writable_data());
         BTreeSet::from_iter(data.filter_map(|it| mounts::directory(&it.target)))
@@ -151,9 +148,8 @@ pub(crate) fn of_replaced(
     let judged = newcomers.iter().filter_map(|heir| {
         let task = &heir.task_template;
         let shared = &paths(task) & &paths(old.task());
-        let is_alike = image(task) == image(old.task())
-            || shared.iter().any(|it| !COMMON_PATHS.contains(&it.0.as_str()))
-            || database_kind(task).is_some_and(|it| Some(it) == database_kind(old.task()));
+        let is_alike = is_same_program(task, old.task())
+            || shared.iter().any(|it| !COMMON_PATHS.contains(&it.0.as_str()));
         let mut losses = is_alike.then(|| find(state, old, heir, follows))?;
         let is_tool = is_tool(heir) && !is_tool(&old.spec);
         losses.retain(|it| {
@@ -170,6 +166,34 @@ pub(crate) fn of_replaced(
         (!losses.is_empty() || !shared.is_empty()).then(|| (rank, (heir.name.clone(), losses)))
     });
     judged.min_by_key(|it| it.0).map(|it| it.1)
+}
+
+/// The same if one deploy drops the service and another brings its heir. That is weaker evidence, so
+/// a mount point does not suffice, and data that another server goes on with is not left behind.
+pub(crate) fn of_replaced_in_steps(
+    (state, after): (&State, &State),
+    old: &Service,
+    mut heirs: Vec<&ServiceSpec>,
+    follows: Follows<'_>,
+) -> Option<(String, Vec<Loss>)> {
+    heirs.retain(|it| is_same_program(&it.task_template, old.task()));
+    let (heir, mut losses) = of_replaced((state, after), old, &heirs, follows)?;
+    let is_used = |name: &VolumeName| {
+        after.services_mounting(name).iter().any(|(it, writes)| {
+            *writes && it.spec.name != old.spec.name && it.spec.name != heir && !is_tool(&it.spec)
+        })
+    };
+    losses.retain(|it| !it.copies.keys().all(is_used));
+    Some((heir, losses))
+}
+
+/// Whether both have the same image in any version, or are the same kind of database.
+pub(crate) fn is_same_program(one: &TaskSpec, other: &TaskSpec) -> bool {
+    let image = |task: &TaskSpec| {
+        task.container_spec.as_ref().map(|it| model::exclusive::image_name(it).to_owned())
+    };
+    image(one) == image(other)
+        || database_kind(one).is_some_and(|it| Some(it) == database_kind(other))
 }
 
 fn is_tool(spec: &ServiceSpec) -> bool {

@@ -60,7 +60,7 @@ pub(crate) fn is_version_of(new: &StackRequest, old: &StackRequest) -> bool {
 }
 
 /// Whether its file has been deployed without it. Pruning it later makes no revision.
-pub(super) fn was_dropped(state: &State, service: &Service) -> bool {
+pub(crate) fn was_dropped(state: &State, service: &Service) -> bool {
     let Some(history) = service.spec.stack().and_then(|it| state.stack(it)) else { return false };
     let all = &history.revisions;
     let last = all.iter().rposition(|it| lists(&it.request, &service.spec.name));

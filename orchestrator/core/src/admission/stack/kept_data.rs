@@ -4,7 +4,7 @@ use std::path::Path;
 
 use model::api::StackRequest;
 use model::object::Service;
-use model::spec::Project;
+use model::spec::{Mount, Project, ServiceSpec};
 
 use super::dry_run::DryRun;
 use super::services_of;
@@ -37,20 +37,30 @@ impl DryRun {
             before.service_named(&new.name).is_none()
                 && removed.iter().all(|it| it.is_settled || it.spec.name != new.name)
         }));
-        let open = removed.iter().filter(|it| !it.is_settled || lists(request, &it.spec.name));
-        let open = Vec::from_iter(open.map(|it| former::revived(before, it)));
-        let known = services_of(before, stack).into_iter().map(|it| &**it).chain(&open);
+        let revived = Vec::from_iter(removed.iter().map(|it| former::revived(before, it)));
+        let known: Vec<&Service> =
+            services_of(before, stack).into_iter().map(|it| &**it).chain(&revived).collect();
+        let revisions = before.stack(stack).into_iter().flat_map(|it| &it.revisions);
+        let history = Vec::from_iter(revisions.map(|it| &it.request));
         let mut left = Vec::new();
-        let losses = known.filter_map(|old: &Service| {
+        let losses = known.iter().copied().filter_map(|old: &Service| {
             let name = &old.spec.name;
             let kept = self.state.service_named(name);
+            let is_settled = removed.iter().any(|it| it.is_settled && it.spec.name == *name);
+            let states = (before, &self.state);
             if lists(request, name) {
                 Some((name.clone(), data_loss::find(before, old, &kept?.spec, &follows)))
-            } else if kept.is_none() || has_dropped(before, stack, request, name) {
-                if kept.is_none() && !newcomers.is_empty() {
+            } else if !is_settled && (kept.is_none() || has_dropped(before, stack, request, name)) {
+                if kept.is_none() && (old.removed.is_none() || !newcomers.is_empty()) {
                     left.extend(data_loss::left_behind(&self.state, name));
                 }
-                data_loss::of_replaced((before, &self.state), old, &newcomers, &follows)
+                data_loss::of_replaced(states, old, &newcomers, &follows).or_else(|| {
+                    let heirs = early_heirs(before, &history, request, name);
+                    data_loss::of_replaced_in_steps(states, old, heirs, &follows)
+                })
+            } else if is_settled || former::was_dropped(before, old) {
+                let heirs = late_heirs(&history, &known, &newcomers, old);
+                data_loss::of_replaced_in_steps(states, old, heirs, &follows)
             } else {
                 None
             }
@@ -68,4 +78,46 @@ fn has_dropped(state: &State, stack: &str, request: &StackRequest, service: &str
     let mut all = history.revisions.iter().map(|it| &it.request);
     let previous = all.rfind(|old| is_version_of(request, old));
     previous.is_some_and(|it| lists(it, service))
+}
+
+/// The services with data that the request's previous version has added beside `old`.
+fn early_heirs<'a>(
+    state: &State,
+    history: &[&StackRequest],
+    request: &'a StackRequest,
+    old: &str,
+) -> Vec<&'a ServiceSpec> {
+    let previous = history.iter().rfind(|it| is_version_of(request, it));
+    let earlier = history.iter().filter(|it| lists(it, old)).nth_back(1);
+    let added = request.services.iter().filter(|new| {
+        previous.is_some_and(|it| lists(it, old) && lists(it, &new.name))
+            && earlier.is_some_and(|it| !lists(it, &new.name))
+            && state.service_named(&new.name).is_some_and(|it| writes_data(it))
+    });
+    added.collect()
+}
+
+/// The newcomers that may take the place of a service which an earlier deploy has dropped. There are
+/// none once another has taken it. Two services that one file has listed are different ones.
+fn late_heirs<'a>(
+    history: &[&StackRequest],
+    known: &[&Service],
+    newcomers: &[&'a ServiceSpec],
+    old: &Service,
+) -> Vec<&'a ServiceSpec> {
+    let name = &old.spec.name;
+    let last_listed = |service: &str| history.iter().rposition(|it| lists(it, service));
+    let is_sibling = |other: &str| history.iter().any(|it| lists(it, name) && lists(it, other));
+    let is_replaced = known.iter().any(|it| {
+        it.spec.name != *name
+            && writes_data(it)
+            && data_loss::is_same_program(it.task(), old.task())
+            && !is_sibling(&it.spec.name)
+            && last_listed(&it.spec.name) >= last_listed(name)
+    });
+    newcomers.iter().copied().filter(|it| !is_replaced && !is_sibling(&it.name)).collect()
+}
+
+fn writes_data(service: &Service) -> bool {
+    service.task().mounts().any(Mount::is_writable_data)
 }

@@ -598,3 +598,38 @@ fn neither_a_tool_nor_the_successor_of_another_service_passes_for_the_renamed_on
         assert!(refusal.contains("store would start without the data in volume s on"), "{refusal}");
     }
 }
+
+#[test]
+fn rename_over_two_deploys_needs_its_data() {
+    let stack = |text: &str| {
+        let own = text.split(", ").filter_map(|it| it.split_once(' ')).map(|it| spec(it.0, it.1));
+        Vec::from_iter(own.chain([spec("web", "nginx")]))
+    };
+    for (deploys, passes) in [
+        ("db app a:/d;;store app b:/d", false),
+        ("db app a:/d;;side tool;store app:2 b:/d", false),
+        ("db redis a:/data;;store valkey b:/data", false),
+        ("db app a:/d, two app c:/d;two app c:/d;two app c:/d, store app b:/d", false),
+        ("db app a:/d;db app a:/d, store app b:/d;store app b:/d", false),
+        ("db app a:/d;;store app a:/d", true),
+        ("db app a:/d;;worker app", true),
+        ("db app a:/d;db app a:/d, store app a:/d;store app a:/d", true),
+        ("db app a:/d;db app a:/d, two app b:/d;db app a:/d", true),
+        ("db app a:/d, two app b:/d;two app b:/d", true),
+        ("db app a:/d, two app b:/d;;two app b:/d", true),
+        ("db app a:/d, two app a:/d;two app a:/d;two app a:/d, store app b:/d", true),
+    ] {
+        for prune in [Prune::Nothing, Prune::Services] {
+            let options = DeployOptions { prune, ..DeployOptions::default() };
+            let mut world = TestCluster::with_workers(0);
+            let (earlier, last) = deploys.rsplit_once(';').expect("several");
+            for text in earlier.split(';') {
+                deploy(&mut world, &stack(text), &options).expect(deploys);
+            }
+            let deployed = deploy(&mut world, &stack(last), &options);
+            assert_eq!(deployed.is_ok(), passes, "{deploys}: {deployed:?}");
+            deploy(&mut world, &stack(last), &accepting()).expect(deploys);
+            deploy(&mut world, &stack(last), &options).expect("consent is asked for once");
+        }
+    }
+}
