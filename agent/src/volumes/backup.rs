@@ -339,9 +339,14 @@ pub(super) async fn mark(
     restic.probe().await?;
     let mut all = list(&restic, &["--tag", OURS]).await?;
     let own = all.remove(position(&all, &outcome)?);
-    let earlier =
+    let mut earlier =
         Vec::from_iter(all.iter().filter(|it| it.state().is_some()).map(Listed::describe));
     let mut new = BackupSnapshot { bytes: outcome.bytes, ..own.describe() };
+    for it in &mut earlier {
+        if retention::is_inherited(it, &new, &series.former_subjects) {
+            it.subject.clone_from(&new.subject);
+        }
+    }
     if new.volumes.len() > 1 {
         new.sizes = measure(&restic, &new).await?;
     }
@@ -396,13 +401,15 @@ pub(super) async fn forget_expired(
     spared: Option<String>,
 ) -> Result<()> {
     let restic = context.restic(&series.access)?;
-    let all = list(&restic, &["--host", &series.cluster, "--tag", &series_tags(series)]).await?;
+    let all = list(&restic, &["--host", &series.cluster, "--tag", OURS]).await?;
     let (whole, partial): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.state().is_some());
     let whole = Vec::from_iter(whole.into_iter().map(Listed::describe));
     let new = whole.iter().find(|it| it.id == newest).ok_or_else(|| permanent(NOT_SAVED))?;
-    let mut ids = retention::expired(&whole, new, keep, &jiff::tz::TimeZone::system());
+    let own = retention::series_of(new, &whole, &series.former_subjects);
+    let mut ids = retention::expired(&own, new, keep, &jiff::tz::TimeZone::system());
     ids.retain(|it| Some(*it) != spared.as_deref());
-    ids.extend(partial.iter().map(|it| it.id.as_str()));
+    let partial = partial.iter().filter(|it| it.describe().subject == series.subject);
+    ids.extend(partial.map(|it| it.id.as_str()));
     if ids.is_empty() {
         return Ok(());
     }

@@ -48,6 +48,34 @@ pub(super) fn suspicion(
     new.volumes.keys().find_map(of_volume).or_else(|| shrunk("it", last.bytes, new.bytes))
 }
 
+/// Whether `old` has saved the same volumes in the same way, under one of the `former` subjects.
+pub(super) fn is_inherited(old: &BackupSnapshot, new: &BackupSnapshot, former: &[String]) -> bool {
+    former.contains(&old.subject)
+        && old.dump_owner.is_some() == new.dump_owner.is_some()
+        && old.volumes.keys().all(|it| new.volumes.contains_key(it))
+}
+
+/// Those of a cluster's snapshots that share a retention with `new`. One of a former subject does
+/// only if `new` is good, and descends from all of its data.
+pub(super) fn series_of(
+    new: &BackupSnapshot,
+    all: &[BackupSnapshot],
+    former: &[String],
+) -> Vec<BackupSnapshot> {
+    let is_superseded = |old: &BackupSnapshot| {
+        old.volumes.keys().all(|name| {
+            let both = new.generations.get(name).zip(old.generations.get(name));
+            old.sizes.get(name) == Some(&0)
+                || both.is_some_and(|(new, old)| new.data == old.data && new.includes(old))
+        })
+    };
+    let own = all.iter().filter(|it| {
+        it.subject == new.subject
+            || new.state.is_good() && is_inherited(it, new, former) && is_superseded(it)
+    });
+    own.cloned().collect()
+}
+
 /// The ids of those to forget, after `new` was added to its `series`, which is oldest first.
 ///
 /// `restic forget` has one policy for all, under which a manual or suspect snapshot would take the
@@ -201,6 +229,31 @@ mod tests {
             let new = of("new", &[db, ("files", 2, 900_000)]);
             assert_eq!(suspicion(&new, &earlier, &within(50)).is_some(), is_suspect, "{db:?}");
         }
+    }
+
+    #[test]
+    fn snapshot_of_a_former_name_expires_only_if_it_is_superseded() {
+        let named = |subject: &str, volumes: &[(&str, u128, u64)]| BackupSnapshot {
+            subject: subject.into(),
+            ..of("own", volumes)
+        };
+        let (old, new) = (named("db.1", &[("a", 1, 9)]), named("store.1", &[("a", 1, 9)]));
+        let suspect = BackupSnapshot { state: SnapshotState::Suspect, ..new.clone() };
+        let mut ahead = old.clone();
+        ahead.generations.get_mut("a").expect("saved").timeline.marks = 1;
+        let former = ["db.1".to_owned()];
+        let kept = [
+            ahead,
+            named("worker.1", &[("a", 1, 9)]),
+            named("db.1", &[("a", 2, 9)]),
+            named("db.1", &[("a", 1, 9), ("b", 2, 9)]),
+            BackupSnapshot { generations: Default::default(), ..old.clone() },
+            BackupSnapshot { dump_owner: Some(Vec::new()), ..old.clone() },
+        ];
+        assert!(series_of(&new, &kept, &former).is_empty());
+        let superseded = [old];
+        assert_eq!(series_of(&new, &superseded, &former), superseded);
+        assert!(series_of(&suspect, &superseded, &former).is_empty());
     }
 
     #[test]

@@ -115,7 +115,7 @@ pub struct GlobalClaim {
 pub struct FormerService {
     /// Only what says where the data is.
     pub spec: ServiceSpec,
-    /// The stack has been deployed without it, so no later service is this one under a new name.
+    /// The stack has been deployed without it, so only the same program can be this one renamed.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub is_settled: bool,
 }
@@ -174,6 +174,17 @@ impl Volume {
     #[must_use]
     pub fn is_owned_by(&self, replica: &Replica) -> bool {
         self.writers().any(|it| it.is_of(&replica.service, replica.slot))
+    }
+
+    /// Whether an owner of this copy has written `found`, perhaps under a name that is not `is_known`.
+    /// Another slot or service may have been filled from this data, and then has its id too.
+    #[must_use]
+    pub fn shares_owner(&self, found: &Generation, is_known: impl Fn(&str) -> bool) -> bool {
+        let owner = &found.writer.owner;
+        self.is_owned_by(owner)
+            || self.expected().is_some_and(|it| it.data == found.data)
+                && self.writers().any(|it| it.slot == owner.slot)
+                && !is_known(&owner.service)
     }
 
     /// The claim of one slot.

@@ -232,6 +232,9 @@ pub struct SnapshotSeries {
     pub repository: String,
     pub cluster: String,
     pub subject: String,
+    /// The replicas of removed services that wrote to the same copies, as before a renaming.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_subjects: Vec<String>,
     /// Where the service has each volume.
     #[serde(default)]
     pub mount_points: BTreeMap<VolumeName, String>,

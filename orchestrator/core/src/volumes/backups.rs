@@ -157,6 +157,16 @@ impl BackupTarget<'_> {
         })
     }
 
+    /// The replicas of removed services that have written to its copies.
+    pub(crate) fn former_subjects(&self, state: &State) -> Vec<String> {
+        let copies = self.volumes.iter().filter_map(|name| state.volume(name, self.node?));
+        let removed = copies
+            .flat_map(|it| it.writers())
+            .map(|it| Replica { service: it.service.clone(), slot: it.slot })
+            .filter(|it| self.may_succeed(state, it) && state.service_named(&it.service).is_none());
+        removed.map(|it| it.to_string()).collect()
+    }
+
     /// A service that still makes backups keeps its own, also of a volume that it shares.
     fn may_succeed(&self, state: &State, other: &Replica) -> bool {
         other.slot == self.replica.slot

@@ -98,12 +98,24 @@ pub fn check_newest(
 /// # Errors
 /// Unless the cluster's records reach back to `chosen`, and show no later backup there.
 pub fn check_unreadable(state: &State, name: &str, chosen: &BackupSnapshot) -> Result<(), Refusal> {
+    // Under any of their names, the writers of that data may have saved it there.
+    let copies = chosen.generations.values().flat_map(|saved| {
+        state.volumes().filter(move |it| it.expected().is_some_and(|it| it.data == saved.data))
+    });
+    let copies = Vec::from_iter(copies.filter(|it| chosen.generations.contains_key(&it.name.0)));
+    let is_on_record = chosen.generations.values().any(|saved| {
+        state.is_written_here(saved) && copies.iter().any(|it| it.is_owned_by(&saved.writer.owner))
+    });
     let is_ruled_out =
         replica_of(chosen).zip(state.repository(name)).is_some_and(|(of, repository)| {
             let since = state.service_named(&of.service).map(|it| it.meta.created_at);
-            let saved =
-                repository.record(&BackupSubject::Replica(of)).and_then(|it| it.last_success);
-            since.is_some_and(|at| at.max(saved.unwrap_or(repository.created_at)) <= chosen.time.0)
+            let records = repository.records.iter().filter(|it| {
+                let BackupSubject::Replica(writer) = &it.subject else { return false };
+                *writer == of || copies.iter().any(|it| it.is_owned_by(writer))
+            });
+            let saved = records.filter_map(|it| it.last_success).max();
+            (is_on_record || since.is_some_and(|at| at <= chosen.time.0))
+                && saved.unwrap_or(repository.created_at) <= chosen.time.0
         });
     if is_ruled_out {
         return Ok(());

@@ -677,3 +677,18 @@ fn data_that_was_emptied_or_replaced_is_named_if_its_service_does_not_wait() {
         assert_eq!(problems.map(|it| it.len()), Ok(named), "{is_stamped} {content:?} {later}");
     }
 }
+
+#[test]
+fn recovery_expects_what_was_saved_under_a_name_that_the_backup_lacks() {
+    for (data, slot, is_same) in [(1, 1, true), (2, 1, false), (1, 2, false)] {
+        let (mut saved, mut renamed) = (lost_cluster(), moved(begun(data, 3)));
+        renamed.writer.owner = Replica { service: "store".to_owned(), slot };
+        let generations = [("data".to_owned(), renamed.clone().of_snapshot())].into();
+        let newest = BackupSnapshot { generations, time: saved.created_at, ..snapshot() };
+        recovery::expect_snapshots(&mut saved, &[newest]);
+        let mut world = recovered(&saved, &[("w1", Some(begun(1, 2)))]);
+        assert_eq!(world.running("db"), if is_same { "" } else { "1 running w1" });
+        list(&mut world, &[("w1", Some(begun(1, 2))), ("w2", Some(renamed))]);
+        assert_eq!(world.running("db"), if is_same { "1 running w2" } else { "1 running w1" });
+    }
+}

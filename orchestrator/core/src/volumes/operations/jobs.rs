@@ -87,6 +87,9 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
             repository: repository.to_owned(),
             cluster,
             subject,
+            former_subjects: target(state, &spec.kind)
+                .map(|it| it.former_subjects(state))
+                .unwrap_or_default(),
             mount_points: mount_points(state, &spec.kind),
         })
     };
@@ -159,6 +162,8 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                 retention: policy.retention,
                 is_manual: options.is_some_and(|it| it.is_manual),
                 comparison: options.filter(|it| !it.accepts_loss).map(|_| {
+                    let record =
+                        target(state, &spec.kind).and_then(|it| it.data_record(state)).or(record);
                     let restored = record.and_then(|it| Some(it.restored.as_ref()?.id.clone()));
                     Comparison { max_shrink: policy.max_shrink, restored }
                 }),
@@ -289,13 +294,16 @@ fn command(
 }
 
 fn mount_points(state: &State, kind: &OperationKind) -> BTreeMap<VolumeName, String> {
+    target(state, kind).map(|it| it.mount_points(state)).unwrap_or_default()
+}
+
+fn target<'a>(state: &'a State, kind: &OperationKind) -> Option<backups::BackupTarget<'a>> {
     let (OperationKind::Backup { replica, .. } | OperationKind::Restore { replica, .. }) = kind
     else {
-        return BTreeMap::new();
+        return None;
     };
-    let targets = state.service_named(&replica.service).map(|it| backups::targets(state, it));
-    let own = targets.into_iter().flatten().find(|it| it.replica == *replica);
-    own.map(|it| it.mount_points(state)).unwrap_or_default()
+    let targets = backups::targets(state, state.service_named(&replica.service)?);
+    targets.into_iter().find(|it| it.replica == *replica)
 }
 
 fn database_directories(

@@ -230,6 +230,7 @@ impl State {
             || self.node(old.node).is_none_or(|it| it.status.state == NodeState::Disconnected);
         let expected = old.expected().filter(|_| is_gone && !old.forgotten)?;
         let is_unclaimed = old.writers().next().is_none();
+        let is_known = |name: &str| self.service_named(name).is_some();
         let heirs = Vec::from_iter(self.volumes_named(&old.name).filter_map(|copy| {
             let found = copy.generation.as_ref()?;
             let is_present = self.node(copy.node)?.status.state != NodeState::Disconnected;
@@ -238,7 +239,7 @@ impl State {
             let is_heir = found.includes(expected)
                 && found.writer.cluster == expected.writer.cluster
                 && !found.is_copied
-                && (is_unclaimed || is_free && old.is_owned_by(&found.writer.owner));
+                && (is_unclaimed || is_free && old.shares_owner(found, is_known));
             // What has moved may have run empty since, as it may in its place.
             let may_be_empty = self.is_written_here(found)
                 && found.timeline.id != expected.timeline.id

@@ -32,6 +32,7 @@ pub(crate) fn heir<'a>(
 ) -> Option<&'a Volume> {
     let expected = lost.expected()?;
     let saved = snapshot.and_then(|it| it.generations.get(&lost.name.0));
+    let is_known = |name: &str| state.service_named(name).is_some();
     let copies = || {
         let all = state.volumes_named(&lost.name).map(AsRef::as_ref);
         all.filter(|it: &&Volume| it.content == VolumeContent::Data && !it.forgotten)
@@ -48,7 +49,7 @@ pub(crate) fn heir<'a>(
         let is_newest = is_restored
             || found.includes(expected) && snapshot.is_none_or(|it| !is_behind(backup, copy, it));
         let mut displaced = copies().filter(|it| {
-            let is_old = |it: &Generation| it.is_retired && lost.is_owned_by(&it.writer.owner);
+            let is_old = |it: &Generation| it.is_retired && lost.shares_owner(it, is_known);
             it.node != copy.node
                 && (it.node == lost.node || it.generation.as_ref().is_some_and(is_old))
                 && state.node(it.node).is_some()
@@ -56,7 +57,7 @@ pub(crate) fn heir<'a>(
         is_free
             && is_newest
             && found.dropped_at.is_none()
-            && lost.is_owned_by(&found.writer.owner)
+            && lost.shares_owner(found, is_known)
             && displaced.all(|it| it.generation.as_ref().is_some_and(|it| replaces(found, it)))
             && rivals(state, copy).is_empty()
             && check_choice(state, &copy.name, copy.node).is_ok()

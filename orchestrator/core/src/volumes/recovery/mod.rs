@@ -316,9 +316,11 @@ pub fn expect_snapshots(backup: &mut Backup, snapshots: &[BackupSnapshot]) {
     let later = snapshots
         .iter()
         .filter(|it| it.cluster_id == backup.cluster_id && it.time.0 >= backup.created_at.0);
+    let services = &backup.services;
+    let is_known = |name: &str| services.iter().any(|it| it.spec.name == name);
     for volume in &mut backup.volumes {
         let all = later.clone().filter_map(|it| Some((it, it.generations.get(&volume.name.0)?)));
-        let own = all.filter(|(_, it)| volume.is_owned_by(&it.writer.owner));
+        let own = all.filter(|(_, it)| volume.shares_owner(it, is_known));
         if let Some((snapshot, newest)) = own.max_by_key(|it| it.0.time.0)
             && volume.expected().is_none_or(|it| !it.includes(newest))
         {

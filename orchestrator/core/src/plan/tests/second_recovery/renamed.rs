@@ -68,4 +68,13 @@ fn renamed_service_keeps_the_time_of_its_last_backup() {
     world.client(VolumeChange::Begin(of_cluster).into()).expect("begun");
     finish_operation(&mut world);
     assert_eq!(last(&world, "store"), Some(saved));
+    let targets = requests::targets(&world.state, "store").expect("a target");
+    assert_eq!(targets[0].former_subjects(&world.state), ["db.1"]);
+
+    let mut own = first(8);
+    own.writer.cluster = world.state.cluster().expect("a cluster").id;
+    for (at, is_newest) in [(saved, true), (Timestamp(saved.0 - 1), false)] {
+        let chosen = BackupSnapshot { time: Moment(at), ..saved_as("store.1", own.clone()) };
+        assert_eq!(restores::check_unreadable(&world.state, "vault", &chosen).is_ok(), is_newest);
+    }
 }
