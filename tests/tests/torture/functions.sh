@@ -27,6 +27,11 @@ deploy_on_volume() { # stack, service, volume
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
+deploy_without_volume() { # stack: its file drops the service of deploy_on_volume
+  echo "{services: {idle: {image: 'swarm-demo/python:1', init: true, command: [sleep, '1000']}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s --prune
+}
+
 # The site answers with the status that the last migration has left in the memory of `store`.
 deploy_with_migration() { # stack, the site's version, status
   cat >"../$1.yml" <<END

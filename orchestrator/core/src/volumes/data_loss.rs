@@ -187,12 +187,19 @@ pub(crate) fn of_replaced_in_steps(
     Some((heir, losses))
 }
 
-/// Whether both have the same image in any version, or are the same kind of database.
+/// Whether both have the same image in any version, or are the same kind of database. A built image
+/// is named after its service, so two of those are compared by where they keep data.
 pub(crate) fn is_same_program(one: &TaskSpec, other: &TaskSpec) -> bool {
     let image = |task: &TaskSpec| {
         task.container_spec.as_ref().map(|it| model::exclusive::image_name(it).to_owned())
     };
+    let is_built = |task: &TaskSpec| {
+        task.container_spec.as_ref().is_some_and(|it| model::built_image::is_built(&it.image))
+    };
+    let is_shared =
+        |own: &Mount| other.mounts().any(|it| it.is_writable_data() && it.target == own.target);
     image(one) == image(other)
+        || is_built(one) && is_built(other) && one.mounts().any(is_shared)
         || database_kind(one).is_some_and(|it| Some(it) == database_kind(other))
 }
 

@@ -229,9 +229,26 @@ pub fn to_restore(
         )));
     }
     match target {
+        Some(target) if request.from.is_empty() && has_new_names(state, target, snapshot) => {
+            let request =
+                VolumeRestoreRequest { from: snapshot.subject.clone(), ..request.clone() };
+            to_restore_among(state, target, repository, snapshot, &request, |_| true)
+        }
         Some(target) => to_restore_among(state, target, repository, snapshot, request, |_| true),
         None => to_restore_unowned(state, repository, snapshot, request),
     }
+}
+
+/// Whether the target's volumes descend from the snapshot's under other names, as in a project that
+/// was moved with its data.
+fn has_new_names(state: &State, target: &BackupTarget<'_>, snapshot: &BackupSnapshot) -> bool {
+    let mut renamed = counterparts(state, target, snapshot);
+    renamed.retain(|own, saved| own != saved);
+    !renamed.is_empty()
+        && renamed.iter().all(|(own, saved)| {
+            let own = target.node.and_then(|it| state.volume(own, it)?.expected());
+            own.zip(snapshot.generations.get(&saved.0)).is_some_and(|(own, it)| own.includes(it))
+        })
 }
 
 /// That of a service, where only some nodes may stand in for one that is gone.

@@ -633,3 +633,16 @@ fn rename_over_two_deploys_needs_its_data() {
         }
     }
 }
+
+#[test]
+fn built_service_is_recognised_although_its_image_is_renamed_with_it() {
+    let line =
+        |name: &str, mount: &str| format!("swarmctl.invalid/{name}:{} {mount}", "0".repeat(32));
+    let task = |line: String| {
+        serde_json::from_value::<ServiceSpec>(spec("any", &line)).expect("a spec").task_template
+    };
+    for (mount, is_same) in [("b:/data", true), ("b:/other", false)] {
+        let (old, new) = (task(line("db", "a:/data")), task(line("store", mount)));
+        assert_eq!(is_same_program(&old, &new), is_same);
+    }
+}

@@ -78,3 +78,24 @@ fn renamed_service_keeps_the_time_of_its_last_backup() {
         assert_eq!(restores::check_unreadable(&world.state, "vault", &chosen).is_ok(), is_newest);
     }
 }
+
+#[test]
+fn snapshot_of_the_same_data_under_another_volume_name_needs_no_flag() {
+    let world = database(|_| first(8));
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    for (generation, passes) in [(first(5), true), (begun(2, 1), false)] {
+        let saved = BackupSnapshot {
+            volumes: [("old".into(), String::new())].into(),
+            generations: [("old".into(), generation)].into(),
+            ..snapshot()
+        };
+        let spec = restores::to_restore(
+            &world.state,
+            targets.first(),
+            "vault",
+            &saved,
+            &Default::default(),
+        );
+        assert_eq!(spec.is_ok(), passes, "{spec:?}");
+    }
+}
