@@ -113,6 +113,10 @@ pub struct Notice {
     /// From level 4 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told_by: Option<String>,
+    /// The key with which its cause was announced before it became worse. Both have one end.
+    /// From level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub escalates: Option<String>,
     /// A failure keeps it until its problems have ended. From level 4 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<NoticeCause>,
@@ -126,6 +130,12 @@ pub struct Notice {
 }
 
 impl Notice {
+    /// The key that a notice has in common with its escalations.
+    #[must_use]
+    pub fn first_key(&self) -> &String {
+        self.escalates.as_ref().unwrap_or(&self.key)
+    }
+
     /// Whether it takes the place of the open notice with its key: that was left to another cause.
     #[must_use]
     pub fn replaces(&self, open: &Notice) -> bool {

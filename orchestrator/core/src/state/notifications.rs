@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::Timestamp;
-use model::object::{Channel, Notice, NoticeStatus, Notifications};
+use model::object::{Channel, ChannelKind, Notice, NoticeStatus, Notifications};
 
 use super::State;
 use super::transaction::Transaction;
@@ -11,6 +11,8 @@ use crate::command::{NotificationChange, Response};
 
 /// A channel keeps its newest notices.
 const MAX_PENDING: usize = 100;
+/// Characters of a summary that has taken over those of other notices.
+const MAX_SUMMARY: usize = 1_800;
 
 impl State {
     /// In the order of their names.
@@ -92,8 +94,26 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
                 let goes_on = open
                     .values()
                     .any(|it| it.told_by == end.told_by && (it.critical || !end.critical));
-                for channel in channels.values_mut() {
-                    if !was_told(channel, &end, open) {
+                // So do a notice and its escalations: the last one ends for all.
+                let rest = open
+                    .values_mut()
+                    .filter(|it| it.told_by.is_none() && it.first_key() == end.first_key());
+                let (mut has_heir, mut still_warns) = (false, false);
+                if let Some(worst) = rest.max_by_key(|it| it.critical) {
+                    still_warns = end.critical && !worst.critical;
+                    has_heir = !still_warns;
+                    if has_heir && end.escalates.is_none() {
+                        let both = format!("{} {}", end.summary, worst.summary);
+                        worst.summary = format!("{both:.MAX_SUMMARY$}");
+                    }
+                }
+                // Alertmanager has an alert for each.
+                let gets_end =
+                    |it: &Channel| !has_heir || it.spec.kind == ChannelKind::Alertmanager;
+                for channel in channels.values_mut().filter(|it| gets_end(it)) {
+                    if still_warns && !channel.spec.critical_only {
+                        enqueue(channel, Notice { escalates: None, ..on_its_own(&end) });
+                    } else if !was_told(channel, &end, open) {
                         enqueue(channel, on_its_own(&end));
                     } else if !goes_on {
                         enqueue(channel, end.clone());

@@ -50,6 +50,7 @@ pub(super) fn leave_to_first(notices: &mut Notices, open: &Notices) {
         // A problem ends under the key with which it began.
         let began_as = open.get(key).and_then(|it| it.told_by.as_ref());
         new.told_by = Some(began_as.unwrap_or(&first.key).clone());
+        new.escalates = None;
         first.status == Failed
     });
 }

@@ -127,8 +127,8 @@ impl Delivery {
 }
 
 fn notification(notice: &Notice) -> Value {
-    let Notice { key, status, kind, name, summary, remedy, at, .. } = notice;
-    let key = notice.told_by.as_ref().unwrap_or(key);
+    let Notice { status, kind, name, summary, remedy, at, .. } = notice;
+    let key = notice.told_by.as_ref().unwrap_or(notice.first_key());
     json!({
         "key": key, "status": status, "severity": severity(notice), "kind": kind, "name": name,
         "summary": summary, "remedy": remedy, "time": Moment(*at),

@@ -79,7 +79,7 @@ pub struct Notifier {
     differing: BTreeMap<String, Timestamp>,
     /// Since when requests of each service have been failing.
     pub(super) failing: BTreeMap<ServiceId, Timestamp>,
-    /// By the key of each incident.
+    /// By the key of each incident, and of crashes that are an effect.
     told: BTreeMap<String, notices::Told>,
     attempts: BTreeMap<String, Attempts>,
     assess_at: Timestamp,
@@ -260,8 +260,11 @@ impl Notifier {
                 || goes(&it.key)
         });
         ended.retain(goes);
-        // Of a failure's problems that end together only the last is sent, so that is the worst.
-        ended.sort_by_key(|key| open[key].critical && open[key].told_by.is_some());
+        // Of a cause's problems that end together only the last is sent, so that is the worst.
+        ended.sort_by_key(|key| {
+            let it = &open[key];
+            it.critical && (it.told_by.is_some() || it.escalates.is_some())
+        });
         for key in begun.iter().map(|it| &it.key).chain(&ended) {
             self.differing.remove(key);
         }

@@ -13,7 +13,7 @@ use crate::released::level3;
 
 /// An effect that begins this long after its cause was announced gets a notice of its own.
 pub(super) const LATE_EFFECT: Millis = Millis::from_secs(120);
-/// So does a service's incident that outlasts its cause by this long.
+/// So do a service's incidents and crashes that outlast their cause by this long.
 const AFTERMATH: Millis = Millis::from_secs(60);
 /// Characters of a remedy, and of a summary before it only names further incidents.
 pub(super) const MAX_TEXT: usize = 600;
@@ -33,7 +33,7 @@ pub(super) struct Current {
     pub notices: BTreeMap<String, Notice>,
     /// The keys of notices that need no announcement, but have not ended if they are open.
     pub ongoing: BTreeSet<String>,
-    /// By the key of each incident.
+    /// By the key of each incident, and of crashes that are an effect.
     pub incidents: BTreeMap<String, Told>,
 }
 
@@ -69,38 +69,55 @@ pub(super) fn current(
     groups.retain(|(it, _)| {
         it.severity >= ClusterHealth::Warning && it.topic != ProblemTopic::UndoneUpdate
     });
+    let of_causes = BTreeSet::from_iter(groups.iter().map(|(it, _)| key_of(it)));
     for (cause, effects) in groups {
-        let is_of_cause =
-            |it: &Notice| it.kind == cause.kind && (it.kind != "service" || it.name == cause.name);
+        let members = || [cause].into_iter().chain(effects.iter().copied());
+        // Either end of a cut, any layer and any proxy of an app may be the first to notice it.
+        let is_view = |it: &ClusterProblem| {
+            it.topic == ProblemTopic::Cut || [it.topic, cause.topic] == [ProblemTopic::Requests; 2]
+        };
+        let mut views = vec![cause];
+        views.extend(
+            effects.iter().copied().filter(|it| is_view(it) && it.severity == cause.severity),
+        );
+        let is_of_cause = |it: &Notice| {
+            it.kind == cause.kind
+                && (it.kind != "service" || views.iter().any(|view| view.name == it.name))
+        };
         // An incident stays with the notice that told of it, unless it has become worse.
         let telling = |problem: &ClusterProblem| {
             let last = told.get(&problem.key)?;
             let notice = announced(&last.key, problem)
                 .filter(|it| is_of_cause(it) || now.since(last.seen_at) < AFTERMATH);
-            notice.filter(|it| {
-                (it.critical || problem.severity < ClusterHealth::Critical) && !hides(it, problem)
-            })
+            notice.filter(|it| !is_escalation(state, open, it, problem))
         };
-        // Either end of a cut, and any layer, may be the first to notice it.
-        let cuts = effects
-            .iter()
-            .filter(|it| it.topic == ProblemTopic::Cut && it.severity == cause.severity);
-        let mut views = [cause].into_iter().chain(cuts.copied());
-        let of_cause = telling(cause).or_else(|| views.find_map(|it| announced(&key_of(it), it)));
-        for problem in [cause].into_iter().chain(effects.iter().copied()) {
-            let is_news = of_cause.is_some_and(|notice| {
-                problem.since.is_some_and(|since| since.0 > notice.at + LATE_EFFECT)
-                    || hides(notice, problem)
-                    || (problem.id != cause.id
-                        && service_of(problem).is_some_and(|it| !notice.services.contains(&it)))
-            });
+        let of_cause = telling(cause)
+            .or_else(|| views.iter().copied().find_map(|it| announced(&key_of(it), it)));
+        // A service's warnings share their key, so one that goes on beside this cause is another.
+        let first = of_cause.or_else(|| {
+            members()
+                .filter(|it| it.id == cause.id || it.since.is_some())
+                .flat_map(|it| [key_at(it, false), key_at(it, true)])
+                .filter(|key| has_record && !of_causes.contains(key))
+                .find_map(|key| open.get(&key).filter(|it| it.escalates.is_none()))
+        });
+        for problem in members() {
             let key = match (telling(problem), of_cause) {
                 (Some(notice), _) => notice.key.clone(),
-                _ if is_news => current.add(problem, problem, cause_of(problem), now),
+                (None, Some(notice))
+                    if problem.since.is_some_and(|it| it.0 > notice.at + LATE_EFFECT) =>
+                {
+                    current.add(problem, problem, cause_of(problem), None, now)
+                }
+                (None, Some(notice)) if is_escalation(state, open, notice, problem) => {
+                    current.add(problem, problem, cause_of(problem), first, now)
+                }
                 (None, Some(notice)) => notice.key.clone(),
-                (None, None) => current.add(cause, problem, cause_of(cause), now),
+                (None, None) => current.add(cause, problem, cause_of(cause), first, now),
             };
-            if problem.since.is_some() {
+            let is_crash = problem.topic == ProblemTopic::Tasks && problem.task_id.is_some();
+            let is_effect = open.get(&key).is_some_and(|it| it.name != problem.name);
+            if problem.since.is_some() || (is_crash && is_effect) {
                 let is_left_over = open.get(&key).is_some_and(|it| !is_of_cause(it));
                 let last = told.get(&problem.key).filter(|_| is_left_over);
                 let seen_at = last.map_or(now, |it| it.seen_at);
@@ -122,12 +139,20 @@ pub(super) fn current(
     current
 }
 
-/// Whether the problem is an outage that the notice of another service has not reported.
-fn hides(notice: &Notice, problem: &ClusterProblem) -> bool {
-    problem.severity == ClusterHealth::Critical
-        && notice.kind == "service"
-        && notice.name != problem.name
-        && service_of(problem).is_some_and(|it| !notice.outages.contains(&it))
+/// A cause is announced again only when it becomes critical, and when it first takes a route down.
+fn is_escalation(
+    state: &State,
+    open: &BTreeMap<String, Notice>,
+    notice: &Notice,
+    problem: &ClusterProblem,
+) -> bool {
+    let is_routed = |id: &ServiceId| state.service(*id).is_some_and(|it| state.is_routed(&it.spec));
+    let named = if notice.kind == "service" { &notice.outages } else { &notice.services };
+    let mut sent = open.values().filter(|it| it.first_key() == notice.first_key());
+    let is_first_route = notice.name != problem.name
+        && service_of(problem).is_some_and(|id| is_routed(&id) && !named.contains(&id))
+        && !sent.any(|it| it.outages.iter().any(is_routed));
+    problem.severity == ClusterHealth::Critical && (!notice.critical || is_first_route)
 }
 
 pub(super) fn service_of(problem: &ClusterProblem) -> Option<ServiceId> {
@@ -135,17 +160,21 @@ pub(super) fn service_of(problem: &ClusterProblem) -> Option<ServiceId> {
 }
 
 impl Current {
-    /// Adds the problem to the notice of `cause`, and returns the key of that.
+    /// Adds the problem to the notice of `cause`, and returns the key of that. `first` has
+    /// announced the same cause.
     fn add(
         &mut self,
         cause: &ClusterProblem,
         problem: &ClusterProblem,
         origin: Option<NoticeCause>,
+        first: Option<&Notice>,
         at: Timestamp,
     ) -> String {
+        let critical = cause.severity == ClusterHealth::Critical;
         let notice = self.notices.entry(key_of(cause)).or_insert_with_key(|key| Notice {
             key: key.clone(),
-            critical: cause.severity == ClusterHealth::Critical,
+            critical,
+            escalates: first.filter(|_| critical).map(|it| it.first_key().clone()),
             kind: cause.kind.clone(),
             name: cause.name.clone(),
             remedy: format!("{:.MAX_TEXT$}", cause.remedy),
@@ -153,7 +182,7 @@ impl Current {
             cause: origin,
             ..Notice::default()
         });
-        if cause.kind == "service" && problem.severity == ClusterHealth::Critical {
+        if problem.severity == ClusterHealth::Critical {
             notice.outages.extend(service_of(problem));
         }
         if notice.cause.is_some() && problem.topic == ProblemTopic::Requests {
@@ -179,7 +208,10 @@ impl Current {
 
 fn key_of(problem: &ClusterProblem) -> String {
     // A lasting warning must not hide the beginning or the end of an outage.
-    let critical = problem.severity == ClusterHealth::Critical;
+    key_at(problem, problem.severity == ClusterHealth::Critical)
+}
+
+fn key_at(problem: &ClusterProblem, critical: bool) -> String {
     // A node's causes are independent, and their remedies tell them apart. A service's alternate.
     let cause = match problem.since {
         Some(_) => problem.key.as_str(),

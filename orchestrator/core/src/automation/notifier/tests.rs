@@ -464,3 +464,38 @@ fn deploy_that_fails_for_an_earlier_pause_says_so() {
     let sent = it.run(15).concat();
     assert!(sent.contains("The deploy of s") && sent.contains("of web is paused"), "{sent}");
 }
+
+#[test]
+fn cause_that_spreads_is_announced_again_only_for_its_first_route() {
+    let (mut it, since) = crashing_backend(&["a", "b"], "app:1");
+    it.one_notice(80);
+    it.record("a", IncidentKind::Errors, Some(outage(since, it.world.now)));
+    it.one_notice(10);
+    it.notifier = Notifier::default();
+    it.record("b", IncidentKind::Errors, Some(outage(since, it.world.now)));
+    assert_eq!(it.run(20), [""; 0]);
+    it.deploy_behind(&["a", "b"], "app:3");
+    for front in ["a", "b"] {
+        it.record(front, IncidentKind::Errors, None);
+    }
+    assert!(it.one_notice(120).contains("RESOLVED: app"));
+}
+
+#[test]
+fn proxies_of_an_app_that_answers_with_errors_are_one_problem() {
+    for fronts in [["a", "b"], ["b", "a"]] {
+        let mut it = Watched::new(ChannelKind::Ntfy);
+        it.deploy_behind(&["a", "b"], "app:1");
+        it.run(60);
+        let since = it.world.now;
+        it.record(fronts[0], IncidentKind::Errors, Some(outage(since, since)));
+        it.one_notice(20);
+        it.record(fronts[1], IncidentKind::Errors, Some(outage(since, it.world.now)));
+        assert_eq!(it.causes().len(), 1);
+        assert_eq!(it.run(200), [""; 0]);
+        it.record(fronts[0], IncidentKind::Errors, None);
+        assert_eq!(it.run(40), [""; 0]);
+        it.record(fronts[1], IncidentKind::Errors, None);
+        assert!(it.one_notice(120).contains("RESOLVED"));
+    }
+}

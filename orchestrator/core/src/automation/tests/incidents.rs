@@ -362,6 +362,12 @@ fn crashes_are_an_effect_of_a_dependency_that_is_down() {
     site.expect_cause("db");
     site.run(60, IDLE);
     site.expect_notice("web: 0 of 1");
+    // They have time to end after their cause, and are then a problem of their own.
+    site.world.update("db", new_image);
+    site.run(60, IDLE);
+    assert!(!site.messages.concat().contains("CRITICAL: web"), "{:?}", site.messages);
+    site.run(120, IDLE);
+    assert!(site.messages.concat().contains("CRITICAL: web"), "{:?}", site.messages);
 }
 
 #[test]

@@ -99,7 +99,8 @@ impl History {
         all.iter().enumerate().skip(from).any(|(index, start)| {
             let mut ends = all[index..].iter().filter(|it| it.status == Resolved);
             start.status == status
-                && !ends.any(|it| *it.told_by.as_ref().unwrap_or(&it.key) == start.key)
+                && !ends
+                    .any(|it| it.told_by.as_ref().unwrap_or(it.first_key()) == start.first_key())
         })
     }
 
@@ -304,5 +305,21 @@ fn errors_that_grow_before_their_verdict_have_one_start_and_one_end() {
         let statuses = Vec::from_iter(all.iter().map(|it| it.status));
         it.check(statuses == [Firing, Resolved], "one start and one end");
         it.check(all[0].critical && all[0].remedy.contains("If it fails"), "the start says so");
+    }
+}
+
+#[test]
+fn warning_that_becomes_an_outage_keeps_its_key_and_has_one_end() {
+    for seed in [2, 5] {
+        let mut it = History::new(seed);
+        it.spared = 3_000;
+        it.run(20, true);
+        (it.spared, it.new_leader_at) = (0, it.round + 1);
+        it.run(20, true);
+        it.run(30, false);
+        let all = it.messages("ops");
+        let sent = Vec::from_iter(all.iter().map(|it| (it.status, it.critical)));
+        it.check(sent == [(Firing, false), (Firing, true), (Resolved, true)], "one end");
+        it.check(all.iter().all(|it| *it.first_key() == all[0].key), "one key");
     }
 }

@@ -56,7 +56,9 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             it.since.is_some(),
             is_harmless_cut(it),
             it.topic == ProblemTopic::HaltedUpdate,
-            it.topic == ProblemTopic::Requests,
+            // Of the routes that fail together, the worst and then the first stands for all.
+            (it.topic == ProblemTopic::Requests)
+                .then(|| (it.severity < Critical, it.since.map(|at| at.0))),
             // A service has more dependencies than any of them has.
             crashing(state, it).map_or(0, |service| transitive(state, service).len()),
         )
@@ -105,7 +107,10 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             let root = known.get(&problems[cause].cause).copied().unwrap_or(cause);
             problems[index].cause = problems[root].key.clone();
             let effect = &problems[index];
-            if effect.since.is_some() && effect.kind == "service" && effect.id != problems[root].id
+            if effect.since.is_some()
+                && effect.kind == "service"
+                && effect.id != problems[root].id
+                && problems[root].topic != ProblemTopic::Requests
             {
                 problems[index].remedy = format!(
                     "The likely cause is the problem of {} {} in `swarmctl status`.",
@@ -140,8 +145,9 @@ fn failed_dependencies(
     failed.collect()
 }
 
-/// Whether the problem is that a service behind `front` is down or keeps crashing. Nothing declares
-/// that the requests need it, so it must have failed at about the same time.
+/// Whether the problem shows a failure behind `front`: a service there is down or keeps crashing,
+/// or another route of the stack fails too. Nothing declares that the requests need it, so it must
+/// have failed at about the same time.
 fn fails_behind(
     state: &State,
     problem: &ClusterProblem,
@@ -151,6 +157,10 @@ fn fails_behind(
     let Some(service) = problem.id.parse().ok().and_then(|id| state.service(id)) else {
         return false;
     };
+    if problem.topic == ProblemTopic::Requests {
+        return service.spec.stack().is_some_and(|it| front.spec.stack() == Some(it))
+            && problem.since.is_some_and(|it| it.0.0.abs_diff(since.0) <= COINCIDENCE.0);
+    }
     let is_down = problem.topic == ProblemTopic::Tasks && problem.severity == Critical;
     (is_down || problem.since.is_some())
         && state.is_behind(service, front)
