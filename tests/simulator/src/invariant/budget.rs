@@ -7,7 +7,7 @@ use model::object::{Node, NodeState, Rollout, RolloutKind, RolloutState, Service
 use model::spec::{Availability, ModeKind, UpdateConfig};
 use model::{FeatureLevel, Millis, TaskId, TaskState, Timestamp};
 use orchestrator_core::stateful::may_need_quorum;
-use orchestrator_core::{Command, Entry, State};
+use orchestrator_core::{Entry, State};
 
 use super::super::exclusive;
 use super::super::world::SimCluster;
@@ -49,7 +49,7 @@ pub(super) fn check(
         if config.parallelism > 0 {
             reached!();
         }
-        let away = &away - &stranded(state, service, entry, |it| away.contains(&it.slot));
+        let away = &away - &stranded(state, service, |it| away.contains(&it.slot));
         if config.parallelism > 0 && away.len() as u64 > config.parallelism {
             return Err(format!(
                 "{} replaces {} slots at a time, not {}: {away:?}",
@@ -67,7 +67,6 @@ pub(super) fn check(
 pub(super) fn stranded(
     state: &State,
     service: &Service,
-    entry: &Entry,
     counts: impl Fn(&Task) -> bool,
 ) -> BTreeSet<Slot> {
     let ModeKind::Replicated { replicas } = service.spec.mode.kind() else {
@@ -98,16 +97,7 @@ pub(super) fn stranded(
             room += limit;
         }
     }
-    // The plan was made before its own assignments.
-    let is_assigned_now = |id: TaskId| {
-        entry
-            .batch
-            .commands
-            .iter()
-            .any(|it| matches!(it, Command::Assign { task, .. } if *task == id))
-    };
-    let unplaced =
-        || state.wanted_tasks(service.id).filter(|it| it.node.is_none() || is_assigned_now(it.id));
+    let unplaced = || state.wanted_tasks(service.id).filter(|it| it.node.is_none());
     let homeless = unplaced().filter(|task| {
         state
             .tasks_in(service.id, task.slot)

@@ -40,7 +40,7 @@ pub(super) fn check(
                 let judged = match rollout.state {
                     RolloutState::Completed => {
                         let tasks = state.tasks_of(service.id);
-                        let stranded = super::budget::stranded(state, service, entry, |it| {
+                        let stranded = super::budget::stranded(state, service, |it| {
                             it.restarts.in_a_row == 0 && it.meta.version.0 <= base.0
                         });
                         // The plan could not know of later changes.
