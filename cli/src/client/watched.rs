@@ -1,8 +1,7 @@
 //! Ends a connection whose host has died or frozen without closing it.
 //!
 //! A slow answer and a quiet stream look the same as a power cut, so a silent connection's host is
-//! pinged: a frozen agent's kernel still accepts connections.
-//! A tunnel needs none of this: `ssh` has keepalives.
+//! pinged: a frozen agent's kernel still accepts connections, and its `sshd` answers keepalives.
 
 use std::io;
 use std::pin::Pin;
@@ -14,13 +13,15 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Fuse};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use transport::Connection;
 use transport::client::full;
-use transport::{Connection, Endpoint};
 
 use super::CallError;
 use super::link::{CONNECT_TIMEOUT, Link, request};
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// In a tunnel a ping waits behind uploads. `ssh` itself notices a dead host sooner.
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A connection that keeps its link open.
 pub(super) struct Watched {
@@ -39,9 +40,7 @@ impl Watched {
 }
 
 async fn lost(link: Link, may_give_up: bool, has_traffic: Arc<AtomicBool>) {
-    let is_direct = link.url.starts_with("unix://")
-        || matches!(link.endpoint, Endpoint::Tcp(_) | Endpoint::Tls { .. });
-    if !may_give_up || !is_direct {
+    if !may_give_up {
         return std::future::pending().await;
     }
     loop {
@@ -57,7 +56,8 @@ async fn lost(link: Link, may_give_up: bool, has_traffic: Arc<AtomicBool>) {
 async fn answers(link: &Link) -> bool {
     let Ok(stream) = link.connect().await else { return false };
     let ping = request(http::Method::GET, "/_ping", None).body(full("")).expect("a valid request");
-    let answer = link.exchange(stream, ping, CONNECT_TIMEOUT).await;
+    let limit = if link.url.starts_with("ssh://") { TUNNEL_TIMEOUT } else { CONNECT_TIMEOUT };
+    let answer = link.exchange(stream, ping, limit).await;
     matches!(answer, Ok(_) | Err(CallError::Refused { .. }))
 }
 
@@ -110,6 +110,19 @@ mod tests {
         let url = format!("tcp://{}", frozen.local_addr().expect("an address"));
         let link =
             Address::parse(&url, None).expect("valid").open(false, true).await.expect("a link");
+        let lost = lost(link, true, Arc::default());
+        tokio::time::timeout(Duration::from_secs(60), lost).await.expect("noticed");
+    }
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn silent_connection_ends_when_the_agent_behind_its_tunnel_is_frozen() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let socket = folder.path().join("api");
+        let _frozen = std::os::unix::net::UnixListener::bind(&socket).expect("a socket");
+        let local_end = Address::parse(&format!("unix://{}", socket.display()), None);
+        let mut link = local_end.expect("valid").open(false, true).await.expect("a link");
+        link.url = String::from("ssh://m1");
         let lost = lost(link, true, Arc::default());
         tokio::time::timeout(Duration::from_secs(60), lost).await.expect("noticed");
     }
