@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, FromArgMatches as _, Subcommand};
 use model::api::{Progress, Verdict};
 use model::object::Goal;
+use model::spec::AUTO_REMOVE_LABEL;
 
 use super::common::ListOptions;
 use super::service::{self, CreateArgs};
@@ -109,7 +110,11 @@ pub async fn run(client: &Client, command: &JobCommand) -> anyhow::Result<ExitCo
 }
 
 async fn run_new(client: &Client, args: &RunArgs) -> anyhow::Result<ExitCode> {
-    let id = service::create(client, &args.create, args.create.job_spec()?).await?;
+    let mut spec = args.create.job_spec()?;
+    if args.rm {
+        spec.labels.insert(AUTO_REMOVE_LABEL.to_owned(), "true".to_owned());
+    }
+    let id = service::create(client, &args.create, spec).await?;
     if args.create.wait().is_detached() {
         println!("{id}");
         return Ok(ExitCode::SUCCESS);
@@ -120,8 +125,12 @@ async fn run_new(client: &Client, args: &RunArgs) -> anyhow::Result<ExitCode> {
     if (outcome.is_ok() || code.is_some()) && !args.no_logs {
         logs::of_job(client, &id, None, args.raw).await?;
     }
-    if args.rm {
-        client.delete(&format!("/services/{id}")).await?;
+    // This frees the name at once. Behind a slow reader of the logs, the managers have come first.
+    if args.rm
+        && let Err(error) = client.delete(&format!("/services/{id}")).await
+        && !error.is_not_found()
+    {
+        return Err(error.into());
     }
     match (outcome, code) {
         (_, Some(code)) => Ok(ExitCode::from(code)),

@@ -95,6 +95,7 @@ impl RunArgs {
             tty: self.tty || (is_terminal && !self.no_tty),
             open_stdin: self.interactive,
             no_volumes: self.no_volumes,
+            detach: false,
         };
         Ok((service.as_str(), request))
     }

@@ -25,4 +25,6 @@ pub struct OneOffRequest {
     pub open_stdin: bool,
     /// Leave out the volumes and host directories that the service writes to.
     pub no_volumes: bool,
+    /// Run without a client: the managers start the command, log its output, and remove its job.
+    pub detach: bool,
 }

@@ -5,11 +5,12 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{ONE_OFF_LABEL, TaskSpec};
 use crate::time::{Millis, Timestamp};
 
-/// A command that runs at most once, in a copy of a service's container, while its client lives.
+/// A command that runs at most once, in a copy of a service's container. Unless it is detached,
+/// it ends with its client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OneOff {
     pub origin: OneOffOrigin,
-    /// The client has attached, and its task was ordered to run. No other task ever will be.
+    /// Its task was ordered to run. No other task ever will be.
     pub is_started: bool,
     /// When the client was last heard from.
     pub renewed_at: Timestamp,

@@ -278,6 +278,9 @@ pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The label of a one-off command's container: the name of its service.
 pub const ONE_OFF_LABEL: &str = "swarmctl.one-off";
 
+/// The label of a job that the managers remove some time after its end (`"true"`).
+pub const AUTO_REMOVE_LABEL: &str = "swarmctl.auto-remove";
+
 /// The label of a secret or config that holds newer content of another one: the name of that.
 pub const VERSION_OF_LABEL: &str = "swarmctl.version-of";
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub enum OneOffChange {
     /// Creates and names the job. Its task is prepared, but not started.
     Create { origin: OneOffOrigin, spec: Box<ServiceSpec>, registry_auth: Option<String> },
-    /// The client has attached to the container. Safe to repeat.
+    /// The client has attached to the container, or none will. Safe to repeat.
     Start { id: ServiceId },
     /// The client is still there.
     Renew { id: ServiceId },

@@ -2,16 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use model::TaskState;
 use model::lifecycle::Desired;
-use model::object::{Slot, Task};
+use model::object::{Service, Slot, Task};
+use model::spec::AUTO_REMOVE_LABEL;
+use model::{Millis, TaskState, Timestamp};
 
 use super::restart::RestartDecision;
 use super::service_plan::{ServicePlan, TaskStart};
 use super::slot_cache::Settled;
 use super::slots::{SlotView, is_lost, is_released};
 use super::{failover, global, scheduled};
+use crate::command::Command;
 use crate::one_shot::is_under_way;
+
+/// How long the outcome and the logs of a job that removes itself can be read.
+const KEPT_FOR: Millis = Millis::from_secs(600);
 
 /// The slot outcomes in this run of the job.
 #[derive(Default)]
@@ -38,6 +43,9 @@ pub(super) fn replicated<'a>(
         return;
     }
     let open = total.saturating_sub(run.done + run.given_up + run.live);
+    if open == 0 && run.live == 0 {
+        expire(work);
+    }
     let starts = at_once.saturating_sub(run.live).min(open);
     let cache = work.cache;
     let free = cache.unsettled_from(0).filter(|slot| !run.taken.contains(slot));
@@ -60,10 +68,40 @@ pub(super) fn global<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>])
     if run.is_queued {
         return;
     }
+    if wanted.is_subset(&run.taken) && run.live == 0 {
+        expire(work);
+    }
     for slot in wanted.difference(&run.taken) {
         let start = TaskStart::fresh(*slot, work.service.template);
         work.start(TaskStart { old_stopping: run.ending.contains(slot), ..start });
     }
+}
+
+pub(super) fn removes_itself(job: &Service) -> bool {
+    !job.settings.is_scheduled
+        && job.spec.labels.get(AUTO_REMOVE_LABEL).is_some_and(|it| it == "true")
+}
+
+/// Removes a job that has nothing left to run, if it asks for that and its time is up.
+pub(super) fn expire(work: &mut ServicePlan<'_, '_>) {
+    let (state, job) = (work.state, work.service);
+    if removes_itself(job) {
+        // The end is by the node's clock, which may be behind; the start is by the log's.
+        let ends = state
+            .tasks_of(job.id)
+            .map(|it| it.status.since.max(it.status.running_since.unwrap_or_default()));
+        remove_at(work, ends.fold(job.meta.updated_at, Ord::max) + KEPT_FOR);
+    }
+}
+
+/// Returns whether this plan removes the job.
+pub(super) fn remove_at(work: &mut ServicePlan<'_, '_>, deadline: Timestamp) -> bool {
+    work.wake_at(deadline);
+    if deadline <= work.now {
+        work.plan_builder.push(Command::RemoveService { id: work.service.id });
+        work.is_over = true;
+    }
+    work.is_over
 }
 
 /// Whether a task of an earlier run is left to end by itself.

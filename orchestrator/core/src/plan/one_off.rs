@@ -1,15 +1,15 @@
-//! Plans a one-off command: one task that its client starts and nothing replaces.
+//! Plans a one-off command: one task that nothing replaces. Its client starts it, if it has one.
 
 use model::object::{OneOff, Slot, Task};
 use model::reason::Reason;
-use model::{Desired, NodeId};
+use model::{Desired, NodeId, TaskState};
 
-use super::failover;
 use super::former::SlotPlacement;
 use super::liveness::Liveness;
 use super::scheduler::Scheduler;
 use super::service_plan::ServicePlan;
-use crate::command::{Command, CreateTask};
+use super::{failover, job};
+use crate::command::{Command, CreateTask, OneOffChange};
 
 const SLOT: Slot = Slot::Replica(0);
 
@@ -17,16 +17,22 @@ pub(super) fn plan(work: &mut ServicePlan<'_, '_>, live: &Liveness, one_off: &On
     let (state, id) = (work.state, work.service.id);
     // No client can renew while there is no leader.
     let deadline = one_off.renewed_at.max(live.counting_since) + OneOff::CLIENT_TIMEOUT;
-    if deadline <= work.now {
-        work.plan_builder.push(Command::RemoveService { id });
+    let is_detached = job::removes_itself(work.service);
+    if !is_detached && job::remove_at(work, deadline) {
         return;
     }
-    work.wake_at(deadline);
+    let is_ready =
+        |task: &Task| task.desired == Desired::Ready && task.status.state == TaskState::Ready;
     match state.tasks_of(id).next() {
         Some(task) if work.failover.overdue.contains(&task.id) => failover::give_up(work, task),
+        Some(task) if task.status.state.is_terminal() => job::expire(work),
         Some(task) if task.node.is_none() => assign(work, task),
-        None if !one_off.is_started => create(work),
-        Some(_) | None => {}
+        Some(task) if is_detached && is_ready(task) => {
+            work.plan_builder.push(Command::OneOff(OneOffChange::Start { id }));
+        }
+        Some(_) => {}
+        None if one_off.is_started => job::expire(work),
+        None => create(work),
     }
 }
 

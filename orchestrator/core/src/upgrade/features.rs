@@ -50,6 +50,7 @@ features! {
     VolumeRecords(V3, "the records of volumes");
 
     AnonymousVolumes(V4, "the records of anonymous volumes");
+    DetachedOneOffs(V4, "detached one-off commands");
     Generations(V4, "the generations of volumes", Command::UseVolume { .. });
     Incidents(V4, "health over time", Command::RecordIncident { .. });
     Operations(V4, "drains and recoveries as operations", Command::Volumes(it) if begins_composite(it));

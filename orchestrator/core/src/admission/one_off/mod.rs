@@ -20,6 +20,9 @@ pub(super) fn create(
     request: &OneOffRequest,
 ) -> Result<Command, Refusal> {
     state.require(Feature::OneOffs)?;
+    if request.detach {
+        state.require(Feature::DetachedOneOffs)?;
+    }
     check_ordinary(service)?;
     let name = &service.spec.name;
     let has_command =

@@ -4,8 +4,8 @@ use model::api::OneOffRequest;
 use model::exclusive::{self, Exclusivity};
 use model::object::{Service, Slot};
 use model::spec::{
-    ContainerSpec, EndpointSpec, HealthConfig, LOCAL_VOLUMES_LABEL, LogDriver, ONE_OFF_LABEL,
-    ReplicatedJob, RestartPolicy, ServiceMode, ServiceSpec, TaskSpec,
+    AUTO_REMOVE_LABEL, ContainerSpec, EndpointSpec, HealthConfig, LOCAL_VOLUMES_LABEL, LogDriver,
+    ONE_OFF_LABEL, ReplicatedJob, RestartPolicy, ServiceMode, ServiceSpec, TaskSpec,
 };
 use model::{lease, probe};
 
@@ -20,8 +20,6 @@ pub(super) fn job(service: &Service, slot: Option<u64>, request: &OneOffRequest)
     task.networks.iter_mut().for_each(|network| network.aliases.clear());
     task.restart_policy =
         Some(RestartPolicy { condition: "none".to_owned(), ..RestartPolicy::default() });
-    // The output may be a dump of the database, which belongs in no log.
-    task.log_driver = Some(LogDriver { name: "none".to_owned(), ..LogDriver::default() });
     // The node with the data may have room for the service only once.
     if let Some(reserved) = task.resources.as_mut().and_then(|it| it.reservations.as_mut()) {
         (reserved.nano_cpus, reserved.memory_bytes) = (0, 0);
@@ -37,6 +35,12 @@ pub(super) fn job(service: &Service, slot: Option<u64>, request: &OneOffRequest)
     labels.retain(|key, value| {
         key == LOCAL_VOLUMES_LABEL && matches!(value.as_str(), "per-node" | "shared")
     });
+    if request.detach {
+        labels.insert(AUTO_REMOVE_LABEL.to_owned(), "true".to_owned());
+    } else {
+        // The output may be a dump of the database, which belongs in no log.
+        task.log_driver = Some(LogDriver { name: "none".to_owned(), ..LogDriver::default() });
+    }
     ServiceSpec {
         labels,
         task_template: task,
@@ -118,5 +122,5 @@ fn apply_request(container: &mut ContainerSpec, request: &OneOffRequest) {
     if let Some(directory) = &request.working_dir {
         container.dir.clone_from(directory);
     }
-    (container.tty, container.open_stdin) = (request.tty, request.open_stdin);
+    (container.tty, container.open_stdin) = (request.tty, request.open_stdin && !request.detach);
 }

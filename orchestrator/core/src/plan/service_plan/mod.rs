@@ -111,7 +111,7 @@ pub(super) struct ServicePlan<'d, 'a> {
     /// A disruption budget is in force.
     pub(super) has_budget: bool,
     budget_objection: Option<Reason>,
-    /// The service gets another spec by this plan: the rest is planned once that is written.
+    /// This plan removes the service or changes its spec: the rest is planned once that is written.
     pub(super) is_over: bool,
 }
 

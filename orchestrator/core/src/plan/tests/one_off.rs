@@ -2,7 +2,7 @@
 
 use model::api::OneOffRequest;
 use model::object::{OneOff, Service};
-use model::spec::STACK_LABEL;
+use model::spec::{AUTO_REMOVE_LABEL, STACK_LABEL};
 use model::{FeatureLevel, Millis, ServiceId, TaskState};
 use serde_json::{Value, json};
 
@@ -115,6 +115,46 @@ fn job_of_silent_client_is_removed() {
     assert_eq!(states(&world, &job), [TaskState::Running]);
     world.advance(Millis::from_secs(5));
     assert!(world.state.service(job.id).is_none());
+}
+
+#[test]
+fn detached_command_runs_and_is_removed_without_a_client() {
+    let mut world = cluster_with(json!({"Image": "web:1"}));
+    let job = create(&mut world, json!({"Cmd": ["migrate"], "Detach": true})).expect("admitted");
+    world.advance(Millis::from_secs(700));
+    assert_eq!(states(&world, &job), [TaskState::Running]);
+    world.kill(&job.spec.name, 0, 3);
+    world.change_leader();
+    world.advance(Millis::from_secs(500));
+    assert_eq!(states(&world, &job), [TaskState::Failed]);
+    world.advance(Millis::from_secs(200));
+    assert!(world.state.service(job.id).is_none());
+}
+
+#[test]
+fn job_with_auto_remove_is_removed_only_after_its_end() {
+    for mode in ["ReplicatedJob", "GlobalJob"] {
+        let mut world = TestCluster::with_workers(1);
+        world.break_image("done:1", 0);
+        world.break_image("kept:1", 0);
+        world.break_image("failed:1", 3);
+        let jobs = ["done", "failed", "running", "kept"].map(|name| {
+            let spec = json!({
+                "Name": name,
+                "Labels": {AUTO_REMOVE_LABEL: (name != "kept").to_string()},
+                "Mode": {mode: {}},
+                "TaskTemplate": {
+                    "ContainerSpec": {"Image": format!("{name}:1")},
+                    "RestartPolicy": {"Condition": "none"},
+                },
+            });
+            world.create(&spec.to_string())
+        });
+        for expected in [[true; 4], [false, false, true, true]] {
+            world.advance(Millis::from_secs(400));
+            assert_eq!(jobs.map(|id| world.state.service(id).is_some()), expected, "{mode}");
+        }
+    }
 }
 
 #[test]
