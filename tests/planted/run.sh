@@ -3,7 +3,8 @@
 # simulators find within so many seeds: tests/planted/run.sh [SEEDS, 200 unless said] [PATTERN].
 # With --check as its only argument it says whether each bug still finds its place in the code, and builds nothing.
 # With --compare it leaves found.md alone, and fails only for a missed bug that is not listed there as missed.
-# With a pattern only those whose description it fits are tried; without one found.md is written anew.
+# With a pattern only those whose description it fits are tried, and with --new those that found.md lacks.
+# The others keep their results there.
 # Those in `orchestrator/src` are looked for by the simulation of Raft, which takes a fiftieth of the seeds.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -17,6 +18,11 @@ known=/dev/null
 if [ "${1:-}" = --compare ]; then
   known=tests/planted/found.md
   set -- 200 .
+fi
+only_new=
+if [ "${1:-}" = --new ]; then
+  only_new=yes
+  shift
 fi
 seeds=${1:-200}
 pattern=${2:-}
@@ -104,7 +110,14 @@ program() { # name, arguments of cargo
     sed -nE "s/.*\"executable\":\"([^\"]*\/$name(-[0-9a-f]+)?)\".*/\1/p" | head -1
 }
 cp "$(program sim build --release -p simulator --bin sim --quiet)" "$new/sim"
-if grep '^orchestrator/src/' "$new/names" | grep -qE -- "$pattern"; then
+recorded() { # description
+  grep -F -- "| $1 |" tests/planted/found.md || grep -xF -- "- $1" tests/planted/found.md
+}
+while read -r file name; do
+  [ -n "$only_new" ] && recorded "$name" >/dev/null && continue
+  if grep -qE -- "$pattern" <<<"$name"; then echo "$file $name"; fi
+done <"$new/names" >"$new/chosen"
+if grep -q '^orchestrator/src/' "$new/chosen"; then
   cp "$(program orchestrator test --workspace --lib --no-run --quiet)" "$new/raft"
 fi
 
@@ -143,9 +156,13 @@ tried=0
 number=0
 found=''
 missed=''
+kept=''
 while read -r file name; do
   number=$((number + 1))
-  grep -qE -- "$pattern" <<<"$name" || continue
+  if ! grep -qxF -- "$file $name" "$new/chosen"; then
+    kept+=$(recorded "$name" || echo "* $name")$'\n'
+    continue
+  fi
   tried=$((tried + 1))
   case $file in
     orchestrator/src/*) by=$(raft "$number") ;;
@@ -160,19 +177,26 @@ while read -r file name; do
 done <"$new/names"
 count=$(grep -c . <<<"$found" || true)
 echo "$tried planted, $count found"
-if [ -z "$pattern" ]; then
+if [ "$known" = /dev/null ]; then
+  # --compare excuses what is listed as missed, so only a full run adds to that list.
+  listed=$missed
+  [ -z "$kept" ] || listed=$(while read -r _ name; do
+    [ -z "$name" ] || grep -xF -- "- $name" tests/planted/found.md || echo "* $name"
+  done <<<"$missed")
+  results() { grep "^[$1]" <<<"$kept$found$listed" || true; }
   {
     echo "# Planted bugs"
     echo
-    echo "Written by \`tests/planted/run.sh $seeds\`: of $tried planted bugs the simulators find $count in $seeds seeds, or in three minutes of a quarter as many."
+    echo "Written by \`tests/planted/run.sh\`: of $number planted bugs the simulators found $(results '|' | wc -l) when each was last tried."
     echo
     echo "| planted | first seed | by |"
     echo "|---|---|---|"
-    printf '%s' "$found"
+    results '|'
     echo
     echo "Not found:"
     echo
-    printf '%s' "$missed"
+    results -
+    [ -z "$(results '*')" ] || printf '\nWithout a result:\n\n%s\n' "$(results '*')"
   } >tests/planted/found.md
 fi
 unexpected=$(printf '%s' "$missed" | grep -vxFf "$known" || true)
