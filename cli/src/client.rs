@@ -16,6 +16,7 @@ use futures_util::FutureExt as _;
 use http::{Method, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use model::api::SwarmInfo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 pub use transport::client::encoded;
@@ -150,6 +151,12 @@ pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(CallError::is_transient)
 }
 
+#[derive(serde::Deserialize)]
+struct Info {
+    #[serde(rename = "Swarm", default)]
+    swarm: SwarmInfo,
+}
+
 /// A client for one host, or for the managers of one cluster.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -230,6 +237,11 @@ impl Client {
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
         let response = self.open(Method::GET, path).await?;
         read(&self.host, path, response).await
+    }
+
+    /// What the host knows of itself as a node, and of its cluster.
+    pub(crate) async fn swarm_info(&self) -> Result<SwarmInfo, CallError> {
+        Ok(self.get::<Info>("/info").await?.swarm)
     }
 
     /// `GET` of a list, with filters as keys and values.

@@ -20,7 +20,7 @@ use transport::staggered::first_success;
 
 use super::link::{self, Address, Link};
 use super::watched::Watched;
-use super::{CallError, read};
+use super::{CallError, Info, read};
 use crate::connect_help::NEEDS_USER;
 use crate::endpoint::Token;
 use crate::endpoint::contexts::KnownCluster;
@@ -288,11 +288,6 @@ async fn swarm_info(
     token: Option<&Token>,
     may_give_up: bool,
 ) -> Result<SwarmInfo, CallError> {
-    #[derive(serde::Deserialize)]
-    struct Info {
-        #[serde(rename = "Swarm", default)]
-        swarm: SwarmInfo,
-    }
     let request = link::request(Method::GET, "/info", token).body(full(""));
     let request = request.map_err(|_| CallError::Address(link.url.clone()))?;
     let stream = Watched::new(link.connect().await?, link.clone(), may_give_up);

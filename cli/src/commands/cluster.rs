@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::common::{AVAILABILITIES, ROLES, one_of};
 use super::impact::{self, ImpactArgs};
-use super::node::Info;
 use crate::client::{CallError, Client};
 use crate::manager_address::with_port;
 
@@ -171,7 +170,7 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<()> {
     let node: String = client.post("/swarm/init", &request).await.map_err(explain_busy_port)?;
     if args.force_new_cluster {
         // The manager was restarted for this; with autolock it must be unlocked first.
-        if client.get::<serde_json::Value>("/info").await?["Swarm"]["LocalNodeState"] == "locked" {
+        if client.swarm_info().await?.local_node_state == "locked" {
             println!(
                 "This host, node {node}, is the only manager as soon as you have given it the unlock key: swarmctl unlock"
             );
@@ -280,12 +279,11 @@ pub async fn token(client: &Client, args: &TokenArgs) -> anyhow::Result<()> {
 
 async fn print_join(client: &Client, role: Role) -> anyhow::Result<()> {
     let swarm: Swarm = client.get("/swarm").await?;
-    let info: Info = client.get("/info").await?;
+    let info = client.swarm_info().await?;
     let token = swarm.token(role);
     // Only the list of managers has the port, but it lags behind a change of address.
-    let own =
-        info.swarm.remote_managers.iter().flatten().find(|it| it.node_id == info.swarm.node_id);
-    let mut address = with_port(&info.swarm.node_addr);
+    let own = info.remote_managers.iter().flatten().find(|it| it.node_id == info.node_id);
+    let mut address = with_port(&info.node_addr);
     if let Some((_, port)) = own.and_then(|it| it.addr.rsplit_once(':'))
         && let Some((host, _)) = address.rsplit_once(':')
     {

@@ -74,11 +74,10 @@ pub async fn unlock_key(client: &Client, args: &UnlockKeyArgs) -> anyhow::Result
 /// # Errors
 /// When an API call fails, or the key is not the right one.
 pub async fn unlock(client: &Client) -> anyhow::Result<()> {
-    let info: Value = client.get("/info").await?;
-    match info["Swarm"]["LocalNodeState"].as_str() {
-        Some("locked") => {}
-        Some("inactive") | None => bail!("this host is not a node of a cluster"),
-        Some(_) => bail!("the manager of this host is not locked"),
+    match client.swarm_info().await?.local_node_state.as_str() {
+        "locked" => {}
+        "inactive" | "" => bail!("this host is not a node of a cluster"),
+        _ => bail!("the manager of this host is not locked"),
     }
     let unlock_key = tokio::task::spawn_blocking(read_key).await.context("reading the key")??;
     let _: Value = client.post("/swarm/unlock", &UnlockKey { unlock_key }).await?;

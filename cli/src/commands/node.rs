@@ -6,13 +6,13 @@ mod loss;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use model::api::{Node, ProposedChange, SwarmInfo};
+use model::api::{Node, ProposedChange};
 use model::spec::{Availability, NodeSpec, Role};
 
 use super::common::{AVAILABILITIES, InspectArgs, ListOptions, ROLES, find_all, one_of};
 use super::impact::{ImpactArgs, proposals};
 use super::task;
-use crate::client::{CallError, Client};
+use crate::client::Client;
 use crate::names::{self, NameKind};
 use crate::output::{Format, Table, capital};
 
@@ -114,13 +114,6 @@ pub struct UpdateArgs {
     impact: ImpactArgs,
 }
 
-/// The part of `/info` that is read here.
-#[derive(serde::Deserialize)]
-pub(super) struct Info {
-    #[serde(rename = "Swarm")]
-    pub swarm: SwarmInfo,
-}
-
 /// Runs a `node` subcommand.
 ///
 /// # Errors
@@ -184,7 +177,7 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
     let path = format!("/nodes?filters={}", listing.query(&[]));
     let mut nodes: Vec<Node> = client.get(&path).await?;
     nodes.sort_by(|a, b| a.description.hostname.cmp(&b.description.hostname));
-    let own = own_id(client).await?;
+    let own = client.swarm_info().await?.node_id;
     let headings = [
         "ID",
         "HOSTNAME",
@@ -229,18 +222,13 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The id of the node whose API this is.
-///
-/// # Errors
-/// When the API call fails.
-pub async fn own_id(client: &Client) -> Result<String, CallError> {
-    let info: Info = client.get("/info").await?;
-    Ok(info.swarm.node_id)
-}
-
 /// Resolves a user's reference to a node.
 pub(super) async fn find(client: &Client, text: &str) -> anyhow::Result<Node> {
-    let text = if text == "self" { own_id(&client.first_host()).await? } else { text.to_owned() };
+    let text = if text == "self" {
+        client.first_host().swarm_info().await?.node_id
+    } else {
+        text.to_owned()
+    };
     Ok(client.get(&format!("/nodes/{}", crate::client::encoded(&text))).await?)
 }
 

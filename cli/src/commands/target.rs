@@ -59,7 +59,7 @@ async fn running_task(
     let running = [("service", service.id.as_str()), ("desired-state", "running")];
     let tasks: Vec<Task> = client.list("/tasks", &running).await?;
     let running = tasks.into_iter().filter(|t| t.status.state == "running");
-    let own = super::node::own_id(client).await.unwrap_or_default();
+    let own = client.swarm_info().await.unwrap_or_default().node_id;
     // One on this host first, then by number.
     let Some(task) = running.min_by_key(|t| (t.node_id != own, t.slot, t.id.clone())) else {
         anyhow::bail!("no task of {target} is running (why: swarmctl explain service {target})")

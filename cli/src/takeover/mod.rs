@@ -33,8 +33,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use model::api::{ClusterHealth, ClusterProblem, Service, SwarmInfo};
-use serde_json::Value;
+use model::api::{ClusterHealth, ClusterProblem, Service};
 
 use crate::UsageError;
 use crate::client::Client;
@@ -150,10 +149,6 @@ fn refuse<T>(why: impl Into<String>) -> anyhow::Result<T> {
     Err(UsageError(why.into()).into())
 }
 
-async fn swarm_info(client: &Client) -> anyhow::Result<SwarmInfo> {
-    Ok(serde_json::from_value(client.get::<Value>("/info").await?["Swarm"].take())?)
-}
-
 async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
     let direction = match (args.back, args.finish) {
         (true, _) => Direction::Back,
@@ -161,7 +156,7 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
         _ => Direction::Forward,
     };
     let LocalHost { engine: swarm, agent: cluster, .. } = LocalHost::new()?;
-    let (info, own) = (swarm_info(&swarm).await?, swarm_info(&cluster).await?);
+    let (info, own) = (swarm.swarm_info().await?, cluster.swarm_info().await?);
     let directory = Path::new(journal::DIRECTORY);
     let store = (!args.plan).then(|| Store::lock(directory)).transpose()?;
     let stored = Journal::read(directory)?;

@@ -29,8 +29,8 @@ pub async fn approve(client: &Client, args: &ImpactArgs, force: bool) -> anyhow:
 
 async fn cost(client: &Client, force: bool) -> ImpactReply {
     let refused = |why: String| ImpactReply { refusal: Some(why), ..ImpactReply::default() };
-    let swarm: SwarmInfo = match timeout(TIMEOUT, client.get::<Value>("/info")).await {
-        Ok(Ok(info)) => serde_json::from_value(info["Swarm"].clone()).unwrap_or_default(),
+    let swarm = match timeout(TIMEOUT, client.swarm_info()).await {
+        Ok(Ok(info)) => info,
         Ok(Err(error @ CallError::Unreachable { .. })) => {
             return refused(error.to_string());
         }

@@ -12,7 +12,6 @@ use model::spec::{ClusterSpec, EncryptionScope, NetworkEncryption};
 
 use crate::client::{CallError, Client};
 use crate::commands::cluster::Swarm;
-use crate::commands::node::Info;
 use crate::output::{Format, print};
 use crate::screen::printable;
 use crate::wait::operation::settled;
@@ -205,7 +204,7 @@ async fn follow(client: &Client, operation: Option<u64>, wait: &WaitArgs) -> any
 /// Without `/swarm`, which has the join tokens and is closed to readers.
 async fn read(client: &Client) -> anyhow::Result<(ClusterInfo, Vec<Node>)> {
     let nodes = client.get("/nodes").await?;
-    let Info { swarm } = client.get("/info").await?;
+    let swarm = client.swarm_info().await?;
     let Some(cluster) = swarm.cluster else { bail!("this host's manager does not answer") };
     Ok((cluster, nodes))
 }
