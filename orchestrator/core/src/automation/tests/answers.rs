@@ -453,6 +453,25 @@ fn app_with_uploads_is_judged_but_a_database_is_not() {
 }
 
 #[test]
+fn errors_of_others_roll_back_no_service_that_writes_data() {
+    for (is_read_only, state) in [(false, "paused"), (true, "rollback_completed")] {
+        let mut world = app_behind_web();
+        world.update("app", |spec| {
+            let mount = serde_json::json!({
+                "Type": "volume", "Source": "data", "Target": "/store", "ReadOnly": is_read_only,
+            });
+            let container = spec.task_template.container_spec.get_or_insert_default();
+            container.mounts.push(serde_json::from_value(mount).expect("a mount"));
+            spec.update_config.get_or_insert_default().failure_action = "rollback".to_owned();
+        });
+        world.settle();
+        serve(&mut world, 0, &[100; 45]);
+        let rollout = world.state.service_named("app").and_then(|it| it.rollout.as_ref());
+        assert_eq!(rollout.expect("an update").docker_state(), state);
+    }
+}
+
+#[test]
 fn change_of_another_service_clears_no_failure_without_answers() {
     let mut world = app_behind_web();
     edit(&mut world, new_image);

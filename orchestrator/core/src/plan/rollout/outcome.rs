@@ -86,19 +86,23 @@ impl RolloutEngine {
         }
         let is_clear = self.failed.is_empty() && !is_in_doubt && !is_unmeasured;
         if let Some(why) = why.filter(|_| self.config.failure_action != "continue") {
-            let back = self.config.failure_action == "rollback"
-                && rollout.kind == RolloutKind::Update
-                && can_go_back(work);
-            if back {
+            let back =
+                self.config.failure_action == "rollback" && rollout.kind == RolloutKind::Update;
+            let spares_data = back && failed.is_none() && may_be_database(work);
+            if back && !spares_data && can_go_back(work) {
                 work.roll_back(format!("{word} rolled back {why}"));
                 return RolloutDecision::Back;
             }
             course = RolloutDecision::Pause;
             next.state = RolloutState::Paused;
             let name = &work.service.spec.name;
+            let spared =
+                if spares_data { "; it writes data, so it is not rolled back" } else { "" };
             next.message = match failed {
                 Some(_) => format!("{word} paused {why}"),
-                None => format!("{word} paused {why}; to go on: `swarmctl rollout resume {name}`"),
+                None => format!(
+                    "{word} paused {why}{spared}; to go on: `swarmctl rollout resume {name}`"
+                ),
             };
         } else if self.left == 0 && self.watched == 0 && is_clear && !work.is_cut() {
             if self.has_deferred {
@@ -119,6 +123,18 @@ impl RolloutEngine {
         }
         course
     }
+}
+
+/// Whether it writes data and has no answers of its own. The errors of others are too weak a reason
+/// to put an old version on newer files.
+fn may_be_database(work: &ServicePlan<'_, '_>) -> bool {
+    let (state, service) = (work.state, work.service);
+    let mut containers = state.tasks_of(service.id).filter_map(|it| it.status.container.as_ref());
+    let engine = service.task().container_spec.as_ref().and_then(|it| it.engine.as_ref());
+    !state.is_routed(&service.spec)
+        && (service.task().mounts().any(|it| it.is_writable_data())
+            || engine.is_some_and(|it| !it.volumes_from.is_empty())
+            || containers.any(|it| !it.anonymous_volumes.is_empty()))
 }
 
 /// Whether the previous spec would still be accepted: objects that it references may be gone by
