@@ -170,6 +170,8 @@ pub(super) struct Index {
     pub(super) users: Set<(ObjectRef, ServiceId)>,
     /// Service names to the services that depend on them.
     pub(super) dependents: Set<(String, ServiceId)>,
+    /// Stacks to their services, including those that are being removed.
+    pub(super) stack_services: Set<(String, ServiceId)>,
     /// The services that are being removed, by name.
     pub(super) removed_services: Set<(String, ServiceId)>,
 }
@@ -267,6 +269,9 @@ impl Index {
 
     /// Puts a service in (`up`) or takes it out.
     pub(super) fn service(&mut self, service: &Service, up: bool) {
+        if let Some(stack) = service.spec.stack() {
+            mark(&mut self.stack_services, (stack.to_owned(), service.id), up);
+        }
         if service.removed.is_some() {
             mark(&mut self.removed_services, (service.spec.name.clone(), service.id), up);
             return;

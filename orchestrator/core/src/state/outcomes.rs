@@ -95,6 +95,15 @@ impl State {
         self.index.updating.iter().copied()
     }
 
+    /// The other services of its stack.
+    pub(crate) fn siblings<'a>(
+        &'a self,
+        service: &'a Service,
+    ) -> impl Iterator<Item = &'a Service> {
+        let all = service.spec.stack().into_iter().flat_map(move |it| self.stack_services(it));
+        all.map(Arc::as_ref).filter(move |it| it.id != service.id && it.removed.is_none())
+    }
+
     /// Whether the requests of the routed service `front` may need the other, without `depends_on`.
     pub(crate) fn is_behind(&self, service: &Service, front: &Service) -> bool {
         service.spec.stack().is_some_and(|it| front.spec.stack() == Some(it))
@@ -112,9 +121,6 @@ impl State {
             return vec![service.id];
         }
         let began = |it: &Service| it.rollout.as_ref().map(|it| it.started_at);
-        if service.spec.stack().is_none() {
-            return Vec::new();
-        }
         let containers = self.tasks_of(service.id).filter_map(|it| it.status.container.as_ref());
         let mut anonymous = containers.flat_map(|it| &it.anonymous_volumes);
         if model::exclusive::exclusive_mounts(service.task()).next().is_some()
@@ -122,13 +128,15 @@ impl State {
         {
             return Vec::new();
         }
-        let own = self.routed_services().filter(|it| self.is_behind(service, it));
+        let own = self
+            .siblings(service)
+            .filter(|it| self.is_routed(&it.spec) && self.is_behind(service, it));
         let image = |it: &Service| it.task().container_spec.as_ref().map(|it| it.image.clone());
         let is_unchanged = |it: &Service| !it.has_open_rollout() && began(it) < began(service);
         let needs_it =
             |it: &Service| it.spec.depends_on.iter().any(|it| it.service == service.spec.name);
         // An app that changes with its worker is no proxy of it, and answers for the image itself.
-        let (dependents, others): (Vec<&Arc<Service>>, _) = own
+        let (dependents, others): (Vec<&Service>, _) = own
             .filter(|it| is_unchanged(it) || needs_it(it) || image(it) != image(service))
             .filter(|it| Some(it.meta.created_at) < began(service))
             .partition(|it| needs_it(it));
@@ -138,10 +146,9 @@ impl State {
     }
 
     /// The other services that are judged by the same requests. An error may come from any.
-    pub(crate) fn partners(&self, service: &Service) -> Vec<&Arc<Service>> {
-        let (stack, witnesses) = (service.spec.stack(), self.witnesses(service));
-        self.live_services()
-            .filter(|it| it.id != service.id && stack.is_some() && it.spec.stack() == stack)
+    pub(crate) fn partners<'a>(&'a self, service: &'a Service) -> Vec<&'a Service> {
+        let witnesses = self.witnesses(service);
+        self.siblings(service)
             .filter(|it| self.witnesses(it).iter().any(|id| witnesses.contains(id)))
             .collect()
     }
@@ -201,9 +208,9 @@ impl Transaction<'_> {
     /// Judges again the stack's updates that are paused for their answers. Their
     /// errors stay on record. One that has old tasks left stays paused, because it would replace them.
     pub(super) fn retry_updates(&mut self, stack: &str) {
-        let blamed = self.state.live_services().filter(|it| {
+        let blamed = self.state.stack_services(stack).filter(|it| {
             it.answers().is_some_and(Answers::are_worse)
-                && it.spec.stack() == Some(stack)
+                && it.removed.is_none()
                 && self.state.judges_answers(it)
                 && self.state.wanted_tasks(it.id).all(|task| it.is_current(task.template))
         });

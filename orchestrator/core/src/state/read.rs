@@ -364,6 +364,12 @@ impl State {
         self.index.dependents.range(with_any_id(name.to_owned())).map(|(_, service)| *service)
     }
 
+    /// The services of a stack, including those that are being removed.
+    pub(crate) fn stack_services(&self, stack: &str) -> impl Iterator<Item = &Arc<Service>> {
+        let ids = self.index.stack_services.range(with_any_id(stack.to_owned()));
+        ids.filter_map(move |(_, id)| self.service(*id))
+    }
+
     /// The services of this name that are being removed.
     pub fn removed_services(&self, name: &str) -> impl Iterator<Item = ServiceId> {
         self.index.removed_services.range(with_any_id(name.to_owned())).map(|(_, service)| *service)

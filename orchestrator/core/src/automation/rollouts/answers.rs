@@ -119,11 +119,11 @@ fn version_starts(
     service: &Service,
     until: Timestamp,
 ) -> Vec<(ServiceId, Timestamp)> {
-    let (stack, mut firsts) = (service.spec.stack(), BTreeMap::<_, Timestamp>::new());
+    let mut firsts = BTreeMap::<_, Timestamp>::new();
     let related = state
-        .live_services()
-        .filter(|it| it.job.is_none() && !it.settings.is_scheduled)
-        .filter(|it| it.id == service.id || (stack.is_some() && it.spec.stack() == stack));
+        .siblings(service)
+        .chain([service])
+        .filter(|it| it.job.is_none() && !it.settings.is_scheduled);
     for task in related.flat_map(|it| state.tasks_of(it.id)).filter(|it| it.restarts.in_window == 0)
     {
         if let Some(start) = task.status.running_since.filter(|it| *it < until) {
@@ -200,13 +200,10 @@ fn partner_start(state: &State, service: &Service) -> Option<Timestamp> {
 
 /// The other services of the stack that have changed with the update, or since.
 fn other_changes<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Service> {
-    let (stack, began) = (service.spec.stack(), service.rollout.as_ref().map(|it| it.started_at));
-    let others = state
-        .live_services()
-        .filter(move |it| it.id != service.id && stack.is_some() && it.spec.stack() == stack);
-    others
+    let began = service.rollout.as_ref().map(|it| it.started_at);
+    state
+        .siblings(service)
         .filter(move |it| !it.settings.is_scheduled && Some(it.meta.updated_at) >= began)
-        .map(|it| &**it)
 }
 
 fn runs_once(state: &State, service: &Service) -> bool {
