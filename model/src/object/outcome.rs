@@ -63,7 +63,7 @@ pub struct SpecOutcomes {
 }
 
 /// How the new tasks of an update have answered requests, when that last changed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 pub struct Answers {
     pub verdict: AnswerVerdict,
     pub requests: u64,
@@ -76,8 +76,32 @@ pub struct Answers {
     pub baseline: AnswerBaseline,
 }
 
+/// How a routed service has answered after a deploy of its stack, whatever that has changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RouteAnswers {
+    /// The old figures are those from before the deploy.
+    pub answers: Answers,
+    /// How it was used just before; unknown until the nodes were asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage: Option<RouteUsage>,
+    /// How many of the errors are responses with status 404.
+    pub not_found: u64,
+    /// It has failed this revision before, so only good answers let it pass.
+    pub is_retried: bool,
+}
+
+/// What a route's last requests before a deploy lead one to expect.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct RouteUsage {
+    /// Answers are worth a wait.
+    pub has_visitors: bool,
+    /// Most requests were for pages that exist.
+    pub has_pages: bool,
+}
+
 /// What the answers are compared with. One bad version must not excuse the next.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerBaseline {
     /// The service's last requests.
@@ -90,7 +114,7 @@ pub enum AnswerBaseline {
 }
 
 /// What the answers mean for the update.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerVerdict {
     #[default]
@@ -115,6 +139,23 @@ impl Answers {
     #[must_use]
     pub fn are_worse(&self) -> bool {
         self.verdict == AnswerVerdict::Worse
+    }
+}
+
+impl fmt::Display for RouteAnswers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Answers { requests, errors, old_requests, old_errors, .. } = self.answers;
+        if requests == 0 {
+            return f.write_str("no answer was observed after the deploy");
+        }
+        write!(f, "{errors} of {requests} requests failed after the deploy")?;
+        if self.not_found > 0 {
+            write!(f, " ({} with status 404)", self.not_found)?;
+        }
+        if old_requests > 0 {
+            write!(f, ", and {old_errors} of {old_requests} before")?;
+        }
+        Ok(())
     }
 }
 

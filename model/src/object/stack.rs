@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::apply;
 
-use super::DeployOutcome;
+use super::{AnswerVerdict, DeployOutcome, RouteAnswers};
 use crate::spec::StackRequest;
 use crate::time::{Millis, Timestamp};
 
@@ -58,6 +58,23 @@ pub struct DeployTerms {
     pub changed: BTreeSet<String>,
     /// It is `served`, but a service did nothing but crash or answer with errors until it was replaced.
     pub has_only_failed: bool,
+    /// By name, the services that have a route both before and after it.
+    pub routes: BTreeMap<String, RouteAnswers>,
+}
+
+impl DeployTerms {
+    /// Whether any route has this verdict.
+    #[must_use]
+    pub fn has_route(&self, verdict: AnswerVerdict) -> bool {
+        self.routes.values().any(|it| it.answers.verdict == verdict)
+    }
+
+    /// A line with figures for each route that fails the revision.
+    #[must_use]
+    pub fn route_failures(&self) -> Vec<String> {
+        let worse = self.routes.iter().filter(|(_, it)| it.answers.are_worse());
+        worse.map(|(name, it)| format!("{name}: {it}")).collect()
+    }
 }
 
 impl StackRevision {

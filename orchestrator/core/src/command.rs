@@ -262,6 +262,12 @@ pub enum Command {
         started_at: Timestamp,
         answers: Answers,
     },
+    /// Stores how the routes of a revision answer, unless it has served. From level 4 on.
+    RecordRoutes {
+        stack: String,
+        number: u64,
+        routes: std::collections::BTreeMap<String, model::object::RouteAnswers>,
+    },
     /// Opens or updates an incident, or ends it. From level 4 on.
     RecordIncident {
         key: model::object::IncidentKey,

@@ -268,6 +268,19 @@ impl Memory {
         let state = self.state();
         let away = self.unreachable.lock().expect("no panic").clone();
         let mut commands = Vec::new();
+        // No proxy runs here, so there are no routes to judge.
+        for history in state.stacks() {
+            for revision in history.revisions.iter().filter(|it| !it.may_have_served()) {
+                if !revision.terms.routes.is_empty() {
+                    let (stack, number) = (history.name.clone(), revision.number);
+                    commands.push(Command::RecordRoutes {
+                        stack,
+                        number,
+                        routes: Default::default(),
+                    });
+                }
+            }
+        }
         for node in state.nodes().filter(|node| !away.contains(&node.id)) {
             let wanted = orchestrator_core::project::orders(&state, node.id, 1).cluster.trust;
             let Some(trust) = wanted else { continue };

@@ -57,6 +57,7 @@ struct ServiceState {
     balancer: Balancer,
     pools: BTreeMap<(TaskId, u16, bool), Arc<Pool>>,
     requests: u64,
+    not_found: u64,
     outcomes: RequestOutcomes,
     long_polls: LongPolls,
     /// The waits for a response or its next bytes, by their number, and when each is overdue.
@@ -137,7 +138,8 @@ impl PendingRequest<'_> {
             matches!(result, Err(own) if own.status() == StatusCode::GATEWAY_TIMEOUT);
         match result {
             Ok((response, _)) if is_failure(response) => state.outcomes.errors += 1,
-            Ok((_, in_flight)) => {
+            Ok((response, in_flight)) => {
+                state.not_found += u64::from(response.status() == StatusCode::NOT_FOUND);
                 state.outcomes.served += u64::from(!in_flight.is_undecided);
                 state.uncounted += u64::from(in_flight.is_undecided);
                 if let Some(Wait { head, began, .. }) = wait {
@@ -231,6 +233,7 @@ impl Service {
             balancer,
             pools: BTreeMap::new(),
             requests: 0,
+            not_found: 0,
             outcomes: RequestOutcomes::default(),
             long_polls: LongPolls::default(),
             unanswered: BTreeMap::new(),
@@ -301,6 +304,7 @@ impl Service {
             uncounted: state.uncounted + u64::from(state.pending),
             failing_for: state.balancer.failing_for(self.shared.now()),
             requests: state.requests,
+            not_found: state.not_found,
             active: self.active.load(Relaxed),
             tasks: state.balancer.stats(),
             outcomes: Some(state.outcomes),

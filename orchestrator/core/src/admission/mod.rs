@@ -240,6 +240,7 @@ fn admit_command(
         | Command::StepService(_)
         | Command::RecordRuns { .. }
         | Command::RecordAnswers { .. }
+        | Command::RecordRoutes { .. }
         | Command::RecordIncident { .. }
         | Command::Acme(_)
         | Command::RaiseLevel { .. }

@@ -6,7 +6,7 @@ use model::object::{
     AnswerVerdict, AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Service,
     Task, Trial,
 };
-use model::{NodeId, Timestamp};
+use model::{Millis, NodeId, Timestamp};
 
 use super::explain::{host, waiting, words_of};
 use super::{describe, ports, tunnels};
@@ -16,6 +16,9 @@ use crate::progress::{created_directories, judge, warnings};
 
 /// The most failures reported.
 const MAX_FAILURES: usize = 5;
+
+/// For so long after a deploy, its client may still ask what it has found.
+const REPORT_TIME: Millis = Millis::from_secs(10);
 
 /// The most lagging nodes that are named.
 const MAX_LAGGING: usize = 5;
@@ -80,6 +83,7 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
             tunnels::between_tasks(state, service),
             ports::unchecked(state, service),
             Vec::from_iter(ports::unused(state, service)),
+            Vec::from_iter(route_warning(state, service, now)),
             Vec::from_iter(has_timed_out.then(|| "the last run timed out".to_owned())),
         ]
         .concat(),
@@ -92,6 +96,24 @@ fn is_change_applied(service: &Service) -> bool {
         Some(it) => it.ended_at.is_some_and(|end| end >= service.meta.updated_at),
         None => service.previous_spec.as_ref().is_some_and(|it| it.mode == service.spec.mode),
     }
+}
+
+/// Says that the service's route has passed a deploy without good answers, unless an update says so.
+fn route_warning(state: &State, service: &Service, now: Timestamp) -> Option<String> {
+    let stack = service.spec.stack()?;
+    let revision = state.stack(stack)?.newest()?;
+    let route = revision.terms.routes.get(&service.spec.name)?;
+    let deploy = state.last_deploy(stack, revision.number)?;
+    let says_so = |it: &Service| {
+        it.rollout.as_ref().is_some_and(|it| it.started_at >= revision.at)
+            && it.answers().copied().unwrap_or_default().verdict == route.answers.verdict
+            && answers(state, it).is_some()
+    };
+    (matches!(route.answers.verdict, AnswerVerdict::Poor | AnswerVerdict::Unobserved)
+        && revision.may_have_served()
+        && now.since(deploy.since) < REPORT_TIME
+        && !state.siblings(service).chain([service]).any(says_so))
+    .then(|| route.to_string())
 }
 
 fn answers(state: &State, service: &Service) -> Option<String> {

@@ -1,7 +1,8 @@
 //! The verdict on a deploy, by the rule in [`model::wait`]. The planner does the work.
 
 use model::object::{
-    DeployOutcome, DeploySpec, Goal, OperationKind, OperationPhase, Revision, StackRevision,
+    AnswerVerdict, DeployOutcome, DeploySpec, Goal, OperationKind, OperationPhase, Revision,
+    StackRevision,
 };
 use model::reason::Reason;
 use model::wait::{OVERTAKEN, Tracker, WaitState, headline, went_back};
@@ -29,7 +30,9 @@ pub fn is_settled(state: &State, deploy: &DeploySpec, now: Timestamp) -> bool {
     let is_of_stack =
         |kind: &_| matches!(kind, OperationKind::Deploy(it) if it.stack == deploy.stack);
     let last = state.all_operations().rfind(|it| is_of_stack(&it.spec.kind));
+    let pending = state.stack(&deploy.stack).and_then(|it| it.pending());
     last.is_none_or(|it| it.step.phase != OperationPhase::Failed)
+        && pending.is_none_or(|it| it.terms.routes.is_empty())
         && deploy.services.iter().all(|(name, (goal, _))| {
             *goal == Goal::Rest
                 && state.service_named(name).is_some_and(|it| {
@@ -102,6 +105,17 @@ pub(super) fn step(
     }
     if waiting.is_some() {
         return Err(Pending::Wait(waiting));
+    }
+    if !own.may_have_served() {
+        if own.terms.has_route(AnswerVerdict::Worse) {
+            return Err(JobError::permanent(own.terms.route_failures().join("\n")).into());
+        }
+        // It is not applied while a canary waits for an operator.
+        if own.terms.has_route(AnswerVerdict::Doubtful) && outcomes::is_applied(state, own, now) {
+            return Err(Pending::Wait(Some(
+                "the answers of its routes are being judged".to_owned(),
+            )));
+        }
     }
     if let Some(revision) = trackers.iter().filter_map(|it| it.revision).max() {
         let lagging = facts.lagging_nodes(Revision(revision))?;

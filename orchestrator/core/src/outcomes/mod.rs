@@ -11,8 +11,8 @@ mod tests;
 
 use model::api::{StackRequest, Verdict};
 use model::object::{
-    AnswerVerdict, DeployOutcome, OperationKind, OperationPhase, RollbackCause, RolloutKind,
-    RolloutState, Service, StackRevision, Trial,
+    AnswerVerdict, DeployOutcome, OperationPhase, RollbackCause, RolloutKind, RolloutState,
+    Service, StackRevision, Trial,
 };
 use model::spec::ServiceSpec;
 use model::{TaskState, Timestamp};
@@ -27,12 +27,13 @@ use crate::progress::judge;
 use crate::released::{level2, level3};
 use crate::specs::is_same_version;
 
-/// How a service is doing, worst first. A revision does as its worst service.
+/// How a service is doing, worst first. A revision does as its worst service or route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Health {
     Failing,
     Starting,
     /// Converged after failures, for less than its monitor time: perhaps between two crashes.
+    /// Or the answers of a route are in doubt.
     Recovering,
     /// Converged for less than its monitor time.
     Converged,
@@ -73,16 +74,25 @@ impl Health {
         }
     }
 
-    fn of_revision(state: &State, revision: &StackRevision, now: Timestamp) -> Health {
-        let of = |spec: &ServiceSpec| match state.service_named(&spec.name) {
+    fn of_member(state: &State, revision: &StackRevision, name: &str, now: Timestamp) -> Health {
+        match state.service_named(name) {
             None => Health::Failing,
             Some(it) if revision.rollback_to.is_some() && is_spared(state, revision, it) => {
                 Health::Stable
             }
             Some(it) if terms::excuses(state, revision, it, now) => Health::Stable,
             Some(it) => Health::of_service(state, it, now),
-        };
-        revision.request.services.iter().map(of).min().unwrap_or(Health::Stable)
+        }
+    }
+
+    fn of_revision(state: &State, revision: &StackRevision, now: Timestamp) -> Health {
+        let routes = revision.terms.routes.values().map(|it| match it.answers.verdict {
+            AnswerVerdict::Worse => Health::Failing,
+            AnswerVerdict::Doubtful => Health::Recovering,
+            _ => Health::Stable,
+        });
+        let of = |spec: &ServiceSpec| Health::of_member(state, revision, &spec.name, now);
+        revision.request.services.iter().map(of).chain(routes).min().unwrap_or(Health::Stable)
     }
 
     fn outcome(self) -> DeployOutcome {
@@ -92,6 +102,25 @@ impl Health {
             Health::Converged | Health::Stable => DeployOutcome::Served,
         }
     }
+}
+
+/// Whether all that the revision asks for runs or has completed, though it may still be watched.
+pub(crate) fn is_applied(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
+    revision.request.services.iter().all(|spec| {
+        Health::of_member(state, revision, &spec.name, now) >= Health::Recovering
+            || state.service_named(&spec.name).is_some_and(|it| {
+                let judged = judge(state, it, now);
+                (judged.verdict, judged.outdated) == (Verdict::Waiting, 0)
+                    && judged.done >= judged.wanted
+                    && Trial::of(it).is_none()
+            })
+    })
+}
+
+/// Whether nothing but its routes can keep the revision from serving.
+pub(crate) fn has_stable_services(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
+    let mut specs = revision.request.services.iter();
+    specs.all(|it| Health::of_member(state, revision, &it.name, now) == Health::Stable)
 }
 
 /// A stack's rollback waits for no migration that it has found, even one that has failed. It does
@@ -169,10 +198,7 @@ pub(crate) fn shown(
     revision: &StackRevision,
     now: Timestamp,
 ) -> Option<DeployOutcome> {
-    let deploy = state.all_operations().rfind(|it| match &it.spec.kind {
-        OperationKind::Deploy(it) => it.stack == stack && it.revision == revision.number,
-        _ => false,
-    });
+    let deploy = state.last_deploy(stack, revision.number);
     let is_open = revision.outcome == Some(DeployOutcome::Pending);
     match (deploy.map(|it| it.step.phase), of_revision(state, revision, now)) {
         (Some(OperationPhase::Failed), _) if is_open => Some(DeployOutcome::Failed),

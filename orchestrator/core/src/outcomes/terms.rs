@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use model::object::{
-    AnswerVerdict, DeployOutcome, DeployTerms, IncidentEvidence, IncidentKind, RolloutKind,
-    Service, StackRevision, Task,
+    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, DeployTerms, IncidentEvidence,
+    IncidentKind, RolloutKind, RouteAnswers, Service, StackRevision, Task,
 };
 use model::{Millis, Timestamp};
 
@@ -29,7 +29,9 @@ const TOTAL_FAILURE: f64 = 0.9;
 /// Adds what a deploy finds to the command that records its revision. `after` has its changes.
 pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], now: Timestamp) {
     for command in commands {
-        let Command::RecordStack { request, terms, .. } = command else { continue };
+        let Command::RecordStack { name: stack, request, terms, rollback_to, .. } = command else {
+            continue;
+        };
         let services = request.services.iter().filter_map(|it| state.service_named(&it.name));
         let degraded = services.filter(|old| {
             after.service(old.id).is_some_and(|new| new.spec == old.spec)
@@ -41,6 +43,19 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
             state.service_named(name).map(|it| &it.spec)
                 != after.service_named(name).map(|it| &it.spec)
         });
+        // A rollback is the way out of an outage, and waits for no answers.
+        let routed = state.stack_services(stack).filter(|old| {
+            rollback_to.is_none()
+                && state.is_routed(&old.spec)
+                && after.live_service(old.id).is_some_and(|new| {
+                    after.is_routed(&new.spec) && crate::specs::replicas(&new.spec) != Some(0)
+                })
+        });
+        let routes = routed.map(|it| {
+            let mut route = earlier_route(state, it, now).unwrap_or_default();
+            route.answers.verdict = AnswerVerdict::Doubtful;
+            (it.spec.name.clone(), route)
+        });
         *terms = Some(Box::new(DeployTerms {
             verify: None,
             degraded: degraded
@@ -48,8 +63,34 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
                 .collect(),
             changed: changed.cloned().collect(),
             has_only_failed: false,
+            routes: routes.collect(),
         }));
     }
+}
+
+/// What a route takes over from the last deploy. One that it has not passed must not excuse the next,
+/// and neither must the gap of a recent one.
+fn earlier_route(state: &State, service: &Service, now: Timestamp) -> Option<RouteAnswers> {
+    let stack = service.spec.stack()?;
+    let last = state.stack(stack)?.newest()?;
+    let route = last.terms.routes.get(&service.spec.name).filter(|it| it.usage.is_some())?;
+    let end = state.last_deploy(stack, last.number).map_or(last.at, |it| it.since);
+    let (is_recent, seen) = (now.since(end) < EARLY, route.answers);
+    let has_failed = seen.are_worse()
+        || state.stack_services(stack).any(|it| it.answers().is_some_and(Answers::are_worse));
+    let mut next = RouteAnswers::default();
+    let (old_requests, old_errors, baseline) = match seen.verdict {
+        AnswerVerdict::Worse | AnswerVerdict::Doubtful if has_failed || is_recent => {
+            next.usage = route.usage;
+            (seen.old_requests, seen.old_errors, AnswerBaseline::Inherited)
+        }
+        AnswerVerdict::Good | AnswerVerdict::Poor if is_recent => {
+            (seen.requests, seen.errors, AnswerBaseline::Since(end))
+        }
+        _ => return None,
+    };
+    next.answers = Answers { requests: 0, errors: 0, old_requests, old_errors, baseline, ..seen };
+    Some(next)
 }
 
 /// Whether the service is degraded, and the last deploy of its stack does not answer for that.

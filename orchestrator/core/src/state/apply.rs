@@ -131,6 +131,7 @@ impl Transaction<'_> {
             | Command::StepService(_)
             | Command::RecordRuns { .. }
             | Command::RecordAnswers { .. }
+            | Command::RecordRoutes { .. }
             | Command::RecordIncident { .. }
             | Command::Acme(_)
             | Command::Notifications(_)
@@ -268,6 +269,10 @@ impl Transaction<'_> {
             }
             Command::RecordAnswers { service, started_at, answers } => {
                 self.record_answers(*service, *started_at, *answers);
+                Ok(Response::Done)
+            }
+            Command::RecordRoutes { stack, number, routes } => {
+                self.record_routes(stack, *number, routes);
                 Ok(Response::Done)
             }
             Command::RecordServed { service, version } => {

@@ -128,6 +128,7 @@ impl Transaction<'_> {
             |number: u64| Response::Created { id: Id(number.into()), warnings: Vec::new() };
         if let OperationKind::Deploy(it) = &spec.kind {
             self.retry_updates(&it.stack);
+            self.retry_routes(&it.stack, it.revision);
         }
         if let Some(same) = self.state.equal_operation(spec) {
             return created(same.number);

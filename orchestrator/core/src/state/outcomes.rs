@@ -1,10 +1,11 @@
 //! Stores which specs and revisions have served, and how updates have answered.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::object::{
-    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, OperationKind, RollbackCause,
-    RolloutKind, RolloutState, Service, StackRevision, Task, Version,
+    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, Operation, OperationKind, RollbackCause,
+    RolloutKind, RolloutState, RouteAnswers, Service, StackRevision, Task, Version,
 };
 use model::spec::{DependencyCondition, ServiceSpec, UpdateConfig};
 use model::{Millis, ServiceId, Timestamp};
@@ -88,6 +89,13 @@ impl State {
             _ => None,
         });
         asked.max()
+    }
+
+    /// The last operation that has deployed the revision.
+    pub(crate) fn last_deploy(&self, stack: &str, number: u64) -> Option<&Arc<Operation>> {
+        self.all_operations().rfind(|it| {
+            matches!(&it.spec.kind, OperationKind::Deploy(it) if it.stack == stack && it.revision == number)
+        })
     }
 
     /// The services whose rollout is running.
@@ -229,6 +237,30 @@ impl Transaction<'_> {
                     Some(Box::new(Answers { verdict: AnswerVerdict::Doubtful, ..fresh }));
                 self.put_service(service);
             }
+        }
+    }
+
+    /// Judges again the routes that have failed the revision.
+    pub(super) fn retry_routes(&mut self, stack: &str, number: u64) {
+        let revision = self.state.stack(stack).and_then(|it| it.revision(number));
+        if revision.is_some_and(|it| it.terms.has_route(AnswerVerdict::Worse)) {
+            self.edit_revision(stack, number, |it| {
+                for route in it.terms.routes.values_mut().filter(|it| it.answers.are_worse()) {
+                    (route.answers.verdict, route.is_retried) = (AnswerVerdict::Doubtful, true);
+                }
+            });
+        }
+    }
+
+    pub(super) fn record_routes(
+        &mut self,
+        stack: &str,
+        number: u64,
+        routes: &BTreeMap<String, RouteAnswers>,
+    ) {
+        let revision = self.state.stack(stack).and_then(|it| it.revision(number));
+        if revision.is_some_and(|it| !it.may_have_served()) {
+            self.edit_revision(stack, number, |it| it.terms.routes.clone_from(routes));
         }
     }
 

@@ -1,6 +1,9 @@
 //! Judges an update without a trial by the answers of its new tasks. The planner acts on the verdict.
 //!
 //! The old tasks may be gone before the first round, so the nodes' history stands in for them.
+//! This decides which update is to blame. Whether a deploy has done harm is decided in `routes`.
+
+pub(super) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,7 +96,8 @@ impl Updates {
             let nodes = Vec::from_iter(nodes.map(|(_, steps)| steps));
             let learns_past = window.past.is_none() && !nodes.is_empty();
             if learns_past {
-                let (history, served) = last_requests(state, service, &nodes, started_at);
+                let (history, served) =
+                    last_requests(state, service, &nodes, stored.baseline, started_at);
                 window.learn(history, served, stored);
             }
             window.measure(state, service, traffic, now);
@@ -140,13 +144,14 @@ fn last_requests(
     state: &State,
     service: &Service,
     nodes: &[&TrafficSteps],
+    baseline: AnswerBaseline,
     until: Timestamp,
 ) -> (RequestStats, u64) {
     let (mut steps, mut sum, mut served) = (TrafficSteps::new(), RequestStats::default(), 0);
     for (start, stats) in nodes.iter().flat_map(|it| it.range(..=until.0 / 1_000)) {
         steps.entry(*start).or_default().add(&strictly(stats), None);
     }
-    let since = match recorded(service).unwrap_or_default().baseline {
+    let since = match baseline {
         AnswerBaseline::Since(end) => end + WARM_UP,
         AnswerBaseline::Recent | AnswerBaseline::Inherited => Timestamp::default(),
     };
@@ -251,10 +256,14 @@ fn overdue(state: &State, service: &Service, counted: &[&ServiceTraffic]) -> u64
 }
 
 /// Whether every attempt has failed since before the update. The history is too coarse to tell.
-fn has_found_outage(service: &Service, counted: &ServiceTraffic, now: Timestamp) -> bool {
-    let age = service.rollout.as_ref().map(|it| now.since(it.started_at));
-    counted.failing_for > age
-        && match recorded(service).unwrap_or_default().baseline {
+fn has_found_outage(
+    counted: &ServiceTraffic,
+    baseline: AnswerBaseline,
+    began: Timestamp,
+    now: Timestamp,
+) -> bool {
+    counted.failing_for > Some(now.since(began))
+        && match baseline {
             AnswerBaseline::Recent => true,
             AnswerBaseline::Since(end) => counted.failing_for < Some(now.since(end)),
             AnswerBaseline::Inherited => false,
@@ -264,6 +273,19 @@ fn has_found_outage(service: &Service, counted: &ServiceTraffic, now: Timestamp)
 /// Between two versions, an unfinished response counts as an error: pauses that are meant cancel out.
 fn strictly(stats: &RequestStats) -> RequestStats {
     RequestStats { errors: stats.errors + stats.unfinished, ..stats.clone() }
+}
+
+/// The errors of a failed attempt stand until better answers are seen.
+fn retried(
+    verdict: AnswerVerdict,
+    new: RequestStats,
+    stored: Answers,
+    expected: &RequestStats,
+) -> (AnswerVerdict, RequestStats) {
+    let new = if new.requests == 0 { figures(stored.requests, stored.errors) } else { new };
+    let stands = verdict == AnswerVerdict::Unobserved
+        || (verdict == AnswerVerdict::Poor && error_rate(&new) > allowed(expected));
+    (if stands { AnswerVerdict::Worse } else { verdict }, new)
 }
 
 impl Window {
@@ -333,9 +355,10 @@ impl Window {
                 }
             }
         }
+        let began = service.rollout.as_ref().map_or(now, |it| it.started_at);
         self.has_outage |=
             [&old, &self.old, &new.ended, &self.new.all].iter().all(|it| it.errors >= it.requests)
-                && counted.iter().any(|it| has_found_outage(service, it, now));
+                && counted.iter().any(|it| has_found_outage(it, stored.baseline, began, now));
         let takes_doubt_over = stored.verdict == AnswerVerdict::Doubtful && now == self.began;
         if takes_doubt_over || counted.iter().any(|it| it.requests + it.active > 0) {
             self.requested_at = Some(now);
@@ -383,16 +406,8 @@ impl Window {
             if self.past.is_some() { self.old_overdue_percent } else { stored.old_overdue_percent };
         let (expected, usual) = (self.expected(&old), percent as f64 / 100.0);
         let (mut verdict, mut new) = self.new.judge(&expected, usual, newest, now);
-        // The errors of a failed update stand until better answers are seen.
         if is_retried(service) {
-            if new.requests == 0 {
-                new = figures(stored.requests, stored.errors);
-            }
-            if verdict == AnswerVerdict::Unobserved
-                || (verdict == AnswerVerdict::Poor && error_rate(&new) > allowed(&expected))
-            {
-                verdict = AnswerVerdict::Worse;
-            }
+            (verdict, new) = retried(verdict, new, stored, &expected);
         }
         // A version that keeps nobody waiting passes no such excuse on to the next.
         let is_prompt = verdict == AnswerVerdict::Good && !self.new.has_open_requests();

@@ -8,6 +8,7 @@ use model::{Millis, ServiceId, Timestamp};
 
 use super::actions::{abort, promote, step};
 use super::analysis::{Comparison, Finding};
+use super::answers::routes::{self, Routes};
 use super::answers::{Updates, updates};
 use super::{canaries, unready};
 use crate::State;
@@ -22,6 +23,7 @@ use crate::port_check::{self, PortEvidence, evidence};
 pub struct Trials {
     meter: Meter,
     updates: Updates,
+    routes: Routes,
     windows: BTreeMap<ServiceId, Window>,
 }
 
@@ -51,16 +53,21 @@ impl Controller for Trials {
     }
 
     fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp> {
-        (cases(state).next().is_some() || updates(state).next().is_some()).then_some(now)
+        (cases(state).next().is_some()
+            || updates(state).next().is_some()
+            || routes::are_due(state, now))
+        .then_some(now)
     }
 
-    fn inquire(&mut self, state: &State, _: Timestamp) -> Inquiry {
-        let services = cases(state).map(|case| case.service.id);
+    fn inquire(&mut self, state: &State, now: Timestamp) -> Inquiry {
+        let (routed, mut unknown) = routes::needed(state, now);
+        unknown.extend(self.updates.unknown(state));
+        let services = cases(state).map(|case| case.service.id).chain(routed);
         let services =
             services.chain(updates(state).flat_map(|(it, _)| state.witnesses(it))).collect();
         Inquiry {
             traffic: TrafficQuery::new(state, services),
-            past_traffic: self.updates.unknown(state),
+            past_traffic: Vec::from_iter(unknown),
             ..Inquiry::default()
         }
     }
@@ -76,6 +83,7 @@ impl Controller for Trials {
         let mut before = std::mem::take(&mut self.windows);
         let mut batches =
             Vec::from_iter(self.updates.decide(state, &traffic, &findings.past_traffic, now));
+        batches.extend(self.routes.decide(state, &traffic, &findings.past_traffic, now));
         for case in cases(state) {
             let (id, step) = (case.service.id, case.step());
             let window = before.remove(&id).filter(|window| window.step == step);

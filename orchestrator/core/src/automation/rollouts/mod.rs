@@ -2,7 +2,7 @@
 //!
 //! A trial begins in the same write as its update (`admission`), so the new version is never without its
 //! limit. `controller` moves it on by the verdicts of `analysis`, with the writes in `actions`.
-//! From the same figures, `answers` judges the updates that have no trial.
+//! From the same figures, `answers` judges the updates that have no trial, and whole deploys.
 
 mod actions;
 mod admission;

@@ -11,6 +11,7 @@ mod port_check;
 mod rebalancer;
 mod request_scaling;
 mod rollouts;
+mod routes;
 mod runs;
 mod schedules;
 

@@ -1,0 +1,283 @@
+//! Judges a deploy by what the visitors of each routed service get once its changes are done.
+//!
+//! It asks for no cause and acts on no service, so it holds for any kind of change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::object::{
+    AnswerVerdict, Answers, DeployOutcome, RouteAnswers, RouteUsage, Service, StackRevision,
+};
+use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
+use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
+
+use super::{GAP, QUIET, Window, has_found_outage, last_requests, overdue, retried};
+use crate::automation::rollouts::evidence::{Evidence, Round, figures};
+use crate::automation::traffic::Traffic;
+use crate::command::{Batch, Command};
+use crate::{State, outcomes};
+
+/// The wait for figures if no node has any.
+const PATIENCE: Millis = Millis::from_secs(15);
+/// A route with a request this shortly before a deploy has visitors.
+const RECENT: Millis = Millis::from_secs(30);
+/// Fewer requests say nothing about whether a site has its pages.
+const PAGES: u64 = 10;
+
+/// What was measured of each route, by its service and the revision. A new leader measures again.
+#[derive(Debug, Default)]
+pub(crate) struct Routes(BTreeMap<(ServiceId, u64), Watch>);
+
+#[derive(Debug, Default)]
+struct Watch {
+    window: Window,
+    has_figures: bool,
+    /// A page was served, which has ended the deploy's gap.
+    has_served: bool,
+    /// Until then a 404 is an error. Its body may end a round after it has begun.
+    not_found: u64,
+    begun_not_found: u64,
+}
+
+/// A revision that is being judged.
+struct Deploy<'a> {
+    state: &'a State,
+    stack: &'a str,
+    revision: &'a StackRevision,
+    is_applied: bool,
+}
+
+/// Those that lack a baseline, or whose changes are done.
+fn deploys(state: &State, now: Timestamp) -> Vec<Deploy<'_>> {
+    let mut found = Vec::new();
+    for history in state.stacks() {
+        let stack = history.name.as_str();
+        for revision in history.revisions.iter().filter(|it| !it.terms.routes.is_empty()) {
+            let is_open = match revision.outcome {
+                Some(DeployOutcome::Superseded) => state
+                    .last_deploy(stack, revision.number)
+                    .is_some_and(|it| !it.step.phase.is_final()),
+                other => other == Some(DeployOutcome::Pending),
+            };
+            if is_open && !revision.terms.has_route(AnswerVerdict::Worse) {
+                let is_applied = outcomes::is_applied(state, revision, now);
+                if is_applied || revision.terms.routes.values().any(|it| it.usage.is_none()) {
+                    found.push(Deploy { state, stack, revision, is_applied });
+                }
+            }
+        }
+    }
+    found
+}
+
+pub(crate) fn are_due(state: &State, now: Timestamp) -> bool {
+    !deploys(state, now).is_empty()
+}
+
+/// The services whose traffic is needed, and those whose history is.
+pub(crate) fn needed(state: &State, now: Timestamp) -> (Vec<ServiceId>, BTreeSet<ServiceId>) {
+    let (mut all, mut unknown) = (Vec::new(), BTreeSet::new());
+    for (name, route) in deploys(state, now).iter().flat_map(|it| &it.revision.terms.routes) {
+        let id = state.service_named(name).map(|it| it.id);
+        all.extend(id);
+        unknown.extend(id.filter(|_| route.usage.is_none()));
+    }
+    (all, unknown)
+}
+
+impl Routes {
+    /// Records the baselines and the verdicts that this round has changed.
+    pub(in crate::automation) fn decide(
+        &mut self,
+        state: &State,
+        traffic: &Traffic,
+        past: &BTreeMap<ServiceId, Vec<(NodeId, TrafficSteps)>>,
+        now: Timestamp,
+    ) -> Option<Batch> {
+        let (mut before, mut commands) = (std::mem::take(&mut self.0), Vec::new());
+        for deploy in deploys(state, now) {
+            let (stored, number) = (&deploy.revision.terms.routes, deploy.revision.number);
+            let (mut routes, mut watches) = (BTreeMap::new(), Vec::new());
+            for (name, route) in stored {
+                let Some(service) = state.service_named(name) else { continue };
+                let (key, mut route) = ((service.id, number), *route);
+                if let Some(nodes) = past.get(&service.id).filter(|_| route.usage.is_none())
+                    && (!nodes.is_empty() || now >= deploy.revision.at + PATIENCE)
+                {
+                    deploy.learn(service, &mut route, nodes);
+                }
+                if deploy.is_applied {
+                    let mut watch = before.remove(&key).unwrap_or_else(|| Watch::new(now));
+                    if let Some(counted) = traffic.services.get(&service.id) {
+                        watch.measure(&deploy, service, &mut route, counted, traffic.span, now);
+                    }
+                    watch.judge(&deploy, service, &mut route, now);
+                    watches.push((key, watch));
+                }
+                routes.insert(name.clone(), route);
+            }
+            // A deploy that is repeated starts afresh.
+            if !routes.values().any(|it| it.answers.are_worse()) {
+                self.0.extend(watches);
+            }
+            let gist = |it: &RouteAnswers| (it.answers.verdict, it.answers.old_errors, it.usage);
+            if routes.values().map(gist).ne(stored.values().map(gist)) {
+                commands.push(Command::RecordRoutes {
+                    stack: deploy.stack.to_owned(),
+                    number,
+                    routes,
+                });
+            }
+        }
+        (!commands.is_empty()).then_some(Batch { commands, base: None })
+    }
+}
+
+impl Deploy<'_> {
+    /// Takes the baseline from the nodes' history, which soon blurs the start of the deploy.
+    fn learn(&self, service: &Service, route: &mut RouteAnswers, nodes: &[(NodeId, TrafficSteps)]) {
+        let (nodes, at) = (Vec::from_iter(nodes.iter().map(|(_, it)| it)), self.revision.at);
+        let (answers, mut window) = (&mut route.answers, Window::default());
+        let (history, served) = last_requests(self.state, service, &nodes, answers.baseline, at);
+        window.learn(history, served, *answers);
+        let past = window.past.take().unwrap_or_default();
+        let old = window.expected(&past);
+        (answers.old_requests, answers.old_errors) = (old.requests, old.errors);
+        answers.old_overdue_percent = window.old_overdue_percent;
+
+        let last = |span: Millis| {
+            let (from, mut sum) = (at.0.saturating_sub(span.0), RequestStats::default());
+            for (_, stats) in nodes.iter().flat_map(|it| it.range(from / 1_000..=at.0 / 1_000)) {
+                sum.add(stats, None);
+            }
+            sum
+        };
+        let RequestStats { requests, errors, not_found, .. } = last(GAP);
+        let has_pages = requests.saturating_sub(errors + not_found) >= PAGES.max(not_found);
+        route.usage = Some(RouteUsage { has_visitors: last(RECENT).requests > 0, has_pages });
+    }
+
+    /// Whether a task that is told to stop may still answer behind a proxy.
+    fn has_old_tasks(&self) -> bool {
+        let state = self.state;
+        let behind = state
+            .stack_services(self.stack)
+            .filter(|it| it.removed.is_some() || !state.is_routed(&it.spec));
+        behind.flat_map(|it| state.tasks_of(it.id)).any(|it| {
+            it.desired > Desired::Running
+                && it.status.state == TaskState::Running
+                && !state.is_out_of_reach(it)
+        })
+    }
+
+    /// Whether the file accepts the route's errors, or its service is down for another reason.
+    fn tolerates(&self, service: &Service, now: Timestamp) -> bool {
+        let state = self.state;
+        let accepts = |it: &Service| it.spec.effective_update().failure_action == "continue";
+        let mut changed =
+            self.revision.terms.changed.iter().filter_map(|it| state.service_named(it));
+        accepts(service)
+            || changed.any(|it| accepts(it) && state.witnesses(it).contains(&service.id))
+            || (state.task_counts(service).serving == 0
+                && outcomes::is_excused(state, service, now))
+    }
+}
+
+impl Watch {
+    fn new(now: Timestamp) -> Watch {
+        Watch { window: Window { began: now, ..Window::default() }, ..Watch::default() }
+    }
+
+    fn measure(
+        &mut self,
+        deploy: &Deploy<'_>,
+        service: &Service,
+        route: &mut RouteAnswers,
+        counted: &ServiceTraffic,
+        span: Millis,
+        now: Timestamp,
+    ) {
+        let Some(usage) = route.usage else { return };
+        let (window, answers) = (&mut self.window, &mut route.answers);
+        if counted.requests + counted.active > 0 || (usage.has_visitors && !self.has_figures) {
+            window.requested_at = Some(now);
+        }
+        self.has_figures = true;
+        if !self.has_served && now < window.began + GAP && deploy.has_old_tasks() {
+            window.mixed_at = Some(now);
+        }
+        let start = window.mixed_at.unwrap_or(window.began);
+        if now <= start + span {
+            return;
+        }
+
+        let ended = counted.outcomes.unwrap_or_default();
+        self.begun_not_found += if usage.has_pages { counted.not_found } else { 0 };
+        if !self.has_served && self.not_found + ended.served > self.begun_not_found {
+            (self.has_served, self.not_found, window.new) = (true, 0, Evidence::default());
+        }
+        let not_found = if self.has_served { 0 } else { ended.served };
+        self.not_found += not_found;
+        if !self.has_served
+            && answers.old_errors < answers.old_requests.max(OUTAGE_ERRORS)
+            && has_found_outage(counted, answers.baseline, deploy.revision.at, now)
+        {
+            (answers.old_requests, answers.old_errors) = (OUTAGE_ERRORS, OUTAGE_ERRORS);
+        }
+
+        window.new.is_indirect = true;
+        let unfinished: u64 = counted.tasks.values().map(|it| it.unfinished).sum();
+        let ended = figures(ended.total(), ended.failed() + unfinished + not_found);
+        let is_warm = window.new.warm_at(start) + span <= now;
+        let round = Round {
+            warm: if is_warm { ended.clone() } else { RequestStats::default() },
+            ended,
+            open: counted.uncounted,
+            overdue: overdue(deploy.state, service, &[counted]),
+            is_warm,
+        };
+        window.new.note_waits(&round, now);
+        window.new.add(&round, &figures(answers.old_requests, answers.old_errors), now);
+    }
+
+    fn judge(
+        &mut self,
+        deploy: &Deploy<'_>,
+        service: &Service,
+        route: &mut RouteAnswers,
+        now: Timestamp,
+    ) {
+        let (window, stored) = (&mut self.window, route.answers);
+        if !self.has_figures && now < window.began + PATIENCE {
+            route.answers.verdict = AnswerVerdict::Doubtful;
+            return;
+        }
+        window.new.has_traffic =
+            route.is_retried || window.requested_at.is_some_and(|it| now.since(it) < QUIET);
+        let old = figures(stored.old_requests, stored.old_errors);
+        let usual = stored.old_overdue_percent as f64 / 100.0;
+        let start = window.mixed_at.unwrap_or(window.began);
+        let (mut verdict, mut new) = window.new.judge(&old, usual, start, now);
+        if new.requests > 0 {
+            route.not_found = self.not_found.min(new.errors);
+        }
+        let are_strays = new.errors == self.not_found && self.not_found < PAGES;
+        if verdict == AnswerVerdict::Worse && (are_strays || deploy.tolerates(service, now)) {
+            verdict = AnswerVerdict::Poor;
+        }
+        if route.is_retried {
+            (verdict, new) = retried(verdict, new, stored, &old);
+        }
+        // An update that is to blame gets its failure action first.
+        if verdict == AnswerVerdict::Worse
+            && !outcomes::has_stable_services(deploy.state, deploy.revision, now)
+        {
+            verdict = AnswerVerdict::Doubtful;
+        }
+        route.answers = Answers {
+            verdict,
+            requests: new.requests.max(new.errors),
+            errors: new.errors,
+            ..stored
+        };
+    }
+}

@@ -1,0 +1,117 @@
+//! Tests of deploys that are judged by the answers of their stack's routes.
+
+use model::object::DeployOutcome::{self, Failed, Pending, Served};
+use model::object::{OperationKind, StackRevision};
+use model::wire::traffic::{NodeTraffic, RequestOutcomes, RequestStats, TrafficSteps};
+use serde_json::json;
+
+use super::*;
+use crate::admission::Context;
+use crate::admission::stack::{self, DeployOptions};
+use crate::automation::rollouts::Trials;
+
+/// The served requests of a round, how many of them got a 404, and the errors.
+type Round = (u64, u64, u64);
+
+const GOOD: Round = (4, 1, 0);
+const ERRORS: Round = (0, 0, 4);
+const MISSING: Round = (4, 4, 0);
+const SILENT: Round = (0, 0, 0);
+
+/// Only the app's replicas change, so no update can be blamed.
+fn deploy(world: &mut TestCluster, replicas: u64) {
+    let task = json!({"ContainerSpec": {"Image": "web:1"}});
+    let site = |name: &str| {
+        let host = format!("{name}.localhost");
+        let labels = json!({"swarmctl.route.host": host, "swarmctl.route.port": "80"});
+        json!({"Name": name, "Labels": labels, "TaskTemplate": task})
+    };
+    let mode = json!({"Replicated": {"Replicas": replicas}});
+    let app = json!({"Name": "app", "Mode": mode, "TaskTemplate": task});
+    let request = json!({"Services": [site("web"), site("busy"), app]});
+    let request = serde_json::from_value(request).expect("a stack");
+    let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
+    let plan = stack::deploy(&world.state, "shop", &request, &options, context);
+    commit(world, plan.expect("valid").batch.expect("a change").into_batch());
+    world.settle();
+}
+
+fn without_app() -> TestCluster {
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, 1);
+    pass(&mut world, 150);
+    deploy(&mut world, 0);
+    world
+}
+
+fn newest(world: &TestCluster) -> &StackRevision {
+    world.state.stack("shop").and_then(|it| it.newest()).expect("deployed")
+}
+
+/// One leader's rounds for `web`, which had `before`. The other route serves many requests well.
+fn visit(world: &mut TestCluster, before: Round, rounds: &[Round]) -> DeployOutcome {
+    let (mut trials, mut counted) = (Trials::default(), NodeTraffic::default());
+    let (node, step) = (world.node("m1"), newest(world).at.0 / 1_000 - 5);
+    for &round in rounds {
+        let mut findings = Findings::default();
+        for (name, old, new) in [("web", before, round), ("busy", GOOD, (500, 0, 0))] {
+            let id = world.state.service_named(name).expect("there").id;
+            let (own, (served, not_found, errors)) = (counted.services.entry(id).or_default(), new);
+            own.requests += served + errors;
+            own.not_found += not_found;
+            own.outcomes
+                .get_or_insert_default()
+                .add(RequestOutcomes { served, errors, timeouts: 0 }, None);
+            let (requests, not_found, errors) = (25 * (old.0 + old.2), 25 * old.1, 25 * old.2);
+            let past = RequestStats { requests, errors, not_found, ..RequestStats::default() };
+            findings.past_traffic.insert(id, vec![(node, TrafficSteps::from([(step, past)]))]);
+        }
+        findings.traffic.push((node, counted.clone()));
+        control(world, &mut trials, findings);
+        pass(world, 2);
+    }
+    crate::outcomes::of_revision(&world.state, newest(world), world.now).expect("recorded")
+}
+
+#[test]
+fn deploy_fails_exactly_if_a_route_stays_worse() {
+    for (before, rounds, outcome) in [
+        (GOOD, vec![GOOD; 14], Served),
+        (GOOD, vec![ERRORS; 36], Failed),
+        (GOOD, vec![(2, 0, 2); 45], Failed),
+        (GOOD, vec![MISSING; 36], Failed),
+        (GOOD, [vec![ERRORS; 20], vec![GOOD; 12]].concat(), Served),
+        (GOOD, [vec![MISSING; 3], vec![SILENT; 20]].concat(), Served),
+        (ERRORS, vec![ERRORS; 14], Served),
+        (MISSING, vec![MISSING; 14], Served),
+        (SILENT, vec![SILENT; 3], Served),
+    ] {
+        assert_eq!(visit(&mut without_app(), before, &rounds), outcome, "{before:?} {rounds:?}");
+    }
+}
+
+#[test]
+fn baseline_outlasts_a_leader_and_a_failed_deploy() {
+    let mut world = without_app();
+    assert_eq!(visit(&mut world, GOOD, &[ERRORS]), Pending);
+    assert_eq!(visit(&mut world, ERRORS, &[ERRORS; 36]), Failed);
+    let failures = newest(&world).terms.route_failures().join("\n");
+    assert!(failures.starts_with("web: ") && failures.ends_with("0 of 100 before"), "{failures}");
+    for (replicas, round, outcome) in [(1, ERRORS, Failed), (2, GOOD, Served)] {
+        deploy(&mut world, replicas);
+        assert_eq!(visit(&mut world, ERRORS, &[round; 36]), outcome);
+    }
+}
+
+#[test]
+fn repeated_deploy_needs_good_answers() {
+    let mut world = without_app();
+    visit(&mut world, GOOD, &[ERRORS; 36]);
+    for (round, outcome) in [(SILENT, Failed), (GOOD, Served)] {
+        let deploy = world.state.deploy_of("shop", None).expect("deployed");
+        assert!(!crate::operations::deploy::is_settled(&world.state, &deploy, world.now));
+        let begin = crate::command::VolumeChange::Begin(OperationKind::Deploy(deploy).into());
+        world.propose(begin.into()).expect("begun");
+        assert_eq!(visit(&mut world, ERRORS, &[round; 20]), outcome);
+    }
+}
