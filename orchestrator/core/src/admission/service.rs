@@ -106,10 +106,21 @@ pub(super) fn keep_data(
 }
 
 /// The same for a service that `docker stack deploy` creates again. Outside of stacks, a name may be
-/// reused for anything.
+/// reused for anything but the same database.
 pub(super) fn keep_former_data(state: &State, command: &Command) -> Result<(), Refusal> {
     let Command::CreateService { spec, .. } = command else { return Ok(()) };
-    let removed = spec.stack().map(|it| former::of_stack(state, it)).unwrap_or_default();
+    let removed = match spec.stack() {
+        Some(stack) => former::of_stack(state, stack),
+        None => {
+            let claims = state.claims_of(&spec.name, 1);
+            let all = claims.iter().filter_map(|it| it.1.former.clone());
+            all.filter(|it| {
+                it.spec.stack().is_none()
+                    && data_loss::is_same_program(&it.spec.task_template, &spec.task_template)
+            })
+            .collect()
+        }
+    };
     let old =
         removed.iter().find(|it| it.spec.name == spec.name).map(|it| former::revived(state, it));
     let losses = old.map(|old| data_loss::find(state, &old, spec, &|_, _| false));

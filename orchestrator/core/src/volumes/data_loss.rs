@@ -290,7 +290,7 @@ pub(crate) fn describe(services: &[(String, Vec<Loss>)]) -> Vec<String> {
 fn how_to_accept(service: &str, names: &[&str]) -> String {
     format!(
         "If you have copied that data, or {service} can do without it, pass --accept-data-loss \
-         (other clients: give the service the label {ACCEPT_DATA_LOSS_LABEL}={}). No file is deleted",
+         (`service create` and other clients: give the service the label {ACCEPT_DATA_LOSS_LABEL}={}). No file is deleted",
         names.join(",")
     )
 }

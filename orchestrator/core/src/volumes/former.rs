@@ -1,4 +1,4 @@
-//! Remembers on its claims where a stack's removed service had its data, so that
+//! Remembers on its claims where a removed service had its data, so that
 //! [`data_loss`](super::data_loss) judges its successor as it would an update.
 
 use std::collections::BTreeMap;

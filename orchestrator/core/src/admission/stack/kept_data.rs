@@ -55,7 +55,7 @@ impl DryRun {
                     left.extend(data_loss::left_behind(&self.state, name));
                 }
                 data_loss::of_replaced(states, old, &newcomers, &follows).or_else(|| {
-                    let heirs = early_heirs(before, &history, request, name);
+                    let heirs = early_heirs(before, stack, &history, request, name);
                     data_loss::of_replaced_in_steps(states, old, heirs, &follows)
                 })
             } else if is_settled || former::was_dropped(before, old) {
@@ -80,21 +80,50 @@ fn has_dropped(state: &State, stack: &str, request: &StackRequest, service: &str
     previous.is_some_and(|it| lists(it, service))
 }
 
-/// The services with data that the request's previous version has added beside `old`.
+/// The services with data that were added beside `old`, and have taken over its route or a client.
+/// Without that, the file only removes one of two.
 fn early_heirs<'a>(
     state: &State,
+    stack: &str,
     history: &[&StackRequest],
     request: &'a StackRequest,
     old: &str,
 ) -> Vec<&'a ServiceSpec> {
+    let prefix = format!("{stack}_");
+    let names =
+        |word: &str, service: &str| word == service || service.strip_prefix(&prefix) == Some(word);
+    let route = |spec: &ServiceSpec| {
+        let mut own = spec.labels.clone();
+        own.retain(|key, _| key.starts_with("swarmctl.route."));
+        own
+    };
+    let has_taken_over = |was: &ServiceSpec, new: &ServiceSpec| {
+        if was.name == old {
+            return !route(was).is_empty() && route(was) == route(new);
+        }
+        let client = request.services.iter().filter(|it| it.name == was.name);
+        client
+            .flat_map(variable_words)
+            .filter(|it| names(it.1, &new.name))
+            .any(|(variable, _)| variable_words(was).any(|it| it.0 == variable && names(it.1, old)))
+    };
     let previous = history.iter().rfind(|it| is_version_of(request, it));
-    let earlier = history.iter().filter(|it| lists(it, old)).nth_back(1);
     let added = request.services.iter().filter(|new| {
+        let earlier = history.iter().rfind(|it| lists(it, old) && !lists(it, &new.name));
         previous.is_some_and(|it| lists(it, old) && lists(it, &new.name))
-            && earlier.is_some_and(|it| !lists(it, &new.name))
+            && earlier.is_some_and(|it| it.services.iter().any(|was| has_taken_over(was, new)))
             && state.service_named(&new.name).is_some_and(|it| writes_data(it))
     });
     added.collect()
+}
+
+/// Each variable's name, with each word of its value that may be a host name.
+fn variable_words(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &str)> {
+    let lines = spec.task_template.container_spec.iter().flat_map(|it| &it.env);
+    lines.filter_map(|it| it.split_once('=')).flat_map(|(name, value)| {
+        let value = value.split_once("://").map_or(value, |it| it.1);
+        value.split([':', '/', '@', ',', ';', '=', ' ']).map(move |word| (name, word))
+    })
 }
 
 /// The newcomers that may take the place of a service which an earlier deploy has dropped. There are

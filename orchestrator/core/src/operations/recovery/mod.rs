@@ -245,7 +245,12 @@ fn prepared(Source { spec, backup, reader, facts }: Source<'_>) -> Step<Backup> 
     for used in backup.repositories.iter_mut().filter(|it| it.name == *name) {
         used.access = spec.access.clone();
     }
-    recovery::expect_snapshots(&mut backup, listed);
+    // `add_strays` names a repository that cannot be read.
+    let mut all = listed.to_vec();
+    for other in backup.repositories.iter().filter(|it| it.name != *name) {
+        all.extend_from_slice(facts.snapshots(reader, &other.access)?.unwrap_or_default());
+    }
+    recovery::expect_snapshots(&mut backup, &all);
     Ok(backup)
 }
 

@@ -610,7 +610,18 @@ fn rename_over_two_deploys_needs_its_data() {
         ("db app a:/d;;side tool;store app:2 b:/d", false),
         ("db redis a:/data;;store valkey b:/data", false),
         ("db app a:/d, two app c:/d;two app c:/d;two app c:/d, store app b:/d", false),
-        ("db app a:/d;db app a:/d, store app b:/d;store app b:/d", false),
+        (
+            "db app a:/d, c x H=db:1;db app a:/d, to app b:/d, c x H=db:1;to app b:/d, c x H=to:1",
+            false,
+        ),
+        (
+            "db app a:/d, c x H=db;db app a:/d, to app b:/d;db app:2 a:/d, to app b:/d;to app b:/d, c x H=to",
+            false,
+        ),
+        (
+            "db redis a:/data, c x A=db;db redis a:/data, two redis b:/data;two redis b:/data, c x B=two",
+            true,
+        ),
         ("db app a:/d;;store app a:/d", true),
         ("db app a:/d;;worker app", true),
         ("db app a:/d;db app a:/d, store app a:/d;store app a:/d", true),
@@ -644,5 +655,25 @@ fn built_service_is_recognised_although_its_image_is_renamed_with_it() {
     for (mount, is_same) in [("b:/data", true), ("b:/other", false)] {
         let (old, new) = (task(line("db", "a:/data")), task(line("store", mount)));
         assert_eq!(is_same_program(&old, &new), is_same);
+    }
+}
+
+#[test]
+fn database_outside_of_a_stack_is_not_created_again_on_other_data() {
+    for (old, new, passes) in [
+        ("postgres:17 a:PG/data", "postgres:17 b:PG/data", false),
+        ("postgres:17 a:PG/data", "postgres:17 a:PG/data", true),
+        ("postgres:17 a:PG/data", "mysql b:/var/lib/mysql", true),
+        ("app a:/d", "app b:/d", true),
+    ] {
+        let mut world = TestCluster::with_workers(0);
+        world.create(&spec("db", old).to_string());
+        world.advance(LONG);
+        world.remove("db");
+        world.advance(LONG);
+        let spec = serde_json::from_value(spec("db", new)).expect("a spec");
+        let command = Command::CreateService { spec, registry_auth: None };
+        let admitted = admit(&world.state, command.into(), Context::simulated(world.now));
+        assert_eq!(admitted.is_ok(), passes, "{old} -> {new}");
     }
 }

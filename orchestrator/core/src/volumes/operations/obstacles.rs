@@ -64,9 +64,10 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
     if spec.source.is_some() {
         found.extend(unplaceable(state, spec, node));
     }
-    if matches!(spec.kind, OperationKind::Move { .. } | OperationKind::Revert)
-        && is_ready(state, from)
-    {
+    // A reader must not keep lost data from being restored.
+    let has_copy =
+        state.volumes_on(from).any(|it| spec.volumes.contains(&it.name) && it.is_intact());
+    if spec.source.is_some() && has_copy && is_ready(state, from) {
         found.extend(readers_left_behind(state, spec));
     }
     found.dedup();
@@ -74,27 +75,34 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
 }
 
 /// Nodes do not look for a path that services only read, so it has no record that could move along.
-/// Another stack's mount of a parent, such as a file browser's, is not this data.
+/// Another stack's mount of a parent, such as a file browser's, is not this data. Nor is a global
+/// service's, such as a monitor's.
 fn readers_left_behind(state: &State, spec: &OperationSpec) -> Vec<String> {
-    let live = state
-        .tasks_on(spec.origin())
-        .filter(|it| matches!(it.slot, Slot::Replica(_)) && !it.status.state.is_terminal());
+    let live = state.tasks_on(spec.origin()).filter(|it| !it.status.state.is_terminal());
     let found = live.filter_map(|task| {
         let (service, all) = (state.service(task.service)?, mounts::of_task(state, task));
-        if !is_interruptible(state, service) || all.iter().any(|it| spec.volumes.contains(&it.name)) {
+        if !is_interruptible(state, service) || all.iter().any(|it| spec.volumes.contains(&it.name))
+        {
             return None;
         }
+        let is_replica = matches!(task.slot, Slot::Replica(_));
         let moved = spec.volumes.iter().find(|name| {
             let is_of_stack = || {
                 let stack = service.spec.stack();
-                stack.is_some() && state.services_mounting(name).iter().any(|it| it.0.spec.stack() == stack)
+                is_replica
+                    && stack.is_some()
+                    && state.services_mounting(name).iter().any(|it| it.0.spec.stack() == stack)
             };
-            all.iter().any(|it| !it.writes && (name.contains(&it.name) || it.name.contains(name) && is_of_stack()))
+            all.iter().any(|it| {
+                !it.writes && (name.contains(&it.name) || it.name.contains(name) && is_of_stack())
+            })
         })?;
-        Some(format!(
-            "{} would go on reading the old copy of {moved}; mount exactly that path in it too, so that it follows, or scale it to 0 first",
-            service.spec.name
-        ))
+        let way = if is_replica {
+            "mount exactly that path in it too, so that it follows, or scale it to 0 first"
+        } else {
+            "first give it a constraint that excludes that node"
+        };
+        Some(format!("{} would go on reading the old copy of {moved}; {way}", service.spec.name))
     });
     found.collect()
 }

@@ -141,6 +141,16 @@ fn move_leaves_no_reader_on_the_old_copy() {
         let spec = request::to_move(&world.state, &wish).expect("found").expect("another node");
         let found = super::obstacles::find(&world.state, &spec).join("\n");
         assert_eq!(!found.contains("proxy would go on reading"), passes, "{path}: {found}");
+        let kind = model::object::OperationKind::Restore {
+            repository: "vault".into(),
+            replica: model::object::Replica { service: "app".into(), slot: 1 },
+            snapshot: "abc".into(),
+            rehearsal: None,
+            saved_as: Default::default(),
+        };
+        let found =
+            super::obstacles::find(&world.state, &OperationSpec { kind, ..spec }).join("\n");
+        assert_eq!(!found.contains("proxy would go on reading"), passes, "{path}: {found}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use model::exclusive::exclusive_mounts;
 use model::object::{FormerService, Service, Volume};
 
 use crate::State;
@@ -14,9 +15,10 @@ impl State {
         let name = &service.spec.name;
         let has_worked =
             self.claimed_by(name).iter().any(|it| !has_never_worked(self, service, it));
-        let former = (has_worked && service.spec.stack().is_some()).then(|| FormerService {
-            spec: outline(service),
-            is_settled: former::was_dropped(self, service),
+        let is_database =
+            service.job.is_none() && exclusive_mounts(service.task()).next().is_some();
+        let former = (has_worked && (is_database || service.spec.stack().is_some())).then(|| {
+            FormerService { spec: outline(service), is_settled: former::was_dropped(self, service) }
         });
         self.put_former(name, former);
     }
