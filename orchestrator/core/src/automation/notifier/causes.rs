@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
 use model::object::NoticeStatus::{Failed, Firing};
 use model::object::{
-    AnswerBaseline, IncidentEvidence, IncidentKind, Notice, NoticeCause, Rollout, RolloutKind,
-    RolloutState, Service,
+    AnswerBaseline, AnswerVerdict, IncidentEvidence, IncidentKind, Notice, NoticeCause, Rollout,
+    RolloutKind, RolloutState, Service,
 };
 use model::{Millis, ServiceId, Timestamp};
 
@@ -122,7 +122,8 @@ pub(super) fn of_problem(
     let updating =
         state.updating().take_while(|_| is_of_requests).filter_map(|it| state.service(it));
     let behind = updating.filter(|it| state.witnesses(it).contains(&id));
-    let change = [service].into_iter().chain(behind).find_map(|it| under_way(state, it))?;
+    let change = [service].into_iter().chain(behind).find_map(|it| under_way(state, it));
+    let change = change.or_else(|| judged_by(state, service).filter(|_| is_of_requests))?;
     // A problem from before the change must not stand in for its failure, unless its start is
     // that of an earlier failure.
     let is_older = problem.since.is_some_and(|it| Some(it.0) < start_of(state, &change))
@@ -222,6 +223,17 @@ fn under_way(state: &State, service: &Service) -> Option<NoticeCause> {
     deploy.or(running.map(|it| of_rollout(service, it)))
 }
 
+/// The deploy that waits for the answers of the service's route, even if it has not changed that.
+fn judged_by(state: &State, service: &Service) -> Option<NoticeCause> {
+    let stack = service.spec.stack()?;
+    let revision = state.stack(stack)?.pending()?;
+    let route = revision.terms.routes.get(&service.spec.name)?;
+    let has_ended =
+        state.last_deploy(stack, revision.number).is_some_and(|it| it.step.phase.is_final());
+    (route.usage.is_some() && route.answers.verdict == AnswerVerdict::Doubtful && !has_ended)
+        .then(|| NoticeCause::Deploy { stack: stack.to_owned(), revision: revision.number })
+}
+
 /// When the version that failed ceased to serve; `None` while it does.
 fn withdrawn_at(state: &State, service: &Service, failure: &Notice) -> Option<Timestamp> {
     let Some(rollout) = &service.rollout else {
@@ -234,6 +246,7 @@ fn withdrawn_at(state: &State, service: &Service, failure: &Notice) -> Option<Ti
     };
     match (rollout.kind, rollout.answers.as_ref().map(|it| it.baseline)) {
         (RolloutKind::Update, _) if Some(rollout.started_at) <= began => None,
+        (RolloutKind::Rollback, _) if Some(rollout.started_at) < began => None,
         (RolloutKind::Rollback, _) | (_, Some(AnswerBaseline::Inherited)) => rollout.ended_at,
         (_, Some(AnswerBaseline::Since(end))) => Some(end),
         _ => Some(rollout.started_at),

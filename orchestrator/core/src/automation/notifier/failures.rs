@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
 use model::object::{
-    Answers, DeployOutcome, Notice, NoticeCause, NoticeStatus, Rollout, RolloutState,
-    RunProblemKind, Service, StackHistory, StackRevision,
+    AnswerVerdict, Answers, DeployOutcome, Notice, NoticeCause, NoticeStatus, Rollout,
+    RolloutState, RunProblemKind, Service, StackHistory, StackRevision,
 };
 use model::{Millis, ServiceId, Timestamp};
 
@@ -99,6 +99,7 @@ impl Search<'_> {
         };
         let is_undone = outcome == Some(DeployOutcome::RolledBack);
         let has_failed = outcome == Some(DeployOutcome::Failed)
+            || revision.terms.has_route(AnswerVerdict::Worse)
             || (outcome == Some(DeployOutcome::Superseded)
                 && services().any(|it| bad_answers(it, revision.at).is_some()));
         if !is_undone && !has_failed && updates.is_empty() {
@@ -129,6 +130,12 @@ impl Search<'_> {
         let troubled = BTreeSet::from_iter(left.filter_map(harmed));
         notice.services.extend(changed().map(|it| it.id).filter(|it| troubled.contains(it)));
         self.add_harm(&mut notice, revision.at, is_undone);
+        let worse = revision.terms.routes.iter().filter(|(_, it)| it.answers.are_worse());
+        for ((name, _), figures) in worse.zip(revision.terms.route_failures()) {
+            let id = state.service_named(name).map(|it| it.id);
+            say(&mut notice, &format!("{figures}."), id);
+            notice.services.extend(id);
+        }
         // The reason may be a service that the deploy has not changed.
         if notice.summary.len() == headline && !is_undone {
             let own = self

@@ -499,3 +499,37 @@ fn proxies_of_an_app_that_answers_with_errors_are_one_problem() {
         assert!(it.one_notice(120).contains("RESOLVED"));
     }
 }
+
+#[test]
+fn deploy_that_fails_by_an_unchanged_route_is_one_cause_with_its_figures() {
+    use model::object::{AnswerVerdict, Answers, RouteAnswers, RouteUsage};
+
+    let judge = |it: &mut Watched, verdict| {
+        let answers = Answers { verdict, requests: 40, errors: 39, ..Answers::default() };
+        let route =
+            RouteAnswers { answers, usage: Some(RouteUsage::default()), ..RouteAnswers::default() };
+        let routes = BTreeMap::from([("a".to_owned(), route)]);
+        let record = Command::RecordRoutes { stack: "shop".to_owned(), number: 2, routes };
+        it.world.propose(record).expect("accepted");
+    };
+    for is_verdict_first in [true, false] {
+        let mut it = Watched::new(ChannelKind::Ntfy);
+        it.deploy_behind(&["a"], "app:1");
+        it.run(60);
+        it.deploy_behind(&["a", "b"], "app:1");
+        let since = it.world.now;
+        judge(
+            &mut it,
+            if is_verdict_first { AnswerVerdict::Worse } else { AnswerVerdict::Doubtful },
+        );
+        let mut sent = it.run(20);
+        it.record("a", IncidentKind::Errors, Some(outage(since, it.world.now)));
+        sent.extend(it.run(20));
+        judge(&mut it, AnswerVerdict::Worse);
+        sent.extend(it.run(200));
+        assert_eq!(sent.concat().matches("\n\n").count(), 1, "{sent:?}");
+        it.record("a", IncidentKind::Errors, None);
+        sent.push(it.one_notice(120));
+        assert!(sent.concat().contains("a: 39 of 40 requests failed"), "{sent:?}");
+    }
+}
