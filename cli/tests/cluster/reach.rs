@@ -132,7 +132,8 @@ async fn a_server_that_is_not_known_gets_nothing() {
     assert!(done.err.contains("--tlscacert"), "{}", done.err);
 }
 
-/// A manager of the cluster `id` that hangs up on every request but `/info`, and is then gone.
+/// A manager of the cluster `id` that hangs up on every request but those with which a client
+/// begins, and is then gone.
 /// Returns its address, and its task, which ends with that request's first line.
 fn dying_manager(
     world: &TestCluster,
@@ -146,7 +147,7 @@ fn dying_manager(
             let mut stream = BufReader::new(listener.accept().await.expect("a client").0);
             let mut line = String::new();
             stream.read_line(&mut line).await.expect("a request");
-            if !line.starts_with("GET /info") {
+            if !line.starts_with("GET /info") && !line.starts_with("GET /dashboard/") {
                 return line;
             }
             let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{info}", info.len());
@@ -170,6 +171,36 @@ async fn a_read_is_repeated_on_another_manager_and_a_write_is_not() {
     let lost = writer.post::<_, Value>("/secrets/create", &secret).await;
     assert!(matches!(lost, Err(CallError::Broken { .. })), "{lost:?}");
     assert_eq!(writer.get::<Value>("/secrets").await.expect("the second answers"), json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dashboard_goes_on_with_another_manager() {
+    let world = TestCluster::stopped(0);
+    let id = world.get("/swarm").await["ID"].clone();
+    let (first, request) = dying_manager(&world, "first.sock", &id);
+    let mut dashboard = Command::new(env!("CARGO_BIN_EXE_swarmctl"))
+        .args(["-H", &format!("{first},{}", world.host()), "dashboard"])
+        .env_clear()
+        .env("HOME", world.path(""))
+        .stdout(std::process::Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("it starts");
+    let mut output = BufReader::new(dashboard.stdout.take().expect("piped")).lines();
+    let browse = async {
+        let url = output.next_line().await.expect("text").expect("a line");
+        let (host, key) = url.trim_start_matches("http://").split_once("/?key=").expect("a key");
+        let (_, port) = host.split_once(':').expect("a port");
+        let mut browser = tokio::net::TcpStream::connect(host).await.expect("it listens");
+        let head =
+            format!("GET /nodes HTTP/1.1\r\nhost: {host}\r\ncookie: swarmctl-{port}={key}\r\n\r\n");
+        browser.write_all(head.as_bytes()).await.expect("it reads");
+        let status = BufReader::new(browser).lines().next_line().await.expect("text");
+        assert_eq!(status.as_deref(), Some("HTTP/1.1 200 OK"));
+        assert!(request.await.expect("it died").starts_with("GET /nodes"));
+    };
+    let limit = std::time::Duration::from_secs(60);
+    tokio::time::timeout(limit, browse).await.expect("it does not hang");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! A manager's Prometheus metrics and scrape targets.
 
 use model::metrics::Page;
+use model::object::{Incident, IncidentEvidence, IncidentKind};
 use model::spec::Availability;
 use orchestrator::metrics::{discovery, of_state};
 use orchestrator_core::command::Command;
@@ -126,4 +127,23 @@ fn health_and_the_worst_problem_of_each_object_are_those_of_status() {
         samples,
         ["swarmctl_health 3", r#"swarmctl_problem_severity{kind="node",name="w1"} 3"#]
     );
+}
+
+#[tokio::test]
+async fn incident_has_a_series_with_its_start_while_status_lists_it() {
+    let client = Client::new(1);
+    client.create(&service("web")).await;
+    let web = client.cluster.state().service_named("web").expect("a service").id;
+    let since = model::Timestamp(90_000);
+    let evidence = IncidentEvidence::Occurrences(vec![since]);
+    let open = Incident { since, deploy: None, suspects: Default::default(), evidence };
+    for (incident, start) in [(Some(Box::new(open)), Some(90.0)), (None, None)] {
+        let key = (web.0, IncidentKind::Crashes);
+        client.cluster.apply(vec![Command::RecordIncident { key, incident }]);
+        let page = of_state(&model_state(&client));
+        let series = r#"swarmctl_incident_start_timestamp_seconds{name="web",check="crashes"}"#;
+        assert_eq!(value(&page, series), start, "{page}");
+        let status = client.get("/status").await.ok().to_string();
+        assert_eq!(status.contains("web has crashed"), start.is_some(), "{status}");
+    }
 }
