@@ -47,7 +47,7 @@ pub struct RunArgs {
     /// Run an existing job now, whatever its schedule; give its name in place of IMAGE
     #[arg(long, conflicts_with = "rm")]
     now: bool,
-    /// Remove the job when it is done, whether it succeeded or not
+    /// Remove the job when it is done, whether it succeeded or not; no effect with --detach
     #[arg(long)]
     rm: bool,
     /// Do not print the tasks' output
@@ -111,7 +111,8 @@ pub async fn run(client: &Client, command: &JobCommand) -> anyhow::Result<ExitCo
 
 async fn run_new(client: &Client, args: &RunArgs) -> anyhow::Result<ExitCode> {
     let mut spec = args.create.job_spec()?;
-    if args.rm {
+    // Whoever detaches may read the result at any later time.
+    if args.rm && !args.create.wait().is_detached() {
         spec.labels.insert(AUTO_REMOVE_LABEL.to_owned(), "true".to_owned());
     }
     let id = service::create(client, &args.create, spec).await?;

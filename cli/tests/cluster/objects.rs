@@ -124,4 +124,6 @@ async fn a_job_is_run_to_its_end_and_a_failing_one_says_so() {
     assert_eq!(world.run("job run --rm --exit-code --no-logs demo/web:fails").await.code, 3);
     assert_eq!(world.ok("job ls -q").await, "", "--rm removes it all the same");
     world.ok("job run --mode global --rm --no-logs demo/web:1").await;
+    world.ok("job run --rm --detach --name later demo/web:1").await;
+    assert!(!world.ok("service inspect later").await.contains("swarmctl.auto-remove"));
 }
