@@ -67,6 +67,12 @@ impl Listed {
         self.tags.iter().any(|it| it == tag)
     }
 
+    /// Another service may have shared the volume, and have asked for a longer history.
+    fn may_expire_with(&self, subject: &str, keep: Retention) -> bool {
+        self.has(&format!("of={subject}"))
+            || self.state().is_some() && self.has(&retention_tag(keep))
+    }
+
     /// `None` unless it was saved whole.
     fn state(&self) -> Option<SnapshotState> {
         let states = [SnapshotState::Broken, SnapshotState::Suspect, SnapshotState::Verified];
@@ -153,6 +159,10 @@ pub(super) async fn retire(restic: Restic, cluster: String, successors: Vec<Stri
         backoff.pause().await;
     }
     Err(permanent(LOCKED))
+}
+
+fn retention_tag(Retention { last, daily, weekly, monthly }: Retention) -> String {
+    format!("keep={last}:{daily}:{weekly}:{monthly}")
 }
 
 fn volume_tag(key: &str, name: &str, value: &str) -> String {
@@ -331,6 +341,7 @@ pub(super) async fn mark(
     context: &Context,
     series: &SnapshotSeries,
     mut outcome: OperationOutcome,
+    keep: Retention,
     is_manual: bool,
     comparison: Option<Comparison>,
 ) -> Result<OperationOutcome> {
@@ -359,6 +370,7 @@ pub(super) async fn mark(
     tags.extend(outcome.state.is_good().then(|| COMPLETE.to_owned()));
     tags.extend(new.sizes.iter().map(|(name, size)| volume_tag("size", name, &size.to_string())));
     tags.extend(is_manual.then(|| MANUAL.to_owned()));
+    tags.push(retention_tag(keep));
     let mut tagged = Ok(());
     if own.state().is_none() {
         tagged = restic.run(&["tag", "--add", &tags.join(","), &own.id], Priority::Normal).await;
@@ -401,15 +413,15 @@ pub(super) async fn forget_expired(
     spared: Option<String>,
 ) -> Result<()> {
     let restic = context.restic(&series.access)?;
-    let all = list(&restic, &["--host", &series.cluster, "--tag", OURS]).await?;
+    let mut all = list(&restic, &["--host", &series.cluster, "--tag", OURS]).await?;
+    all.retain(|it| it.may_expire_with(&series.subject, keep));
     let (whole, partial): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.state().is_some());
     let whole = Vec::from_iter(whole.into_iter().map(Listed::describe));
     let new = whole.iter().find(|it| it.id == newest).ok_or_else(|| permanent(NOT_SAVED))?;
     let own = retention::series_of(new, &whole, &series.former_subjects);
     let mut ids = retention::expired(&own, new, keep, &jiff::tz::TimeZone::system());
     ids.retain(|it| Some(*it) != spared.as_deref());
-    let partial = partial.iter().filter(|it| it.describe().subject == series.subject);
-    ids.extend(partial.map(|it| it.id.as_str()));
+    ids.extend(partial.iter().map(|it| it.id.as_str()));
     if ids.is_empty() {
         return Ok(());
     }
@@ -442,6 +454,28 @@ pub(super) async fn new_snapshot(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn snapshot_of_another_service_expires_only_by_its_own_retention() {
+        let keep = Retention { last: 2, daily: 0, weekly: 0, monthly: 0 };
+        for (tags, expected) in [
+            ("of=worker.1", true),
+            ("of=worker.1,complete,keep=2:0:0:12", true),
+            ("of=app.1,complete,keep=2:0:0:0", true),
+            ("of=app.1,complete,keep=2:0:0:12", false),
+            ("of=app.1,complete", false),
+            ("of=app.1", false),
+        ] {
+            let listed = Listed {
+                id: String::new(),
+                original: None,
+                time: jiff::Timestamp::UNIX_EPOCH,
+                hostname: String::new(),
+                tags: tags.split(',').map(str::to_owned).collect(),
+            };
+            assert_eq!(listed.may_expire_with("worker.1", keep), expected, "{tags}");
+        }
+    }
 
     #[test]
     fn retirement_lasts_until_the_cluster_saves_itself_there_again() {

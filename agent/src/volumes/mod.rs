@@ -214,7 +214,8 @@ impl Context {
             VolumeJob::Verify(job) => return verify::run(&self, job).await,
             VolumeJob::Complete { series, outcome, retention, is_manual, comparison } => {
                 let restored = comparison.as_ref().and_then(|it| it.restored.clone());
-                let outcome = backup::mark(&self, &series, outcome, is_manual, comparison).await?;
+                let outcome =
+                    backup::mark(&self, &series, outcome, retention, is_manual, comparison).await?;
                 // The service's data goes back to it, and no good snapshot has that data yet.
                 let spared = restored.filter(|_| !outcome.state.is_good());
                 backup::forget_expired(&self, &series, &outcome.snapshot, retention, spared)
