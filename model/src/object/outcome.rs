@@ -155,6 +155,14 @@ impl fmt::Display for RouteAnswers {
         if old_requests > 0 {
             write!(f, ", and {old_errors} of {old_requests} before")?;
         }
+        if self.answers.verdict == AnswerVerdict::Unobserved {
+            f.write_str("; no later request has shown whether that was only a restart")?;
+        } else if self.answers.are_worse() && self.not_found > 0 {
+            f.write_str(
+                "; if its pages are meant to be gone, deploy it once with \
+                 `deploy.update_config.failure_action: continue`",
+            )?;
+        }
         Ok(())
     }
 }

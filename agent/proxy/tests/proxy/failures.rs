@@ -15,6 +15,15 @@ async fn a_request_that_reached_no_task_goes_to_another_with_its_body() {
 }
 
 #[tokio::test]
+async fn missing_page_is_counted_and_is_no_error() {
+    let harness = Harness::new(&[], &[1]);
+    harness.expect("GET /no-such-page", 404, &[]).await;
+    harness.expect("GET /", 200, &[]).await;
+    let traffic = &harness.proxy.traffic().services[&SERVICE];
+    assert_eq!((traffic.not_found, traffic.outcomes.map(|it| it.failed())), (1, Some(0)));
+}
+
+#[tokio::test]
 async fn only_idempotent_requests_are_repeated() {
     let harness = Harness::new(&[], &[CRASHING, BUSY, 1]);
     for _ in 0..3 {

@@ -261,6 +261,7 @@ async fn respond(
         (_, "/verify") if request.headers().contains_key("cookie") => {
             response = response.header("remote-user", "ann").header("set-cookie", "renewed=1")
         }
+        (_, "/no-such-page") => response = response.status(404),
         (_, "/verify") => response = response.status(302).header("location", "/login"),
         _ if request.headers().contains_key("upgrade") => {
             let upgrade = hyper::upgrade::on(&mut request);

@@ -102,16 +102,28 @@ fn is_change_applied(service: &Service) -> bool {
 fn route_warning(state: &State, service: &Service, now: Timestamp) -> Option<String> {
     let stack = service.spec.stack()?;
     let revision = state.stack(stack)?.newest()?;
-    let route = revision.terms.routes.get(&service.spec.name)?;
-    let deploy = state.last_deploy(stack, revision.number)?;
+    if !revision.may_have_served() || !state.is_routed(&service.spec) {
+        return None;
+    }
+    state.last_deploy(stack, revision.number).filter(|it| now.since(it.since) < REPORT_TIME)?;
+    let measured = |it: &Service| {
+        let rollout = it.rollout.as_ref().filter(|it| it.started_at >= revision.at)?;
+        Some(rollout.answers.as_deref().copied().unwrap_or_default())
+    };
+    let Some(route) = revision.terms.routes.get(&service.spec.name) else {
+        let has_note = service.meta.created_at >= revision.at
+            || measured(service)
+                .is_some_and(|it| it.requests > 0 || answers(state, service).is_some());
+        return (!has_note).then(|| {
+            "its answers were not judged; `swarmctl status` reports server errors".to_owned()
+        });
+    };
     let says_so = |it: &Service| {
-        it.rollout.as_ref().is_some_and(|it| it.started_at >= revision.at)
-            && it.answers().copied().unwrap_or_default().verdict == route.answers.verdict
-            && answers(state, it).is_some()
+        measured(it).is_some_and(|it| {
+            (it.verdict, it.errors > 0) == (route.answers.verdict, route.answers.errors > 0)
+        }) && answers(state, it).is_some()
     };
     (matches!(route.answers.verdict, AnswerVerdict::Poor | AnswerVerdict::Unobserved)
-        && revision.may_have_served()
-        && now.since(deploy.since) < REPORT_TIME
         && !state.siblings(service).chain([service]).any(says_so))
     .then(|| route.to_string())
 }

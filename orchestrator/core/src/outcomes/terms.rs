@@ -85,7 +85,7 @@ fn earlier_route(state: &State, service: &Service, now: Timestamp) -> Option<Rou
             (seen.old_requests, seen.old_errors, AnswerBaseline::Inherited)
         }
         AnswerVerdict::Good | AnswerVerdict::Poor if is_recent => {
-            (seen.requests, seen.errors, AnswerBaseline::Since(end))
+            (seen.requests, seen.errors.saturating_sub(route.not_found), AnswerBaseline::Since(end))
         }
         _ => return None,
     };

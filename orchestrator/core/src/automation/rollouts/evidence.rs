@@ -168,7 +168,8 @@ impl Evidence {
                 && self.streak_since >= Some(self.held_at.max(start) + WARM_UP)
                 && test(&all, all.errors as f64, limit) == Finding::Worse
         };
-        let may_be_gap = self.is_indirect && self.held_at > start;
+        let may_be_gap =
+            self.is_indirect && (self.held_at > start || self.active_at < start + WARM_UP);
         let hangs = stuck > 0 && now >= start + SLOW_START + WARM_UP;
         let never_answers = all.errors >= all.requests.max(OUTAGE_ERRORS)
             && error_rate(old) < 0.5
@@ -273,6 +274,15 @@ mod tests {
         }
         let (verdict, _) = evidence.judge(&old, 0.0, Timestamp(0), Timestamp(70_000));
         assert_eq!(verdict, AnswerVerdict::Worse);
+    }
+
+    #[test]
+    fn one_page_view_during_a_restart_behind_a_proxy_fails_no_update() {
+        let old = figures(100, 0);
+        let mut evidence = Evidence { is_indirect: true, ..Evidence::default() };
+        evidence.add(&Round { ended: figures(3, 3), ..Round::default() }, &old, Timestamp(4_000));
+        let (verdict, _) = evidence.judge(&old, 0.0, Timestamp(0), Timestamp(40_000));
+        assert_eq!(verdict, AnswerVerdict::Poor);
     }
 
     #[test]

@@ -82,6 +82,7 @@ fn deploy_fails_exactly_if_a_route_stays_worse() {
         (GOOD, vec![MISSING; 36], Failed),
         (GOOD, [vec![ERRORS; 20], vec![GOOD; 12]].concat(), Served),
         (GOOD, [vec![MISSING; 3], vec![SILENT; 20]].concat(), Served),
+        (GOOD, [vec![ERRORS; 15], vec![SILENT; 20]].concat(), Served),
         (ERRORS, vec![ERRORS; 14], Served),
         (MISSING, vec![MISSING; 14], Served),
         (SILENT, vec![SILENT; 3], Served),

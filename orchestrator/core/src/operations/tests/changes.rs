@@ -1,6 +1,6 @@
 //! Deploys, rotations, encryption and copies of images.
 
-use model::object::{DeployOutcome, NodeTrust, RootRotation};
+use model::object::{AnswerVerdict, DeployOutcome, NodeTrust, RootRotation};
 use model::spec::{EncryptionScope, NetworkEncryption, NetworkSpec, ServiceMode};
 use model::wire::mesh::MeshReport;
 use serde_json::Value;
@@ -140,6 +140,50 @@ fn deploy_fails_when_it_is_paused_or_rolled_back() {
         bad["UpdateConfig"] = json!({"FailureAction": action});
         with_database().deploy(&[app("one")]).done().deploy(&[bad]).assert_fails(2, text);
     }
+}
+
+fn with_site(image: &str) -> [Value; 2] {
+    let labels = json!({"swarmctl.route.host": "shop.localhost", "swarmctl.route.port": "80"});
+    let task = json!({"ContainerSpec": {"Image": "one"}});
+    [app(image), json!({"Name": "site", "Labels": labels, "TaskTemplate": task})]
+}
+
+/// A deploy that has waited for this verdict on twelve responses with status 404.
+fn with_route_verdict(verdict: AnswerVerdict) -> Rig {
+    let mut rig = with_database().deploy(&with_site("one")).done().deploy(&with_site("two"));
+    rig.run_until(|it| it.root().error.is_some_and(|it| it.contains("being judged")));
+    let answers =
+        model::object::Answers { verdict, requests: 12, errors: 12, ..Default::default() };
+    let route = model::object::RouteAnswers { answers, not_found: 12, ..Default::default() };
+    let (stack, routes) = ("shop".to_owned(), [("site".to_owned(), route)].into());
+    rig.world.propose(Command::RecordRoutes { stack, number: 2, routes }).expect("recorded");
+    rig
+}
+
+#[track_caller]
+fn assert_warns(rig: &Rig, text: &str) {
+    let (state, now) = (&rig.world.state, rig.world.now);
+    let site = state.service_named("site").expect("deployed");
+    let warnings = crate::diagnosis::progress::report(state, site, Vec::new(), now).warnings;
+    assert!(warnings.iter().any(|it| it.contains(text)), "{warnings:?}");
+}
+
+#[test]
+fn worse_route_fails_a_deploy_and_its_rollback_says_that_it_is_not_judged() {
+    let mut rig = with_route_verdict(AnswerVerdict::Worse);
+    rig.assert_fails(2, "site: 12 of 12 requests failed");
+    rig.assert_fails(2, "failure_action: continue");
+    let (state, context) = (&rig.world.state, Context::simulated(rig.world.now));
+    let target = state.stack("shop").and_then(|it| it.revision(1)).expect("kept");
+    let plan = stack::roll_back(state, "shop", target, Logins::default(), false, context);
+    let _ = rig.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+    assert_warns(&rig.done(), "not judged");
+}
+
+#[test]
+fn route_that_passes_without_good_answers_has_a_warning() {
+    assert_warns(&with_route_verdict(AnswerVerdict::Poor).done(), "12 of 12");
+    assert_warns(&with_route_verdict(AnswerVerdict::Unobserved).done(), "only a restart");
 }
 
 #[test]

@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{
-    AnswerVerdict, Answers, DeployOutcome, RouteAnswers, RouteUsage, Service, StackRevision,
+    AnswerVerdict, Answers, DeployOutcome, OperationKind, RouteAnswers, RouteUsage, Service,
+    StackRevision,
 };
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::{GAP, QUIET, Window, has_found_outage, last_requests, overdue, retried};
-use crate::automation::rollouts::evidence::{Evidence, Round, figures};
+use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
 use crate::automation::traffic::Traffic;
 use crate::command::{Batch, Command};
 use crate::{State, outcomes};
@@ -31,6 +32,8 @@ pub(crate) struct Routes(BTreeMap<(ServiceId, u64), Watch>);
 struct Watch {
     window: Window,
     has_figures: bool,
+    /// A request has ended or hung after the warm-up.
+    has_warm_requests: bool,
     /// A page was served, which has ended the deploy's gap.
     has_served: bool,
     /// Until then a 404 is an error. Its body may end a round after it has begun.
@@ -48,25 +51,31 @@ struct Deploy<'a> {
 
 /// Those that lack a baseline, or whose changes are done.
 fn deploys(state: &State, now: Timestamp) -> Vec<Deploy<'_>> {
-    let mut found = Vec::new();
-    for history in state.stacks() {
-        let stack = history.name.as_str();
-        for revision in history.revisions.iter().filter(|it| !it.terms.routes.is_empty()) {
-            let is_open = match revision.outcome {
-                Some(DeployOutcome::Superseded) => state
-                    .last_deploy(stack, revision.number)
-                    .is_some_and(|it| !it.step.phase.is_final()),
-                other => other == Some(DeployOutcome::Pending),
-            };
-            if is_open && !revision.terms.has_route(AnswerVerdict::Worse) {
-                let is_applied = outcomes::is_applied(state, revision, now);
-                if is_applied || revision.terms.routes.values().any(|it| it.usage.is_none()) {
-                    found.push(Deploy { state, stack, revision, is_applied });
-                }
-            }
+    let pending = state.stacks().filter_map(|it| Some((it.name.as_str(), it.pending()?.number)));
+    let running = state.all_operations().filter_map(|it| match &it.spec.kind {
+        OperationKind::Deploy(own) if !it.step.phase.is_final() => {
+            Some((own.stack.as_str(), own.revision))
         }
-    }
-    found
+        _ => None,
+    });
+    let open = BTreeSet::from_iter(pending.chain(running)).into_iter();
+    Vec::from_iter(open.filter_map(|(stack, number)| {
+        let revision: &StackRevision = state.stack(stack)?.revision(number)?;
+        let terms = &revision.terms;
+        if terms.routes.is_empty()
+            || terms.has_route(AnswerVerdict::Worse)
+            || !matches!(revision.outcome?, DeployOutcome::Pending | DeployOutcome::Superseded)
+        {
+            return None;
+        }
+        let is_applied = outcomes::is_applied(state, revision, now);
+        (is_applied || terms.routes.values().any(|it| it.usage.is_none())).then_some(Deploy {
+            state,
+            stack,
+            revision,
+            is_applied,
+        })
+    }))
 }
 
 pub(crate) fn are_due(state: &State, now: Timestamp) -> bool {
@@ -119,7 +128,9 @@ impl Routes {
             if !routes.values().any(|it| it.answers.are_worse()) {
                 self.0.extend(watches);
             }
-            let gist = |it: &RouteAnswers| (it.answers.verdict, it.answers.old_errors, it.usage);
+            let gist = |it: &RouteAnswers| {
+                (it.answers.verdict, it.answers.errors > 0, it.answers.old_errors, it.usage)
+            };
             if routes.values().map(gist).ne(stored.values().map(gist)) {
                 commands.push(Command::RecordRoutes {
                     stack: deploy.stack.to_owned(),
@@ -235,6 +246,7 @@ impl Watch {
             overdue: overdue(deploy.state, service, &[counted]),
             is_warm,
         };
+        self.has_warm_requests |= is_warm && round.ended.requests + round.overdue > 0;
         window.new.note_waits(&round, now);
         window.new.add(&round, &figures(answers.old_requests, answers.old_errors), now);
     }
@@ -259,6 +271,12 @@ impl Watch {
         let (mut verdict, mut new) = window.new.judge(&old, usual, start, now);
         if new.requests > 0 {
             route.not_found = self.not_found.min(new.errors);
+        }
+        // The visitors have left during what may have been a restart.
+        let is_bad = verdict == AnswerVerdict::Worse
+            || (verdict == AnswerVerdict::Poor && !self.has_served && allowed(&old) < 1.0);
+        if is_bad && !self.has_warm_requests {
+            verdict = AnswerVerdict::Unobserved;
         }
         let are_strays = new.errors == self.not_found && self.not_found < PAGES;
         if verdict == AnswerVerdict::Worse && (are_strays || deploy.tolerates(service, now)) {
