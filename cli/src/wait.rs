@@ -177,9 +177,12 @@ async fn watch(
         for ((id, goal), tracker) in services.iter().zip(&mut trackers) {
             let query = tracker.revision.map(|it| format!("?revision={it}")).unwrap_or_default();
             let path = format!("/services/{}/progress{query}", encoded(id));
-            let progress = match statuses.get(seen.len()).map(|it| &it.progress.name) {
-                Some(name) => {
-                    client.find(&path).await?.with_context(|| format!("{name} was removed"))?
+            let progress = match statuses.get(seen.len()).map(|it| &it.progress) {
+                Some(last) => {
+                    // The operation decides whether the deploy needs an unchanged service.
+                    let kept = (*goal == Goal::Rest && verdict.is_some()).then(|| last.clone());
+                    let found: Option<Progress> = client.find(&path).await?;
+                    found.or(kept).with_context(|| format!("{} was removed", last.name))?
                 }
                 None => client.get(&path).await?,
             };

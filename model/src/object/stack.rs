@@ -58,6 +58,8 @@ pub struct DeployTerms {
     pub changed: BTreeSet<String>,
     /// It is `served`, but a service did nothing but crash or answer with errors until it was replaced.
     pub has_only_failed: bool,
+    /// The services that it has left unchanged, and that were changed or removed during its deploy.
+    pub ceded: BTreeSet<String>,
     /// By name, the services that have a route both before and after it.
     pub routes: BTreeMap<String, RouteAnswers>,
 }

@@ -60,6 +60,10 @@ pub(super) fn step(
         return Ok(());
     }
     let own = own.map_err(JobError::permanent)?;
+    // They are matched by position, and a service may have been ceded.
+    if trackers.len() != deploy.services.len() {
+        trackers.clear();
+    }
     trackers.resize_with(deploy.services.len(), Tracker::of_deploy);
     let (mut failures, mut waiting) = (Vec::new(), None);
     for ((name, &(goal, template)), tracker) in deploy.services.iter().zip(&mut *trackers) {
@@ -133,14 +137,18 @@ pub(super) fn step(
     }
 }
 
-/// The deploy's revision, unless a later one has changed one of its services.
+/// The deploy's revision, unless a later one has changed a service that it answers for.
 fn standing<'a>(state: &'a State, deploy: &DeploySpec) -> Result<&'a StackRevision, String> {
     let DeploySpec { stack, revision, .. } = deploy;
     let gone = || format!("revision {revision} of stack {stack} was removed");
     let history = state.stack(stack).ok_or_else(gone)?;
     let own = history.revision(*revision).ok_or_else(gone)?;
     for later in history.revisions.iter().filter(|it| it.number > *revision) {
-        let mut specs = later.request.services.iter();
+        let mut specs = later.request.services.iter().filter(|it| {
+            deploy.is_repeated
+                || deploy.replaced.contains(&it.name)
+                || own.terms.changed.contains(&it.name)
+        });
         if specs.any(|new| own.request.services.iter().any(|it| it.name == new.name && it != new)) {
             let by = later.number;
             let is_undone =

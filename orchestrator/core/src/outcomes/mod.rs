@@ -76,6 +76,7 @@ impl Health {
 
     fn of_member(state: &State, revision: &StackRevision, name: &str, now: Timestamp) -> Health {
         match state.service_named(name) {
+            _ if revision.terms.ceded.contains(name) => Health::Stable,
             None => Health::Failing,
             Some(it) if revision.rollback_to.is_some() && is_spared(state, revision, it) => {
                 Health::Stable

@@ -63,6 +63,7 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
                 .collect(),
             changed: changed.cloned().collect(),
             has_only_failed: false,
+            ceded: BTreeSet::new(),
             routes: routes.collect(),
         }));
     }

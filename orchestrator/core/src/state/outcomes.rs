@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::object::{
-    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, Operation, OperationKind, RollbackCause,
-    RolloutKind, RolloutState, RouteAnswers, Service, StackRevision, Task, Version,
+    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, DeploySpec, Goal, Operation,
+    OperationKind, RollbackCause, RolloutKind, RolloutState, RouteAnswers, Service, StackRevision,
+    Task, Version,
 };
 use model::spec::{DependencyCondition, ServiceSpec, UpdateConfig};
 use model::{Millis, ServiceId, Timestamp};
@@ -329,7 +330,9 @@ impl Transaction<'_> {
         let Some(stack) = old.stack() else { return };
         self.end_deploys(&old.name);
         let Some(revision) = self.state.stack(stack).and_then(|it| it.pending()) else { return };
-        if revision.request.services.iter().any(|it| it.name == old.name) {
+        if revision.request.services.iter().any(|it| it.name == old.name)
+            && !revision.terms.ceded.contains(&old.name)
+        {
             let number = revision.number;
             self.set_outcome(stack, number, how);
         }
@@ -362,14 +365,44 @@ impl Transaction<'_> {
         }
     }
 
-    /// Lets the deploys that wait for the service fail.
+    /// Whether the deploy can go on without the service, which it has found serving and left alone.
+    /// One with failures cannot: the change may be their fix, and its revision would pass for good.
+    fn can_cede(&self, deploy: &DeploySpec, name: &str) -> bool {
+        let state = &*self.state;
+        let revision = state.stack(&deploy.stack).and_then(|it| it.revision(deploy.revision));
+        let Some((revision, service)) = revision.zip(state.service_named(name)) else {
+            return false;
+        };
+        let changed = revision.terms.changed.iter().filter_map(|it| state.service_named(it));
+        !deploy.is_repeated
+            && matches!(deploy.services.get(name), Some((Goal::Rest, _)))
+            && !revision.terms.changed.contains(name)
+            && service.outcomes.has_served
+            && !state.is_awaited(service)
+            && changed.flat_map(|it| state.wanted_tasks(it.id)).all(|it| it.restarts.in_a_row == 0)
+            && revision
+                .terms
+                .routes
+                .values()
+                .all(|it| it.answers.errors == 0 || it.answers.verdict == AnswerVerdict::Good)
+    }
+
+    /// Lets the deploys that wait for the service fail, or go on without it.
     fn end_deploys(&mut self, service: &str) {
         let open = self.state.all_operations().filter(|it| !it.step.phase.is_final());
         for mut operation in Vec::from_iter(open.cloned()) {
             if let OperationKind::Deploy(it) = &mut Arc::make_mut(&mut operation).spec.kind
                 && it.services.contains_key(service)
-                && it.replaced.insert(service.to_owned())
+                && !it.replaced.contains(service)
             {
+                if self.can_cede(it, service) {
+                    it.services.remove(service);
+                    self.edit_revision(&it.stack, it.revision, |it| {
+                        it.terms.ceded.insert(service.to_owned());
+                    });
+                } else {
+                    it.replaced.insert(service.to_owned());
+                }
                 self.state.operations.insert(operation.number, operation);
             }
         }

@@ -202,6 +202,28 @@ fn deploy_fails_when_it_is_overtaken_before_a_leader_has_seen_it() {
 }
 
 #[test]
+fn deploy_and_its_repeat_outlast_changes_of_a_service_that_they_left_alone() {
+    let stack = |own: &str, other: &str| {
+        [app(own), json!({"Name": "worker", "TaskTemplate": {"ContainerSpec": {"Image": other}}})]
+    };
+    let begun = || {
+        with_database().deploy(&stack("one", "one")).done().deploy(&stack("two", "one")).repeat()
+    };
+    let (mut broken, mut removed, mut overtaken) = (begun(), begun(), begun());
+    broken.world.update("worker", |spec| {
+        spec.task_template.container_spec.get_or_insert_default().image = "bad".into();
+    });
+    removed.world.remove("worker");
+    for mut rig in [broken, removed, begun().deploy(&stack("two", "two"))] {
+        rig.finish();
+        assert!(rig.world.state.all_operations().all(|it| it.step.phase == Done));
+        assert_eq!(rig.outcome(2), Some(DeployOutcome::Served));
+    }
+    overtaken.world.remove("app");
+    overtaken.assert_fails(3, "app was removed");
+}
+
+#[test]
 fn deploy_that_is_replaced_in_its_monitor_time_has_one_verdict() {
     for (verify, phase, outcome) in [
         (None, Failed, DeployOutcome::Superseded),
