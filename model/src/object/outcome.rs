@@ -96,6 +96,8 @@ pub struct RouteAnswers {
 pub struct RouteUsage {
     /// Answers are worth a wait.
     pub has_visitors: bool,
+    /// They have come for a while, so they are worth a longer one.
+    pub is_steady: bool,
     /// Most requests were for pages that exist.
     pub has_pages: bool,
 }
@@ -146,7 +148,9 @@ impl fmt::Display for RouteAnswers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Answers { requests, errors, old_requests, old_errors, .. } = self.answers;
         if requests == 0 {
-            return f.write_str("no answer was observed after the deploy");
+            let is_open = self.answers.baseline == AnswerBaseline::Inherited;
+            let doubt = if is_open { ", and the deploy before had not passed" } else { "" };
+            return write!(f, "no answer was observed after the deploy{doubt}");
         }
         write!(f, "{errors} of {requests} requests failed after the deploy")?;
         if self.not_found > 0 {
@@ -157,9 +161,12 @@ impl fmt::Display for RouteAnswers {
         }
         if self.answers.verdict == AnswerVerdict::Unobserved {
             f.write_str("; no later request has shown whether that was only a restart")?;
-        } else if self.answers.are_worse() && self.not_found > 0 {
+        } else if self.answers.are_worse() {
+            if self.is_retried {
+                f.write_str("; a repeated deploy passes only if visitors get good answers")?;
+            }
             f.write_str(
-                "; if its pages are meant to be gone, deploy it once with \
+                "; if that is meant, deploy this service once with \
                  `deploy.update_config.failure_action: continue`",
             )?;
         }

@@ -3,8 +3,8 @@
 
 use model::api::{CanaryProgress, CanaryState, FailedTask, Progress, Verdict, WaitingTask};
 use model::object::{
-    AnswerVerdict, AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Service,
-    Task, Trial,
+    AnswerBaseline, AnswerVerdict, AutomationStatus, OperationPhase, RollbackCause, Rollout,
+    RolloutKind, RolloutState, Service, Task, Trial,
 };
 use model::{Millis, NodeId, Timestamp};
 
@@ -102,15 +102,18 @@ fn is_change_applied(service: &Service) -> bool {
 fn route_warning(state: &State, service: &Service, now: Timestamp) -> Option<String> {
     let stack = service.spec.stack()?;
     let revision = state.stack(stack)?.newest()?;
-    if !revision.may_have_served() || !state.is_routed(&service.spec) {
+    if !state.is_routed(&service.spec) {
         return None;
     }
-    state.last_deploy(stack, revision.number).filter(|it| now.since(it.since) < REPORT_TIME)?;
+    state
+        .last_deploy(stack, revision.number)
+        .filter(|it| it.step.phase == OperationPhase::Done && now.since(it.since) < REPORT_TIME)?;
     let measured = |it: &Service| {
         let rollout = it.rollout.as_ref().filter(|it| it.started_at >= revision.at)?;
         Some(rollout.answers.as_deref().copied().unwrap_or_default())
     };
-    let Some(route) = revision.terms.routes.get(&service.spec.name) else {
+    let route = revision.terms.routes.get(&service.spec.name);
+    let Some(route) = route.filter(|it| it.answers.verdict != AnswerVerdict::Doubtful) else {
         let has_note = service.meta.created_at >= revision.at
             || measured(service)
                 .is_some_and(|it| it.requests > 0 || answers(state, service).is_some());
@@ -124,7 +127,8 @@ fn route_warning(state: &State, service: &Service, now: Timestamp) -> Option<Str
         }) && answers(state, it).is_some()
     };
     (matches!(route.answers.verdict, AnswerVerdict::Poor | AnswerVerdict::Unobserved)
-        && !state.siblings(service).chain([service]).any(says_so))
+        && (route.answers.baseline == AnswerBaseline::Inherited
+            || !state.siblings(service).chain([service]).any(says_so)))
     .then(|| route.to_string())
 }
 

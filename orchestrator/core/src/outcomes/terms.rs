@@ -79,6 +79,12 @@ fn earlier_route(state: &State, service: &Service, now: Timestamp) -> Option<Rou
     let (is_recent, seen) = (now.since(end) < EARLY, route.answers);
     let has_failed = seen.are_worse()
         || state.stack_services(stack).any(|it| it.answers().is_some_and(Answers::are_worse));
+    // A route that stays broken must not fail the stack's deploys for ever.
+    let unserved =
+        state.stack(stack)?.revisions.iter().rev().take_while(|it| !it.may_have_served());
+    if unserved.last().is_some_and(|it| now.since(it.at) >= ANSWERS_EXPIRE) {
+        return None;
+    }
     let mut next = RouteAnswers::default();
     let (old_requests, old_errors, baseline) = match seen.verdict {
         AnswerVerdict::Worse | AnswerVerdict::Doubtful if has_failed || is_recent => {

@@ -116,3 +116,14 @@ fn repeated_deploy_needs_good_answers() {
         assert_eq!(visit(&mut world, ERRORS, &[round; 20]), outcome);
     }
 }
+
+#[test]
+fn route_that_stays_broken_fails_deploys_for_an_hour() {
+    let mut world = without_app();
+    visit(&mut world, GOOD, &[ERRORS; 36]);
+    for (replicas, outcome) in [(1, Failed), (2, Served)] {
+        pass(&mut world, 1_800);
+        deploy(&mut world, replicas);
+        assert_eq!(visit(&mut world, ERRORS, &[ERRORS; 36]), outcome);
+    }
+}

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{
-    AnswerVerdict, Answers, DeployOutcome, OperationKind, RouteAnswers, RouteUsage, Service,
-    StackRevision,
+    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, OperationKind, RouteAnswers, RouteUsage,
+    Service, StackRevision,
 };
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
@@ -31,6 +31,7 @@ pub(crate) struct Routes(BTreeMap<(ServiceId, u64), Watch>);
 #[derive(Debug, Default)]
 struct Watch {
     window: Window,
+    judged_at: Timestamp,
     has_figures: bool,
     /// A request has ended or hung after the warm-up.
     has_warm_requests: bool,
@@ -102,7 +103,9 @@ impl Routes {
         past: &BTreeMap<ServiceId, Vec<(NodeId, TrafficSteps)>>,
         now: Timestamp,
     ) -> Option<Batch> {
-        let (mut before, mut commands) = (std::mem::take(&mut self.0), Vec::new());
+        // A restart or a step of the autoscaler only interrupts the measuring.
+        self.0.retain(|_, it| now.since(it.judged_at) < GAP);
+        let mut commands = Vec::new();
         for deploy in deploys(state, now) {
             let (stored, number) = (&deploy.revision.terms.routes, deploy.revision.number);
             let (mut routes, mut watches) = (BTreeMap::new(), Vec::new());
@@ -115,7 +118,7 @@ impl Routes {
                     deploy.learn(service, &mut route, nodes);
                 }
                 if deploy.is_applied {
-                    let mut watch = before.remove(&key).unwrap_or_else(|| Watch::new(now));
+                    let mut watch = self.0.remove(&key).unwrap_or_else(|| Watch::new(now));
                     if let Some(counted) = traffic.services.get(&service.id) {
                         watch.measure(&deploy, service, &mut route, counted, traffic.span, now);
                     }
@@ -164,7 +167,12 @@ impl Deploy<'_> {
         };
         let RequestStats { requests, errors, not_found, .. } = last(GAP);
         let has_pages = requests.saturating_sub(errors + not_found) >= PAGES.max(not_found);
-        route.usage = Some(RouteUsage { has_visitors: last(RECENT).requests > 0, has_pages });
+        let recent = last(RECENT).requests;
+        route.usage = Some(RouteUsage {
+            has_visitors: recent > 0,
+            is_steady: (1..requests).contains(&recent),
+            has_pages,
+        });
     }
 
     /// Whether a task that is told to stop may still answer behind a proxy.
@@ -180,16 +188,24 @@ impl Deploy<'_> {
         })
     }
 
-    /// Whether the file accepts the route's errors, or its service is down for another reason.
-    fn tolerates(&self, service: &Service, now: Timestamp) -> bool {
+    /// Whether the file accepts the route's errors, or a service is down for another reason.
+    fn tolerates(&self, service: &Service, stored: Answers, now: Timestamp) -> bool {
         let state = self.state;
         let accepts = |it: &Service| it.spec.effective_update().failure_action == "continue";
         let mut changed =
             self.revision.terms.changed.iter().filter_map(|it| state.service_named(it));
+        let is_down = |it: &Service| {
+            state.wanted_tasks(it.id).all(|task| !state.serves(task) || state.is_out_of_reach(task))
+                && outcomes::is_excused(state, it, now)
+        };
+        // A route that was well while a service was down does not need it.
+        let was_well = stored.old_errors == 0 && stored.baseline != AnswerBaseline::Inherited;
+        let may_need =
+            |it: &Service| !was_well || !self.revision.terms.degraded.contains_key(&it.spec.name);
         accepts(service)
             || changed.any(|it| accepts(it) && state.witnesses(it).contains(&service.id))
-            || (state.task_counts(service).serving == 0
-                && outcomes::is_excused(state, service, now))
+            || is_down(service)
+            || state.siblings(service).any(|it| may_need(it) && is_down(it))
     }
 }
 
@@ -258,19 +274,24 @@ impl Watch {
         route: &mut RouteAnswers,
         now: Timestamp,
     ) {
+        self.judged_at = now;
         let (window, stored) = (&mut self.window, route.answers);
         if !self.has_figures && now < window.began + PATIENCE {
             route.answers.verdict = AnswerVerdict::Doubtful;
             return;
         }
+        let awaits_first =
+            !self.has_served && (stored.errors > 0 || route.usage.is_some_and(|it| it.is_steady));
         window.new.has_traffic =
-            route.is_retried || window.requested_at.is_some_and(|it| now.since(it) < QUIET);
+            awaits_first || window.requested_at.is_some_and(|it| now.since(it) < QUIET);
         let old = figures(stored.old_requests, stored.old_errors);
         let usual = stored.old_overdue_percent as f64 / 100.0;
         let start = window.mixed_at.unwrap_or(window.began);
         let (mut verdict, mut new) = window.new.judge(&old, usual, start, now);
         if new.requests > 0 {
             route.not_found = self.not_found.min(new.errors);
+        } else if stored.errors > 0 {
+            new = figures(stored.requests, stored.errors);
         }
         // The visitors have left during what may have been a restart.
         let is_bad = verdict == AnswerVerdict::Worse
@@ -278,12 +299,14 @@ impl Watch {
         if is_bad && !self.has_warm_requests {
             verdict = AnswerVerdict::Unobserved;
         }
-        let are_strays = new.errors == self.not_found && self.not_found < PAGES;
-        if verdict == AnswerVerdict::Worse && (are_strays || deploy.tolerates(service, now)) {
-            verdict = AnswerVerdict::Poor;
-        }
         if route.is_retried {
             (verdict, new) = retried(verdict, new, stored, &old);
+        }
+        let are_strays =
+            !route.is_retried && new.errors == self.not_found && self.not_found < PAGES;
+        if verdict == AnswerVerdict::Worse && (are_strays || deploy.tolerates(service, stored, now))
+        {
+            verdict = AnswerVerdict::Poor;
         }
         // An update that is to blame gets its failure action first.
         if verdict == AnswerVerdict::Worse
