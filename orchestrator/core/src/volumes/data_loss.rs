@@ -20,7 +20,7 @@ use crate::node_filter::TaskRequirements;
 use crate::released::level3;
 use crate::specs::creates_source;
 use crate::volumes::operations::hostname;
-use crate::volumes::{self, Policy, former, global, location, mounts};
+use crate::volumes::{self, Policy, former, global, is_accepted, location, mounts};
 use crate::{State, placeholders};
 
 /// Unrelated programs keep their data there.
@@ -188,7 +188,7 @@ pub(crate) fn of_replaced_in_steps(
 }
 
 /// Whether both have the same image in any version, or are the same kind of database. A built image
-/// is named after its service, so two of those are compared by where they keep data.
+/// is named after its service, so two of those are compared by a distinctive mount point.
 pub(crate) fn is_same_program(one: &TaskSpec, other: &TaskSpec) -> bool {
     let image = |task: &TaskSpec| {
         task.container_spec.as_ref().map(|it| model::exclusive::image_name(it).to_owned())
@@ -196,8 +196,10 @@ pub(crate) fn is_same_program(one: &TaskSpec, other: &TaskSpec) -> bool {
     let is_built = |task: &TaskSpec| {
         task.container_spec.as_ref().is_some_and(|it| model::built_image::is_built(&it.image))
     };
-    let is_shared =
-        |own: &Mount| other.mounts().any(|it| it.is_writable_data() && it.target == own.target);
+    let is_shared = |own: &Mount| {
+        !COMMON_PATHS.contains(&own.target.trim_end_matches('/'))
+            && other.mounts().any(|it| it.is_writable_data() && it.target == own.target)
+    };
     image(one) == image(other)
         || is_built(one) && is_built(other) && one.mounts().any(is_shared)
         || database_kind(one).is_some_and(|it| Some(it) == database_kind(other))
@@ -293,11 +295,6 @@ fn how_to_accept(service: &str, names: &[&str]) -> String {
          (`service create` and other clients: give the service the label {ACCEPT_DATA_LOSS_LABEL}={}). No file is deleted",
         names.join(",")
     )
-}
-
-fn is_accepted(spec: &ServiceSpec, name: &VolumeName) -> bool {
-    let label = spec.labels.get(ACCEPT_DATA_LOSS_LABEL);
-    label.is_some_and(|all| all.split(',').any(|it| it.trim() == name.0))
 }
 
 /// Whether it is a directory that came with its files, and they have not changed since.

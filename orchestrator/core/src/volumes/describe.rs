@@ -17,6 +17,11 @@ use crate::stateful::has_not_ready_peers;
 fn needed<'a>(state: &'a State, task: &Task, node: NodeId) -> Vec<&'a Volume> {
     let Some(service) = state.service(task.service) else { return Vec::new() };
     let Some(template) = service.templates.get(&task.template) else { return Vec::new() };
+    if let Slot::Node(_) = task.slot {
+        let own =
+            super::global::copies(state, service, None).into_iter().filter(|it| it.node == node);
+        return own.filter_map(|it| state.volume(&it.name, node)).map(|it| &**it).collect();
+    }
     let required = location::of(state, service, template, task.slot).required.into_iter();
     required.filter_map(|it| it.copies.into_iter().min_by_key(|copy| copy.node != node)).collect()
 }
@@ -126,7 +131,7 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     } else {
         format!("{first}.")
     };
-    match worst {
+    match worst.filter(|_| matches!(task.slot, Slot::Replica(_))) {
         Some(it) if is_ready(it.node) && it.content != VolumeContent::Missing => {
             text = format!("{text} To take the data along: `swarmctl volume move {}`.", it.name.0);
         }

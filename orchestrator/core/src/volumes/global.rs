@@ -1,11 +1,14 @@
-//! Finds the data of a global database. Constraints alone place its tasks, so admission has to keep
-//! them with it.
+//! Finds the data of a global database. Constraints place its tasks, so admission has to keep them
+//! with it, and a new node waits while all of it is out of reach.
 
+use model::NodeId;
 use model::exclusive::{exclusive_mounts, runs_only_tools};
-use model::object::{GlobalClaim, Service, Slot, Task, Template, Volume, VolumeContent};
+use model::object::{GlobalClaim, NodeState, Service, Slot, Task, Template, Volume, VolumeContent};
+use model::reason::{Objection, Reason};
+use model::spec::Availability;
 
-use super::location::has_shared_device;
-use super::{Policy, mounts};
+use super::location::{has_shared_device, requirements_of};
+use super::{Policy, is_accepted, mounts};
 use crate::State;
 use crate::released::level3;
 
@@ -38,6 +41,27 @@ pub(super) fn copies(state: &State, service: &Service, changed: Option<&Task>) -
         }
     }
     found
+}
+
+/// Why no task may start on this node: it would be the only one, and have none of the data.
+pub(super) fn obstacle(state: &State, service: &Service, node: NodeId) -> Option<Reason> {
+    let mut all = copies(state, service, None);
+    all.retain(|it| it.node == node || !it.forgotten && !is_accepted(&service.spec, &it.name));
+    let requirements = all.first().and_then(|_| requirements_of(state, service))?;
+    let homes = all.iter().filter_map(|it| state.node(it.node));
+    let mut reason = None;
+    // Admission has asked before it let the constraints exclude one.
+    for home in homes.filter(|it| requirements.selects(it)) {
+        let objection = match (home.status.state, home.spec.availability) {
+            _ if home.id == node => return None,
+            (NodeState::Ready, Availability::Drain) => Objection::NotActive,
+            (NodeState::Ready, _) => return None,
+            _ => Objection::NotReady,
+        };
+        let objections = [(objection, 1)].into();
+        reason = Some(Reason::NoSuitableNode { objections, volumes_on: Some(home.id) });
+    }
+    reason
 }
 
 /// Its template with only the database's mounts; `None` for any other service.

@@ -109,13 +109,14 @@ impl State {
     ) -> Option<Reason> {
         template.task.mounts().next()?;
         let names = volumes::names(service, template, slot, self.node(node).map(AsRef::as_ref));
-        names.into_iter().find_map(|name| {
+        let own = names.into_iter().find_map(|name| {
             let mut holds = self.holds().filter(|it| it.spec.nodes().any(|held| held == node));
             if let Some(hold) = holds.find(|it| it.spec.volumes.contains(&name)) {
                 return Some(Reason::VolumeOperation { number: hold.number });
             }
             self.volume(&name, node)?.superseded.then_some(Reason::SupersededVolume { name })
-        })
+        });
+        own.or_else(|| super::global::obstacle(self, service, node))
     }
 
     /// Whether an operation that was given up may have put this data there.

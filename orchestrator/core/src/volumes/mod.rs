@@ -35,7 +35,7 @@ pub(crate) mod stack_data;
 use std::sync::Arc;
 
 use model::object::{Node, Service, Slot, Task, Template, Volume, VolumeContent};
-use model::spec::{LOCAL_VOLUMES_LABEL, Labels};
+use model::spec::{ACCEPT_DATA_LOSS_LABEL, LOCAL_VOLUMES_LABEL, Labels, ServiceSpec};
 use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
@@ -79,6 +79,12 @@ impl Policy {
     pub fn leaves_data(self) -> bool {
         matches!(self, Policy::Move | Policy::PerNode)
     }
+}
+
+/// Whether a label says that the service can do without that data.
+fn is_accepted(spec: &ServiceSpec, name: &VolumeName) -> bool {
+    let label = spec.labels.get(ACCEPT_DATA_LOSS_LABEL);
+    label.is_some_and(|all| all.split(',').any(|it| it.trim() == name.0))
 }
 
 /// The tasks of a job start afresh. So do those of a cache, which must not return to stale entries.

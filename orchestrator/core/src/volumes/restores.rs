@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
-use model::object::{BackupSubject, Node, OperationKind, OperationSpec, Replica, Service};
+use model::object::{BackupSubject, Node, OperationKind, OperationSpec, Replica, Service, Volume};
 use model::storage::VolumeName;
 
 use crate::State;
@@ -99,10 +100,14 @@ pub fn check_newest(
 /// Unless the cluster's records reach back to `chosen`, and show no later backup there.
 pub fn check_unreadable(state: &State, name: &str, chosen: &BackupSnapshot) -> Result<(), Refusal> {
     // Under any of their names, the writers of that data may have saved it there.
-    let copies = chosen.generations.values().flat_map(|saved| {
-        state.volumes().filter(move |it| it.expected().is_some_and(|it| it.data == saved.data))
-    });
-    let copies = Vec::from_iter(copies.filter(|it| chosen.generations.contains_key(&it.name.0)));
+    let mut copies: Vec<Arc<Volume>> = Vec::new();
+    for (volume, saved) in &chosen.generations {
+        let volume = VolumeName(volume.clone());
+        let all = state.volumes_named(&volume);
+        copies.extend(
+            all.filter(|it| it.expected().is_some_and(|it| it.data == saved.data)).cloned(),
+        );
+    }
     let is_on_record = chosen.generations.values().any(|saved| {
         state.is_written_here(saved) && copies.iter().any(|it| it.is_owned_by(&saved.writer.owner))
     });

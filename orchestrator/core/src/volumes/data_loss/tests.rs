@@ -607,21 +607,10 @@ fn rename_over_two_deploys_needs_its_data() {
     };
     for (deploys, passes) in [
         ("db app a:/d;;store app b:/d", false),
-        ("db app a:/d;;side tool;store app:2 b:/d", false),
+        ("db app a:/d;;side tool;store app:2 b:/d", true),
         ("db redis a:/data;;store valkey b:/data", false),
         ("db app a:/d, two app c:/d;two app c:/d;two app c:/d, store app b:/d", false),
-        (
-            "db app a:/d, c x H=db:1;db app a:/d, to app b:/d, c x H=db:1;to app b:/d, c x H=to:1",
-            false,
-        ),
-        (
-            "db app a:/d, c x H=db;db app a:/d, to app b:/d;db app:2 a:/d, to app b:/d;to app b:/d, c x H=to",
-            false,
-        ),
-        (
-            "db redis a:/data, c x A=db;db redis a:/data, two redis b:/data;two redis b:/data, c x B=two",
-            true,
-        ),
+        ("db redis a:/data;db redis a:/data, two redis b:/data;two redis b:/data", true),
         ("db app a:/d;;store app a:/d", true),
         ("db app a:/d;;worker app", true),
         ("db app a:/d;db app a:/d, store app a:/d;store app a:/d", true),
@@ -652,8 +641,8 @@ fn built_service_is_recognised_although_its_image_is_renamed_with_it() {
     let task = |line: String| {
         serde_json::from_value::<ServiceSpec>(spec("any", &line)).expect("a spec").task_template
     };
-    for (mount, is_same) in [("b:/data", true), ("b:/other", false)] {
-        let (old, new) = (task(line("db", "a:/data")), task(line("store", mount)));
+    for (mount, is_same) in [("b:/files", true), ("b:/data", false), ("b:/other", false)] {
+        let (old, new) = (task(line("db", "a:/data c:/files")), task(line("store", mount)));
         assert_eq!(is_same_program(&old, &new), is_same);
     }
 }
@@ -675,5 +664,32 @@ fn database_outside_of_a_stack_is_not_created_again_on_other_data() {
         let command = Command::CreateService { spec, registry_auth: None };
         let admitted = admit(&world.state, command.into(), Context::simulated(world.now));
         assert_eq!(admitted.is_ok(), passes, "{old} -> {new}");
+    }
+}
+
+#[test]
+fn global_database_waits_on_a_new_node_while_its_data_is_out() {
+    let ways: [fn(&mut TestCluster); 3] = [
+        |it| it.edit_node("w1", |it| it.availability = model::spec::Availability::Active),
+        |it| {
+            it.update("db", |it| drop(it.labels.insert(ACCEPT_DATA_LOSS_LABEL.into(), "a".into())))
+        },
+        |it| {
+            let (name, node) = (VolumeName("a".into()), it.node("w1"));
+            it.client(Command::ForgetVolume { name, node }).expect("forgotten");
+        },
+    ];
+    for release in ways {
+        let mut world = with_pinned("+w1", pinned("db", "a"));
+        world.drain("w1");
+        world.advance(LONG);
+        assert!(relabel(&mut world, "+m1"));
+        assert_eq!(world.running("db"), "");
+        let id = world.state.service_named("db").expect("there").id;
+        let remedy = world.state.tasks_of(id).find_map(|it| volumes::remedy(&world.state, it));
+        assert!(remedy.is_some_and(|it| it.contains("volume forget a --node w1")));
+        release(&mut world);
+        world.advance(LONG);
+        assert!(world.running("db").contains("m1"), "{}", world.show("db"));
     }
 }

@@ -118,6 +118,8 @@ pub(super) fn run_until(world: &mut TestCluster, phase: OperationPhase) {
 fn move_leaves_no_reader_on_the_old_copy() {
     for (path, stack, passes) in [
         ("/srv/app/public", "other", false),
+        ("/srv/app/public", "global", false),
+        ("/srv", "global", true),
         ("/srv", "s", false),
         ("/srv", "other", true),
         ("/srv", "", true),
@@ -125,6 +127,7 @@ fn move_leaves_no_reader_on_the_old_copy() {
     ] {
         let mut world = TestCluster::with_workers(2);
         let has_stacks = !stack.is_empty();
+        let (stack, is_global) = if stack == "global" { ("s", true) } else { (stack, false) };
         for (name, stack, path, writes) in
             [("app", "s", "/srv/app", true), ("proxy", stack, path, false)]
         {
@@ -132,8 +135,11 @@ fn move_leaves_no_reader_on_the_old_copy() {
             let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": ["node.hostname==w1"]}});
             let labels =
                 if has_stacks { json!({model::spec::STACK_LABEL: stack}) } else { json!({}) };
-            world
-                .create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+            let mut spec = json!({"Name": name, "Labels": labels, "TaskTemplate": task});
+            if is_global && !writes {
+                spec["Mode"] = json!({"Global": {}});
+            }
+            world.create(&spec.to_string());
             world.advance(Millis::from_secs(60));
         }
         let wish =

@@ -29,6 +29,8 @@ use crate::test_kit::TestCluster;
 use crate::volumes::recovery::strays::Snapshots;
 use crate::volumes::recovery::{DataPlan, preempted, unsaved};
 
+/// Has a snapshot from after the cluster's backup.
+const SECOND_REPOSITORY: &str = "/second";
 const LAST_WRITE: Timestamp = Timestamp(5);
 
 /// The first cluster's data in its second run. Its snapshot has 5 marks, and its backup knows of 8.
@@ -102,6 +104,10 @@ impl Disaster<'_> {
 
     fn answer(&self, query: &Query) -> Answer {
         match query {
+            Query::Snapshots { access, .. } if access.url == SECOND_REPOSITORY => {
+                let later = saved_in("second", self.saved.created_at.0.0 + 1, first(20));
+                Answer::Snapshots(vec![later])
+            }
             Query::Snapshots { .. } => {
                 let generations = [(name().0, self.newest.clone().of_snapshot())].into();
                 let cluster =
@@ -719,4 +725,16 @@ fn snapshot_without_a_generation_is_not_offered_over_surviving_data() {
     let alone = Snapshots { all: vec![&early], ..Snapshots::default() };
     let found = alone.problems(&disaster.world.state, &disaster.saved);
     assert!(found[0].problem.contains("--into compare-db.1"), "{}", found[0].problem);
+}
+
+#[test]
+fn service_does_not_start_on_a_copy_that_is_behind_another_repository() {
+    let copies = [("w1", Some(first(8)))];
+    let mut disaster = Disaster::of(&copies);
+    let mut second = disaster.saved.repositories[0].clone();
+    (second.name, second.access.url) = ("second".into(), SECOND_REPOSITORY.into());
+    disaster.saved.repositories.push(second);
+    disaster.plan();
+    let (host, error) = disaster.finish();
+    assert!(host.is_empty() && error.is_some(), "{host}: {error:?}");
 }
