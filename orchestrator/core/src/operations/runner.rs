@@ -79,7 +79,11 @@ impl Runner {
             Err(Pending::Wait(None) | Pending::Ask(_)) if has_recovered => {
                 StepResult::Waiting(None)
             }
-            Err(Pending::Wait(why @ Some(_))) if why != operation.error => StepResult::Waiting(why),
+            Err(Pending::Wait(why @ Some(_))) if why != operation.error => {
+                // Asking again is no sign that the wait is over.
+                self.healthy_since = now;
+                StepResult::Waiting(why)
+            }
             Err(Pending::Wait(why)) => {
                 self.facts.expire();
                 self.began = None;

@@ -12,7 +12,7 @@ use crate::State;
 use crate::command::StepResult;
 use crate::english::duration;
 use crate::volumes::operations::blockers::{
-    absent_node, queued_behind, repository_user, tasks_at_risk,
+    absent_node, ahead_in_line, queued_behind, repository_user, tasks_at_risk,
 };
 use crate::volumes::operations::{is_interruptible, obstacles};
 use crate::volumes::{backups, recovery};
@@ -66,6 +66,14 @@ pub(crate) fn step(
         _ => facts.job(state, operation)?,
     };
     check_next_phase(state, operation, &outcome)?;
+    // The record of this wait also keeps its place in the line.
+    if matches!(phase, Dumping | Verifying)
+        && let Some(first) = ahead_in_line(state, operation)
+    {
+        let what = if phase == Dumping { "dump" } else { "verification" };
+        let why = format!("its {what} has ended; operation {first} uses the repository first");
+        return Err(Pending::Wait(Some(why)));
+    }
     if repository_user(state, operation).is_some() {
         return Err(Pending::Wait(None));
     }

@@ -35,6 +35,10 @@ fn finish_step(world: &mut TestCluster, number: u64, state: SnapshotState) -> Op
                 facts.learn(query, Ok(Answer::Job(JobStatus::Done(outcome.clone()))));
                 continue;
             }
+            Err(Pending::Wait(why @ Some(_))) => {
+                let (step, result) = (operation.step, StepResult::Waiting(why));
+                world.propose(VolumeChange::Step { number, step, result }.into()).expect("applied");
+            }
             Err(pending) => assert_eq!(pending, Pending::Wait(None)),
         }
         return world.state.operation(number).expect("an operation").step.phase;
@@ -141,6 +145,26 @@ fn hanging_dump_or_verification_holds_other_backups_up_for_a_minute() {
         assert_eq!(finish(&mut world, 3, 1), Queued, "the others keep their order");
         assert_eq!(finish(&mut world, 2, 6), Done);
         assert_eq!(finish(&mut world, 3, 6), Done);
+    }
+}
+
+#[test]
+fn verified_backup_says_that_it_waits_and_keeps_its_place() {
+    for (steps, third) in [(0, Queued), (1, Dumping)] {
+        let mut world = three_dumps();
+        assert_eq!(finish(&mut world, 1, 4), Verifying);
+        for number in 2..=2 + steps {
+            world.advance(Millis::from_secs(61));
+            assert_eq!(finish(&mut world, number, 1), Dumping);
+        }
+        assert_eq!(finish(&mut world, 2, 1), Checking);
+        assert_eq!(finish(&mut world, 1, 1), Verifying);
+        let shown = describe::operation(&world.state, world.state.operation(1).expect("there"));
+        assert!(shown.error.contains("has ended; operation 2 uses"), "{}", shown.error);
+        assert_eq!(finish(&mut world, 2, 3), Verifying, "the first is before it too");
+        world.advance(Millis(DAY));
+        assert_eq!(finish(&mut world, 3, 1), third);
+        assert_eq!(finish(&mut world, 1, 2), Done);
     }
 }
 

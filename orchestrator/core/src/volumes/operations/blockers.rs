@@ -60,6 +60,22 @@ pub(crate) fn repository_user(state: &State, operation: &Operation) -> Option<u6
     found.map(|it| it.number)
 }
 
+/// Whether its dump or verification waits, and no command of its service runs. It may also be
+/// retrying, which ends within a minute.
+fn is_in_line(operation: &Operation) -> bool {
+    matches!(operation.step.phase, Dumping | Verifying) && operation.error.is_some()
+}
+
+/// The operation that gets the repository before this one, whose dump or verification has ended.
+pub(crate) fn ahead_in_line(state: &State, operation: &Operation) -> Option<u64> {
+    let earlier = state.active_operations().find(|it| {
+        it.number < operation.number
+            && it.spec.kind.repository() == operation.spec.kind.repository()
+            && is_in_line(it)
+    });
+    repository_user(state, operation).or(earlier.map(|it| it.number))
+}
+
 /// The operation that a queued one waits for. Those on one name go in order, and so do backups to
 /// one repository, until a service's own command holds one up.
 pub(crate) fn queued_behind(state: &State, operation: &Operation, now: Timestamp) -> Option<u64> {
@@ -78,7 +94,7 @@ pub(crate) fn queued_behind(state: &State, operation: &Operation, now: Timestamp
     let (own, locks) = (&operation.spec, |it: &OperationSpec| it.kind.subject().is_some());
     let has_turn = |other: &Operation| match other.step.phase {
         Queued => obstacle(other).is_none(),
-        Dumping | Verifying => now.since(other.since) < HEAD_START,
+        Dumping | Verifying => is_in_line(other) || now.since(other.since) < HEAD_START,
         _ => true,
     };
     obstacle(operation).or_else(|| {
