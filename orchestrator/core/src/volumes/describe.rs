@@ -120,8 +120,13 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
         }
         _ => "Make that node available".to_owned(),
     };
-    // Without another service's data a backup would succeed and contain nothing.
-    let is_own = |it: &&&Volume| it.writers().all(|claim| claim.service == *service);
+    // Without another service's data a backup would succeed and contain nothing. But writers that
+    // have lost their common data need a way out too.
+    let is_own = |it: &&&Volume| {
+        let is_lost = !is_ready(it.node) || !it.is_intact();
+        it.writers().all(|claim| claim.service == *service)
+            || is_lost && it.writers().any(|claim| claim.service == *service)
+    };
     // Without records there is no copy to forget, and the label is the only way out.
     let mut text = if copies.is_empty() {
         format!(
@@ -151,9 +156,11 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     }
     text.extend(worst.filter(|it| !is_ready(it.node)).map(|it| old_copy_advice(state, it)));
     if let Some(volume) = worst.filter(is_own).or(copies.iter().find(is_own).filter(|_| is_split)) {
+        let is_common = volume.writers().any(|it| it.service != *service);
+        let scope = if is_common { " for all services that use it" } else { "" };
         text = format!(
-            "{text} Only if you can do without that data, give it up: {}.",
-            forget_command(volume)
+            "{text} Only if you can do without that data, give it up{scope}: {}.",
+            forget_command(state, volume)
         );
         if has_not_ready_peers(owner)
             || state.disruption_budget(owner).is_some()
@@ -162,10 +169,20 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
             text += " A member of a quorum, as in etcd, may not start empty until the other members have removed it and added it again.";
         }
     }
-    if copies.iter().any(|it| it.name.is_directory() && it.content == VolumeContent::Data) {
+    if copies.iter().any(|it| it.name.is_directory() && has_twin(state, it)) {
         text = format!("{text} If all nodes have the same directory: {}.", label("shared"));
     }
     Some(text)
+}
+
+/// Whether another node shows the same data at that path, as with a file server that is not recognised.
+fn has_twin(state: &State, own: &Volume) -> bool {
+    state.volumes_named(&own.name).filter(|it| it.node != own.node && it.is_spare()).any(|it| {
+        match &own.generation {
+            Some(known) => it.generation.as_ref().is_some_and(|it| it.continues(known)),
+            None => own.digest.is_some() && own.digest == it.digest,
+        }
+    })
 }
 
 /// A summary and a remedy if this copy may not be the newest.
@@ -181,8 +198,8 @@ fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
         format!("{} has newer files on {} than on {}", own.name, other.hostname, own.hostname),
         format!(
             "Compare the two. To use the newer one: {}. To ignore it: {}.",
-            forget_command(own),
-            forget_command(other)
+            forget_command(state, own),
+            forget_command(state, other)
         ),
     ))
 }
@@ -239,7 +256,7 @@ pub(crate) fn left_waiting(state: &State, spec: &OperationSpec) -> Option<String
             "{replica} also needs {} of {}, which the snapshot lacks, and waits for it. {keep} To start with an empty one: {}",
             copy.name,
             copy.hostname,
-            forget_command(copy)
+            forget_command(state, copy)
         )
     };
     let lines = Vec::from_iter(lacking.filter(|it| !spec.volumes.contains(&it.name)).map(describe));
@@ -250,8 +267,13 @@ fn move_command(volume: &Volume, to: &str) -> String {
     format!("`swarmctl volume move {} {to}`", volume.name.0)
 }
 
-fn forget_command(volume: &Volume) -> String {
-    format!("`swarmctl volume forget {} --node {}`", volume.name.0, volume.hostname)
+fn forget_command(state: &State, volume: &Volume) -> String {
+    // A reinstalled host is a second node of that name.
+    let is_ambiguous = state
+        .volumes_named(&volume.name)
+        .any(|it| it.node != volume.node && it.hostname == volume.hostname);
+    let node = if is_ambiguous { volume.node.to_string() } else { volume.hostname.clone() };
+    format!("`swarmctl volume forget {} --node {node}`", volume.name.0)
 }
 
 /// A summary and a remedy for each copy of the service's data that has vanished, or been replaced.
@@ -260,7 +282,7 @@ pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
     let problem = |it: &Volume| {
         if has_vanished(state, it) {
             let restore = restore_advice(state, it).map(|it| format!(" {it}")).unwrap_or_default();
-            let (forget, old_copy) = (forget_command(it), old_copy_advice(state, it));
+            let (forget, old_copy) = (forget_command(state, it), old_copy_advice(state, it));
             return Some((
                 format!("{}: {} has vanished from {}.", service.spec.name, it.name, it.hostname),
                 format!(

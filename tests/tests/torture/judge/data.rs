@@ -61,8 +61,10 @@ impl Ledger {
         // That of a backup is about older snapshots.
         let accepts_loss = (has("--accept-data-loss") && !has("volume backup")) || has_label;
         let takes_other_copy = has("volume use") && !is_on_its_host;
-        let drops_copy =
-            (has("volume forget") || has("volume rm")) && (is_on_its_host || !has("--node"));
+        // Once a wiped host has joined again, only an id can name its former node.
+        let is_by_id = self.is_wiped && value_of(words, "--node").is_some_and(|it| it.len() == 25);
+        let drops_copy = (has("volume forget") || has("volume rm"))
+            && (is_on_its_host || is_by_id || !has("--node"));
 
         if has("lab wipe") || has("empty_data") {
             self.is_wiped |= is_on_its_host;
@@ -213,6 +215,8 @@ mod tests {
             (&["lab wipe w1", "at m1 init"], 4),
             (&["empty_data w1", "at m1 init"], 4),
             (&["swarmctl node rm --force w1"], 0),
+            (&["swarmctl volume forget shop_redis --node 7eu8zbkg0xgq1p4evvibfd7ry"], 9),
+            (&["lab wipe w1", "volume forget shop_redis --node 7eu8zbkg0xgq1p4evvibfd7ry"], 0),
             (&["swarmctl volume forget /home/shop/redis --node w1"], 0),
             (&["swarmctl volume use /home/shop/redis --node w1"], 9),
             (&["swarmctl volume use /home/shop/redis --node w2"], 0),

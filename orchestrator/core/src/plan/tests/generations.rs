@@ -692,3 +692,19 @@ fn recovery_expects_what_was_saved_under_a_name_that_the_backup_lacks() {
         assert_eq!(world.running("db"), if is_same { "1 running w2" } else { "1 running w1" });
     }
 }
+
+#[test]
+fn writers_that_have_lost_their_common_directory_are_shown_a_way_out() {
+    let mut world = cluster();
+    let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [directory()]}});
+    for name in ["web", "worker"] {
+        world.create(&json!({"Name": name, "TaskTemplate": task}).to_string());
+        scan(&mut world, &[("w1", "/shop", Data), ("w2", "/shop", Empty)]);
+        assert_eq!(world.running(name), "1 running w1");
+    }
+    world.silence("w1");
+    world.advance(Millis::from_secs(300));
+    let remedy = volumes::remedy(&world.state, &world.newest("web", 1)).expect("it waits");
+    assert!(remedy.contains("that use it: `swarmctl volume forget /shop --node w1`"), "{remedy}");
+    assert!(!remedy.contains("=shared"), "{remedy}");
+}
