@@ -133,7 +133,7 @@ fn health_and_the_worst_problem_of_each_object_are_those_of_status() {
 async fn incident_has_a_series_with_its_start_while_status_lists_it() {
     let client = Client::new(1);
     client.create(&service("web")).await;
-    let web = client.cluster.state().service_named("web").expect("a service").id;
+    let web = model_state(&client).service_named("web").expect("a service").id;
     let since = model::Timestamp(90_000);
     let evidence = IncidentEvidence::Occurrences(vec![since]);
     let open = Incident { since, deploy: None, suspects: Default::default(), evidence };
