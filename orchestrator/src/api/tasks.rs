@@ -8,7 +8,7 @@ use axum::extract::Path;
 use axum::http::HeaderMap;
 use model::Id;
 use model::lifecycle::Desired;
-use model::object::{Slot, Task};
+use model::object::{AnswerVerdict, RolloutState, Slot, Task};
 use model::spec::Labels;
 use orchestrator_core::State;
 use orchestrator_core::command::ObjectRef;
@@ -34,8 +34,27 @@ pub(super) async fn list(api: Api, params: Params, headers: HeaderMap) -> ApiRes
     let tasks = candidates(&state, &filters, page::start(&params))?
         .filter(|task| wanted(&state, task, &filters) && is_as_current(&state, task, up_to_date))
         .filter(|task| caller.sees(&state, ObjectRef::Service(task.service)))
-        .map(|task| view.show(task));
+        .map(|task| {
+            let mut shown = view.show(task);
+            // Docker's client waits with this filter. It reports success once the tasks have run
+            // for the monitor time, even if the update goes on.
+            if up_to_date == Some(true)
+                && shown.status.state == "running"
+                && awaits_verdict(&state, task)
+            {
+                "starting".clone_into(&mut shown.status.state);
+            }
+            shown
+        });
     page::list(&params, tasks, |shown| &shown.id)
+}
+
+/// Whether the update of the task's service may yet fail by its answers.
+fn awaits_verdict(state: &State, task: &Task) -> bool {
+    state.service(task.service).is_some_and(|service| {
+        service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running)
+            && service.answers().is_some_and(|it| it.verdict == AnswerVerdict::Doubtful)
+    })
 }
 
 /// Which set of state names the client wants.

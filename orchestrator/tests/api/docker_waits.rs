@@ -1,7 +1,11 @@
 //! The unmodified docker CLI shows waiting and ended tasks, and waits for a stack's removal.
 
+use model::object::{AnswerVerdict, Answers};
 use orchestrator::api::ClusterApi as _;
+use orchestrator_core::command::Command;
+use serde_json::json;
 
+use crate::client::{Client, service};
 use crate::docker_cli::{Docker, lines};
 
 const STACK: &str = "
@@ -78,4 +82,32 @@ async fn a_global_task_that_waits_for_a_place_is_named_after_its_node() {
     }
     let ids = docker.ok("node ps m1 -q").await;
     assert_eq!(ids.lines().count(), 1, "it is among the node's tasks");
+}
+
+#[tokio::test]
+async fn docker_sees_no_convergence_while_the_answers_of_an_update_are_in_doubt() {
+    let (client, mut spec) = (Client::new(1), service("web"));
+    client.create(&spec).await;
+    client.cluster.settle();
+    let web = || client.cluster.state().service_named("web").cloned().expect("a service");
+    spec["TaskTemplate"]["ForceUpdate"] = json!(1);
+    spec["UpdateConfig"] = json!({"Parallelism": 0, "Monitor": 3_600_000_000_000_u64});
+    let path = format!("/services/web/update?version={}", web().meta.version.0);
+    client.post(&path, &spec).await.ok();
+    client.cluster.settle();
+    let started_at = web().rollout.as_ref().expect("an update").started_at;
+    for (verdict, expected) in
+        [(AnswerVerdict::Doubtful, "starting"), (AnswerVerdict::Good, "running")]
+    {
+        let answers = Answers { verdict, ..Answers::default() };
+        client.cluster.apply(vec![Command::RecordAnswers {
+            service: web().id,
+            started_at,
+            answers,
+        }]);
+        let awaited = client.get(r#"/tasks?filters={"_up-to-date":["true"]}"#).await.ok();
+        assert_eq!(awaited[0]["Status"]["State"], expected);
+        let listed = client.get(r#"/tasks?filters={"desired-state":["running"]}"#).await.ok();
+        assert_eq!(listed[0]["Status"]["State"], "running");
+    }
 }
