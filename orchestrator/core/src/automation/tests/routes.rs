@@ -97,7 +97,7 @@ fn baseline_outlasts_a_leader_and_a_failed_deploy() {
     assert_eq!(visit(&mut world, GOOD, &[ERRORS]), Pending);
     assert_eq!(visit(&mut world, ERRORS, &[ERRORS; 36]), Failed);
     let failures = newest(&world).terms.route_failures().join("\n");
-    assert!(failures.starts_with("web: ") && failures.ends_with("0 of 100 before"), "{failures}");
+    assert!(failures.starts_with("web: ") && failures.contains(" 0 of 100 before;"), "{failures}");
     for (replicas, round, outcome) in [(1, ERRORS, Failed), (2, GOOD, Served)] {
         deploy(&mut world, replicas);
         assert_eq!(visit(&mut world, ERRORS, &[round; 36]), outcome);
