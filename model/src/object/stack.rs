@@ -60,7 +60,7 @@ pub struct DeployTerms {
     pub has_only_failed: bool,
     /// The services that it has left unchanged, and that were changed or removed during its deploy.
     pub ceded: BTreeSet<String>,
-    /// By name, the services that have a route both before and after it.
+    /// By name, its routed services. A first deploy and a rollback have none.
     pub routes: BTreeMap<String, RouteAnswers>,
 }
 

@@ -33,7 +33,7 @@ deploy_without_volume() { # stack: its file drops the service of deploy_on_volum
 }
 
 # The site answers with the status that the last migration has left in the memory of `store`.
-deploy_with_migration() { # stack, the site's version, status
+deploy_with_migration() { # stack, the site's version, status, [the site's name]
   cat >"../$1.yml" <<END
 x-python: &python
   image: swarm-demo/python:1
@@ -61,19 +61,20 @@ x-python: &python
       else:
           http.server.ThreadingHTTPServer(("", 8000), Handler).serve_forever()
 services:
-  store: {<<: *python, command: [store, "200"]}
+  store: {<<: *python, command: [store, "200"], deploy: {placement: {constraints: ["node.hostname!=${WORKER_ON:-none}"]}}}
+  worker: {<<: *python, command: [store, "0"], deploy: {placement: {constraints: [${WORKER_ON:+node.hostname==$WORKER_ON}]}}}
   migrate:
     <<: *python
     command: [migrate, "$3"]
     depends_on: [store]
     deploy: {restart_policy: {condition: on-failure}}
-  site:
+  ${4:-site}:
     <<: *python
     command: [site, "$2"]
     depends_on: {migrate: {condition: service_completed_successfully}}
     deploy: {x-routes: [{host: site.$1.test, port: 8000}]}
 END
-  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s --prune
 }
 
 visited() { # stack, command...: requests its site while the command runs, for at most 200 s

@@ -102,12 +102,18 @@ fn is_change_applied(service: &Service) -> bool {
 fn route_warning(state: &State, service: &Service, now: Timestamp) -> Option<String> {
     let stack = service.spec.stack()?;
     let revision = state.stack(stack)?.newest()?;
-    if !state.is_routed(&service.spec) {
+    let is_unfinished = !revision.terms.routes.is_empty()
+        && revision.terms.changed.contains(&service.spec.name)
+        && runs_unawaited(state, service);
+    if !is_unfinished && !state.is_routed(&service.spec) {
         return None;
     }
     state
         .last_deploy(stack, revision.number)
         .filter(|it| it.step.phase == OperationPhase::Done && now.since(it.since) < REPORT_TIME)?;
+    if is_unfinished {
+        return Some("it still runs, so its result was not judged; to wait for it, give it `deploy.mode: replicated-job`".to_owned());
+    }
     let measured = |it: &Service| {
         let rollout = it.rollout.as_ref().filter(|it| it.started_at >= revision.at)?;
         Some(rollout.answers.as_deref().copied().unwrap_or_default())
@@ -132,9 +138,26 @@ fn route_warning(state: &State, service: &Service, now: Timestamp) -> Option<Str
     .then(|| route.to_string())
 }
 
+/// Whether it seems to run once and has yet to end. Servers use `on-failure` too, but never complete.
+fn runs_unawaited(state: &State, service: &Service) -> bool {
+    let never_restarts =
+        service.task().restart_policy.as_ref().is_some_and(|it| it.condition == "none");
+    let has_completed =
+        || state.tasks_of(service.id).any(|it| it.status.state == model::TaskState::Complete);
+    crate::one_shot::stays_complete(service)
+        && !service.settings.is_scheduled
+        && !state.is_routed(&service.spec)
+        && (never_restarts || has_completed())
+        && state.wanted_tasks(service.id).any(|it| !it.status.state.is_terminal())
+}
+
 fn answers(state: &State, service: &Service) -> Option<String> {
     let Some(rollout) = &service.rollout else {
-        let is_first = service.previous_spec.is_none() && state.is_routed(&service.spec);
+        let newest = service.spec.stack().and_then(|it| state.stack(it)?.newest());
+        let route = newest.and_then(|it| it.terms.routes.get(&service.spec.name));
+        let is_first = route.is_none_or(|it| it.answers.verdict == AnswerVerdict::Doubtful)
+            && service.previous_spec.is_none()
+            && state.is_routed(&service.spec);
         return is_first.then(|| "the answers of a first deploy are not judged; `swarmctl status` reports server errors".to_owned());
     };
     let stack = service.spec.stack();

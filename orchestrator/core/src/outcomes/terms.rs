@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::object::{
     AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, DeployTerms, IncidentEvidence,
-    IncidentKind, RolloutKind, RouteAnswers, Service, StackRevision, Task,
+    IncidentKind, RolloutKind, RouteAnswers, RouteUsage, Service, StackRevision, Task,
 };
 use model::{Millis, Timestamp};
 
@@ -44,15 +44,21 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
                 != after.service_named(name).map(|it| &it.spec)
         });
         // A rollback is the way out of an outage, and waits for no answers.
-        let routed = state.stack_services(stack).filter(|old| {
-            rollback_to.is_none()
-                && state.is_routed(&old.spec)
-                && after.live_service(old.id).is_some_and(|new| {
-                    after.is_routed(&new.spec) && crate::specs::replicas(&new.spec) != Some(0)
-                })
+        let is_judged =
+            rollback_to.is_none() && state.stack_services(stack).any(|it| it.removed.is_none());
+        let routed = after.stack_services(stack).filter(|it| {
+            is_judged
+                && it.removed.is_none()
+                && after.is_routed(&it.spec)
+                && crate::specs::replicas(&it.spec) != Some(0)
         });
         let routes = routed.map(|it| {
-            let mut route = earlier_route(state, it, now).unwrap_or_default();
+            let mut route = match state.service_named(&it.spec.name) {
+                Some(old) if state.is_routed(&old.spec) => {
+                    earlier_route(state, old, now).unwrap_or_default()
+                }
+                _ => new_route(state, after, it),
+            };
             route.answers.verdict = AnswerVerdict::Doubtful;
             (it.spec.name.clone(), route)
         });
@@ -67,6 +73,15 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
             routes: routes.collect(),
         }));
     }
+}
+
+/// A service that had no route has no history. If it takes one over, it gets that route's visitors.
+fn new_route(state: &State, after: &State, service: &Service) -> RouteAnswers {
+    let (old, new) = (state.route_table(), after.table_of([(service.id, &*service.spec)]));
+    let mut own = new.routes().iter().filter(|it| it.owner == service.id);
+    let is_moved = own.any(|it| old.routes().iter().any(|old| old.rule == it.rule));
+    let usage = RouteUsage { has_visitors: is_moved, is_steady: is_moved, has_pages: is_moved };
+    RouteAnswers { usage: Some(usage), ..RouteAnswers::default() }
 }
 
 /// What a route takes over from the last deploy. One that it has not passed must not excuse the next,

@@ -20,6 +20,11 @@ const SILENT: Round = (0, 0, 0);
 
 /// Only the app's replicas change, so no update can be blamed.
 fn deploy(world: &mut TestCluster, replicas: u64) {
+    deploy_with(world, replicas, |_| {});
+}
+
+/// `edit` gets the services `web`, `busy` and `app`.
+fn deploy_with(world: &mut TestCluster, replicas: u64, edit: impl FnOnce(&mut serde_json::Value)) {
     let task = json!({"ContainerSpec": {"Image": "web:1"}});
     let site = |name: &str| {
         let host = format!("{name}.localhost");
@@ -28,7 +33,8 @@ fn deploy(world: &mut TestCluster, replicas: u64) {
     };
     let mode = json!({"Replicated": {"Replicas": replicas}});
     let app = json!({"Name": "app", "Mode": mode, "TaskTemplate": task});
-    let request = json!({"Services": [site("web"), site("busy"), app]});
+    let mut request = json!({"Services": [site("web"), site("busy"), app]});
+    edit(&mut request["Services"]);
     let request = serde_json::from_value(request).expect("a stack");
     let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
     let plan = stack::deploy(&world.state, "shop", &request, &options, context);
@@ -126,4 +132,31 @@ fn route_that_stays_broken_fails_deploys_for_an_hour() {
         deploy(&mut world, replicas);
         assert_eq!(visit(&mut world, ERRORS, &[ERRORS; 36]), outcome);
     }
+}
+
+#[test]
+fn route_is_judged_when_it_moves_to_another_service() {
+    for (round, outcome) in [(ERRORS, Failed), (MISSING, Failed), (GOOD, Served)] {
+        let mut world = TestCluster::with_workers(0);
+        deploy_with(&mut world, 1, |it| {
+            it[2]["Labels"] = std::mem::replace(&mut it[0]["Labels"], json!({}));
+        });
+        assert!(newest(&world).terms.routes.is_empty());
+        pass(&mut world, 150);
+        deploy(&mut world, 1);
+        assert_eq!(visit(&mut world, SILENT, &[round; 45]), outcome);
+    }
+}
+
+#[test]
+fn worker_that_accepts_errors_excuses_no_other_change() {
+    let mut world = without_app();
+    deploy(&mut world, 1);
+    pass(&mut world, 150);
+    deploy_with(&mut world, 1, |it| {
+        it[1]["Labels"]["team"] = json!("shop");
+        it[2]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("worker:2");
+        it[2]["UpdateConfig"] = json!({"FailureAction": "continue"});
+    });
+    assert_eq!(visit(&mut world, GOOD, &[ERRORS; 90]), Failed);
 }

@@ -188,24 +188,30 @@ impl Deploy<'_> {
         })
     }
 
-    /// Whether the file accepts the route's errors, or a service is down for another reason.
-    fn tolerates(&self, service: &Service, stored: Answers, now: Timestamp) -> bool {
-        let state = self.state;
+    /// Whether the file accepts the route's errors, or a lost node explains them.
+    fn tolerates(&self, service: &Service, route: &RouteAnswers, now: Timestamp) -> bool {
+        let (state, terms) = (self.state, &self.revision.terms);
         let accepts = |it: &Service| it.spec.effective_update().failure_action == "continue";
-        let mut changed =
-            self.revision.terms.changed.iter().filter_map(|it| state.service_named(it));
+        let sole = terms.changed.first().filter(|_| terms.changed.len() == 1);
         let is_down = |it: &Service| {
             state.wanted_tasks(it.id).all(|task| !state.serves(task) || state.is_out_of_reach(task))
                 && outcomes::is_excused(state, it, now)
         };
-        // A route that was well while a service was down does not need it.
-        let was_well = stored.old_errors == 0 && stored.baseline != AnswerBaseline::Inherited;
-        let may_need =
-            |it: &Service| !was_well || !self.revision.terms.degraded.contains_key(&it.spec.name);
+        // The errors of an earlier loss are in the baseline.
+        let is_just_lost = |it: &Service| {
+            let lost = state.tasks_of(it.id).filter(|task| state.is_out_of_reach(task));
+            !terms.degraded.contains_key(&it.spec.name)
+                && lost
+                    .filter_map(|task| state.node_of(task))
+                    .any(|node| node.status.since >= self.revision.at)
+        };
+        let has_failed = route.is_retried || route.answers.baseline == AnswerBaseline::Inherited;
         accepts(service)
-            || changed.any(|it| accepts(it) && state.witnesses(it).contains(&service.id))
+            || sole
+                .and_then(|it| state.service_named(it))
+                .is_some_and(|it| accepts(it) && state.witnesses(it).contains(&service.id))
             || is_down(service)
-            || state.siblings(service).any(|it| may_need(it) && is_down(it))
+            || (!has_failed && state.siblings(service).any(|it| is_just_lost(it) && is_down(it)))
     }
 }
 
@@ -304,7 +310,7 @@ impl Watch {
         }
         let are_strays =
             !route.is_retried && new.errors == self.not_found && self.not_found < PAGES;
-        if verdict == AnswerVerdict::Worse && (are_strays || deploy.tolerates(service, stored, now))
+        if verdict == AnswerVerdict::Worse && (are_strays || deploy.tolerates(service, route, now))
         {
             verdict = AnswerVerdict::Poor;
         }
