@@ -43,7 +43,8 @@ pub(crate) async fn replace(
         head.headers.remove(name);
     }
     let options = SendOptions { timeout: Some(TIMEOUT), ..SendOptions::to(port) };
-    let Ok((mut page, in_flight)) = service.send(&head, RequestBody::default(), options).await
+    let Ok((mut page, in_flight)) =
+        service.send(&head, RequestBody::default(), options, None).await
     else {
         return error;
     };

@@ -96,7 +96,8 @@ async fn ask(
             head.headers.extend(auth.url.authority().map(|host| (HOST, value(host.as_str()))));
             head.uri = auth.url.path_and_query().cloned().map(Into::into).unwrap_or_default();
             let service = services.get(&id).ok_or("no such service")?;
-            let sent = service.send(&head, RequestBody::default(), SendOptions::to(port)).await;
+            let sent =
+                service.send(&head, RequestBody::default(), SendOptions::to(port), None).await;
             let (response, in_flight) = sent.map_err(|refusal| refusal.status().to_string())?;
             (response, Some(in_flight))
         }

@@ -244,7 +244,8 @@ impl Router {
             sticky: self.pinned(route, exchange),
             passes_host: route.passes_host,
         };
-        let (mut response, in_flight) = service.send(&exchange.head, body, options).await?;
+        let (mut response, in_flight) =
+            service.send(&exchange.head, body, options, Some(route.summary.as_str())).await?;
         let task = in_flight.lease.pool.backend.task;
         exchange.task = Some(task);
         if let Some(sticky) = route.sticky.as_ref().filter(|_| options.sticky != Some(task)) {

@@ -20,6 +20,9 @@ pub struct Incident {
     #[serde(default)]
     pub suspects: BTreeSet<NodeId>,
     pub evidence: IncidentEvidence,
+    /// The figures are only those of the route with this rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
 }
 
 /// What is watched.

@@ -77,7 +77,7 @@ pub struct Answers {
 }
 
 /// How a routed service has answered after a deploy of its stack, whatever that has changed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RouteAnswers {
     /// The old figures are those from before the deploy.
@@ -89,6 +89,9 @@ pub struct RouteAnswers {
     pub not_found: u64,
     /// It has failed this revision before, so only good answers let it pass.
     pub is_retried: bool,
+    /// The new figures are only those of the route with this rule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
 }
 
 /// What a route's last requests before a deploy lead one to expect.
@@ -152,11 +155,12 @@ impl fmt::Display for RouteAnswers {
             let doubt = if is_open { ", and the deploy before had not passed" } else { "" };
             return write!(f, "no answer was observed after the deploy{doubt}");
         }
-        write!(f, "{errors} of {requests} requests failed after the deploy")?;
+        let of = self.rule.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
+        write!(f, "{errors} of {requests} requests{of} failed after the deploy")?;
         if self.not_found > 0 {
             write!(f, " ({} with status 404)", self.not_found)?;
         }
-        if old_requests > 0 {
+        if old_requests > 0 && self.rule.is_none() {
             write!(f, ", and {old_errors} of {old_requests} before")?;
         }
         if self.answers.verdict == AnswerVerdict::Unobserved {

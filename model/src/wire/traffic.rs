@@ -49,6 +49,22 @@ pub struct ServiceTraffic {
     /// The last request to end ran into its route's timeout, and another waits for its response.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_stalled: bool,
+    /// By their rule, the routes that have had requests lately.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub routes: BTreeMap<String, RouteTraffic>,
+}
+
+/// The requests that one route has sent to a service, up to the headers of their responses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RouteTraffic {
+    pub outcomes: RequestOutcomes,
+    /// How many of the last requests have failed in a row.
+    pub failures: u64,
+    /// The time since the first of them.
+    pub failing_for: Millis,
+    /// The time since the last request.
+    pub idle_for: Millis,
 }
 
 /// By the start of each step, in seconds since 1970.
@@ -90,6 +106,16 @@ impl ServiceTraffic {
         rise(&mut self.not_found, new.not_found, old.map(|old| old.not_found));
         self.is_stalled |= new.is_stalled;
         self.outcomes.get_or_insert_default().add(new.ended(), old.map(ServiceTraffic::ended));
+        for (rule, new) in &new.routes {
+            let first = RouteTraffic { outcomes: RequestOutcomes::default(), ..*new };
+            let sum = self.routes.entry(rule.clone()).or_insert(first);
+            sum.outcomes
+                .add(new.outcomes, old.and_then(|old| old.routes.get(rule)).map(|it| it.outcomes));
+            // The node with the last request knows how the route does now.
+            if new.idle_for < sum.idle_for {
+                *sum = RouteTraffic { outcomes: sum.outcomes, ..*new };
+            }
+        }
         for (task, count) in &new.overdue {
             let sum = self.overdue.entry(*task).or_default();
             *sum = sum.saturating_add(*count);

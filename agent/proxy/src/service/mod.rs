@@ -1,5 +1,6 @@
 //! Gets a response from some task of a service: waits for one, moves on to the next, retries.
 
+mod by_route;
 mod in_flight;
 
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ use crate::headers::value;
 use crate::long_polls::LongPolls;
 use crate::pool::{Lease, Pool};
 use crate::shared::Shared;
+use by_route::RouteCounters;
 pub(crate) use in_flight::InFlight;
 
 /// The pause after all tasks were tried; it doubles.
@@ -58,6 +60,7 @@ struct ServiceState {
     pools: BTreeMap<(TaskId, u16, bool), Arc<Pool>>,
     requests: u64,
     not_found: u64,
+    routes: RouteCounters,
     outcomes: RequestOutcomes,
     long_polls: LongPolls,
     /// The waits for a response or its next bytes, by their number, and when each is overdue.
@@ -123,6 +126,7 @@ impl<'a> Wait<'a> {
 /// Counts a timeout if it is dropped during the wait, which happens when the client leaves.
 struct PendingRequest<'a> {
     service: &'a Service,
+    rule: Option<&'a str>,
     wait: Option<Wait<'a>>,
     /// The client has left a task that serves others.
     is_cancelled: AtomicBool,
@@ -136,9 +140,11 @@ impl PendingRequest<'_> {
         let mut state = self.service.state.lock();
         state.last_timed_out =
             matches!(result, Err(own) if own.status() == StatusCode::GATEWAY_TIMEOUT);
+        let mut ended = RequestOutcomes::default();
         match result {
-            Ok((response, _)) if is_failure(response) => state.outcomes.errors += 1,
+            Ok((response, _)) if is_failure(response) => ended.errors = 1,
             Ok((response, in_flight)) => {
+                ended.served = 1;
                 state.not_found += u64::from(response.status() == StatusCode::NOT_FOUND);
                 state.outcomes.served += u64::from(!in_flight.is_undecided);
                 state.uncounted += u64::from(in_flight.is_undecided);
@@ -146,9 +152,11 @@ impl PendingRequest<'_> {
                     state.long_polls.learn(head, began.elapsed(), self.service.shared.now());
                 }
             }
-            Err(_) if state.last_timed_out => state.outcomes.timeouts += 1,
-            Err(own) => state.outcomes.errors += u64::from(own.status().is_server_error()),
+            Err(_) if state.last_timed_out => ended.timeouts = 1,
+            Err(own) => ended.errors = u64::from(own.status().is_server_error()),
         }
+        state.outcomes.add(RequestOutcomes { served: 0, ..ended }, None);
+        state.routes.count(self.rule, ended);
     }
 }
 
@@ -163,6 +171,9 @@ impl Drop for PendingRequest<'_> {
             && !state.long_polls.excuse(wait.head, wait.began.elapsed(), serves_others, now)
         {
             state.outcomes.timeouts += 1;
+            state
+                .routes
+                .count(self.rule, RequestOutcomes { timeouts: 1, ..RequestOutcomes::default() });
         }
     }
 }
@@ -234,6 +245,7 @@ impl Service {
             pools: BTreeMap::new(),
             requests: 0,
             not_found: 0,
+            routes: RouteCounters::default(),
             outcomes: RequestOutcomes::default(),
             long_polls: LongPolls::default(),
             unanswered: BTreeMap::new(),
@@ -294,7 +306,7 @@ impl Service {
     }
 
     pub fn traffic(&self) -> ServiceTraffic {
-        let state = self.state.lock();
+        let mut state = self.state.lock();
         let (mut overdue, now) = (BTreeMap::<TaskId, u64>::new(), Instant::now());
         for (task, _) in state.unanswered.values().filter(|(_, due)| *due <= now) {
             *overdue.entry(*task).or_default() += 1;
@@ -305,6 +317,7 @@ impl Service {
             failing_for: state.balancer.failing_for(self.shared.now()),
             requests: state.requests,
             not_found: state.not_found,
+            routes: state.routes.read(),
             active: self.active.load(Relaxed),
             tasks: state.balancer.stats(),
             outcomes: Some(state.outcomes),
@@ -318,9 +331,11 @@ impl Service {
         head: &Parts,
         body: RequestBody,
         options: SendOptions,
+        rule: Option<&str>,
     ) -> Result<(Response<Incoming>, InFlight), Reply> {
         self.state.lock().pending += 1;
         let pending = PendingRequest {
+            rule,
             service: self,
             wait: Some(Wait::begin(head, &body)),
             is_cancelled: AtomicBool::new(false),

@@ -140,6 +140,11 @@ async fn a_slow_task_opens_the_circuit_and_a_slow_client_does_not() {
     harness.expect("GET /", 503, &["circuit"]).await;
     let outcomes = harness.proxy.traffic().services[&SERVICE].outcomes.expect("counted");
     assert_eq!((outcomes.served, outcomes.errors, outcomes.timeouts), (0, 1, 1));
+    let routes = &harness.proxy.traffic().services[&SERVICE].routes;
+    assert_eq!(
+        Vec::from_iter(routes.values().map(|it| (it.outcomes, it.failures))),
+        [(outcomes, 2)]
+    );
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ const EARLY: Millis = Millis::from_secs(300);
 /// A task that has run for this long has ended a series of crashes.
 const RECOVERED_AFTER: Millis = Millis::from_secs(60);
 /// Answers are measured only during an update. After this time their cause may be gone.
-const ANSWERS_EXPIRE: Millis = Millis::from_secs(3_600);
+pub(crate) const ANSWERS_EXPIRE: Millis = Millis::from_secs(3_600);
 /// An outage that shows this soon after an update has come with it.
 const AT_ONCE: Millis = Millis::from_secs(30);
 /// The failure rate of a total outage. Its figures may include the old version's last answers.
@@ -106,7 +106,7 @@ fn earlier_route(state: &State, service: &Service, now: Timestamp) -> Option<Rou
             next.usage = route.usage;
             (seen.old_requests, seen.old_errors, AnswerBaseline::Inherited)
         }
-        AnswerVerdict::Good | AnswerVerdict::Poor if is_recent => {
+        AnswerVerdict::Good | AnswerVerdict::Poor if is_recent && route.rule.is_none() => {
             (seen.requests, seen.errors.saturating_sub(route.not_found), AnswerBaseline::Since(end))
         }
         _ => return None,
@@ -249,6 +249,7 @@ fn has_brought_outage(state: &State, service: &Service, since: Timestamp) -> boo
     state.incident((service.id.0, IncidentKind::Errors)).is_some_and(|it| {
         (since..=ended.min(since + EARLY) + AT_ONCE).contains(&it.since)
             && it.suspects.is_empty()
+            && it.rule.is_none()
             && service.answers().is_none_or(|it| it.verdict != AnswerVerdict::Good)
             && matches!(it.evidence, IncidentEvidence::Requests { outcomes, .. }
                 if outcomes.failure_rate() >= TOTAL_FAILURE)

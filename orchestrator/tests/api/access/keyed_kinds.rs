@@ -45,6 +45,7 @@ async fn cluster() -> Client {
     };
     let crashing = client.cluster.state().service_named("bank_web").expect("a service").id;
     let incident = Incident {
+        rule: None,
         since: client.cluster.state().clock(),
         deploy: None,
         suspects: Default::default(),

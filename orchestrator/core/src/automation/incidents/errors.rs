@@ -1,6 +1,6 @@
 //! Decides when a service's failed requests begin to be a problem, and when they cease to be one.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use model::automation::AlertLimits;
 use model::object::{Incident, IncidentEvidence, Service};
@@ -24,6 +24,58 @@ const AVOIDED_FAILURES: f64 = 4.0;
 const HYSTERESIS: f64 = 0.7;
 /// How often the figures are recorded, and the time that they cover on a busy service.
 const REFRESH: Millis = Millis::from_secs(60);
+
+/// The failures of a service, and those of each route, which a busier one would hide.
+#[derive(Debug, Default)]
+pub(super) struct ServiceErrors {
+    pub(super) all: ErrorHistory,
+    routes: BTreeMap<String, ErrorHistory>,
+}
+
+impl ServiceErrors {
+    /// The service's problem, or else that of a route that fails every request, with its rule.
+    pub(super) fn observe(
+        &mut self,
+        service: &Service,
+        counted: Option<&ServiceTraffic>,
+        span: Millis,
+        open: Option<&Incident>,
+        now: Timestamp,
+    ) -> Option<(Observation, Option<String>)> {
+        if let Some(counted) = counted {
+            self.all.add(counted, span, now);
+        }
+        if let Some(found) = self.all.judge(service, open.filter(|it| it.rule.is_none()), now) {
+            self.routes.clear();
+            return Some((found, None));
+        }
+        let open = open.filter(|it| it.rule.is_some());
+        let Some(counted) = counted else {
+            return open.map(|it| ((it.since, it.evidence.clone()), it.rule.clone()));
+        };
+        let (mut before, mut worst) = (std::mem::take(&mut self.routes), None);
+        // A silent route may have been removed.
+        for (rule, route) in counted.routes.iter().filter(|(_, it)| it.idle_for < WINDOW) {
+            let open = open.filter(|it| it.rule.as_ref() == Some(rule));
+            if open.is_none() && (route.outcomes.served > 0 || counted.routes.len() == 1) {
+                continue;
+            }
+            let mut history = before.remove(rule).unwrap_or_default();
+            history.add(
+                &ServiceTraffic { outcomes: Some(route.outcomes), ..ServiceTraffic::default() },
+                span,
+                now,
+            );
+            if let Some(found) = history.judge(service, open, now)
+                && (worst.is_none() || open.is_some())
+            {
+                worst = Some((found, Some(rule.clone())));
+            }
+            self.routes.insert(rule.clone(), history);
+        }
+        worst
+    }
+}
 
 /// The requests of one service since they began to fail; empty while all is well.
 #[derive(Debug, Default)]

@@ -18,7 +18,7 @@ use super::traffic::Meter;
 use super::{Controller, Findings, Inquiry, TrafficQuery};
 use crate::specs::replicas;
 use crate::{Batch, Command, State};
-use errors::ErrorHistory;
+use errors::ServiceErrors;
 use recurrence::Recurrences;
 
 const INTERVAL: Millis = Millis::from_secs(5);
@@ -37,7 +37,7 @@ type Observation = (Timestamp, IncidentEvidence);
 #[derive(Debug, Default)]
 pub struct Incidents {
     meter: Meter,
-    errors: BTreeMap<ServiceId, ErrorHistory>,
+    errors: BTreeMap<ServiceId, ServiceErrors>,
     recurrences: Recurrences,
     not_before: Timestamp,
     /// The last round came too early, and has left changes unseen.
@@ -47,7 +47,7 @@ pub struct Incidents {
 impl Incidents {
     /// Since when requests of each service have been failing, also if that is no incident yet.
     pub(super) fn failing(&self) -> BTreeMap<ServiceId, Timestamp> {
-        self.errors.iter().filter_map(|(id, it)| Some((*id, it.first_failure()?))).collect()
+        self.errors.iter().filter_map(|(id, it)| Some((*id, it.all.first_failure()?))).collect()
     }
 }
 
@@ -87,16 +87,19 @@ impl Controller for Incidents {
         let traffic = self.meter.read(&inquiry.traffic, findings.traffic, now);
         let mut observed = self.recurrences.observe(state, now);
         let mut before = std::mem::take(&mut self.errors);
+        let mut rules = BTreeMap::new();
         for service in watched(state) {
             let key = (service.id.0, IncidentKind::Errors);
             let mut history = before.remove(&service.id).unwrap_or_default();
-            if let Some(counted) = traffic.services.get(&service.id) {
-                history.add(counted, traffic.span, now);
+            let (counted, open) = (traffic.services.get(&service.id), state.incident(key));
+            if let Some((found, rule)) = history.observe(service, counted, traffic.span, open, now)
+            {
+                observed.insert(key, found);
+                rules.extend(rule.map(|it| (key, it)));
             }
-            observed.extend(history.judge(service, state.incident(key), now).map(|it| (key, it)));
             self.errors.insert(service.id, history);
         }
-        let commands = changes(state, observed, now);
+        let commands = changes(state, observed, rules, now);
         Vec::from_iter((!commands.is_empty()).then_some(Batch { commands, base: None }))
     }
 }
@@ -114,18 +117,19 @@ fn watched(state: &State) -> impl Iterator<Item = &Service> {
 fn changes(
     state: &State,
     observed: BTreeMap<IncidentKey, Observation>,
+    mut rules: BTreeMap<IncidentKey, String>,
     now: Timestamp,
 ) -> Vec<Command> {
     let ended = state.incidents().map(|(key, _)| *key).filter(|key| !observed.contains_key(key));
     let mut commands =
         Vec::from_iter(ended.map(|key| Command::RecordIncident { key, incident: None }));
     for (key, (since, evidence)) in observed {
-        let open = state.incident(key);
+        let (open, rule) = (state.incident(key), rules.remove(&key));
         let mut new = match open {
-            Some(open) => Incident { evidence, ..open.clone() },
+            Some(open) => Incident { evidence, rule, ..open.clone() },
             None => {
                 let deploy = deploy_before(state, ServiceId(key.0), since);
-                Incident { since, deploy, suspects: BTreeSet::new(), evidence }
+                Incident { since, deploy, suspects: BTreeSet::new(), evidence, rule }
             }
         };
         if open.is_none() || now.since(new.since) <= ONSET {

@@ -160,3 +160,41 @@ fn worker_that_accepts_errors_excuses_no_other_change() {
     });
     assert_eq!(visit(&mut world, GOOD, &[ERRORS; 90]), Failed);
 }
+
+#[test]
+fn busy_route_hides_no_dead_route_of_the_same_service() {
+    // In seconds: for how long it has failed before the deploy, and when it recovers.
+    for (before, until, outcome) in [(0, 99, Failed), (60, 99, Served), (0, 20, Served)] {
+        let (mut world, mut all) =
+            (TestCluster::with_workers(0), crate::automation::Controllers::default());
+        deploy(&mut world, 1);
+        pass(&mut world, 4_000);
+        deploy(&mut world, 0);
+        let (id, node, mut counted) =
+            (service(&world).id, world.node("m1"), NodeTraffic::default());
+        for second in (0..90).step_by(2) {
+            pass(&mut world, 2);
+            let (own, errors) =
+                (counted.services.entry(id).or_default(), u64::from(second < until));
+            own.requests += 100;
+            own.outcomes
+                .get_or_insert_default()
+                .add(RequestOutcomes { served: 100 - errors, errors, timeouts: 0 }, None);
+            own.routes.entry("shop".to_owned()).or_default().outcomes.served += 99;
+            let admin = own.routes.entry("admin".to_owned()).or_default();
+            admin.outcomes.add(RequestOutcomes { served: 1 - errors, errors, timeouts: 0 }, None);
+            admin.failures = errors * (admin.failures + 1);
+            admin.failing_for = model::Millis::from_secs(before + second);
+            let findings = || Findings {
+                traffic: vec![(node, counted.clone())],
+                past_traffic: [(id, vec![(node, TrafficSteps::new())])].into(),
+                ..Findings::default()
+            };
+            control(&mut world, &mut all.trials, findings());
+            control(&mut world, &mut all.incidents, findings());
+        }
+        assert_eq!(visit(&mut world, GOOD, &[]), outcome);
+        let incident = world.state.incident((id.0, model::object::IncidentKind::Errors));
+        assert_eq!(incident.and_then(|it| it.rule.as_deref()), (until == 99).then_some("admin"));
+    }
+}

@@ -13,7 +13,7 @@ use crate::english::{counted, duration};
 pub(crate) fn of_service(state: &State, service: &Service) -> Vec<ClusterProblem> {
     let name = &service.spec.name;
     let problems = state.incidents_of(service.id.0).map(|(kind, incident)| {
-        let figures = figures(&incident.evidence);
+        let figures = figures(incident);
         if kind == IncidentKind::Errors {
             let back = match service.spec.stack() {
                 Some(stack) => format!("stack history {stack}"),
@@ -37,7 +37,7 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<ClusterProblem
 pub(crate) fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
     let host = &node.description.hostname;
     let problems = state.incidents_of(node.id.0).map(|(kind, incident)| {
-        let figures = figures(&incident.evidence);
+        let figures = figures(incident);
         if kind == IncidentKind::Flapping {
             let remedy = format!(
                 "Check the network, power and load of {host}, and run `swarmctl doctor` there."
@@ -69,7 +69,7 @@ pub(super) fn flapping_peers(state: &State, node: &Node) -> impl Iterator<Item =
 
 /// A clause for the routes that lead to the service, if its requests fail.
 pub(crate) fn of_route(state: &State, service: ServiceId) -> Option<String> {
-    state.incident((service.0, IncidentKind::Errors)).map(|it| figures(&it.evidence))
+    state.incident((service.0, IncidentKind::Errors)).map(figures)
 }
 
 /// The same, if a later version has answered well and no newer figures contradict that.
@@ -79,18 +79,19 @@ pub(crate) fn before_update(state: &State, service: ServiceId) -> Option<String>
     let is_past = incident.since < rollout.started_at
         && rollout.answers.as_ref()?.verdict == AnswerVerdict::Good
         && matches!(incident.evidence, IncidentEvidence::Requests { at, .. } if Some(at) <= rollout.ended_at);
-    is_past.then(|| figures(&incident.evidence))
+    is_past.then(|| figures(incident))
 }
 
-fn figures(evidence: &IncidentEvidence) -> String {
-    match evidence {
+fn figures(incident: &Incident) -> String {
+    let of = incident.rule.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
+    match &incident.evidence {
         IncidentEvidence::Requests { outcomes, span, at } => {
             let kinds = [(outcomes.errors, "server error"), (outcomes.timeouts, "timeout")];
             let kinds = kinds.into_iter().filter(|it| it.0 > 0).map(|it| counted(it.0, it.1));
             let (failed, all) = (outcomes.failed(), outcomes.total());
             let kinds = Vec::from_iter(kinds).join(", ");
             format!(
-                "{failed} of {all} requests failed in the {} before {} ({kinds})",
+                "{failed} of {all} requests{of} failed in the {} before {} ({kinds})",
                 duration(*span),
                 Moment(*at).for_people()
             )

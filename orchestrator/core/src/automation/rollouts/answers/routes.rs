@@ -8,11 +8,13 @@ use model::object::{
     AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, OperationKind, RouteAnswers, RouteUsage,
     Service, StackRevision,
 };
-use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
+use model::wire::traffic::{
+    OUTAGE_ERRORS, RequestStats, RouteTraffic, ServiceTraffic, TrafficSteps,
+};
 use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::{GAP, QUIET, Window, has_found_outage, last_requests, overdue, retried};
-use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
+use crate::automation::rollouts::evidence::{Evidence, Round, WARM_UP, allowed, figures};
 use crate::automation::traffic::Traffic;
 use crate::command::{Batch, Command};
 use crate::{State, outcomes};
@@ -40,6 +42,9 @@ struct Watch {
     /// Until then a 404 is an error. Its body may end a round after it has begun.
     not_found: u64,
     begun_not_found: u64,
+    /// The last reading of each of its routes, and when that was.
+    rules: BTreeMap<String, RouteTraffic>,
+    read_at: Timestamp,
 }
 
 /// A revision that is being judged.
@@ -111,7 +116,7 @@ impl Routes {
             let (mut routes, mut watches) = (BTreeMap::new(), Vec::new());
             for (name, route) in stored {
                 let Some(service) = state.service_named(name) else { continue };
-                let (key, mut route) = ((service.id, number), *route);
+                let (key, mut route) = ((service.id, number), route.clone());
                 if let Some(nodes) = past.get(&service.id).filter(|_| route.usage.is_none())
                     && (!nodes.is_empty() || now >= deploy.revision.at + PATIENCE)
                 {
@@ -234,7 +239,8 @@ impl Watch {
         if counted.requests + counted.active > 0 || (usage.has_visitors && !self.has_figures) {
             window.requested_at = Some(now);
         }
-        self.has_figures = true;
+        (self.has_figures, self.read_at) = (true, now);
+        self.rules.clone_from(&counted.routes);
         if !self.has_served && now < window.began + GAP && deploy.has_old_tasks() {
             window.mixed_at = Some(now);
         }
@@ -273,6 +279,37 @@ impl Watch {
         window.new.add(&round, &figures(answers.old_requests, answers.old_errors), now);
     }
 
+    /// The one of several routes that fails every request, or has yet to show that it does not.
+    fn worst_rule(
+        &self,
+        deploy: &Deploy<'_>,
+        start: Timestamp,
+        now: Timestamp,
+    ) -> Option<(AnswerVerdict, &String, u64)> {
+        // The outage of a failed deploy does not excuse the next.
+        let revisions = deploy.state.stack(deploy.stack)?.revisions.iter().rev();
+        let unserved = revisions
+            .take_while(|it| !it.may_have_served() && now.since(it.at) < outcomes::ANSWERS_EXPIRE);
+        let began = unserved.map(|it| it.at).fold(deploy.revision.at, Ord::min);
+        let judged = self.rules.iter().filter(|_| self.rules.len() > 1).filter_map(|(rule, it)| {
+            let (first, last) = (self.read_at - it.failing_for, self.read_at - it.idle_for);
+            let has_passed = if it.failures == 0 { last > start } else { first < began };
+            let is_dead = it.failures >= OUTAGE_ERRORS;
+            let verdict = if has_passed {
+                return None;
+            } else if is_dead && last >= self.window.new.warm_at(start).max(first + WARM_UP) {
+                AnswerVerdict::Worse
+            } else if now < last + RECENT || (is_dead && now < start + RECENT) {
+                AnswerVerdict::Doubtful
+            } else {
+                is_dead.then_some(AnswerVerdict::Unobserved)?
+            };
+            Some((verdict, rule, it.failures))
+        });
+        judged
+            .max_by_key(|it| (it.0 == AnswerVerdict::Worse, it.0 == AnswerVerdict::Doubtful, it.2))
+    }
+
     fn judge(
         &mut self,
         deploy: &Deploy<'_>,
@@ -295,7 +332,7 @@ impl Watch {
         let start = window.mixed_at.unwrap_or(window.began);
         let (mut verdict, mut new) = window.new.judge(&old, usual, start, now);
         if new.requests > 0 {
-            route.not_found = self.not_found.min(new.errors);
+            (route.not_found, route.rule) = (self.not_found.min(new.errors), None);
         } else if stored.errors > 0 {
             new = figures(stored.requests, stored.errors);
         }
@@ -304,6 +341,11 @@ impl Watch {
             || (verdict == AnswerVerdict::Poor && !self.has_served && allowed(&old) < 1.0);
         if is_bad && !self.has_warm_requests {
             verdict = AnswerVerdict::Unobserved;
+        }
+        if matches!(verdict, AnswerVerdict::Good | AnswerVerdict::Poor)
+            && let Some((own, rule, failures)) = self.worst_rule(deploy, start, now)
+        {
+            (verdict, new, route.rule) = (own, figures(failures, failures), Some(rule.clone()));
         }
         if route.is_retried {
             (verdict, new) = retried(verdict, new, stored, &old);
