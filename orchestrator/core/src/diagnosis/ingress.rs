@@ -67,7 +67,11 @@ pub fn status(
         problems.extend(
             route.used_target().and_then(|(id, port)| closed.get(&id)?.get(&port).cloned()),
         );
-        problems.extend(route.used_target().and_then(|(id, _)| incidents::of_route(state, id)));
+        let failing = route.used_target().filter(|(id, _)| {
+            let incident = state.incident((id.0, model::object::IncidentKind::Errors));
+            incident.and_then(|it| it.rule.as_ref()).is_none_or(|it| *it == route.summary)
+        });
+        problems.extend(failing.and_then(|(id, _)| incidents::of_route(state, id)));
         IngressRoute {
             problem_before_update: route
                 .used_target()

@@ -76,7 +76,8 @@ pub(crate) fn of_route(state: &State, service: ServiceId) -> Option<String> {
 pub(crate) fn before_update(state: &State, service: ServiceId) -> Option<String> {
     let incident = state.incident((service.0, IncidentKind::Errors))?;
     let rollout = state.service(service)?.rollout.as_ref()?;
-    let is_past = incident.since < rollout.started_at
+    let is_past = incident.rule.is_none()
+        && incident.since < rollout.started_at
         && rollout.answers.as_ref()?.verdict == AnswerVerdict::Good
         && matches!(incident.evidence, IncidentEvidence::Requests { at, .. } if Some(at) <= rollout.ended_at);
     is_past.then(|| figures(incident))
