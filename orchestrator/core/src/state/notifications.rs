@@ -98,10 +98,12 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
                 let rest = open
                     .values_mut()
                     .filter(|it| it.told_by.is_none() && it.first_key() == end.first_key());
-                let (mut has_heir, mut still_warns) = (false, false);
+                let (mut has_heir, mut lasting) = (false, None);
                 if let Some(worst) = rest.max_by_key(|it| it.critical) {
-                    still_warns = end.critical && !worst.critical;
-                    has_heir = !still_warns;
+                    // An outage does not wait for the end of its cause: a host may stay down.
+                    let cause_lasts = worst.escalates.is_none() && !ended.contains(&worst.key);
+                    has_heir = !cause_lasts && (worst.critical || !end.critical);
+                    lasting = (!has_heir).then(|| worst.clone());
                     if has_heir && end.escalates.is_none() {
                         let both = format!("{} {}", end.summary, worst.summary);
                         worst.summary = format!("{both:.MAX_SUMMARY$}");
@@ -111,7 +113,7 @@ fn apply(all: &mut Notifications, change: &NotificationChange, now: Timestamp) {
                 let gets_end =
                     |it: &Channel| !has_heir || it.spec.kind == ChannelKind::Alertmanager;
                 for channel in channels.values_mut().filter(|it| gets_end(it)) {
-                    if still_warns && !channel.spec.critical_only {
+                    if lasting.as_ref().is_some_and(|it| channel.spec.takes(it)) {
                         enqueue(channel, Notice { escalates: None, ..on_its_own(&end) });
                     } else if !was_told(channel, &end, open) {
                         enqueue(channel, on_its_own(&end));

@@ -163,11 +163,18 @@ impl ErrorHistory {
     fn failing_since(&self, limit: f64, duration: Millis) -> Option<Timestamp> {
         let newest = self.samples.front().filter(|it| it.outcomes.failure_rate() >= limit)?;
         let (mut all, mut bad_rounds) = (RequestOutcomes::default(), 0);
+        // What came before the present bad rounds must be bad by itself, or a stray error would
+        // date an outage back to an innocent deploy, and dilute it.
+        let mut earlier = RequestOutcomes::default();
         for sample in &self.samples {
             all.add(sample.outcomes, None);
             let is_bad = sample.outcomes.failure_rate() >= limit;
             bad_rounds += u64::from(is_bad);
+            if !is_bad || earlier.total() > 0 {
+                earlier.add(sample.outcomes, None);
+            }
             if is_bad
+                && (earlier.total() == 0 || earlier.failure_rate() >= limit)
                 && bad_rounds >= MIN_FAILURES
                 && newest.at.since(sample.at) >= duration
                 && (all.failed() >= ENOUGH_FAILURES

@@ -414,3 +414,70 @@ fn version_has_only_failed_if_an_outage_came_with_it() {
         assert_eq!(matches!(change, Judged { replaced: Failed, .. }), good_for == 0);
     }
 }
+
+#[test]
+fn outage_after_a_deploy_is_no_effect_of_a_node_that_was_lost_before() {
+    let mut site = Site::new("");
+    let worker = serde_json::json!({
+        "Name": "worker", "Labels": {(model::spec::STACK_LABEL): "shop"},
+        "TaskTemplate": {
+            "ContainerSpec": {"Image": "worker:1"},
+            "Placement": {"Constraints": ["node.hostname==w2"]},
+        },
+    });
+    site.world.create(&worker.to_string());
+    site.run(20, GOOD);
+    site.world.silence("w2");
+    site.run(40, GOOD);
+    edit(&mut site.world, new_image);
+    site.run(60, BROKEN);
+    let all = site.status().problems;
+    assert!(all.iter().any(|it| it.since.is_some() && it.cause.is_empty()), "{all:?}");
+}
+
+#[test]
+fn outage_that_was_announced_ends_although_its_cause_lasts() {
+    let mut site = Site::new("");
+    let summary = [HostAlert::CLOSED_RELAYS, "w1"].concat();
+    site.describe("m1", |it| {
+        it.alerts.push(HostAlert { critical: true, summary, ..HostAlert::default() })
+    });
+    site.run(50, GOOD);
+    site.expect_notice("CRITICAL: On m1");
+    site.run(60, BROKEN);
+    site.expect_notice("CRITICAL: web");
+    site.run(120, GOOD);
+    site.expect_notice("RESOLVED: web");
+}
+
+#[test]
+fn one_closed_port_of_two_is_one_problem_with_an_outage() {
+    let mut site = Site::new("");
+    edit(&mut site.world, |spec| {
+        spec.labels.insert("swarmctl.route.admin.host".to_owned(), "admin.test".to_owned());
+        spec.labels.insert("swarmctl.route.admin.port".to_owned(), "81".to_owned());
+    });
+    let task = site.world.newest("web", 1);
+    site.world.describe(&task, |container| {
+        let status = container.port_status.as_mut().expect("checked");
+        status.ports.insert(81);
+        status.closed.insert(81);
+        status.timed_out = true;
+    });
+    site.run(45, IDLE);
+    site.expect_notice("WARNING: web");
+    site.run(60, BROKEN);
+    site.expect_cause("web");
+    let open = &site.world.state.cluster().expect("a cluster").notifications.open;
+    assert_eq!(open.values().filter(|it| it.escalates.is_none()).count(), 1, "{open:?}");
+}
+
+#[test]
+fn stray_errors_neither_date_an_outage_back_nor_dilute_it() {
+    let mut site = Site::new("");
+    site.run(30, |round| if round == 1 { (8, 2) } else { (10, 0) });
+    let began = site.world.now;
+    site.run(60, |_| (0, 10));
+    site.expect_notice("CRITICAL: web");
+    assert!(site.world.state.incidents().all(|(_, it)| it.since > began));
+}

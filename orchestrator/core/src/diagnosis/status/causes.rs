@@ -10,6 +10,7 @@ use model::{Millis, NodeId, Timestamp};
 use super::incidents;
 use crate::State;
 use crate::dependencies::transitive;
+use crate::diagnosis::ports;
 use crate::one_shot::is_one_shot;
 
 /// The last parts of two keys: a node's own critical problem, and a service's tasks that do not serve.
@@ -95,8 +96,10 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             cause = of_node.map(|it| it.index).or_else(|| {
                 own.chain(needed).chain(behind).find(|it| {
                     let other = &problems[*it];
+                    // One closed port of several is a warning, but may get most of the requests.
+                    let is_own_port = other.id == problem.id && other.remedy == ports::REMEDY;
                     (other.cause.is_empty() || crashing(state, other).is_some())
-                        && other.severity >= problem.severity
+                        && (other.severity >= problem.severity || is_own_port)
                 })
             });
         }
@@ -209,7 +212,10 @@ impl NodeCause<'_> {
         if is_lost && status.since.0.abs_diff(since.0) > COINCIDENCE.0 {
             return false;
         }
-        let mut incidents = state.incidents_of(service.id.0);
+        // A deploy between the loss and the first failure is the nearer cause.
+        let mut incidents = state
+            .incidents_of(service.id.0)
+            .filter(|(_, it)| !is_lost || it.deploy.is_none_or(|it| it.at <= status.since));
         if !incidents.any(|(_, it)| it.since == since && !it.suspects.is_disjoint(&self.nodes)) {
             return false;
         }
