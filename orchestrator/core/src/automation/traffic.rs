@@ -9,6 +9,9 @@ use model::{Millis, NodeId, ServiceId, Timestamp};
 use super::trend::MAX_GAP;
 use crate::State;
 
+/// So many failures in a row show that a route is dead. Fewer may be a crawler on a broken page.
+pub(super) const DEAD_ROUTE: u64 = 10;
+
 /// Which nodes to ask about which services.
 #[derive(Clone, Debug, Default)]
 pub struct TrafficQuery {

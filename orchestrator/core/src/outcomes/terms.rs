@@ -6,6 +6,7 @@ use model::object::{
     AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, DeployTerms, IncidentEvidence,
     IncidentKind, RolloutKind, RouteAnswers, RouteUsage, Service, StackRevision, Task,
 };
+use model::routing::Route;
 use model::{Millis, Timestamp};
 
 use super::Health;
@@ -52,15 +53,15 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
                 && after.is_routed(&it.spec)
                 && crate::specs::replicas(&it.spec) != Some(0)
         });
-        let routes = routed.map(|it| {
+        let routes = routed.filter_map(|it| {
             let mut route = match state.service_named(&it.spec.name) {
                 Some(old) if state.is_routed(&old.spec) => {
                     earlier_route(state, old, now).unwrap_or_default()
                 }
-                _ => new_route(state, after, it),
+                _ => moved_route(state, after, it, now)?,
             };
             route.answers.verdict = AnswerVerdict::Doubtful;
-            (it.spec.name.clone(), route)
+            Some((it.spec.name.clone(), route))
         });
         *terms = Some(Box::new(DeployTerms {
             verify: None,
@@ -75,13 +76,42 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
     }
 }
 
-/// A service that had no route has no history. If it takes one over, it gets that route's visitors.
-fn new_route(state: &State, after: &State, service: &Service) -> RouteAnswers {
-    let (old, new) = (state.route_table(), after.table_of([(service.id, &*service.spec)]));
-    let mut own = new.routes().iter().filter(|it| it.owner == service.id);
-    let is_moved = own.any(|it| old.routes().iter().any(|old| old.rule == it.rule));
-    let usage = RouteUsage { has_visitors: is_moved, is_steady: is_moved, has_pages: is_moved };
-    RouteAnswers { usage: Some(usage), ..RouteAnswers::default() }
+fn routes_of(state: &State, stack: &str) -> Vec<Route> {
+    let live = state.stack_services(stack).filter(|it| it.removed.is_none());
+    let table = state.table_of(live.map(|it| (it.id, &*it.spec)));
+    table.routes().iter().filter(|it| it.owner != Route::IMPORTED).cloned().collect()
+}
+
+/// What a service without a route inherits from the one whose visitors it gets. `None` if its
+/// routes are new: they may answer with errors until they are set up.
+fn moved_route(
+    state: &State,
+    after: &State,
+    service: &Service,
+    now: Timestamp,
+) -> Option<RouteAnswers> {
+    let stack = service.spec.stack()?;
+    let new = routes_of(after, stack);
+    let former = routes_of(state, stack).into_iter().find(|old| {
+        let (is_gone, hosts) =
+            (new.iter().all(|it| it.rule != old.rule), old.rule.hosts().unwrap_or_default());
+        new.iter().filter(|it| it.owner == service.id).any(|it| {
+            it.rule == old.rule
+                || (is_gone
+                    && it.rule.hosts().unwrap_or_default().iter().any(|it| hosts.contains(it)))
+        })
+    })?;
+    let mut route = earlier_route(state, state.service(former.owner)?, now).unwrap_or_default();
+    if route.answers.baseline != AnswerBaseline::Inherited
+        && let Some(incident) = state.incident((former.owner.0, IncidentKind::Errors))
+        && incident.rule.as_ref().is_none_or(|it| *it == former.summary)
+        && let IncidentEvidence::Requests { outcomes, .. } = incident.evidence
+    {
+        (route.answers.old_requests, route.answers.old_errors) =
+            (outcomes.total(), outcomes.failed());
+    }
+    route.usage = Some(RouteUsage { has_visitors: true, is_steady: true, has_pages: true });
+    Some(route)
 }
 
 /// What a route takes over from the last deploy. One that it has not passed must not excuse the next,

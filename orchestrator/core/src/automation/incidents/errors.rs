@@ -8,6 +8,7 @@ use model::wire::traffic::{RequestOutcomes, ServiceTraffic};
 use model::{Millis, Timestamp};
 
 use super::Observation;
+use crate::automation::traffic::DEAD_ROUTE;
 
 /// How long a sample counts, beyond the service's `error_duration`.
 const WINDOW: Millis = Millis::from_secs(600);
@@ -67,7 +68,7 @@ impl ServiceErrors {
                 now,
             );
             if let Some(found) = history.judge(service, open, now)
-                && (worst.is_none() || open.is_some())
+                && (open.is_some() || (worst.is_none() && route.failures >= DEAD_ROUTE))
             {
                 worst = Some((found, Some(rule.clone())));
             }

@@ -136,7 +136,9 @@ fn route_that_stays_broken_fails_deploys_for_an_hour() {
 
 #[test]
 fn route_is_judged_when_it_moves_to_another_service() {
-    for (round, outcome) in [(ERRORS, Failed), (MISSING, Failed), (GOOD, Served)] {
+    for (round, outcome) in
+        [(ERRORS, Failed), ((2, 0, 2), Failed), (MISSING, Failed), (GOOD, Served)]
+    {
         let mut world = TestCluster::with_workers(0);
         deploy_with(&mut world, 1, |it| {
             it[2]["Labels"] = std::mem::replace(&mut it[0]["Labels"], json!({}));
@@ -197,4 +199,14 @@ fn busy_route_hides_no_dead_route_of_the_same_service() {
         let incident = world.state.incident((id.0, model::object::IncidentKind::Errors));
         assert_eq!(incident.and_then(|it| it.rule.as_deref()), (until == 99).then_some("admin"));
     }
+}
+
+#[test]
+fn new_route_is_not_judged() {
+    let mut world = without_app();
+    deploy_with(&mut world, 1, |it| {
+        it[2]["Labels"] = std::mem::replace(&mut it[0]["Labels"], json!({}));
+        it[2]["Labels"]["swarmctl.route.host"] = json!("new.localhost");
+    });
+    assert_eq!(Vec::from_iter(newest(&world).terms.routes.keys()), ["busy"]);
 }

@@ -15,7 +15,7 @@ use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::{GAP, QUIET, Window, has_found_outage, last_requests, overdue, retried};
 use crate::automation::rollouts::evidence::{Evidence, Round, WARM_UP, allowed, figures};
-use crate::automation::traffic::Traffic;
+use crate::automation::traffic::{DEAD_ROUTE, Traffic};
 use crate::command::{Batch, Command};
 use crate::{State, outcomes};
 
@@ -23,6 +23,10 @@ use crate::{State, outcomes};
 const PATIENCE: Millis = Millis::from_secs(15);
 /// A route with a request this shortly before a deploy has visitors.
 const RECENT: Millis = Millis::from_secs(30);
+/// The errors of an earlier loss of a node are in the baseline.
+const BASELINE_LAG: Millis = Millis::from_secs(60);
+/// The longest wait for one of several routes of a service.
+const MAX_RULE_DOUBT: Millis = Millis::from_secs(120);
 /// Fewer requests say nothing about whether a site has its pages.
 const PAGES: u64 = 10;
 
@@ -197,27 +201,45 @@ impl Deploy<'_> {
     fn tolerates(&self, service: &Service, route: &RouteAnswers, now: Timestamp) -> bool {
         let (state, terms) = (self.state, &self.revision.terms);
         let accepts = |it: &Service| it.spec.effective_update().failure_action == "continue";
-        let sole = terms.changed.first().filter(|_| terms.changed.len() == 1);
+        let changed = || terms.changed.iter().filter_map(|it| state.service_named(it));
         let is_down = |it: &Service| {
             state.wanted_tasks(it.id).all(|task| !state.serves(task) || state.is_out_of_reach(task))
                 && outcomes::is_excused(state, it, now)
         };
-        // The errors of an earlier loss are in the baseline.
-        let is_just_lost = |it: &Service| {
+        let is_lost_since = |it: &Service, since: Timestamp| {
             let lost = state.tasks_of(it.id).filter(|task| state.is_out_of_reach(task));
-            !terms.degraded.contains_key(&it.spec.name)
-                && lost
-                    .filter_map(|task| state.node_of(task))
-                    .any(|node| node.status.since >= self.revision.at)
+            lost.filter_map(|task| state.node_of(task)).any(|node| node.status.since >= since)
+        };
+        let is_just_lost = |it: &Service| {
+            if needs(state, service, &it.spec.name) {
+                is_lost_since(it, self.revision.at - BASELINE_LAG)
+            } else {
+                !terms.degraded.contains_key(&it.spec.name) && is_lost_since(it, self.revision.at)
+            }
         };
         let has_failed = route.is_retried || route.answers.baseline == AnswerBaseline::Inherited;
         accepts(service)
-            || sole
-                .and_then(|it| state.service_named(it))
-                .is_some_and(|it| accepts(it) && state.witnesses(it).contains(&service.id))
+            || (changed().next().is_some() && changed().all(|it| accepts(it)))
             || is_down(service)
             || (!has_failed && state.siblings(service).any(|it| is_just_lost(it) && is_down(it)))
     }
+}
+
+/// Whether the service depends on the named one, directly or through others.
+fn needs(state: &State, service: &Service, name: &str) -> bool {
+    let (mut seen, mut open) = (BTreeSet::new(), Vec::from_iter(state.dependents(name)));
+    while let Some(id) = open.pop() {
+        if let Some(it) = state.service(id).filter(|_| seen.insert(id)) {
+            open.extend(state.dependents(&it.spec.name));
+        }
+    }
+    seen.contains(&service.id)
+}
+
+/// What a route is held to. Without figures, one that has served pages is expected to go on so.
+fn expected(route: &RouteAnswers) -> RequestStats {
+    let least = u64::from(route.usage.is_some_and(|it| it.has_pages));
+    figures(route.answers.old_requests.max(least), route.answers.old_errors)
 }
 
 impl Watch {
@@ -276,7 +298,7 @@ impl Watch {
         };
         self.has_warm_requests |= is_warm && round.ended.requests + round.overdue > 0;
         window.new.note_waits(&round, now);
-        window.new.add(&round, &figures(answers.old_requests, answers.old_errors), now);
+        window.new.add(&round, &expected(route), now);
     }
 
     /// The one of several routes that fails every request, or has yet to show that it does not.
@@ -294,15 +316,17 @@ impl Watch {
         let judged = self.rules.iter().filter(|_| self.rules.len() > 1).filter_map(|(rule, it)| {
             let (first, last) = (self.read_at - it.failing_for, self.read_at - it.idle_for);
             let has_passed = if it.failures == 0 { last > start } else { first < began };
-            let is_dead = it.failures >= OUTAGE_ERRORS;
+            let is_dead = it.failures >= DEAD_ROUTE;
             let verdict = if has_passed {
                 return None;
             } else if is_dead && last >= self.window.new.warm_at(start).max(first + WARM_UP) {
                 AnswerVerdict::Worse
-            } else if now < last + RECENT || (is_dead && now < start + RECENT) {
+            } else if now < (last + RECENT).min(start + MAX_RULE_DOUBT)
+                || (is_dead && now < start + RECENT)
+            {
                 AnswerVerdict::Doubtful
             } else {
-                is_dead.then_some(AnswerVerdict::Unobserved)?
+                (it.failures >= OUTAGE_ERRORS).then_some(AnswerVerdict::Unobserved)?
             };
             Some((verdict, rule, it.failures))
         });
@@ -327,7 +351,7 @@ impl Watch {
             !self.has_served && (stored.errors > 0 || route.usage.is_some_and(|it| it.is_steady));
         window.new.has_traffic =
             awaits_first || window.requested_at.is_some_and(|it| now.since(it) < QUIET);
-        let old = figures(stored.old_requests, stored.old_errors);
+        let old = expected(route);
         let usual = stored.old_overdue_percent as f64 / 100.0;
         let start = window.mixed_at.unwrap_or(window.began);
         let (mut verdict, mut new) = window.new.judge(&old, usual, start, now);
@@ -344,6 +368,7 @@ impl Watch {
         }
         if matches!(verdict, AnswerVerdict::Good | AnswerVerdict::Poor)
             && let Some((own, rule, failures)) = self.worst_rule(deploy, start, now)
+            && !(route.is_retried && own == AnswerVerdict::Unobserved && failures < DEAD_ROUTE)
         {
             (verdict, new, route.rule) = (own, figures(failures, failures), Some(rule.clone()));
         }
