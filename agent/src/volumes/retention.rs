@@ -97,10 +97,31 @@ pub(super) fn expired<'a>(
     ] {
         kept.extend(by_policy(&all, keep, zone));
     }
+    // The service may have stopped saving a volume, or have other data in it.
+    let mut latest: Vec<&BackupSnapshot> = Vec::new();
+    for old in good() {
+        let mut filled = old.volumes.keys().filter(|it| old.sizes.get(*it) != Some(&0));
+        if filled.any(|name| !latest.iter().any(|later| covers(later, old, name))) {
+            latest.push(old);
+        }
+    }
+    kept.extend(latest.into_iter().map(|it| it.id.as_str()));
     let recent = counted().filter(|it| it.manual && new.time.0.since(it.time.0) < MANUAL_LIFETIME);
     let verified = counted().find(|it| it.state == SnapshotState::Verified);
     kept.extend(recent.chain(verified).map(|it| it.id.as_str()));
     counted().map(|it| it.id.as_str()).filter(|it| !kept.contains(it)).collect()
+}
+
+/// Whether `later` has saved the data that `old` has in this volume. Without ids, the name decides.
+fn covers(later: &BackupSnapshot, old: &BackupSnapshot, name: &str) -> bool {
+    let saved = old.generations.get(name);
+    later.volumes.keys().any(|own| match saved.zip(later.generations.get(own)) {
+        // A clone has the same id, on a timeline of its own.
+        Some((saved, it)) => {
+            it.data == saved.data && (own == name || it.timeline.id == saved.timeline.id)
+        }
+        None => own == name,
+    })
 }
 
 /// As restic counts: the newest of each of the last periods that have any, and the oldest of all
@@ -254,6 +275,21 @@ mod tests {
         let superseded = [old];
         assert_eq!(series_of(&new, &superseded, &former), superseded);
         assert!(series_of(&suspect, &superseded, &former).is_empty());
+    }
+
+    #[test]
+    fn last_good_snapshot_of_each_set_of_data_stays() {
+        let keep = Retention { last: 1, daily: 0, weekly: 0, monthly: 0 };
+        let both = [("v", 1, 9), ("u", 2, 9)];
+        for (last, forgotten) in [
+            (&both[..], "b a"),
+            (&both[..1], "a"),
+            (&[("v", 1, 9), ("u", 3, 9)][..], "a"),
+            (&[("v", 1, 9), ("renamed", 2, 9)][..], "b a"),
+        ] {
+            let all = [of("a", &both), of("b", &both), of("c", last)];
+            assert_eq!(expired(&all, &all[2], keep, &TimeZone::UTC).join(" "), forgotten);
+        }
     }
 
     #[test]

@@ -27,6 +27,12 @@ deploy_on_volume() { # stack, service, volume
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
+create_saved() { # service, volume
+  swarmctl service create --no-resolve-image --name "$1" --mount "src=$2,dst=/data" --constraint node.hostname==m1 \
+    --label swarmctl.backup.repository=offsite --label swarmctl.backup.mode=live --label 'swarmctl.backup.schedule=@every 87600h' \
+    --init swarm-demo/python:1 sh -c 'date >>/data/starts; exec sleep 1000'
+}
+
 deploy_without_volume() { # stack: its file drops the service of deploy_on_volume
   echo "{services: {idle: {image: 'swarm-demo/python:1', init: true, command: [sleep, '1000']}}}" >"../$1.yml"
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s --prune

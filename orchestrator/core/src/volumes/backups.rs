@@ -141,20 +141,26 @@ impl BackupTarget<'_> {
 
     /// The latest record of its data, which may be from under another name.
     pub(crate) fn data_record<'s>(&self, state: &'s State) -> Option<&'s BackupRecord> {
+        self.data_records(state).into_iter().max_by_key(|it| {
+            it.last_success.or(it.inherited).max(it.restored.as_ref().map(|it| it.at))
+        })
+    }
+
+    fn data_records<'s>(&self, state: &'s State) -> Vec<&'s BackupRecord> {
         let written = |of: &Replica| {
             let claims = state.claims_of(&of.service, of.slot).into_iter();
             let current = claims.filter(|(copy, claim)| claim.writes && copy.dropped_at.is_none());
             BTreeSet::from_iter(current.map(|(copy, _)| (copy.name.clone(), copy.node)))
         };
         let own = written(&self.replica);
-        let records = state.repository(&self.policy.repository)?.records.iter().filter(|it| {
+        let all = state.repository(&self.policy.repository).into_iter().flat_map(|it| &it.records);
+        let records = all.filter(|it| {
             let BackupSubject::Replica(of) = &it.subject else { return false };
+            let theirs = written(of);
             *of == self.replica
-                || (self.may_succeed(state, of) && !own.is_empty() && written(of) == own)
+                || !theirs.is_empty() && theirs.is_subset(&own) && self.may_succeed(state, of)
         });
-        records.max_by_key(|it| {
-            it.last_success.or(it.inherited).max(it.restored.as_ref().map(|it| it.at))
-        })
+        records.collect()
     }
 
     /// The replicas of removed services that have written to its copies.
@@ -167,17 +173,44 @@ impl BackupTarget<'_> {
         removed.map(|it| it.to_string()).collect()
     }
 
-    /// A service that still makes backups keeps its own, also of a volume that it shares.
-    fn may_succeed(&self, state: &State, other: &Replica) -> bool {
-        other.slot == self.replica.slot
-            && !level3::has_loose_backups(state)
-            && state.service_named(&other.service).is_none_or(|it| it.settings.backup.is_none())
+    fn is_stopped(&self) -> bool {
+        mounts::replicas(self.service) == Some(0)
     }
 
-    /// Whether the snapshot has all of its data under another service's name, as around a renaming.
+    /// A service that still backs up a volume which both share keeps its own snapshots.
+    fn may_succeed(&self, state: &State, other: &Replica) -> bool {
+        let goes_on = |it: &BackupTarget<'_>| {
+            (self.is_stopped() || !it.is_stopped())
+                && it.volumes.iter().any(|name| self.volumes.contains(name))
+        };
+        other.slot == self.replica.slot
+            && other.service != self.replica.service
+            && !level3::has_loose_backups(state)
+            && state
+                .service_named(&other.service)
+                .is_none_or(|it| !targets(state, it).iter().any(goes_on))
+    }
+
+    /// Whether it is scaled to 0, and another service goes on with all of its data and its snapshots.
+    pub(crate) fn has_successor(&self, state: &State) -> bool {
+        self.is_stopped()
+            && all_targets(state).any(|it| {
+                (it.node, &it.policy.repository) == (self.node, &self.policy.repository)
+                    && self.volumes.iter().all(|name| it.volumes.contains(name))
+                    && it.may_succeed(state, &self.replica)
+            })
+    }
+
+    /// Whether the snapshot counts as its own despite another service's name, as around a renaming.
     #[must_use]
     pub fn inherits(&self, state: &State, snapshot: &BackupSnapshot) -> bool {
-        let of = super::restores::replica_of(snapshot).filter(|it| self.may_succeed(state, it));
+        self.has_data_in(state, snapshot)
+            && super::restores::replica_of(snapshot).is_some_and(|it| self.may_succeed(state, &it))
+    }
+
+    /// Whether the snapshot has some of its volumes, and its data in those.
+    pub(super) fn has_data_in(&self, state: &State, snapshot: &BackupSnapshot) -> bool {
+        let of = super::restores::replica_of(snapshot).filter(|it| it.slot == self.replica.slot);
         let Some(of) = of else { return false };
         let is_saved =
             |copy: &Volume| match copy.expected().zip(snapshot.generations.get(&copy.name.0)) {
@@ -191,11 +224,10 @@ impl BackupTarget<'_> {
         let is_same = |name: &VolumeName| {
             state.volumes_named(name).any(|it| it.is_owned_by(&self.replica) && is_saved(it))
         };
+        let saved = self.volumes.iter().filter(|it| snapshot.volumes.contains_key(&it.0));
         // An empty volume may have got another id, but proves nothing.
-        let (same, others): (Vec<_>, Vec<_>) = self.volumes.iter().partition(|it| is_same(it));
-        !same.is_empty()
-            && others.iter().all(|it| snapshot.sizes.get(&it.0) == Some(&0))
-            && self.volumes.iter().all(|it| snapshot.volumes.contains_key(&it.0))
+        let (same, others): (Vec<_>, Vec<_>) = saved.partition(|it| is_same(it));
+        !same.is_empty() && others.iter().all(|it| snapshot.sizes.get(&it.0) == Some(&0))
     }
 
     /// A repository's snapshots, with this replica as the subject of those that it inherits.
@@ -237,14 +269,41 @@ impl BackupTarget<'_> {
     /// When its last good backup ended, which may be that of a lost cluster.
     #[must_use]
     pub fn last_success(&self, state: &State) -> Option<Timestamp> {
-        self.data_record(state).and_then(|it| it.last_success.or(it.inherited))
+        self.data_records(state).iter().filter_map(|it| it.last_success.or(it.inherited)).max()
     }
 
     /// The same for the last one that was also verified.
     #[must_use]
     pub fn last_verified(&self, state: &State) -> Option<Timestamp> {
-        self.data_record(state)?.last_verified
+        self.data_records(state).iter().filter_map(|it| it.last_verified).max()
     }
+
+    /// When the last good backup with this copy ended. The service may have got it since its last one.
+    pub(crate) fn last_success_of(&self, state: &State, copy: &Volume) -> Option<Timestamp> {
+        let times = self.data_records(state).into_iter().filter_map(|it| {
+            let was_there =
+                |at: &Timestamp| copy.writers().any(|it| !it.began_empty || it.since <= Some(*at));
+            it.last_success
+                .filter(|at| has_saved(state, it, *at, copy))
+                .or(it.inherited.filter(was_there))
+        });
+        times.max()
+    }
+
+    /// The same for the last one that was also verified.
+    pub(crate) fn last_verified_of(&self, state: &State, copy: &Volume) -> Option<Timestamp> {
+        let all = self.data_records(state).into_iter();
+        all.filter_map(|it| it.last_verified.filter(|at| has_saved(state, it, *at, copy))).max()
+    }
+}
+
+/// Whether the backup that ended then had the copy. Only recent operations are on record.
+fn has_saved(state: &State, record: &BackupRecord, at: Timestamp, copy: &Volume) -> bool {
+    let BackupSubject::Replica(of) = &record.subject else { return false };
+    let mut ended = state.operations().filter(|it| it.since == at);
+    let backup = ended.find(|it| it.spec.kind.subject().as_ref() == Some(&record.subject));
+    copy.writers().any(|it| it.service == of.service && it.since <= Some(at))
+        && backup.is_none_or(|it| it.spec.volumes.iter().any(|it| it.contains(&copy.name)))
 }
 
 /// The replica whose backups include the copy.
@@ -253,14 +312,16 @@ pub(crate) fn target_of<'a>(state: &'a State, copy: &Volume) -> Option<BackupTar
     // After a recovery, the records of a replica's volumes may be on two nodes.
     services.flat_map(|it| targets(state, it)).find(|it| {
         let is_own = copy.claim(&it.replica.service, it.replica.slot).is_some();
-        (is_own || it.node == Some(copy.node)) && it.volumes.contains(&copy.name)
+        (is_own || it.node == Some(copy.node))
+            && it.volumes.contains(&copy.name)
+            && !it.has_successor(state)
     })
 }
 
 /// How to get lost data back, if it is backed up.
 pub(crate) fn restore_advice(state: &State, copy: &Volume) -> Option<String> {
     let target = target_of(state, copy)?;
-    let which = match target.last_success(state) {
+    let which = match target.last_success_of(state, copy) {
         Some(at) => format!("the backup of {}", Moment(at).for_people()),
         None => "its newest backup, if there is one".to_owned(),
     };

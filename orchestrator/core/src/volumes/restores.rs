@@ -94,6 +94,32 @@ pub fn check_newest(
     )))
 }
 
+/// Keeps a restore of "the newest" from passing over what another service has saved of the same data.
+///
+/// # Errors
+/// If such a snapshot is good, and newer than `chosen`.
+pub fn check_other_names<'a>(
+    state: &State,
+    target: &BackupTarget<'_>,
+    all: impl IntoIterator<Item = &'a BackupSnapshot>,
+    chosen: &BackupSnapshot,
+) -> Result<(), Refusal> {
+    let newer = all.into_iter().filter(|it| {
+        it.subject != chosen.subject
+            && it.time.0 > chosen.time.0
+            && it.state.is_good()
+            && target.has_data_in(state, it)
+    });
+    let Some(BackupSnapshot { subject, id, .. }) = newer.max_by_key(|it| it.time.0) else {
+        return Ok(());
+    };
+    Err(Refusal::Conflict(format!(
+        "{subject} has a newer snapshot of that data, so choose one. For that: `--snapshot {id:.8} --from {subject}`. For its own of {}: `--snapshot {:.8}`",
+        chosen.time.for_people(),
+        chosen.id
+    )))
+}
+
 /// Keeps a restore of "the newest" from passing over a repository that cannot be read.
 ///
 /// # Errors

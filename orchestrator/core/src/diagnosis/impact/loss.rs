@@ -103,8 +103,10 @@ fn data_on(state: &State, node: NodeId) -> Vec<DataAtRisk> {
         );
     }
     Vec::from_iter(found.into_iter().map(|(service, name)| {
-        let target = state.volume(&name, node).and_then(|copy| backups::target_of(state, copy));
-        let last_backup = target.and_then(|it| it.last_success(state)).map(Moment);
+        let copy = state.volume(&name, node);
+        let last_backup = copy
+            .and_then(|it| backups::target_of(state, it)?.last_success_of(state, it))
+            .map(Moment);
         DataAtRisk { service: service.clone(), volume: name.0, last_backup }
     }))
 }

@@ -41,8 +41,9 @@ pub(super) fn complete(
         else {
             continue;
         };
-        let (volume, replica) =
-            (copy.name.0.clone(), format!("{}.{}", writer.service, writer.slot));
+        let saver = backups::target_of(state, copy).map(|it| it.replica.to_string());
+        let replica = saver.unwrap_or_else(|| format!("{}.{}", writer.service, writer.slot));
+        let volume = copy.name.0.clone();
         let mut data = RecoveredData { volume, replica, ..RecoveredData::default() };
         if let Some(id) = restores.iter().find_map(|it| snapshot_for(it, copy)) {
             if let Some(target) = backups::target_of(state, copy) {

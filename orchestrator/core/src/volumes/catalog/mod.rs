@@ -95,8 +95,11 @@ fn describe(state: &State, demand: &Demand<'_>, volume: &Volume) -> VolumeCopy {
             .writers()
             .filter_map(|it| state.service_named(&it.service))
             .any(|it| volumes::Policy::of(&it.spec.labels) != Some(volumes::Policy::PerNode)),
-        last_backup: target.as_ref().and_then(|it| it.last_success(state)).map(Moment),
-        last_verified: target.as_ref().and_then(|it| it.last_verified(state)).map(Moment),
+        last_backup: target.as_ref().and_then(|it| it.last_success_of(state, volume)).map(Moment),
+        last_verified: target
+            .as_ref()
+            .and_then(|it| it.last_verified_of(state, volume))
+            .map(Moment),
         backed_up_by: target.map(|it| it.replica.to_string()).unwrap_or_default(),
         name: volume.name.0.clone(),
         node_id: volume.node.to_string(),

@@ -57,6 +57,9 @@ pub fn plan(
     if let Some((running, _)) = restores(state, replica).find(|it| !it.0.step.phase.is_final()) {
         return Ok(DataPlan::Follow(running.number));
     }
+    if target.has_successor(state) {
+        return Ok(DataPlan::Nothing);
+    }
     let claimed = state.claims_of(&replica.service, replica.slot).into_iter().map(|(it, _)| it);
     let mut claimed = Vec::from_iter(claimed.filter(|it| target.volumes.contains(&it.name)));
     if claimed.iter().all(|it| !is_lost(state, it)) {
@@ -279,6 +282,7 @@ fn is_left_to_another(
         other.policy.repository == target.policy.repository
             && copy.is_owned_by(&other.replica)
             && other.volumes.contains(&copy.name)
+            && !other.has_successor(state)
             && rank(&other) > rank(target)
     })
 }
@@ -439,6 +443,8 @@ fn restore_command(
                 found.is_copied
                     || found.writer.cluster != saved.writer.cluster
                     || !saved.has_writes_of(found)
+                    // A restored copy does not count the run in which its snapshot was made.
+                    || found.ancestors.iter().any(|it| !saved.passes_through(it.id))
             }
             None if copy.is_intact() && present::is_from(backup, copy) => true,
             None => is_same_data(backup, copy).unwrap_or_else(|| {

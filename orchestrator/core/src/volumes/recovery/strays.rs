@@ -43,8 +43,11 @@ impl Snapshots<'_> {
         let newest = BTreeMap::from_iter(
             self.all.iter().map(|it| ((&it.subject, &it.cluster_id, &it.repository), it)),
         );
-        let found =
-            newest.into_values().filter_map(|it| Some((*it, self.problem(state, backup, it)?)));
+        let last = newest
+            .values()
+            .copied()
+            .filter(|it| !newest.values().any(|later| follows_renamed(later, it)));
+        let found = last.filter_map(|it| Some((*it, self.problem(state, backup, it)?)));
         let mut found = Vec::from_iter(found);
         found.sort_by_key(|(it, _)| (&it.subject, Reverse(it.time.0)));
         found.dedup_by(|(older, _), (newer, _)| has_writes_of(newer, older));
@@ -145,6 +148,19 @@ impl Snapshots<'_> {
     }
 }
 
+/// Whether the same cluster has saved all of that data again, under whatever service's name.
+fn follows_renamed(later: &BackupSnapshot, older: &BackupSnapshot) -> bool {
+    let slot = |it: &BackupSnapshot| replica_of(it).map(|it| it.slot);
+    (&later.cluster_id, &later.repository) == (&older.cluster_id, &older.repository)
+        && later.time.0 > older.time.0
+        && !older.volumes.is_empty()
+        && older.volumes.keys().all(|name| {
+            let both = later.generations.get(name).zip(older.generations.get(name));
+            both.is_some_and(|(later, older)| later.data == older.data)
+        })
+        && slot(later) == slot(older)
+}
+
 fn has_writes_of(newer: &BackupSnapshot, older: &BackupSnapshot) -> bool {
     newer.subject == older.subject
         && older.volumes.keys().all(|name| {
@@ -168,8 +184,13 @@ fn is_as_saved(backup: &Backup, copy: &Volume) -> bool {
 fn successor(state: &State, saved: &Replica, snapshot: &BackupSnapshot) -> Option<Replica> {
     let names = Vec::from_iter(snapshot.volumes.keys().cloned().map(VolumeName));
     let writers = names.iter().flat_map(|it| state.volumes_named(it)).flat_map(|it| it.writers());
-    let service =
-        std::iter::once(&saved.service).chain(writers.map(|it| &it.service)).find(|name| {
+    let mut writers = Vec::from_iter(writers);
+    // A claim outlasts its mount, and its service's name may have passed to another.
+    let mounting = Vec::from_iter(names.iter().flat_map(|it| state.services_mounting(it)));
+    writers.sort_by_key(|claim| mounting.iter().all(|it| it.0.spec.name != claim.service));
+    let service = std::iter::once(&saved.service)
+        .chain(writers.into_iter().map(|it| &it.service))
+        .find(|name| {
             let service = state.service_named(name);
             service.is_some_and(|it| slots::current(state, it).contains(&Slot::Replica(saved.slot)))
         })?;

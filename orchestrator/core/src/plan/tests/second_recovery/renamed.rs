@@ -99,3 +99,55 @@ fn snapshot_of_the_same_data_under_another_volume_name_needs_no_flag() {
         assert_eq!(spec.is_ok(), passes, "{spec:?}");
     }
 }
+
+#[test]
+fn newer_snapshot_of_another_service_is_taken_or_named() {
+    let mut world = database(|_| first(8));
+    let mut spec = serde_json::json!(world.state.service_named("db").expect("db").spec);
+    spec["Name"] = "store".into();
+    world.create(&spec.to_string());
+    let listed = [saved_in("vault", 1, first(5)), saved_as("store.1", first(7))];
+    for replicas in [1, 0] {
+        world.update("store", |it| it.mode = model::spec::ServiceMode::replicated(replicas));
+        list(&mut world, &[("w1", Some(first(8)))]);
+        let (state, is_stopped) = (&world.state, replicas == 0);
+        let [db, store] = ["db", "store"].map(|it| requests::targets(state, it).expect("a target"));
+        let all = db[0].with_inherited(state, &listed);
+        let chosen = restores::choose_snapshot(all.iter(), "db.1", "", "lost").expect("one");
+        let passes = restores::check_other_names(state, &db[0], all.iter(), chosen).is_ok();
+        assert_eq!([chosen.id == "later", passes, store[0].has_successor(state)], [is_stopped; 3]);
+    }
+}
+
+#[test]
+fn further_volume_has_no_backup_and_hides_none() {
+    let mut world = database(|_| first(8));
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let backup = targets[0].backup(&world.state, Default::default(), world.now).expect("a backup");
+    world.client(VolumeChange::Begin(backup).into()).expect("begun");
+    finish_operation(&mut world);
+    world.update("db", |spec| {
+        let mount = serde_json::json!({"Type": "volume", "Source": "up", "Target": "/up"});
+        let container = spec.task_template.container_spec.get_or_insert_default();
+        container.mounts.push(serde_json::from_value(mount).expect("a mount"));
+    });
+    list(&mut world, &[("w1", Some(first(8)))]);
+    world.advance(model::Millis::from_secs(60));
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    assert!(targets[0].inherits(&world.state, &saved_as("store.1", first(7))));
+    for (name, is_saved) in [("data", true), ("up", false)] {
+        let listed = crate::volumes::catalog::list(&world.state, name, "").expect("listed");
+        assert_eq!(listed[0].1.last_backup.is_some(), is_saved, "{name}");
+    }
+}
+
+#[test]
+fn snapshot_that_was_undone_under_another_name_is_no_stray() {
+    let disaster = Disaster::of(&[]);
+    let saved = |subject: &str, after: u64| BackupSnapshot {
+        time: Moment(disaster.saved.created_at.0 + model::Millis(after)),
+        ..saved_as(subject, first(9 - after))
+    };
+    let all = [saved("old.1", 1), saved("new.1", 2)];
+    assert_eq!(disaster.strays(Snapshots { all: all.iter().collect(), ..Default::default() }), 1);
+}
