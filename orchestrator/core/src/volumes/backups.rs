@@ -230,6 +230,12 @@ impl BackupTarget<'_> {
         !same.is_empty() && others.iter().all(|it| snapshot.sizes.get(&it.0) == Some(&0))
     }
 
+    /// Whether `snapshot` has each of the replica's volumes that `other` has.
+    pub(super) fn has_as_much(&self, snapshot: &BackupSnapshot, other: &BackupSnapshot) -> bool {
+        let mut saved = self.volumes.iter().filter(|it| other.volumes.contains_key(&it.0));
+        saved.all(|it| snapshot.volumes.contains_key(&it.0))
+    }
+
     /// A repository's snapshots, with this replica as the subject of those that it inherits.
     #[must_use]
     pub fn with_inherited<'s>(
@@ -237,9 +243,17 @@ impl BackupTarget<'_> {
         state: &State,
         all: &'s [BackupSnapshot],
     ) -> Cow<'s, [BackupSnapshot]> {
-        let mut found = Cow::Borrowed(all);
-        for (index, _) in all.iter().enumerate().filter(|(_, it)| self.inherits(state, it)) {
-            found.to_mut()[index].subject = self.replica.to_string();
+        let (mut found, subject) = (Cow::Borrowed(all), self.replica.to_string());
+        // A snapshot of one shared volume must not take the place of its own, which has more.
+        let hides_own = |it: &BackupSnapshot| {
+            all.iter().any(|own| {
+                own.subject == subject && own.time.0 <= it.time.0 && !self.has_as_much(it, own)
+            })
+        };
+        for (index, _) in
+            all.iter().enumerate().filter(|(_, it)| self.inherits(state, it) && !hides_own(it))
+        {
+            found.to_mut()[index].subject.clone_from(&subject);
         }
         found
     }

@@ -12,6 +12,7 @@ use model::storage::VolumeName;
 use crate::State;
 use crate::english::{few, size};
 use crate::refusal::Refusal;
+use crate::released::level3;
 use crate::volumes::backups::BackupTarget;
 use crate::volumes::operations::{hostname, is_ready};
 use crate::volumes::requests::{named_node, on_best_node};
@@ -109,6 +110,8 @@ pub fn check_other_names<'a>(
             && it.time.0 > chosen.time.0
             && it.state.is_good()
             && target.has_data_in(state, it)
+            && target.has_as_much(it, chosen)
+            && !level3::has_loose_backups(state)
     });
     let Some(BackupSnapshot { subject, id, .. }) = newer.max_by_key(|it| it.time.0) else {
         return Ok(());

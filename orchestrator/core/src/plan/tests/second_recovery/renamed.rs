@@ -135,6 +135,13 @@ fn further_volume_has_no_backup_and_hides_none() {
     world.advance(model::Millis::from_secs(60));
     let targets = requests::targets(&world.state, "db").expect("a target");
     assert!(targets[0].inherits(&world.state, &saved_as("store.1", first(7))));
+    let mut whole = saved_in("vault", 1, first(5));
+    whole.volumes.insert("up".into(), String::new());
+    let listed = [whole, saved_as("store.1", first(7))];
+    let all = targets[0].with_inherited(&world.state, &listed);
+    let chosen = restores::choose_snapshot(all.iter(), "db.1", "", "lost").expect("one");
+    assert_eq!(chosen.id, "vault", "a part does not replace the whole");
+    assert!(restores::check_other_names(&world.state, &targets[0], all.iter(), chosen).is_ok());
     for (name, is_saved) in [("data", true), ("up", false)] {
         let listed = crate::volumes::catalog::list(&world.state, name, "").expect("listed");
         assert_eq!(listed[0].1.last_backup.is_some(), is_saved, "{name}");
