@@ -21,6 +21,8 @@ const CLOSE_TOGETHER: Millis = Millis::from_secs(120);
 /// A recovery takes this long, and enough requests for this many failures at the former rate.
 const RECOVERY: Millis = Millis::from_secs(30);
 const AVOIDED_FAILURES: f64 = 4.0;
+/// Errors below this part of the former rate do not interrupt a recovery.
+const STRAY_SHARE: f64 = 0.1;
 /// An incident also ends below this part of the limit, so that a rate at the limit is one incident.
 const HYSTERESIS: f64 = 0.7;
 /// How often the figures are recorded, and the time that they cover on a busy service.
@@ -154,10 +156,16 @@ impl ErrorHistory {
     fn has_recovered(&self, service: &Service, limit: f64) -> bool {
         let is_bad = |it: &Sample| it.outcomes.failure_rate() >= limit;
         let Some(last) = self.samples.iter().position(is_bad) else { return true };
-        let (good, bad) = (sum(self.samples.range(..last)), sum(self.samples.range(last..)));
-        let failed_at = self.samples[last].at;
-        (is_replaced(service, failed_at) || self.samples[0].at.since(failed_at) >= RECOVERY)
-            && good.served as f64 * bad.failure_rate().max(limit) >= AVOIDED_FAILURES
+        (last..self.samples.len()).filter(|it| is_bad(&self.samples[*it])).any(|end| {
+            let (good, bad) = (sum(self.samples.range(..end)), sum(self.samples.range(end..)));
+            let failed_at = self.samples[end].at;
+            // One stray error makes a small round bad, and must not prolong an outage.
+            let is_calm = good.failure_rate() < limit.min(bad.failure_rate() * STRAY_SHARE);
+            (end == last || (last > 0 && is_calm))
+                && (is_replaced(service, failed_at)
+                    || self.samples[0].at.since(failed_at) >= RECOVERY)
+                && good.served as f64 * bad.failure_rate().max(limit) >= AVOIDED_FAILURES
+        })
     }
 
     /// The latest start from which requests have failed long and often enough, and still do.

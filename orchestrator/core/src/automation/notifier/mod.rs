@@ -147,6 +147,12 @@ impl Notifier {
             // The end of an outage is not that of the deploy, so it goes under its own key.
             let is_end = notice.status == NoticeStatus::Resolved;
             notice.told_by.take_if(|key| is_end && failures::is_paused(state, key));
+            // An end looks like its start. Alertmanager has got the problem under its own labels.
+            let key = notice.told_by.as_ref().filter(|_| spec.kind != ChannelKind::Alertmanager);
+            if let Some(start) = key.and_then(|it| state.cluster()?.notifications.open.get(it)) {
+                (notice.kind, notice.name, notice.critical) =
+                    (start.kind.clone(), start.name.clone(), start.critical);
+            }
         }
         if spec.kind == ChannelKind::Alertmanager {
             let open = state.cluster()?.notifications.open.values();

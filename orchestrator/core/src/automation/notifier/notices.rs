@@ -65,6 +65,12 @@ pub(super) fn current(
     } else {
         problems.iter().map(|it| (it, Vec::new())).collect()
     };
+    // A failed update outlasts the requests for which it has failed, so it has a record of its own.
+    let mut updates = Vec::new();
+    for (_, effects) in groups.iter_mut().filter(|it| it.0.topic == ProblemTopic::Requests) {
+        updates.extend(effects.extract_if(.., |it| it.since.is_none()));
+    }
+    groups.extend(updates.into_iter().map(|it| (it, Vec::new())));
     // An update that is undone is over, and has been announced as a failure.
     groups.retain(|(it, _)| {
         it.severity >= ClusterHealth::Warning && it.topic != ProblemTopic::UndoneUpdate

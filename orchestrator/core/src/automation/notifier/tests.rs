@@ -241,7 +241,9 @@ fn failed_deploy_is_one_notice_and_what_it_leaves_has_one_end() {
         }
         let statuses = Vec::from_iter(sent.iter().filter_map(|it| it["status"].as_str()));
         assert_eq!(statuses, expected, "{sent:#?}");
-        assert!(sent.iter().all(|it| it["key"] == sent[0]["key"]), "{sent:#?}");
+        for field in ["key", "kind", "name", "severity"] {
+            assert!(sent.iter().all(|it| it[field] == sent[0][field]), "{sent:#?}");
+        }
     }
 }
 

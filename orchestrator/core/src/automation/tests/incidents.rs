@@ -473,6 +473,14 @@ fn one_closed_port_of_two_is_one_problem_with_an_outage() {
 }
 
 #[test]
+fn stray_errors_do_not_prolong_an_outage() {
+    let mut site = Site::new("");
+    site.run(120, |_| (0, 10));
+    site.run(45, |round| if round % 5 == 3 { (9, 1) } else { (10, 0) });
+    assert_eq!(site.status().health, ClusterHealth::Healthy);
+}
+
+#[test]
 fn stray_errors_neither_date_an_outage_back_nor_dilute_it() {
     let mut site = Site::new("");
     site.run(30, |round| if round == 1 { (8, 2) } else { (10, 0) });

@@ -323,3 +323,18 @@ fn warning_that_becomes_an_outage_keeps_its_key_and_has_one_end() {
         it.check(all.iter().all(|it| *it.first_key() == all[0].key), "one key");
     }
 }
+
+#[test]
+fn failed_update_is_listed_below_its_failed_requests() {
+    for seed in [2, 5, 11, 17] {
+        let mut it = History::new(seed);
+        it.update();
+        it.judge(AnswerVerdict::Doubtful);
+        it.run(10, true);
+        it.judge(AnswerVerdict::Worse);
+        let mut all =
+            status::assess(&it.world.state, &Default::default(), &[], None, it.world.now).problems;
+        all.retain(|it| it.severity >= model::api::ClusterHealth::Warning);
+        assert!(matches!(&all[..], [cause, effect] if effect.cause == cause.key), "{all:?}");
+    }
+}

@@ -123,6 +123,29 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             problems[root].severity = problems[root].severity.max(problems[index].severity);
         }
     }
+    for index in 0..problems.len() {
+        if let Some(key) = failed_for(state, &problems[index], problems) {
+            problems[index].cause = key;
+        }
+    }
+}
+
+/// The key of the failed requests for which the problem's update was paused or rolled back.
+fn failed_for(state: &State, update: &ClusterProblem, all: &[ClusterProblem]) -> Option<String> {
+    let has_failed =
+        matches!(update.topic, ProblemTopic::HaltedUpdate | ProblemTopic::UndoneUpdate);
+    if !has_failed || !update.cause.is_empty() || update.task_id.is_some() {
+        return None;
+    }
+    let service = state.service(update.id.parse().ok()?)?;
+    let ((began, _), witnesses) = (service.outcomes.rejected?, state.witnesses(service));
+    let found = all.iter().find(|it| {
+        it.topic == ProblemTopic::Requests
+            && it.cause.is_empty()
+            && it.since.is_some_and(|at| (began..=began + COINCIDENCE).contains(&at.0))
+            && witnesses.iter().any(|id| id.to_string() == it.id)
+    });
+    found.map(|it| it.key.clone())
 }
 
 /// The problem's service, if the problem is that its containers fail or are not ready.
