@@ -200,9 +200,6 @@ pub(super) async fn restore(api: Api, JsonBody(wish): JsonBody<VolumeRestoreRequ
     let cluster = if wish.cluster_id.is_empty() { &own } else { &wish.cluster_id };
     let snapshot =
         restores::choose_snapshot(all.iter().map(|(_, it)| it), &subject, &wish.snapshot, cluster)?;
-    if let Some(target) = own_target.filter(|_| needs_newest) {
-        restores::check_other_names(&state, target, all.iter().map(|(_, it)| it), snapshot)?;
-    }
     for (repository, _) in elsewhere.unreadable.iter().filter(|_| needs_newest) {
         restores::check_unreadable(&state, repository, snapshot)?;
     }

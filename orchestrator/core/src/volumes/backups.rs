@@ -7,8 +7,8 @@ use model::api::{BackupSnapshot, Moment};
 use model::automation::{BackupMode, BackupPolicy};
 use model::exclusive::exclusive_mounts;
 use model::object::{
-    BackupOptions, BackupRecord, BackupSubject, OperationKind, OperationSpec, Replica, Service,
-    Slot, SnapshotState, Template, Volume, VolumeContent,
+    BackupOptions, BackupRecord, BackupSubject, OperationKind, OperationPhase, OperationSpec,
+    Replica, Service, Slot, SnapshotState, Template, Volume, VolumeContent,
 };
 use model::spec::Mount;
 use model::storage::VolumeName;
@@ -209,7 +209,7 @@ impl BackupTarget<'_> {
     }
 
     /// Whether the snapshot has some of its volumes, and its data in those.
-    pub(super) fn has_data_in(&self, state: &State, snapshot: &BackupSnapshot) -> bool {
+    fn has_data_in(&self, state: &State, snapshot: &BackupSnapshot) -> bool {
         let of = super::restores::replica_of(snapshot).filter(|it| it.slot == self.replica.slot);
         let Some(of) = of else { return false };
         let is_saved =
@@ -231,7 +231,7 @@ impl BackupTarget<'_> {
     }
 
     /// Whether `snapshot` has each of the replica's volumes that `other` has.
-    pub(super) fn has_as_much(&self, snapshot: &BackupSnapshot, other: &BackupSnapshot) -> bool {
+    fn has_as_much(&self, snapshot: &BackupSnapshot, other: &BackupSnapshot) -> bool {
         let mut saved = self.volumes.iter().filter(|it| other.volumes.contains_key(&it.0));
         saved.all(|it| snapshot.volumes.contains_key(&it.0))
     }
@@ -295,8 +295,10 @@ impl BackupTarget<'_> {
     /// When the last good backup with this copy ended. The service may have got it since its last one.
     pub(crate) fn last_success_of(&self, state: &State, copy: &Volume) -> Option<Timestamp> {
         let times = self.data_records(state).into_iter().filter_map(|it| {
-            let was_there =
-                |at: &Timestamp| copy.writers().any(|it| !it.began_empty || it.since <= Some(*at));
+            let was_there = |at: &Timestamp| {
+                was_restored(state, copy)
+                    || copy.writers().any(|it| !it.began_empty || it.since <= Some(*at))
+            };
             it.last_success
                 .filter(|at| has_saved(state, it, *at, copy))
                 .or(it.inherited.filter(was_there))
@@ -316,8 +318,24 @@ fn has_saved(state: &State, record: &BackupRecord, at: Timestamp, copy: &Volume)
     let BackupSubject::Replica(of) = &record.subject else { return false };
     let mut ended = state.operations().filter(|it| it.since == at);
     let backup = ended.find(|it| it.spec.kind.subject().as_ref() == Some(&record.subject));
-    copy.writers().any(|it| it.service == of.service && it.since <= Some(at))
+    // A claim keeps its time through moves, restores, recoveries and its host's rejoining.
+    let was_there = copy.writers().any(|it| it.service == of.service && it.since <= Some(at));
+    (was_there || was_restored(state, copy))
         && backup.is_none_or(|it| it.spec.volumes.iter().any(|it| it.contains(&copy.name)))
+}
+
+/// Whether a snapshot has filled the copy since its writers came to it, as after an empty start.
+fn was_restored(state: &State, copy: &Volume) -> bool {
+    state.operations().any(|it| {
+        let OperationKind::Restore { replica, rehearsal: None, .. } = &it.spec.kind else {
+            return false;
+        };
+        it.step.phase == OperationPhase::Done
+            && it.spec.volumes.contains(&copy.name)
+            && copy
+                .claim(&replica.service, replica.slot)
+                .is_some_and(|own| own.since <= Some(it.created_at))
+    })
 }
 
 /// The replica whose backups include the copy.

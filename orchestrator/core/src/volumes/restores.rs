@@ -12,7 +12,6 @@ use model::storage::VolumeName;
 use crate::State;
 use crate::english::{few, size};
 use crate::refusal::Refusal;
-use crate::released::level3;
 use crate::volumes::backups::BackupTarget;
 use crate::volumes::operations::{hostname, is_ready};
 use crate::volumes::requests::{named_node, on_best_node};
@@ -92,34 +91,6 @@ pub fn check_newest(
     Err(Refusal::Conflict(format!(
         "the newest snapshot of {subject} is in another repository, so choose one{}",
         String::from_iter(choices)
-    )))
-}
-
-/// Keeps a restore of "the newest" from passing over what another service has saved of the same data.
-///
-/// # Errors
-/// If such a snapshot is good, and newer than `chosen`.
-pub fn check_other_names<'a>(
-    state: &State,
-    target: &BackupTarget<'_>,
-    all: impl IntoIterator<Item = &'a BackupSnapshot>,
-    chosen: &BackupSnapshot,
-) -> Result<(), Refusal> {
-    let newer = all.into_iter().filter(|it| {
-        it.subject != chosen.subject
-            && it.time.0 > chosen.time.0
-            && it.state.is_good()
-            && target.has_data_in(state, it)
-            && target.has_as_much(it, chosen)
-            && !level3::has_loose_backups(state)
-    });
-    let Some(BackupSnapshot { subject, id, .. }) = newer.max_by_key(|it| it.time.0) else {
-        return Ok(());
-    };
-    Err(Refusal::Conflict(format!(
-        "{subject} has a newer snapshot of that data, so choose one. For that: `--snapshot {id:.8} --from {subject}`. For its own of {}: `--snapshot {:.8}`",
-        chosen.time.for_people(),
-        chosen.id
     )))
 }
 

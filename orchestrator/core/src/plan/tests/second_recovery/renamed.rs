@@ -101,7 +101,7 @@ fn snapshot_of_the_same_data_under_another_volume_name_needs_no_flag() {
 }
 
 #[test]
-fn newer_snapshot_of_another_service_is_taken_or_named() {
+fn newer_snapshot_of_another_service_is_taken_once_that_is_stopped() {
     let mut world = database(|_| first(8));
     let mut spec = serde_json::json!(world.state.service_named("db").expect("db").spec);
     spec["Name"] = "store".into();
@@ -114,8 +114,7 @@ fn newer_snapshot_of_another_service_is_taken_or_named() {
         let [db, store] = ["db", "store"].map(|it| requests::targets(state, it).expect("a target"));
         let all = db[0].with_inherited(state, &listed);
         let chosen = restores::choose_snapshot(all.iter(), "db.1", "", "lost").expect("one");
-        let passes = restores::check_other_names(state, &db[0], all.iter(), chosen).is_ok();
-        assert_eq!([chosen.id == "later", passes, store[0].has_successor(state)], [is_stopped; 3]);
+        assert_eq!([chosen.id == "later", store[0].has_successor(state)], [is_stopped; 2]);
     }
 }
 
@@ -141,7 +140,6 @@ fn further_volume_has_no_backup_and_hides_none() {
     let all = targets[0].with_inherited(&world.state, &listed);
     let chosen = restores::choose_snapshot(all.iter(), "db.1", "", "lost").expect("one");
     assert_eq!(chosen.id, "vault", "a part does not replace the whole");
-    assert!(restores::check_other_names(&world.state, &targets[0], all.iter(), chosen).is_ok());
     for (name, is_saved) in [("data", true), ("up", false)] {
         let listed = crate::volumes::catalog::list(&world.state, name, "").expect("listed");
         assert_eq!(listed[0].1.last_backup.is_some(), is_saved, "{name}");
@@ -157,4 +155,46 @@ fn snapshot_that_was_undone_under_another_name_is_no_stray() {
     };
     let all = [saved("old.1", 1), saved("new.1", 2)];
     assert_eq!(disaster.strays(Snapshots { all: all.iter().collect(), ..Default::default() }), 1);
+}
+
+#[test]
+fn last_backup_stays_with_its_data() {
+    use crate::command::{Command, Force};
+    use crate::volumes::operations::tests::{backup, move_to, restore};
+
+    let run = |world: &mut TestCluster, spec: fn(&TestCluster) -> model::object::OperationSpec| {
+        let change = VolumeChange::Begin(spec(world));
+        world.client(change.into()).expect("begun");
+        finish_operation(world);
+        world.advance(model::Millis::from_secs(30));
+    };
+    let is_saved = |world: &TestCluster| {
+        let listed = crate::volumes::catalog::list(&world.state, "data", "").expect("listed");
+        listed.iter().any(|it| it.1.claimed && it.1.last_backup.is_some())
+    };
+    for event in ["move", "restore", "rejoin", "empty start"] {
+        let mut world = database(|_| first(8));
+        run(&mut world, backup);
+        let node = world.node("w1");
+        if event == "move" {
+            run(&mut world, |it| move_to(it, "w2", false));
+        } else {
+            world.silence("w1");
+            world.advance(model::Millis::from_secs(30));
+            world.propose(Command::RemoveNode { id: node, force: Force::No }).expect("removed");
+            world.advance(model::Millis::from_secs(1));
+        }
+        if event == "empty start" {
+            world.client(Command::ForgetVolume { name: name(), node }).expect("forgotten");
+            list(&mut world, &[]);
+            assert!(!is_saved(&world));
+        }
+        if event == "rejoin" {
+            world.join("w1", 9);
+            list(&mut world, &[("w1", Some(first(8)))]);
+        } else if event != "move" {
+            run(&mut world, |it| restore(it, &["data"]));
+        }
+        assert!(is_saved(&world), "{event}");
+    }
 }
