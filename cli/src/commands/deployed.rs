@@ -53,7 +53,14 @@ pub(super) async fn with_way_back(
     if !error.is::<NotConverged>() {
         return error;
     }
-    let states = update_states(client, reply).await;
+    let changed = changed_services(client, reply).await;
+    let error = match remaining_migrations(&changed) {
+        Some(text) => anyhow::anyhow!("{error:#}\n{text}"),
+        None => error,
+    };
+    let states = Vec::from_iter(
+        changed.into_iter().map(|it| it.update.map(|it| it.state).unwrap_or_default()),
+    );
     let error = match reply.operation.filter(|_| states.iter().any(|it| it == "rollback_started")) {
         Some(id) => {
             anyhow::anyhow!("{error:#}\nto follow the rollback: swarmctl operation wait {id}")
@@ -80,17 +87,29 @@ pub(super) async fn with_way_back(
     }
 }
 
-/// The state of the update of each service that the deploy has changed; empty where it has none.
-async fn update_states(client: &Client, reply: &StackReply) -> Vec<String> {
-    let mut states = Vec::new();
+/// Says that an old version runs on what the deploy's migrations have left.
+fn remaining_migrations(changed: &[Progress]) -> Option<String> {
+    let ran = changed.iter().filter(|it| it.completed > 0 && !it.is_scheduled);
+    let names = Vec::from_iter(ran.map(|it| it.name.as_str())).join(", ");
+    (!names.is_empty() && changed.iter().any(model::wait::went_back)).then(|| {
+        format!(
+            "the changes made by {names} stay: no rollback undoes a migration. The old version may \
+             fail on them, and its answers were not judged; check the site and `swarmctl status`"
+        )
+    })
+}
+
+/// The progress of each service that the deploy has changed; empty where it is unknown.
+async fn changed_services(client: &Client, reply: &StackReply) -> Vec<Progress> {
+    let mut all = Vec::new();
     for change in
         reply.changes.iter().filter(|it| it.kind == "service" && it.action != StackAction::Keep)
     {
         let path = format!("/services/{}/progress", change.id);
         let progress: Option<Progress> = client.get(&path).await.ok();
-        states.push(progress.and_then(|it| it.update).map(|it| it.state).unwrap_or_default());
+        all.push(progress.unwrap_or_default());
     }
-    states
+    all
 }
 
 /// Points to `node loss` if the deploy has created a service with data, or changed its mounts.
@@ -138,5 +157,28 @@ pub(super) async fn print_urls(client: &Client, reply: &StackReply) {
     crate::warnings::print(warnings);
     for line in lines {
         println!("{line}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::api::UpdateStatus;
+
+    use super::*;
+
+    #[test]
+    fn rollback_after_a_migration_says_that_it_stays() {
+        for (state, completed, is_said) in [
+            ("rollback_completed", 1, true),
+            ("rollback_completed", 0, false),
+            ("paused", 1, false),
+        ] {
+            let update = Some(UpdateStatus { state: state.to_owned(), ..UpdateStatus::default() });
+            let migration =
+                Progress { name: "migrate".to_owned(), completed, ..Progress::default() };
+            let text =
+                remaining_migrations(&[Progress { update, ..Progress::default() }, migration]);
+            assert_eq!(text.is_some_and(|it| it.contains("made by migrate stay")), is_said);
+        }
     }
 }

@@ -9,7 +9,8 @@ use model::{Millis, NodeId, ServiceId, Timestamp};
 use super::trend::MAX_GAP;
 use crate::State;
 
-/// So many failures in a row show that a route is dead. Fewer may be a crawler on a broken page.
+/// So many failures, if they are most of its requests, show that a route is dead.
+/// Fewer may be a crawler on a broken page.
 pub(super) const DEAD_ROUTE: u64 = 10;
 
 /// Which nodes to ask about which services.

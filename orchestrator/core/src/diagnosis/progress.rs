@@ -167,8 +167,13 @@ fn answers(state: &State, service: &Service) -> Option<String> {
         && state.routed_services().any(|it| it.spec.stack() == stack);
     let has_visitors =
         is_behind_route || state.is_routed(&service.spec) || !service.endpoint.ports.is_empty();
+    let revision =
+        stack.and_then(|it| state.stack(it)?.newest()).filter(|it| it.at == rollout.started_at);
+    let is_seen_by_routes =
+        revision.is_some_and(|it| it.terms.routes.values().any(|it| it.answers.requests > 0));
     let is_expected = state.judges_answers(service)
         || (has_visitors
+            && !is_seen_by_routes
             && rollout.kind == RolloutKind::Update
             && service.settings.canary.is_none());
     let answers = rollout.answers.as_deref().copied().or(is_expected.then(Default::default))?;

@@ -6,7 +6,7 @@ use model::object::{
     AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, DeployTerms, IncidentEvidence,
     IncidentKind, RolloutKind, RouteAnswers, RouteUsage, Service, StackRevision, Task,
 };
-use model::routing::Route;
+use model::routing::{Route, host_matches};
 use model::{Millis, Timestamp};
 
 use super::Health;
@@ -96,9 +96,11 @@ fn moved_route(
         let (is_gone, hosts) =
             (new.iter().all(|it| it.rule != old.rule), old.rule.hosts().unwrap_or_default());
         new.iter().filter(|it| it.owner == service.id).any(|it| {
+            let [path, root] = [it, old].map(|it| it.rule.path().unwrap_or_default());
+            let has_host = |host: &&str| hosts.iter().any(|name| host_matches(name, host));
             it.rule == old.rule
-                || (is_gone
-                    && it.rule.hosts().unwrap_or_default().iter().any(|it| hosts.contains(it)))
+                || ((is_gone || path.starts_with(root))
+                    && it.rule.hosts().unwrap_or_default().iter().any(has_host))
         })
     })?;
     let mut route = earlier_route(state, state.service(former.owner)?, now).unwrap_or_default();

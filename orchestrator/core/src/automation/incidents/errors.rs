@@ -36,7 +36,7 @@ pub(super) struct ServiceErrors {
 }
 
 impl ServiceErrors {
-    /// The service's problem, or else that of a route that fails every request, with its rule.
+    /// The service's problem, or else that of a route that fails most requests, with its rule.
     pub(super) fn observe(
         &mut self,
         service: &Service,
@@ -60,7 +60,7 @@ impl ServiceErrors {
         // A silent route may have been removed.
         for (rule, route) in counted.routes.iter().filter(|(_, it)| it.idle_for < WINDOW) {
             let open = open.filter(|it| it.rule.as_ref() == Some(rule));
-            if open.is_none() && (route.outcomes.served > 0 || counted.routes.len() == 1) {
+            if open.is_none() && counted.routes.len() == 1 {
                 continue;
             }
             let mut history = before.remove(rule).unwrap_or_default();
@@ -70,7 +70,7 @@ impl ServiceErrors {
                 now,
             );
             if let Some(found) = history.judge(service, open, now)
-                && (open.is_some() || (worst.is_none() && route.failures >= DEAD_ROUTE))
+                && (open.is_some() || (worst.is_none() && history.mostly_fails()))
             {
                 worst = Some((found, Some(rule.clone())));
             }
@@ -105,6 +105,15 @@ impl ErrorHistory {
         if outcomes.total() > 0 {
             self.samples.push_front(Sample { outcomes, span, at });
         }
+    }
+
+    /// Whether most of the last requests have failed, over several rounds.
+    fn mostly_fails(&self) -> bool {
+        let mut all = RequestOutcomes::default();
+        self.samples.iter().zip(1..).any(|(sample, rounds): (_, u64)| {
+            all.add(sample.outcomes, None);
+            rounds >= MIN_FAILURES && all.failed() >= DEAD_ROUTE.max(all.served + 1)
+        })
     }
 
     pub(super) fn first_failure(&self) -> Option<Timestamp> {

@@ -166,7 +166,13 @@ fn worker_that_accepts_errors_excuses_no_other_change() {
 #[test]
 fn busy_route_hides_no_dead_route_of_the_same_service() {
     // In seconds: for how long it has failed before the deploy, and when it recovers.
-    for (before, until, outcome) in [(0, 99, Failed), (60, 99, Served), (0, 20, Served)] {
+    // With a login page, every fourth request works.
+    for (before, until, has_login, outcome) in [
+        (0, 99, false, Failed),
+        (0, 99, true, Failed),
+        (60, 99, false, Served),
+        (0, 20, false, Served),
+    ] {
         let (mut world, mut all) =
             (TestCluster::with_workers(0), crate::automation::Controllers::default());
         deploy(&mut world, 1);
@@ -176,8 +182,10 @@ fn busy_route_hides_no_dead_route_of_the_same_service() {
             (service(&world).id, world.node("m1"), NodeTraffic::default());
         for second in (0..90).step_by(2) {
             pass(&mut world, 2);
-            let (own, errors) =
-                (counted.services.entry(id).or_default(), u64::from(second < until));
+            let (own, errors) = (
+                counted.services.entry(id).or_default(),
+                u64::from(second < until && !(has_login && second % 8 == 4)),
+            );
             own.requests += 100;
             own.outcomes
                 .get_or_insert_default()
@@ -209,4 +217,46 @@ fn new_route_is_not_judged() {
         it[2]["Labels"]["swarmctl.route.host"] = json!("new.localhost");
     });
     assert_eq!(Vec::from_iter(newest(&world).terms.routes.keys()), ["busy"]);
+}
+
+#[test]
+fn path_that_is_split_off_a_served_host_is_judged() {
+    let mut world = without_app();
+    deploy_with(&mut world, 1, |it| {
+        it[2]["Labels"] = it[0]["Labels"].clone();
+        it[2]["Labels"]["swarmctl.route.path"] = json!("/api");
+    });
+    assert!(newest(&world).terms.routes.contains_key("app"));
+}
+
+#[test]
+fn good_deploy_of_a_database_reports_neither_old_errors_nor_a_lack_of_answers() {
+    use model::object::{Incident, IncidentEvidence, IncidentKind};
+
+    let mut world = TestCluster::with_workers(0);
+    let at = world.now;
+    for version in ["V=1", "V=2"] {
+        pass(&mut world, 150);
+        deploy_with(&mut world, 1, |it| {
+            let mount =
+                json!({"Type": "volume", "Source": "data", "Target": "/var/lib/postgresql/data"});
+            it[2]["TaskTemplate"]["ContainerSpec"] =
+                json!({"Image": "postgres:17", "Env": [version], "Mounts": [mount]});
+        });
+    }
+    let outcomes = RequestOutcomes { errors: 50, ..RequestOutcomes::default() };
+    let evidence = IncidentEvidence::Requests { outcomes, span: model::Millis(1_000), at };
+    let incident =
+        Incident { since: at, deploy: None, suspects: Default::default(), evidence, rule: None };
+    let (key, incident) = ((service(&world).id.0, IncidentKind::Errors), Some(Box::new(incident)));
+    world.propose(crate::Command::RecordIncident { key, incident }).expect("recorded");
+    let (stack, outcome) = ("shop".to_owned(), visit(&mut world, ERRORS, &[GOOD; 20]));
+    world.propose(crate::Command::RecordOutcome { stack, number: 2, outcome }).expect("recorded");
+
+    let (state, now) = (&world.state, world.now);
+    let ingress =
+        crate::diagnosis::ingress::status(state, &Default::default(), |_| Err(String::new()), now);
+    assert!(ingress.routes.iter().any(|it| it.problem_before_update.is_some()));
+    let database = state.service_named("app").expect("there");
+    assert_eq!(crate::diagnosis::progress::report(state, database, Vec::new(), now).answers, None);
 }

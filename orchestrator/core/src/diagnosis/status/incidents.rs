@@ -69,18 +69,37 @@ pub(super) fn flapping_peers(state: &State, node: &Node) -> impl Iterator<Item =
 
 /// A clause for the routes that lead to the service, if its requests fail.
 pub(crate) fn of_route(state: &State, service: ServiceId) -> Option<String> {
-    state.incident((service.0, IncidentKind::Errors)).map(figures)
+    let incident = state.incident((service.0, IncidentKind::Errors))?;
+    let table = state.table_of(state.service(service).map(|it| (service, &*it.spec)));
+    let mut rules = table.routes().iter().filter(|it| it.owner == service).map(|it| &it.summary);
+    let first = rules.next();
+    let is_shared = incident.rule.is_none() && rules.any(|it| Some(it) != first);
+    Some(figures(incident) + if is_shared { ", on all routes of its service together" } else { "" })
 }
 
-/// The same, if a later version has answered well and no newer figures contradict that.
+/// The same, if an update or a deploy has seen later answers and no newer figures contradict them.
 pub(crate) fn before_update(state: &State, service: ServiceId) -> Option<String> {
-    let incident = state.incident((service.0, IncidentKind::Errors))?;
-    let rollout = state.service(service)?.rollout.as_ref()?;
-    let is_past = incident.rule.is_none()
-        && incident.since < rollout.started_at
-        && rollout.answers.as_ref()?.verdict == AnswerVerdict::Good
-        && matches!(incident.evidence, IncidentEvidence::Requests { at, .. } if Some(at) <= rollout.ended_at);
-    is_past.then(|| figures(incident))
+    let (incident, service) =
+        (state.incident((service.0, IncidentKind::Errors))?, state.service(service)?);
+    let updated = service.rollout.as_ref().filter(|it| {
+        incident.rule.is_none()
+            && incident.since < it.started_at
+            && it.answers.as_ref().is_some_and(|it| it.verdict == AnswerVerdict::Good)
+    });
+    let deployed = service.spec.stack().and_then(|stack| {
+        let revision = state.stack(stack)?.newest().filter(|it| it.may_have_served())?;
+        let verdict = revision.terms.routes.get(&service.spec.name)?.answers.verdict;
+        // A later repeat of a revision that has served is not judged.
+        let judged = state.all_operations().rfind(|it| {
+            matches!(&it.spec.kind, model::object::OperationKind::Deploy(it)
+                if it.stack == stack && it.revision == revision.number && !it.is_repeated)
+        })?;
+        (verdict == AnswerVerdict::Good).then_some(judged.since)
+    });
+    let seen_at = updated.and_then(|it| it.ended_at).max(deployed);
+    let is_past =
+        matches!(incident.evidence, IncidentEvidence::Requests { at, .. } if Some(at) <= seen_at);
+    of_route(state, service.id).filter(|_| is_past)
 }
 
 fn figures(incident: &Incident) -> String {

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{
-    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, OperationKind, RouteAnswers, RouteUsage,
-    Service, StackRevision,
+    AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, IncidentKind, OperationKind,
+    RouteAnswers, RouteUsage, Service, StackRevision,
 };
 use model::wire::traffic::{
-    OUTAGE_ERRORS, RequestStats, RouteTraffic, ServiceTraffic, TrafficSteps,
+    OUTAGE_ERRORS, RequestOutcomes, RequestStats, RouteTraffic, ServiceTraffic, TrafficSteps,
 };
 use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
@@ -49,6 +49,16 @@ struct Watch {
     /// The last reading of each of its routes, and when that was.
     rules: BTreeMap<String, RouteTraffic>,
     read_at: Timestamp,
+    tallies: BTreeMap<String, Tally>,
+}
+
+/// The requests of one rule since the changes were done.
+#[derive(Clone, Copy, Debug, Default)]
+struct Tally {
+    all: RequestOutcomes,
+    warm: RequestOutcomes,
+    /// Those that were served since the last error.
+    streak: u64,
 }
 
 /// A revision that is being judged.
@@ -289,6 +299,14 @@ impl Watch {
         let unfinished: u64 = counted.tasks.values().map(|it| it.unfinished).sum();
         let ended = figures(ended.total(), ended.failed() + unfinished + not_found);
         let is_warm = window.new.warm_at(start) + span <= now;
+        for (rule, RouteTraffic { outcomes, .. }) in &counted.routes {
+            let tally = self.tallies.entry(rule.clone()).or_default();
+            tally.all.add(*outcomes, None);
+            if is_warm {
+                tally.warm.add(*outcomes, None);
+            }
+            tally.streak = if outcomes.failed() > 0 { 0 } else { tally.streak + outcomes.served };
+        }
         let round = Round {
             warm: if is_warm { ended.clone() } else { RequestStats::default() },
             ended,
@@ -301,37 +319,48 @@ impl Watch {
         window.new.add(&round, &expected(route), now);
     }
 
-    /// The one of several routes that fails every request, or has yet to show that it does not.
+    /// The one of several routes that fails most requests, or has yet to show that it does not.
     fn worst_rule(
         &self,
         deploy: &Deploy<'_>,
+        service: &Service,
         start: Timestamp,
         now: Timestamp,
-    ) -> Option<(AnswerVerdict, &String, u64)> {
+    ) -> Option<(AnswerVerdict, &String, RequestStats)> {
         // The outage of a failed deploy does not excuse the next.
         let revisions = deploy.state.stack(deploy.stack)?.revisions.iter().rev();
         let unserved = revisions
             .take_while(|it| !it.may_have_served() && now.since(it.at) < outcomes::ANSWERS_EXPIRE);
         let began = unserved.map(|it| it.at).fold(deploy.revision.at, Ord::min);
+        let incident = deploy.state.incident((service.id.0, IncidentKind::Errors));
+        let fails = |it: RequestOutcomes, least: u64| it.failed() >= least.max(it.served + 1);
         let judged = self.rules.iter().filter(|_| self.rules.len() > 1).filter_map(|(rule, it)| {
-            let (first, last) = (self.read_at - it.failing_for, self.read_at - it.idle_for);
-            let has_passed = if it.failures == 0 { last > start } else { first < began };
-            let is_dead = it.failures >= DEAD_ROUTE;
-            let verdict = if has_passed {
+            let Tally { all, warm, streak } = self.tallies.get(rule).copied().unwrap_or_default();
+            let incident = incident.filter(|it| it.rule.as_ref() == Some(rule));
+            let was_bad = incident.is_some_and(|it| it.since < began)
+                || (it.failures > 0 && self.read_at - it.failing_for < began);
+            let is_unproven = all.served == 0 && (incident.is_some() || it.failures >= DEAD_ROUTE);
+            let deadline = start + if all.failed() > 0 { MAX_RULE_DOUBT } else { RECENT };
+            let is_awaited = now < deadline.min(self.read_at - it.idle_for + RECENT)
+                || (is_unproven && now < start + RECENT);
+            let verdict = if all.served >= all.failed() + OUTAGE_ERRORS || streak >= DEAD_ROUTE {
                 return None;
-            } else if is_dead && last >= self.window.new.warm_at(start).max(first + WARM_UP) {
+            } else if was_bad && fails(all, OUTAGE_ERRORS) {
+                AnswerVerdict::Poor
+            } else if fails(all, DEAD_ROUTE) && fails(warm, OUTAGE_ERRORS) {
                 AnswerVerdict::Worse
-            } else if now < (last + RECENT).min(start + MAX_RULE_DOUBT)
-                || (is_dead && now < start + RECENT)
-            {
+            } else if is_awaited {
                 AnswerVerdict::Doubtful
+            } else if is_unproven {
+                AnswerVerdict::Unobserved
             } else {
-                (it.failures >= OUTAGE_ERRORS).then_some(AnswerVerdict::Unobserved)?
+                fails(all, OUTAGE_ERRORS).then_some(AnswerVerdict::Poor)?
             };
-            Some((verdict, rule, it.failures))
+            Some((verdict, rule, figures(all.total(), all.failed())))
         });
-        judged
-            .max_by_key(|it| (it.0 == AnswerVerdict::Worse, it.0 == AnswerVerdict::Doubtful, it.2))
+        judged.max_by_key(|it| {
+            (it.0 == AnswerVerdict::Worse, it.0 == AnswerVerdict::Doubtful, it.2.errors)
+        })
     }
 
     fn judge(
@@ -366,14 +395,15 @@ impl Watch {
         if is_bad && !self.has_warm_requests {
             verdict = AnswerVerdict::Unobserved;
         }
-        if matches!(verdict, AnswerVerdict::Good | AnswerVerdict::Poor)
-            && let Some((own, rule, failures)) = self.worst_rule(deploy, start, now)
-            && !(route.is_retried && own == AnswerVerdict::Unobserved && failures < DEAD_ROUTE)
-        {
-            (verdict, new, route.rule) = (own, figures(failures, failures), Some(rule.clone()));
-        }
         if route.is_retried {
             (verdict, new) = retried(verdict, new, stored, &old);
+        }
+        if matches!(verdict, AnswerVerdict::Good | AnswerVerdict::Poor)
+            && let Some((own, rule, seen)) = self.worst_rule(deploy, service, start, now)
+        {
+            let stands = route.is_retried && own == AnswerVerdict::Unobserved;
+            verdict = if stands { AnswerVerdict::Worse } else { own };
+            (new, route.rule) = (seen, Some(rule.clone()));
         }
         let are_strays =
             !route.is_retried && new.errors == self.not_found && self.not_found < PAGES;
