@@ -70,7 +70,7 @@ impl ServiceErrors {
                 now,
             );
             if let Some(found) = history.judge(service, open, now)
-                && (open.is_some() || (worst.is_none() && history.mostly_fails()))
+                && (open.is_some() || (worst.is_none() && history.mostly_fails(now)))
             {
                 worst = Some((found, Some(rule.clone())));
             }
@@ -108,9 +108,10 @@ impl ErrorHistory {
     }
 
     /// Whether most of the last requests have failed, over several rounds.
-    fn mostly_fails(&self) -> bool {
+    fn mostly_fails(&self, now: Timestamp) -> bool {
         let mut all = RequestOutcomes::default();
-        self.samples.iter().zip(1..).any(|(sample, rounds): (_, u64)| {
+        let recent = self.samples.iter().take_while(|it| now.since(it.at) <= CLOSE_TOGETHER);
+        recent.zip(1..).any(|(sample, rounds): (_, u64)| {
             all.add(sample.outcomes, None);
             rounds >= MIN_FAILURES && all.failed() >= DEAD_ROUTE.max(all.served + 1)
         })

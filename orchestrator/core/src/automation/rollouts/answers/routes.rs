@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::automation::AlertLimits;
 use model::object::{
     AnswerBaseline, AnswerVerdict, Answers, DeployOutcome, IncidentKind, OperationKind,
     RouteAnswers, RouteUsage, Service, StackRevision,
@@ -333,12 +334,16 @@ impl Watch {
             .take_while(|it| !it.may_have_served() && now.since(it.at) < outcomes::ANSWERS_EXPIRE);
         let began = unserved.map(|it| it.at).fold(deploy.revision.at, Ord::min);
         let incident = deploy.state.incident((service.id.0, IncidentKind::Errors));
+        // A service has at most one incident, and none if its alerts are off.
+        let may_have_failed = incident.is_some_and(|it| it.since < began)
+            || AlertLimits::of(&service.spec).error_rate.is_none();
+        let is_retried = deploy.revision.terms.routes.get(&service.spec.name)?.is_retried;
         let fails = |it: RequestOutcomes, least: u64| it.failed() >= least.max(it.served + 1);
         let judged = self.rules.iter().filter(|_| self.rules.len() > 1).filter_map(|(rule, it)| {
             let Tally { all, warm, streak } = self.tallies.get(rule).copied().unwrap_or_default();
             let incident = incident.filter(|it| it.rule.as_ref() == Some(rule));
-            let was_bad = incident.is_some_and(|it| it.since < began)
-                || (it.failures > 0 && self.read_at - it.failing_for < began);
+            let was_bad =
+                may_have_failed || (it.failures > 0 && self.read_at - it.failing_for < began);
             let is_unproven = all.served == 0 && (incident.is_some() || it.failures >= DEAD_ROUTE);
             let deadline = start + if all.failed() > 0 { MAX_RULE_DOUBT } else { RECENT };
             let is_awaited = now < deadline.min(self.read_at - it.idle_for + RECENT)
@@ -351,6 +356,8 @@ impl Watch {
                 AnswerVerdict::Worse
             } else if is_awaited {
                 AnswerVerdict::Doubtful
+            } else if is_retried && fails(all, OUTAGE_ERRORS) {
+                AnswerVerdict::Worse
             } else if is_unproven {
                 AnswerVerdict::Unobserved
             } else {
