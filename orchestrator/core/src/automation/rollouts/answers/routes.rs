@@ -15,7 +15,7 @@ use model::wire::traffic::{
 use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::{GAP, QUIET, Window, has_found_outage, last_requests, overdue, retried};
-use crate::automation::rollouts::evidence::{Evidence, Round, WARM_UP, allowed, figures};
+use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
 use crate::automation::traffic::{DEAD_ROUTE, Traffic};
 use crate::command::{Batch, Command};
 use crate::{State, outcomes};
