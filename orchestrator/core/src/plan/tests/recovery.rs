@@ -621,3 +621,21 @@ fn volume_for_a_comparison_gets_an_unused_name() {
     let advice = volumes::backups::compare_first(&world.state, "restore", &replica);
     assert!(advice.contains("--into compare-db.1-3`"), "{advice}");
 }
+
+#[test]
+fn snapshot_of_the_present_volume_is_advised_before_that_of_an_abandoned_one() {
+    let saved = lost_cluster(&[volume(false)], &[DATA]);
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[]);
+    let abandoned = BackupSnapshot {
+        id: "abandoned".into(),
+        time: model::api::Moment(model::Timestamp(1)),
+        volumes: [("other".to_owned(), String::new())].into(),
+        ..snapshot()
+    };
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let planned = recovery::plan(&world.state, &saved, &targets[0], &[snapshot(), abandoned]);
+    let problem = planned.expect_err("a choice");
+    let (own, other) = (problem.find("--snapshot 01234567"), problem.find("--snapshot abandone"));
+    assert!(own.is_some() && own < other, "{problem}");
+}

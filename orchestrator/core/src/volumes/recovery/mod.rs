@@ -160,6 +160,23 @@ pub fn plan(
     to_restore_among(state, target, &target.policy.repository, snapshot, &request, is_blank)
         .map(DataPlan::Restore)
         .map_err(|why| {
+            // The service may have gone back to volumes that only an earlier snapshot has.
+            let fitting = snapshots.iter().filter(|it| {
+                (&it.subject, &it.cluster_id) == (&snapshot.subject, &snapshot.cluster_id)
+                    && target.is_saved_in(state, it)
+                    && target.volumes.iter().all(|name| includes(it, name))
+            });
+            let has_left = !is_repeated
+                && snapshot.time.0 < backup.created_at.0
+                && !target.volumes.iter().all(|name| includes(snapshot, name));
+            if let Some(own) = fitting.max_by_key(|it| it.time.0).filter(|_| has_left) {
+                return format!(
+                    "{replica} was not restored: its newest snapshot has other volumes. For that of {}, which has its present ones: {}. For the newest: {}",
+                    own.time.for_people(),
+                    offer(state, backup, target, own, ""),
+                    offer(state, backup, target, snapshot, "")
+                );
+            }
             let command = offer(state, backup, target, snapshot, "");
             format!("{replica} was not restored: {why}. To restore it yourself: {command}")
         })
