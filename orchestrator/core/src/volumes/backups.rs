@@ -294,10 +294,15 @@ impl BackupTarget<'_> {
 
     /// When the last good backup with this copy ended. The service may have got it since its last one.
     pub(crate) fn last_success_of(&self, state: &State, copy: &Volume) -> Option<Timestamp> {
+        let recoveries =
+            state.operations().filter(|it| matches!(it.spec.kind, OperationKind::Recovery(_)));
+        let recovered_at = recoveries.map(|it| it.since).max();
         let times = self.data_records(state).into_iter().filter_map(|it| {
             let was_there = |at: &Timestamp| {
                 was_restored(state, copy)
-                    || copy.writers().any(|it| !it.began_empty || it.since <= Some(*at))
+                    || copy.writers().any(|it| {
+                        !it.began_empty && it.since <= recovered_at || it.since <= Some(*at)
+                    })
             };
             it.last_success
                 .filter(|at| has_saved(state, it, *at, copy))

@@ -198,3 +198,14 @@ fn last_backup_stays_with_its_data() {
         assert!(is_saved(&world), "{event}");
     }
 }
+
+#[test]
+fn data_that_is_mounted_after_a_recovery_inherits_no_backup() {
+    let copies = [("w1", Some(restored(first(5))))];
+    let world = Disaster::recovered(&copies).world;
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let mut copy = Volume::clone(world.state.volume(&name(), world.node("w1")).expect("restored"));
+    assert!(targets[0].last_success_of(&world.state, &copy).is_some());
+    copy.claims[0].since = Some(world.now + model::Millis::from_secs(60));
+    assert_eq!(targets[0].last_success_of(&world.state, &copy), None);
+}
