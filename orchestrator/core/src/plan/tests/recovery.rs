@@ -110,6 +110,7 @@ fn directory_without_backup_is_given_up_only_once_it_is_gone() {
     assert!(!recovery::uncovered(&world.state, &saved).concat().contains("forget"));
     scan(&mut world, &[]);
     assert!(recovery::uncovered(&world.state, &saved)[0].contains("volume forget /shop"));
+    assert!(recovery::uncovered(&world.state, &saved)[0].contains("volume snapshots /shop"));
     scan(&mut world, &[SHOP]);
     assert_eq!(recovery::uncovered(&world.state, &saved), [""; 0]);
 }

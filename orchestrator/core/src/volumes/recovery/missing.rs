@@ -69,7 +69,7 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         problems.push(check_gone(state, copy).err().unwrap_or_else(|| {
             let (name, join, command) =
                 (&copy.name.0, join.unwrap_or_default(), forget_command(copy));
-            format!("{name} has no backup.{join} To start with {start}: {command}")
+            format!("{name} has no backup.{join} If it was saved earlier, `swarmctl volume snapshots {name}` lists that. To start with {start}: {command}")
         }));
     }
     problems.extend(backup.volumes.iter().filter_map(|it| left_behind(state, backup, it)));
