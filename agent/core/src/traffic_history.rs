@@ -68,7 +68,7 @@ fn gain(new: &ServiceTraffic, old: Option<&ServiceTraffic>) -> RequestStats {
     gained.add(new, old);
     gained.tasks.values().for_each(|task| sum.add(task, None));
     sum.latency.retain(|_, count| *count > 0);
-    sum.not_found = gained.not_found;
+    sum.dead_ends = gained.dead_ends;
     let had_no_task = new.tasks.is_empty() && old.is_none_or(|old| old.tasks.is_empty());
     let errors = match new.outcomes.and(gained.outcomes) {
         Some(outcomes) => outcomes.failed(),

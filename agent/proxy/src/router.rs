@@ -142,10 +142,7 @@ impl Router {
             Ok(routed) => routed,
             Err(refusal) => return (refusal, ""),
         };
-        let service = self
-            .service(route)
-            .or(self.services.get(&route.owner))
-            .map_or("", |service| &service.name);
+        let service = self.counted_for(route).map_or("", |service| &service.name);
         if let Some(record) = &mut record {
             service.clone_into(&mut record.entry.service);
         }
@@ -201,19 +198,23 @@ impl Router {
         self.services.get(&route.target?.0)
     }
 
+    fn counted_for(&self, route: &Route) -> Option<&Arc<Service>> {
+        self.service(route).or(self.services.get(&route.owner))
+    }
+
     fn pinned(&self, route: &Route, exchange: &Exchange) -> Option<TaskId> {
         let (sticky, service) = (route.sticky.as_ref()?, self.service(route)?);
         sticky::read(sticky, &service.name, &exchange.head.headers)
             .filter(|task| service.has_task(*task))
     }
 
-    async fn forward(
+    /// The error is the response for the client.
+    async fn guard(
         &self,
         route: &Route,
         exchange: &mut Exchange,
-        body: RequestBody,
-        downstream: Arc<Downstream>,
-    ) -> Result<Reply, Reply> {
+        downstream: &Downstream,
+    ) -> Result<(), Reply> {
         if !route.errors.is_empty() {
             return Err(unavailable("the route is invalid; see `swarmctl ingress ls`"));
         }
@@ -225,7 +226,21 @@ impl Router {
             return Err(reply(StatusCode::MISDIRECTED_REQUEST, "no certificate for this host"));
         }
         let (https_port, now) = (self.settings.https_port, self.shared.now());
-        self.middlewares.on_request(route, exchange, &self.services, https_port, now).await?;
+        self.middlewares.on_request(route, exchange, &self.services, https_port, now).await
+    }
+
+    async fn forward(
+        &self,
+        route: &Route,
+        exchange: &mut Exchange,
+        body: RequestBody,
+        downstream: Arc<Downstream>,
+    ) -> Result<Reply, Reply> {
+        let guards = self.guard(route, exchange, &downstream);
+        match self.counted_for(route) {
+            Some(service) => service.pass(&route.summary, guards).await?,
+            None => guards.await?,
+        }
         let Some((service, (_, port))) = self.service(route).zip(route.target) else {
             let is_noop = route.is_traefik && route.target.is_none();
             let status = if is_noop { StatusCode::IM_A_TEAPOT } else { StatusCode::NOT_FOUND };

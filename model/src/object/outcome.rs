@@ -85,8 +85,8 @@ pub struct RouteAnswers {
     /// How it was used just before; unknown until the nodes were asked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<RouteUsage>,
-    /// How many of the errors are responses with status 404.
-    pub not_found: u64,
+    /// How many of the errors are responses with status 400, 403 or 404, or redirect loops.
+    pub dead_ends: u64,
     /// It has failed this revision before, so only good answers let it pass.
     pub is_retried: bool,
     /// The new figures are only those of the route with this rule.
@@ -157,8 +157,8 @@ impl fmt::Display for RouteAnswers {
         }
         let of = self.rule.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
         write!(f, "{errors} of {requests} requests{of} failed after the deploy")?;
-        if self.not_found > 0 {
-            write!(f, " ({} with status 404)", self.not_found)?;
+        if self.dead_ends > 0 {
+            write!(f, " ({} with status 400, 403 or 404, or in a redirect loop)", self.dead_ends)?;
         }
         if old_requests > 0 && self.rule.is_none() {
             write!(f, ", and {old_errors} of {old_requests} before")?;

@@ -37,9 +37,9 @@ pub struct ServiceTraffic {
     /// Requests in progress whose attempt is not in `tasks` yet.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub uncounted: u64,
-    /// Responses of its tasks with status 404.
+    /// Responses of its tasks that lead to no page: status 400, 403 or 404, or a redirect loop.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
-    pub not_found: u64,
+    pub dead_ends: u64,
     /// For how long every attempt has failed, after the first [`OUTAGE_ERRORS`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing_for: Option<Millis>,
@@ -84,9 +84,9 @@ pub struct RequestStats {
     /// Only in a history: the sum of its readings of [`ServiceTraffic::overdue`].
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub overdue: u64,
-    /// Only in a history: what [`ServiceTraffic::not_found`] has gained.
+    /// Only in a history: what [`ServiceTraffic::dead_ends`] has gained.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
-    pub not_found: u64,
+    pub dead_ends: u64,
     /// Attempts by the time until their response began; see [`RequestStats::upper_bound`].
     pub latency: BTreeMap<u8, u64>,
 }
@@ -103,7 +103,7 @@ impl ServiceTraffic {
             self.failing_for = self.failing_for.max(new.failing_for);
         }
         self.uncounted = self.uncounted.saturating_add(new.uncounted);
-        rise(&mut self.not_found, new.not_found, old.map(|old| old.not_found));
+        rise(&mut self.dead_ends, new.dead_ends, old.map(|old| old.dead_ends));
         self.is_stalled |= new.is_stalled;
         self.outcomes.get_or_insert_default().add(new.ended(), old.map(ServiceTraffic::ended));
         for (rule, new) in &new.routes {
@@ -155,7 +155,7 @@ impl RequestStats {
         rise(&mut self.errors, new.errors, old.map(|old| old.errors));
         rise(&mut self.unfinished, new.unfinished, old.map(|old| old.unfinished));
         rise(&mut self.overdue, new.overdue, old.map(|old| old.overdue));
-        rise(&mut self.not_found, new.not_found, old.map(|old| old.not_found));
+        rise(&mut self.dead_ends, new.dead_ends, old.map(|old| old.dead_ends));
         for (bucket, count) in &new.latency {
             let old = old.and_then(|old| old.latency.get(bucket).copied());
             rise(self.latency.entry(*bucket).or_default(), *count, old);

@@ -1,6 +1,7 @@
 //! Gets a response from some task of a service: waits for one, moves on to the next, retries.
 
 mod by_route;
+mod guards;
 mod in_flight;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use agent_core::http::{AttemptOutcome, Balancer, Choice, HttpService, Preference};
 use agent_core::net::hold::Hold;
 use agent_core::net::routes::{BackendLocation, IngressBackend};
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::{CONTENT_TYPE, HOST, LOCATION};
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -59,7 +60,7 @@ struct ServiceState {
     balancer: Balancer,
     pools: BTreeMap<(TaskId, u16, bool), Arc<Pool>>,
     requests: u64,
-    not_found: u64,
+    dead_ends: u64,
     routes: RouteCounters,
     outcomes: RequestOutcomes,
     long_polls: LongPolls,
@@ -145,10 +146,10 @@ impl PendingRequest<'_> {
             Ok((response, _)) if is_failure(response) => ended.errors = 1,
             Ok((response, in_flight)) => {
                 ended.served = 1;
-                state.not_found += u64::from(response.status() == StatusCode::NOT_FOUND);
                 state.outcomes.served += u64::from(!in_flight.is_undecided);
                 state.uncounted += u64::from(in_flight.is_undecided);
                 if let Some(Wait { head, began, .. }) = wait {
+                    state.dead_ends += u64::from(is_dead_end(head, response));
                     state.long_polls.learn(head, began.elapsed(), self.service.shared.now());
                 }
             }
@@ -244,7 +245,7 @@ impl Service {
             balancer,
             pools: BTreeMap::new(),
             requests: 0,
-            not_found: 0,
+            dead_ends: 0,
             routes: RouteCounters::default(),
             outcomes: RequestOutcomes::default(),
             long_polls: LongPolls::default(),
@@ -316,7 +317,7 @@ impl Service {
             uncounted: state.uncounted + u64::from(state.pending),
             failing_for: state.balancer.failing_for(self.shared.now()),
             requests: state.requests,
-            not_found: state.not_found,
+            dead_ends: state.dead_ends,
             routes: state.routes.read(),
             active: self.active.load(Relaxed),
             tasks: state.balancer.stats(),
@@ -551,6 +552,22 @@ fn is_failure(response: &Response<Incoming>) -> bool {
     let grpc = response.headers().get("grpc-status");
     response.status().is_server_error()
         || grpc.is_some_and(|code| matches!(code.as_bytes(), b"2" | b"13" | b"14"))
+}
+
+/// What a release answers to everything if it lacks its files, rejects its host name, or does not
+/// believe that the client has TLS. A login (401) or a rate limit (429) is no such sign.
+fn is_dead_end(request: &Parts, response: &Response<Incoming>) -> bool {
+    let is_loop = || {
+        let own = |name| request.headers.get(name)?.to_str().ok();
+        let (path, location) = (request.uri.to_string(), response.headers().get(LOCATION)?);
+        let url = format!("{}://{}{path}", own("x-forwarded-proto")?, own("host")?);
+        Some(*location == path || *location == url)
+    };
+    match response.status().as_u16() {
+        400 | 403 | 404 => true,
+        301 | 302 | 307 | 308 => request.method.is_safe() && is_loop() == Some(true),
+        _ => false,
+    }
 }
 
 /// A stream has served its client when it begins, however it ends.

@@ -20,7 +20,36 @@ async fn missing_page_is_counted_and_is_no_error() {
     harness.expect("GET /no-such-page", 404, &[]).await;
     harness.expect("GET /", 200, &[]).await;
     let traffic = &harness.proxy.traffic().services[&SERVICE];
-    assert_eq!((traffic.not_found, traffic.outcomes.map(|it| it.failed())), (1, Some(0)));
+    assert_eq!((traffic.dead_ends, traffic.outcomes.map(|it| it.failed())), (1, Some(0)));
+}
+
+#[tokio::test]
+async fn redirect_is_a_dead_end_only_if_it_leads_to_itself() {
+    let harness = Harness::new(&[], &[1]);
+    for (path, dead_ends) in [("/verify", 0), ("/loop", 1)] {
+        harness.expect(&format!("GET {path}"), 302, &[]).await;
+        assert_eq!(harness.proxy.traffic().services[&SERVICE].dead_ends, dead_ends, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn server_errors_of_a_routes_guards_count_for_its_service() {
+    for (setting, status, errors) in [
+        // Nothing can listen on port 0.
+        ("route.forward_auth=http://127.0.0.1:0/verify", 502, 1),
+        ("route.forward_auth=http://absent/verify", 503, 1),
+        ("route.forward_auth=http://web/verify", 302, 0),
+    ] {
+        let harness = Harness::new(&[setting], &[1]);
+        harness.expect("GET /", status, &[]).await;
+        let traffic = &harness.proxy.traffic().services[&SERVICE];
+        let of_routes: u64 = traffic.routes.values().map(|it| it.outcomes.failed()).sum();
+        assert_eq!(
+            (traffic.outcomes.map(|it| it.failed()), of_routes),
+            (Some(errors), errors),
+            "{setting}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -262,6 +262,7 @@ async fn respond(
             response = response.header("remote-user", "ann").header("set-cookie", "renewed=1")
         }
         (_, "/no-such-page") => response = response.status(404),
+        (_, "/loop") => response = response.status(302).header("location", "http://a.org/loop"),
         (_, "/verify") => response = response.status(302).header("location", "/login"),
         _ if request.headers().contains_key("upgrade") => {
             let upgrade = hyper::upgrade::on(&mut request);

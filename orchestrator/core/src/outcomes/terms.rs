@@ -139,7 +139,7 @@ fn earlier_route(state: &State, service: &Service, now: Timestamp) -> Option<Rou
             (seen.old_requests, seen.old_errors, AnswerBaseline::Inherited)
         }
         AnswerVerdict::Good | AnswerVerdict::Poor if is_recent && route.rule.is_none() => {
-            (seen.requests, seen.errors.saturating_sub(route.not_found), AnswerBaseline::Since(end))
+            (seen.requests, seen.errors.saturating_sub(route.dead_ends), AnswerBaseline::Since(end))
         }
         _ => return None,
     };

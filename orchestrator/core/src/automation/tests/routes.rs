@@ -62,14 +62,14 @@ fn visit(world: &mut TestCluster, before: Round, rounds: &[Round]) -> DeployOutc
         let mut findings = Findings::default();
         for (name, old, new) in [("web", before, round), ("busy", GOOD, (500, 0, 0))] {
             let id = world.state.service_named(name).expect("there").id;
-            let (own, (served, not_found, errors)) = (counted.services.entry(id).or_default(), new);
+            let (own, (served, dead_ends, errors)) = (counted.services.entry(id).or_default(), new);
             own.requests += served + errors;
-            own.not_found += not_found;
+            own.dead_ends += dead_ends;
             own.outcomes
                 .get_or_insert_default()
                 .add(RequestOutcomes { served, errors, timeouts: 0 }, None);
-            let (requests, not_found, errors) = (25 * (old.0 + old.2), 25 * old.1, 25 * old.2);
-            let past = RequestStats { requests, errors, not_found, ..RequestStats::default() };
+            let (requests, dead_ends, errors) = (25 * (old.0 + old.2), 25 * old.1, 25 * old.2);
+            let past = RequestStats { requests, errors, dead_ends, ..RequestStats::default() };
             findings.past_traffic.insert(id, vec![(node, TrafficSteps::from([(step, past)]))]);
         }
         findings.traffic.push((node, counted.clone()));

@@ -154,7 +154,7 @@ fn with_route_verdict(verdict: AnswerVerdict) -> Rig {
     rig.run_until(|it| it.root().error.is_some_and(|it| it.contains("being judged")));
     let answers =
         model::object::Answers { verdict, requests: 12, errors: 12, ..Default::default() };
-    let route = model::object::RouteAnswers { answers, not_found: 12, ..Default::default() };
+    let route = model::object::RouteAnswers { answers, dead_ends: 12, ..Default::default() };
     let (stack, routes) = ("shop".to_owned(), [("site".to_owned(), route)].into());
     rig.world.propose(Command::RecordRoutes { stack, number: 2, routes }).expect("recorded");
     rig

@@ -44,9 +44,9 @@ struct Watch {
     has_warm_requests: bool,
     /// A page was served, which has ended the deploy's gap.
     has_served: bool,
-    /// Until then a 404 is an error. Its body may end a round after it has begun.
-    not_found: u64,
-    begun_not_found: u64,
+    /// Until then a dead end, such as a 404, is an error. Its body may end a round after it has begun.
+    dead_ends: u64,
+    begun_dead_ends: u64,
     /// The last reading of each of its routes, and when that was.
     rules: BTreeMap<String, RouteTraffic>,
     read_at: Timestamp,
@@ -185,8 +185,8 @@ impl Deploy<'_> {
             }
             sum
         };
-        let RequestStats { requests, errors, not_found, .. } = last(GAP);
-        let has_pages = requests.saturating_sub(errors + not_found) >= PAGES.max(not_found);
+        let RequestStats { requests, errors, dead_ends, .. } = last(GAP);
+        let has_pages = requests.saturating_sub(errors + dead_ends) >= PAGES.max(dead_ends);
         let recent = last(RECENT).requests;
         route.usage = Some(RouteUsage {
             has_visitors: recent > 0,
@@ -283,12 +283,12 @@ impl Watch {
         }
 
         let ended = counted.outcomes.unwrap_or_default();
-        self.begun_not_found += if usage.has_pages { counted.not_found } else { 0 };
-        if !self.has_served && self.not_found + ended.served > self.begun_not_found {
-            (self.has_served, self.not_found, window.new) = (true, 0, Evidence::default());
+        self.begun_dead_ends += if usage.has_pages { counted.dead_ends } else { 0 };
+        if !self.has_served && self.dead_ends + ended.served > self.begun_dead_ends {
+            (self.has_served, self.dead_ends, window.new) = (true, 0, Evidence::default());
         }
-        let not_found = if self.has_served { 0 } else { ended.served };
-        self.not_found += not_found;
+        let dead_ends = if self.has_served { 0 } else { ended.served };
+        self.dead_ends += dead_ends;
         if !self.has_served
             && answers.old_errors < answers.old_requests.max(OUTAGE_ERRORS)
             && has_found_outage(counted, answers.baseline, deploy.revision.at, now)
@@ -298,7 +298,7 @@ impl Watch {
 
         window.new.is_indirect = true;
         let unfinished: u64 = counted.tasks.values().map(|it| it.unfinished).sum();
-        let ended = figures(ended.total(), ended.failed() + unfinished + not_found);
+        let ended = figures(ended.total(), ended.failed() + unfinished + dead_ends);
         let is_warm = window.new.warm_at(start) + span <= now;
         for (rule, RouteTraffic { outcomes, .. }) in &counted.routes {
             let tally = self.tallies.entry(rule.clone()).or_default();
@@ -392,7 +392,7 @@ impl Watch {
         let start = window.mixed_at.unwrap_or(window.began);
         let (mut verdict, mut new) = window.new.judge(&old, usual, start, now);
         if new.requests > 0 {
-            (route.not_found, route.rule) = (self.not_found.min(new.errors), None);
+            (route.dead_ends, route.rule) = (self.dead_ends.min(new.errors), None);
         } else if stored.errors > 0 {
             new = figures(stored.requests, stored.errors);
         }
@@ -413,7 +413,7 @@ impl Watch {
             (new, route.rule) = (seen, Some(rule.clone()));
         }
         let are_strays =
-            !route.is_retried && new.errors == self.not_found && self.not_found < PAGES;
+            !route.is_retried && new.errors == self.dead_ends && self.dead_ends < PAGES;
         if verdict == AnswerVerdict::Worse && (are_strays || deploy.tolerates(service, route, now))
         {
             verdict = AnswerVerdict::Poor;
