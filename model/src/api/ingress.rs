@@ -40,6 +40,9 @@ pub struct IngressRoute {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
     pub problems: Vec<String>,
+    /// Its service is scaled to 0, and no request starts it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
     /// One for each host that it names in full.
     #[serde(rename = "URLs", skip_serializing_if = "Vec::is_empty")]
     pub urls: Vec<String>,

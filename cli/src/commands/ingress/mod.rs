@@ -135,7 +135,11 @@ fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
             &if route.port == 0 { "-".to_owned() } else { route.port.to_string() },
             &route.tls,
             &route.weight.map_or("-".to_owned(), |weight| weight.to_string()),
-            if route.problems.is_empty() { "ok" } else { "see below" },
+            match (route.problems.is_empty(), route.stopped) {
+                (false, _) => "see below",
+                (true, true) => "scaled to 0",
+                (true, false) => "ok",
+            },
         ]);
     }
     format.print(&status.routes, &table)?;

@@ -234,6 +234,9 @@ fn renamed_or_dropped_route_is_reported() {
     assert!(pruned.contains("passes from web to the new service app"), "{pruned}");
     let dropped = warnings(&world, json!([service("web")]), Prune::Nothing);
     assert!(dropped.contains("web no longer has the route a.org"), "{dropped}");
+    let mut narrowed = routed("web");
+    narrowed["Labels"]["swarmctl.route.path"] = json!("/app");
+    assert!(warnings(&world, json!([narrowed]), Prune::Nothing).contains("the route a.org"));
     let mut mistyped = routed("web");
     mistyped["Labels"]["swarmctl.route.host"] = json!("a.ogr");
     assert!(warnings(&world, json!([mistyped]), Prune::Nothing).contains("the route a.org"));

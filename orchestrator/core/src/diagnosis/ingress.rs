@@ -87,6 +87,10 @@ pub fn status(
             }
             .to_owned(),
             weight: route.weight,
+            stopped: route.used_target().and_then(|(id, _)| state.service(id)).is_some_and(|it| {
+                crate::specs::replicas(&it.spec) == Some(0)
+                    && !it.spec.labels.contains_key(model::automation::AUTOSCALE_MIN)
+            }),
             problems,
             urls: urls(route, &settings, |_| true),
             uncertified_urls: urls(route, &settings, |host| is_tls && !tls.is_valid_for(host)),

@@ -121,6 +121,7 @@ fn route_warning(state: &State, service: &Service, now: Timestamp) -> Option<Str
     let route = revision.terms.routes.get(&service.spec.name);
     let Some(route) = route.filter(|it| it.answers.verdict != AnswerVerdict::Doubtful) else {
         let has_note = service.meta.created_at >= revision.at
+            || crate::specs::replicas(&service.spec) == Some(0)
             || measured(service)
                 .is_some_and(|it| it.requests > 0 || answers(state, service).is_some());
         return (!has_note).then(|| {

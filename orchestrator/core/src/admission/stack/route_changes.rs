@@ -43,13 +43,15 @@ pub(super) fn of_deploy(
             let count = |routes: &[Owned]| routes.iter().filter(|(_, it)| it == owner).count();
             let is_kept = |host: &str| {
                 new.iter().any(|(it, _)| {
-                    it.rule.hosts().is_none_or(|all| {
-                        all.iter().any(|it| model::routing::host_matches(it, host))
-                    })
+                    let [path, root] = [route, it].map(|it| it.rule.path().unwrap_or("/"));
+                    path.starts_with(root)
+                        && it.rule.hosts().is_none_or(|all| {
+                            all.iter().any(|it| model::routing::host_matches(it, host))
+                        })
                 })
             };
-            let loses_hosts = route.rule.hosts().is_some_and(|all| !all.into_iter().any(is_kept));
-            if same.is_empty() && (loses_hosts || (is_in_files && count(&new) < count(&old))) {
+            let is_lost = route.rule.hosts().is_some_and(|all| !all.into_iter().any(is_kept));
+            if same.is_empty() && (is_lost || (is_in_files && count(&new) < count(&old))) {
                 found.warnings.push(format!(
                     "service {owner} no longer has the route {summary}, which stops being served"
                 ));
