@@ -32,11 +32,16 @@ async fn a_closed_port_between_two_hosts_is_named_with_both_wherever_one_looks()
     let said = "no answer from w2 through the overlay network: open 4789/udp between the hosts, in both directions";
     assert_eq!(node["Status"]["Message"], said);
     assert_eq!(node["Status"]["State"], "ready");
-    let explained = client.get("/explain/node/w1").await.ok();
-    assert!(explained["Sentences"].to_string().contains(said), "{explained}");
+    for object in ["node/w1", "node/w2", "service/web"] {
+        let explained = client.get(&format!("/explain/{object}")).await.ok();
+        let text = explained["Sentences"].to_string();
+        assert!(
+            text.contains("on w1 cannot reach those on w2") && text.contains("4789/udp"),
+            "{text}"
+        );
+        assert_eq!(explained["Settled"], false, "{object}");
+    }
     let between = "w1 and w2 do not reach each other through the overlay network";
-    let explained = client.get("/explain/service/web").await.ok();
-    assert!(explained["Sentences"].to_string().contains(between), "{explained}");
     let progress = client.get("/services/web/progress").await.ok();
     assert!(progress["Warnings"].to_string().contains(between), "{progress}");
     let page = of_state(&client.cluster.state());

@@ -8,11 +8,14 @@ use model::spec::{Availability, ModeKind};
 use model::{TaskState, Timestamp};
 
 use super::managers::Members;
-use super::status::incidents;
-use super::{ServiceNotes, describe, explain_automation, managers, tunnels};
+use super::status::{self, incidents};
+use super::{ServiceNotes, describe, explain_automation, managers};
 use crate::english::{capital, duration};
 use crate::progress::{created_directories, judge, warnings};
 use crate::{State, volumes};
+
+/// The broken paths that one explanation lists.
+const MAX_CUTS: usize = 5;
 
 /// Explains a service.
 pub fn service(
@@ -21,7 +24,7 @@ pub fn service(
     notes: &ServiceNotes,
     now: Timestamp,
 ) -> Explanation {
-    let status = describe::service_status(state, service);
+    let counts = describe::service_status(state, service);
     let mut sentences = Vec::new();
     let wanted = || state.wanted_tasks(service.id);
     let unfinished = service.rollout.as_ref().filter(|it| it.state != RolloutState::Completed);
@@ -42,17 +45,17 @@ pub fn service(
         sentences.push(format!("{change}, {done} of {all} tasks done{why}."));
     }
     let unready = wanted().filter(|t| t.status.is_unready() && !state.is_unreachable(t));
-    let (running, desired) = (status.running_tasks + unready.count() as u64, status.desired_tasks);
+    let (running, desired) = (counts.running_tasks + unready.count() as u64, counts.desired_tasks);
     let judged = judge(state, service, service.meta.updated_at);
     let completed = judged.completed;
     let is_job = match service.spec.mode.kind() {
         _ if service.job.is_some() && service.settings.is_scheduled => true,
         ModeKind::ReplicatedJob { total, .. } => {
-            sentences.push(format!("{} of {total} runs have completed.", status.completed_tasks));
+            sentences.push(format!("{} of {total} runs have completed.", counts.completed_tasks));
             true
         }
         ModeKind::GlobalJob => {
-            sentences.push(format!("{} nodes have completed.", status.completed_tasks));
+            sentences.push(format!("{} nodes have completed.", counts.completed_tasks));
             true
         }
         ModeKind::Replicated { .. } | ModeKind::Global => false,
@@ -82,7 +85,9 @@ pub fn service(
     sentences.extend(super::ports::sentences(state, service));
     sentences.extend(state.unplaced(service.id).find_map(|task| volumes::remedy(state, task)));
     sentences.extend(crate::volumes::operations::describe::ages(state, service, now));
-    sentences.extend(tunnels::between_tasks(state, service).iter().map(|text| format!("{text}.")));
+    let cuts = status::cuts(state, &wanted().filter_map(|it| it.node).collect(), now);
+    let is_reached = cuts.is_empty();
+    sentences.extend(sentences_of(cuts.into_iter().take(MAX_CUTS)));
     if let Some(failed) = state.last_failure(service.id) {
         sentences.push(format!(
             "The last failure was {} at {}: {}.",
@@ -104,6 +109,7 @@ pub fn service(
         name: service.spec.name.clone(),
         settled: judged.verdict == Verdict::Converged
             && warnings.is_empty()
+            && is_reached
             && state.incidents_of(service.id.0).next().is_none()
             && service.run_problem().is_none(),
         sentences,
@@ -115,7 +121,7 @@ pub fn service(
 fn health_over_time(state: &State, service: &Service, now: Timestamp) -> Vec<String> {
     let mut sentences = Vec::new();
     if state.incidents_of(service.id.0).next().is_some() {
-        let all = super::status::assess(state, &Members::default(), &[], None, now).problems;
+        let all = status::assess(state, &Members::default(), &[], None, now).problems;
         let id = service.id.to_string();
         sentences
             .extend(sentences_of(all.into_iter().filter(|it| it.id == id && it.since.is_some())));
@@ -362,7 +368,9 @@ pub fn node(
     }
     let warnings = &node.description.warnings;
     sentences.extend(warnings.iter().map(|warning| format!("Warning: {warning}.")));
+    // Closed relays are among the cuts.
     let alerts = node.description.alerts.iter();
+    let alerts = alerts.filter(|it| !it.critical || it.closed_relays().next().is_none());
     sentences.extend(alerts.map(|alert| format!("{}. {}", capital(&alert.summary), alert.remedy)));
     let is_ready = node.status.state == NodeState::Ready;
     let live = state.tasks_on(node.id).filter(|t| !t.status.state.is_terminal());
@@ -378,10 +386,9 @@ pub fn node(
         .to_owned(),
     );
     sentences.extend(super::impact::drain_sentences(state, node));
-    let trouble = tunnels::trouble(state, node);
-    if !trouble.is_empty() {
-        sentences.push(format!("It has {trouble}."));
-    }
+    let cuts = status::cuts(state, &[node.id].into(), now);
+    let is_reached = cuts.is_empty();
+    sentences.extend(sentences_of(cuts.into_iter().take(MAX_CUTS)));
     let log = managers::trouble(members, node.id);
     if !log.is_empty() {
         sentences.push(format!("{}.", capital(&log)));
@@ -406,6 +413,8 @@ pub fn node(
         id: node.id.to_string(),
         name: host.clone(),
         settled: is_ready
+            && is_reached
+            && !status::is_critical(state, node, members, now)
             && log.is_empty()
             && unsettled.is_empty()
             && closed.is_empty()

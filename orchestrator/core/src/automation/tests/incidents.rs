@@ -221,6 +221,49 @@ fn lost_node_is_one_problem_with_its_effects() {
 }
 
 #[test]
+fn lost_node_explains_errors_if_it_had_a_service_on_the_same_network() {
+    for is_shared in [true, false] {
+        let mut site = Site::new("");
+        let network = serde_json::json!({"Name": "data", "Driver": "overlay"});
+        let spec = serde_json::from_value(network).expect("a network");
+        site.world.client(Command::CreateNetwork { spec }).expect("accepted");
+        let id = site.world.state.network_named("data").expect("there").id;
+        let networks = &format!(r#"[{{"Target": "{id}"}}]"#);
+        site.world.create(&format!(
+            r#"{{"Name": "db", "TaskTemplate": {{"ContainerSpec": {{"Image": "db"}},
+                "Networks": {networks}, "Placement": {{"Constraints": ["node.hostname==w2"]}}}}}}"#
+        ));
+        if is_shared {
+            let networks = serde_json::from_str(networks).expect("networks");
+            site.world.update("web", |it| it.task_template.networks = networks);
+        }
+        site.run(180, GOOD);
+        site.world.silence("w2");
+        site.run(90, BROKEN);
+        let problems = site.status().problems;
+        let errors = problems.iter().find(|it| it.name == "web").expect("failed requests");
+        assert_eq!(errors.cause.starts_with("node/"), is_shared, "{problems:?}");
+    }
+}
+
+#[test]
+fn explanations_agree_with_status_on_a_cut_without_requests() {
+    let mut site = Site::new("");
+    let summary = [HostAlert::CLOSED_RELAYS, "w1"].concat();
+    site.describe("m1", |it| {
+        it.alerts.push(HostAlert { critical: true, summary, ..HostAlert::default() })
+    });
+    let (state, now) = (&site.world.state, site.world.now);
+    for (host, is_settled) in [("m1", false), ("w1", false), ("w2", true)] {
+        let node = state.node(site.world.node(host)).expect("there");
+        let told = explain::node(state, node, &Default::default(), "", now);
+        let named = told.sentences.concat().matches(HostAlert::CLOSED_RELAYS).count();
+        assert_eq!((told.settled, named), (is_settled, usize::from(!is_settled)), "{told:?}");
+    }
+    assert!(!explain::service(state, &service(&site.world), &Default::default(), now).settled);
+}
+
+#[test]
 fn old_loss_of_a_node_hides_no_new_errors() {
     let mut site = Site::new("");
     site.world.silence("w1");

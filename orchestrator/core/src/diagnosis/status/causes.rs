@@ -1,11 +1,12 @@
 //! Finds the problems that are effects of another. An effect has no effects of its own.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::ClusterHealth::Critical;
 use model::api::{ClusterProblem, ProblemTopic};
 use model::object::{IncidentKind, Node, NodeState, Service};
-use model::{Millis, NodeId, Timestamp};
+use model::{Millis, NodeId, ServiceId, Timestamp};
 
 use super::incidents;
 use crate::State;
@@ -29,7 +30,7 @@ pub(super) fn cut(layer: &str, problem: ClusterProblem) -> ClusterProblem {
     ClusterProblem { key: format!("cut-{layer}"), topic: ProblemTopic::Cut, ..problem }
 }
 
-fn is_cut(problem: &ClusterProblem) -> bool {
+pub(super) fn is_cut(problem: &ClusterProblem) -> bool {
     problem.topic == ProblemTopic::Cut
 }
 
@@ -50,6 +51,7 @@ struct NodeCause<'a> {
 /// effect that names it.
 pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
     let (mut known, mut of_nodes) = (BTreeMap::<String, usize>::new(), Vec::<NodeCause>::new());
+    let links = LazyCell::new(|| links(state));
     // A present outage explains more than flapping does, and crashes may explain failed requests.
     problems.sort_by_cached_key(|it| {
         (
@@ -88,7 +90,7 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             let needed = failed_dependencies(state, service, &known, problems);
             let behind = (0..index).filter(|it| {
                 problem.topic == ProblemTopic::Requests
-                    && fails_behind(state, &problems[*it], service, since.0)
+                    && fails_behind(state, &links, &problems[*it], service, since.0)
             });
             let of_node = of_nodes.iter().find(|it| {
                 !is_harmless_cut(&problems[it.index]) && it.harms(state, service, since.0)
@@ -171,11 +173,19 @@ fn failed_dependencies(
     failed.collect()
 }
 
+/// Each service with those that its routes ask, such as an authentication server.
+fn links(state: &State) -> BTreeSet<(ServiceId, ServiceId)> {
+    let table = state.route_table();
+    let all = table.routes().iter().flat_map(|it| it.targets().map(|(other, _)| (it.owner, other)));
+    all.filter(|(owner, other)| owner != other).collect()
+}
+
 /// Whether the problem shows a failure behind `front`: a service there is down or keeps crashing,
-/// or another route of the stack fails too. Nothing declares that the requests need it, so it must
+/// or a route of the stack or its authentication server fails too. Nothing declares that the requests need it, so it must
 /// have failed at about the same time.
 fn fails_behind(
     state: &State,
+    links: &BTreeSet<(ServiceId, ServiceId)>,
     problem: &ClusterProblem,
     front: &Service,
     since: Timestamp,
@@ -183,13 +193,15 @@ fn fails_behind(
     let Some(service) = problem.id.parse().ok().and_then(|id| state.service(id)) else {
         return false;
     };
+    let is_asked = links.contains(&(front.id, service.id));
     if problem.topic == ProblemTopic::Requests {
-        return service.spec.stack().is_some_and(|it| front.spec.stack() == Some(it))
+        let is_sibling = service.spec.stack().is_some_and(|it| front.spec.stack() == Some(it));
+        return (is_sibling || is_asked || links.contains(&(service.id, front.id)))
             && problem.since.is_some_and(|it| it.0.0.abs_diff(since.0) <= COINCIDENCE.0);
     }
     let is_down = problem.topic == ProblemTopic::Tasks && problem.severity == Critical;
     (is_down || problem.since.is_some())
-        && state.is_behind(service, front)
+        && (is_asked || state.is_behind(service, front))
         && match state.incident((service.id.0, IncidentKind::Crashes)) {
             Some(crashes) => crashes.since.0.abs_diff(since.0) <= COINCIDENCE.0,
             None => state
@@ -227,7 +239,7 @@ impl NodeCause<'_> {
             || (ours.remedy == theirs.remedy && shared > 0)
     }
 
-    /// Whether it explains an incident: tasks of the service or of its stack were there.
+    /// Whether it explains an incident: tasks of the service, of its stack or on its networks were there.
     fn harms(&self, state: &State, service: &Service, since: Timestamp) -> bool {
         let status = &self.node.status;
         let is_flapping = state.incident((self.node.id.0, IncidentKind::Flapping)).is_some();
@@ -245,8 +257,12 @@ impl NodeCause<'_> {
         let tasks = self.nodes.iter().flat_map(|id| state.tasks_on(*id));
         let present = tasks.filter(|it| !it.status.state.is_terminal() || it.status.since >= since);
         let stack = service.spec.stack();
-        present
-            .filter_map(|task| state.service(task.service))
-            .any(|it| it.id == service.id || (stack.is_some() && it.spec.stack() == stack))
+        let networks = &service.spec.task_template.networks;
+        present.filter_map(|task| state.service(task.service)).any(|it| {
+            let mut theirs = it.spec.task_template.networks.iter();
+            it.id == service.id
+                || (stack.is_some() && it.spec.stack() == stack)
+                || theirs.any(|it| networks.iter().any(|own| own.target == it.target))
+        })
     }
 }

@@ -13,9 +13,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use model::api::{ClusterHealth, ClusterProblem, ClusterStatus, IngressRoute, Moment, Share};
-use model::object::{Channel, NodeState, Task};
+use model::object::{Channel, Node, NodeState, Task};
 use model::spec::Role;
-use model::{Millis, ServiceId, TaskState, Timestamp};
+use model::{Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::managers::Members;
 use super::{describe, ports};
@@ -56,11 +56,7 @@ pub fn assess(
         if node.spec.role == Role::Manager {
             status.managers.count(is_ready && !members.logs.contains_key(&node.id));
         }
-        let mut found = node::problems(state, node, members, now);
-        found.extend(encryption::of_node(state, node));
-        found.extend(upgrade::of_manager(node, members));
-        causes::mark_outage(&mut found);
-        found.extend(incidents::of_node(state, node));
+        let found = of_node(state, node, members, now);
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
     let shared = crate::volumes::stack_data::shared_unknowingly(state);
@@ -123,6 +119,27 @@ pub fn assess(
     });
     status.health = problems.first().map_or(ClusterHealth::Healthy, |worst| worst.severity);
     ClusterStatus { problems, ..status }
+}
+
+fn of_node(state: &State, node: &Node, members: &Members, now: Timestamp) -> Vec<ClusterProblem> {
+    let mut found = node::problems(state, node, members, now);
+    found.extend(encryption::of_node(state, node));
+    found.extend(upgrade::of_manager(node, members));
+    causes::mark_outage(&mut found);
+    found.extend(incidents::of_node(state, node));
+    found
+}
+
+/// The broken paths that begin or end at one of these nodes, whichever end has reported them.
+pub(super) fn cuts(state: &State, ends: &BTreeSet<NodeId>, now: Timestamp) -> Vec<ClusterProblem> {
+    let reporters = state.nodes().filter(|it| !causes::affected_nodes(state, it).is_disjoint(ends));
+    let all = reporters.flat_map(|it| of_node(state, it, &Members::default(), now));
+    all.filter(|it| causes::is_cut(it) && it.severity == ClusterHealth::Critical).collect()
+}
+
+/// Whether a node has a critical problem of its own.
+pub(super) fn is_critical(state: &State, node: &Node, members: &Members, now: Timestamp) -> bool {
+    of_node(state, node, members, now).iter().any(|it| it.severity == ClusterHealth::Critical)
 }
 
 /// Keeps the worst problems, and counts the others.
