@@ -1,7 +1,10 @@
 //! Tells tasks with state or identity from interchangeable replicas.
 
+use model::NodeId;
 use model::object::{Service, Task};
 use model::spec::{ContainerSpec, ModeKind, Mount, NODE_TIMEOUT_LABEL, NOT_READY_PEERS_LABEL};
+
+use crate::State;
 
 /// Replacing the task costs more than a start: data, an identity, a job's progress, or the
 /// service's only process.
@@ -36,6 +39,13 @@ pub fn may_need_quorum(service: &Service) -> bool {
 
 pub(crate) fn is_single_replica(service: &Service) -> bool {
     matches!(service.spec.mode.kind(), ModeKind::Replicated { replicas: 1 })
+}
+
+/// Whether replicas that know each other serve on other nodes than this one. Nothing records
+/// whether they replicate or shard their data.
+pub(crate) fn has_serving_members(state: &State, service: &Service, node: NodeId) -> bool {
+    has_not_ready_peers(service)
+        && state.wanted_tasks(service.id).any(|it| it.node != Some(node) && state.serves(it))
 }
 
 /// Whether the service's tasks are to find each other before they are ready.

@@ -11,7 +11,7 @@ use super::{generations, has_vanished, location, mounts};
 use crate::State;
 use crate::english::few;
 use crate::released::{level2, task_volumes};
-use crate::stateful::has_not_ready_peers;
+use crate::stateful::{has_not_ready_peers, has_serving_members};
 
 /// One copy of each name that the task needs: that on `node`, if there is one.
 fn needed<'a>(state: &'a State, task: &Task, node: NodeId) -> Vec<&'a Volume> {
@@ -141,10 +141,7 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
             text = format!("{text} To take the data along: `swarmctl volume move {}`.", it.name.0);
         }
         Some(it) => {
-            // Nothing records whether members replicate or shard their data.
-            let has_members = has_not_ready_peers(owner)
-                && state.wanted_tasks(owner.id).any(|other| state.serves(other));
-            let unless = if has_members {
+            let unless = if has_serving_members(state, owner, it.node) {
                 " Other members still serve. If they replicate this data, restore nothing: theirs is newer, and a new member can copy it."
             } else {
                 ""

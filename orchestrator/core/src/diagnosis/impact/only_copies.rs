@@ -8,12 +8,20 @@ use model::{NodeId, ServiceId};
 
 use super::{ServiceView, hostname};
 use crate::State;
+use crate::stateful::has_serving_members;
 use crate::volumes::{self, Policy, backups, location, mounts};
 
 /// `db (volume data), wiki (directory /srv)`; `None` if there is no such data.
 pub(crate) fn describe(state: &State, node: NodeId) -> Option<String> {
     let found = find(state, node).into_iter();
-    let parts: Vec<String> = found.map(|(service, data)| format!("{service} ({data})")).collect();
+    let parts = Vec::from_iter(found.map(|(service, data)| {
+        let unless = if has_other_members(state, node, service) {
+            ", unless its other members replicate it"
+        } else {
+            ""
+        };
+        format!("{service} ({data}{unless})")
+    }));
     (!parts.is_empty()).then(|| parts.join(", "))
 }
 
@@ -26,8 +34,10 @@ pub(crate) fn restore_commands(state: &State, node: NodeId) -> Option<String> {
 }
 
 fn restores_of(state: &State, node: NodeId, service: &str) -> Option<String> {
-    // On a ready node, a restore would replace newer data, which can be moved instead.
-    if state.node(node)?.status.state == NodeState::Ready {
+    // On a ready node, a restore would replace newer data, which can be moved instead. Other members
+    // have newer data too; the task's own remedy offers the restore in case they do not.
+    if state.node(node)?.status.state == NodeState::Ready || has_other_members(state, node, service)
+    {
         return None;
     }
     let commands: Vec<String> = backups::targets(state, state.service_named(service)?)
@@ -36,6 +46,10 @@ fn restores_of(state: &State, node: NodeId, service: &str) -> Option<String> {
         .map(|it| format!("`swarmctl volume restore {}`", it.replica))
         .collect();
     (!commands.is_empty()).then(|| commands.join(", "))
+}
+
+fn has_other_members(state: &State, node: NodeId, service: &str) -> bool {
+    state.service_named(service).is_some_and(|it| has_serving_members(state, it, node))
 }
 
 /// What it costs if the node has left or was removed in `after`.

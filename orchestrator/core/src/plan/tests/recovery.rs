@@ -225,6 +225,24 @@ fn removal_of_a_lost_node_advises_the_snapshots_of_the_former_cluster() {
 }
 
 #[test]
+fn removal_of_a_lost_member_advises_no_restore_while_the_others_serve() {
+    let mut world = restored(&lost_cluster(&[volume(false)], &[DATA]), &[DATA]);
+    scan(&mut world, &[DATA]);
+    world.update("db", |it| {
+        it.labels.insert(model::spec::NOT_READY_PEERS_LABEL.to_owned(), "true".to_owned());
+        it.task_template.placement.get_or_insert_default().max_replicas = 1;
+        model::takeover::set_count(it, 2);
+    });
+    world.advance(model::Millis::from_secs(60));
+    world.silence("w1");
+    world.advance(model::Millis::from_secs(60));
+    let (state, lost) = (&world.state, world.node("w1"));
+    assert_eq!(crate::diagnosis::impact::restore_commands(state, lost), None);
+    let data = crate::diagnosis::impact::only_copies_on(state, lost).expect("its data");
+    assert!(data.contains("unless its other members replicate it"), "{data}");
+}
+
+#[test]
 fn data_without_a_snapshot_is_named_if_a_deploy_came_first_and_did_not_find_it() {
     let mut saved = lost_cluster(&[volume(false)], &[DATA]);
     // Also if the service was stopped, and its node had not seen the first file yet.
