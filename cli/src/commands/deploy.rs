@@ -120,23 +120,22 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     if let Some(project) = &mut specs.project {
         project.relocated.extend(args.relocate.iter().cloned());
     }
-    let (logins, are_tags_checked) = args.images.pin(client, &args.stack, &mut specs).await?;
+    let (logins, unchecked) = args.images.pin(client, &args.stack, &mut specs).await?;
     let mut request: model::api::StackRequest = specs.into();
     request.source = loaded.source.map(Box::new);
     if args.plan {
         let plan = plan::plan(client, &args.stack, request, &args.query(), &logins).await?;
         let changes = plan.show(args.format)?;
+        if args.detailed_exitcode && !changes {
+            unchecked.check(&[])?;
+        }
         let code = if changes && args.detailed_exitcode { EXIT_CHANGES } else { 0 };
         return Ok(ExitCode::from(code));
     }
     let path = format!("/stacks/{}?{}{}", encoded(&args.stack), args.query(), args.wait.query());
     super::old_leader::check(client, &request.services, None).await?;
     let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
-    anyhow::ensure!(
-        are_tags_checked || planned.changes.iter().any(is_real_change),
-        "nothing was deployed: the files change nothing, and a tag could not be checked for a new \
-         image. Try again, or add --resolve-image changed to accept the deployed one"
-    );
+    unchecked.check(&planned.changes)?;
     if args.prune == Some(Prune::Services) {
         prunes_only_services(&planned.changes)?;
     }
@@ -150,15 +149,6 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     finish(client, &args.stack, reply, &args.wait).await?;
     super::deployed::note_new_data(&request.services, &planned);
     Ok(ExitCode::SUCCESS)
-}
-
-/// A pipeline may send a new registry login each time, which updates a service but none of its fields.
-fn is_real_change(change: &StackChange) -> bool {
-    match change.action {
-        StackAction::Keep => false,
-        StackAction::Update => change.kind != "service" || !change.fields.is_empty(),
-        StackAction::Create | StackAction::Remove => true,
-    }
 }
 
 /// Prints the warnings of a dry run, then deploys. The reply keeps only the warnings that are new.
@@ -267,10 +257,15 @@ pub async fn diff(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> 
             let builds = build::BuildArgs::without_push(args.build);
             let loaded = builds.load(client, &args.files, stack, build::Purpose::Preview).await?;
             let mut specs = loaded.stack.specs;
-            let (logins, _) = args.images.pin(client, stack, &mut specs).await?;
+            let (logins, unchecked) = args.images.pin(client, stack, &mut specs).await?;
             // Objects missing from the files count as differences too.
             let query = format!("prune=all{}", consent.query());
-            plan::plan(client, stack, specs.into(), &query, &logins).await?
+            let plan = plan::plan(client, stack, specs.into(), &query, &logins).await?;
+            let differs = plan.show(args.format)?;
+            if !differs {
+                unchecked.check(&[])?;
+            }
+            return Ok(ExitCode::from(u8::from(differs)));
         }
     };
     Ok(ExitCode::from(u8::from(plan.show(args.format)?)))

@@ -17,7 +17,8 @@ use compose::quantity::image;
 use futures_util::StreamExt as _;
 use http::Method;
 use http_body_util::BodyExt as _;
-use model::spec::TaskSpec;
+use model::api::{StackAction, StackChange};
+use model::spec::{ServiceSpec, TaskSpec};
 use serde_json::Value;
 
 use super::login::{HEADER, Logins};
@@ -54,7 +55,7 @@ enum When {
 
 impl ImageArgs {
     /// Pins the images of a stack's services, and keeps their restart policies. Returns the logins
-    /// to send with them, and whether all pinned tags that were to be checked have been.
+    /// to send with them, and the services whose pinned tags could not be checked.
     ///
     /// # Errors
     /// When a login cannot be read or the stack's services cannot be listed.
@@ -63,7 +64,7 @@ impl ImageArgs {
         client: &Client,
         stack: &str,
         specs: &mut Specs,
-    ) -> anyhow::Result<(Logins, bool)> {
+    ) -> anyhow::Result<(Logins, Unchecked)> {
         let stored = super::stack::services_of(client, stack).await?;
         specs.keep_restart_policies(|name| {
             stored.iter().map(|it| &*it.spec).find(|it| it.name == name)
@@ -90,8 +91,10 @@ impl ImageArgs {
         });
         let late = late.map(|(tag, _)| tag.clone()).collect();
         lookups.extend(resolve_all(client, late, &logins, &running).await);
-        let mut tags = BTreeMap::new();
+        let (mut tags, mut wanted) = (BTreeMap::new(), BTreeMap::new());
         for spec in &mut *services {
+            let name = spec.name.clone();
+            wanted.extend(pin::tag_of(spec).map(|tag| (name, tag.clone())));
             if let Some(tag) = pin::deployed(&running, &spec.name)
                 && pin::tag_of(spec).is_some_and(|it| it.as_str() == tag)
                 && lookups.get(tag).is_some_and(Result::is_ok)
@@ -109,19 +112,56 @@ impl ImageArgs {
         print_failures(&lookups);
         unpinned::keep(client, stack, specs, tags, &logins).await;
         pin::set_platforms(&mut specs.services, &running, &lookups);
-        Ok((logins, unchecked.is_empty()))
+        wanted.retain(|_, tag| unchecked.contains_key(tag));
+        Ok((logins, Unchecked(wanted.into_keys().collect())))
+    }
+}
+
+/// The services that keep their deployed image, although its tag may have been pushed again.
+pub struct Unchecked(BTreeSet<String>);
+
+impl Unchecked {
+    /// Lets only changes of other services pass, so that a registry's outage holds no fix back.
+    ///
+    /// # Errors
+    /// If nothing changes, or one of these services would change and still run its old image.
+    pub fn check(&self, changes: &[StackChange]) -> anyhow::Result<()> {
+        let changes = Vec::from_iter(changes.iter().filter(|it| is_real_change(it)));
+        let is_own = |it: &&StackChange| it.kind == "service" && self.0.contains(&it.name);
+        anyhow::ensure!(
+            self.0.is_empty() || !(changes.is_empty() || changes.iter().any(is_own)),
+            "nothing was changed: the tag of {} could not be checked for a new image. Try again, or \
+             add --resolve-image changed to accept the deployed one",
+            Vec::from_iter(self.0.iter().map(String::as_str)).join(", ")
+        );
+        Ok(())
+    }
+}
+
+/// A pipeline may send a new registry login each time, which updates a service but none of its fields.
+fn is_real_change(change: &StackChange) -> bool {
+    match change.action {
+        StackAction::Keep => false,
+        StackAction::Update => change.kind != "service" || !change.fields.is_empty(),
+        StackAction::Create | StackAction::Remove => true,
     }
 }
 
 /// Pins a task's image to its tag's current digest, and its placement to the image's platforms. If
-/// the lookup fails, keeps the tag and prints a note.
-pub async fn pin_task(client: &Client, task: &mut TaskSpec, logins: &Logins) {
+/// the lookup fails, keeps the tag and prints a note. The login of the `deployed` service is tried too.
+pub async fn pin_task(
+    client: &Client,
+    task: &mut TaskSpec,
+    logins: &Logins,
+    deployed: Option<&ServiceSpec>,
+) {
     let Some(container) = &mut task.container_spec else { return };
     let Ok(usual) = image::normal(&container.image) else { return };
     if usual.starts_with("sha256:") || model::built_image::is_built(&container.image) {
         return;
     }
-    let lookups = resolve_all(client, BTreeSet::from([usual]), logins, &BTreeMap::new()).await;
+    let running = deployed.into_iter().map(|it| (it.name.as_str(), it)).collect();
+    let lookups = resolve_all(client, BTreeSet::from([usual]), logins, &running).await;
     print_failures(&lookups);
     if let Some(Ok(Resolved { pinned, platforms })) = lookups.into_values().next() {
         if !container.image.contains('@') {

@@ -62,7 +62,7 @@ async fn a_tag_that_was_pushed_anew_is_rolled_out_and_one_that_was_not_changes_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_that_does_not_answer_fails_only_a_deploy_that_changes_nothing_else() {
+async fn unchecked_tag_lets_only_changes_of_other_services_pass() {
     let world = TestCluster::start(1);
     world.write("compose.yml", FILE);
     push(&world, "reg.example/web:latest", 'b');
@@ -79,6 +79,13 @@ async fn a_registry_that_does_not_answer_fails_only_a_deploy_that_changes_nothin
     let out = world.ok("deploy shop --resolve-image changed --verify 0s").await;
     assert!(!out.contains("updated"), "{out}");
     world.ok("deploy shop --plan").await;
+    for line in ["deploy shop --plan --detailed-exitcode", "stack diff shop"] {
+        let done = world.run(line).await;
+        assert!(done.code == 1 && done.err.contains("could not be checked"), "{done:?}");
+    }
+    world.write("compose.yml", &FILE.replace("web2: {", "web2: {environment: [COMMIT=2], "));
+    let done = world.run("deploy shop --verify 0s").await;
+    assert!(done.code == 1 && done.err.contains("nothing was changed"), "{done:?}");
     world.write("compose.yml", &FILE.replace("api:1", "api:2"));
     let done = world.run("deploy shop --verify 0s").await;
     assert!(
@@ -163,5 +170,7 @@ async fn private_tag_is_checked_with_the_stored_login() {
     world.ok("deploy shop --with-registry-auth -d").await;
     world.engine.registries.lock().expect("no panic").digests.clear();
     world.ok("deploy shop -d").await;
+    assert!(image(&world, "shop_api").await.ends_with('f'));
+    world.ok("service update -d --image a.example/api:1 shop_api").await;
     assert!(image(&world, "shop_api").await.ends_with('f'));
 }

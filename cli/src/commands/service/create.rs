@@ -131,7 +131,7 @@ pub async fn create(
     mut spec: ServiceSpec,
 ) -> anyhow::Result<String> {
     let logins = args.common.logins(&args.image)?;
-    args.common.pin(client, &mut spec, &logins).await;
+    args.common.pin(client, &mut spec, &logins, None).await;
     let login = logins.header(&args.image);
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
     crate::commands::old_leader::check(client, std::slice::from_ref(&spec), None).await?;

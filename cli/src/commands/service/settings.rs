@@ -65,9 +65,15 @@ impl Common {
     }
 
     /// Pins the image to a digest and the placement to its platforms, unless that is disabled.
-    pub async fn pin(&self, client: &Client, spec: &mut ServiceSpec, logins: &Logins) {
+    pub async fn pin(
+        &self,
+        client: &Client,
+        spec: &mut ServiceSpec,
+        logins: &Logins,
+        deployed: Option<&ServiceSpec>,
+    ) {
         if !self.no_resolve_image {
-            digest::pin_task(client, &mut spec.task_template, logins).await;
+            digest::pin_task(client, &mut spec.task_template, logins, deployed).await;
         }
     }
 }

@@ -194,7 +194,7 @@ pub async fn run(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
         // Other changes keep the running image. An unpinned tag does not identify one: with --force
         // every node would pull whatever it points to at that moment.
         if args.image.is_some() || (args.force && !container.image.contains('@')) {
-            args.common.pin(client, &mut spec, &logins).await;
+            args.common.pin(client, &mut spec, &logins, Some(&found.spec)).await;
         }
     }
     super::update(client, &found, &spec, login.as_deref(), args.data_loss).await?;
