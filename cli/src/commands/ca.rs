@@ -85,8 +85,10 @@ async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<Option<u64>> {
 /// Shows the nodes that are behind. Returns whether the rotation is complete.
 async fn observe(client: &Client, waiter: &mut Waiter, quiet: bool) -> anyhow::Result<bool> {
     let cluster: ClusterInfo = client.get("/swarm").await?;
-    let nodes: Vec<Node> = client.get("/nodes").await?;
+    let mut nodes: Vec<Node> = client.get("/nodes").await?;
     let (wanted, rotating) = (&cluster.tls_info, cluster.root_rotation_in_progress);
+    // A node that has left never follows. Only managers below feature level 4 wait for it.
+    nodes.retain(|it| rotating || it.status.state != "disconnected");
     let is_behind = |node: &&Node| !has_followed(&node.description.tls_info, wanted, rotating);
     let behind: Vec<&Node> = nodes.iter().filter(is_behind).collect();
     let is_complete = !rotating && behind.is_empty();

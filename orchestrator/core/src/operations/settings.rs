@@ -23,7 +23,9 @@ pub(super) fn ca_rotation(state: &State, issuer: &str, phase: OperationPhase) ->
     }
     await_nodes(state, |node| {
         let mut reported = node.description.trust.iter().chain(&node.manager_trust);
-        phase == OperationPhase::Switching && reported.any(|it| it != wanted)
+        phase == OperationPhase::Switching
+            && state.needs_certificate(node)
+            && reported.any(|it| it != wanted)
     })
 }
 

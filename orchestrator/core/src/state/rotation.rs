@@ -9,10 +9,11 @@
 //! Deliberately absent: creating and parsing certificates. Those come in as text, with the trust
 //! that nodes will report ([`NodeTrust`]).
 
-use model::object::{Cluster, Node, NodeTrust, RootRotation};
+use model::object::{Cluster, Node, NodeState, NodeTrust, RootRotation};
 use model::spec::Role;
 
 use super::State;
+use super::released::level3;
 use super::transaction::Transaction;
 use crate::command::{CommandError, CommandResult, Response, RootChange};
 
@@ -36,8 +37,15 @@ impl State {
         let rotation = self.cluster().and_then(|cluster| cluster.rotation.as_ref());
         rotation.into_iter().flat_map(|rotation| {
             let nodes = self.nodes().map(AsRef::as_ref);
-            nodes.filter(|node| !has_followed(node, &rotation.wanted))
+            nodes.filter(|node| {
+                self.needs_certificate(node) && !has_followed(node, &rotation.wanted)
+            })
         })
+    }
+
+    /// A node that has left can only join again, which gives it a new one.
+    pub(crate) fn needs_certificate(&self, node: &Node) -> bool {
+        node.status.state != NodeState::Disconnected || level3::awaits_departed_nodes(self)
     }
 
     /// The rotation, if it waits for no node and can complete.

@@ -229,3 +229,19 @@ fn a_client_that_knows_of_no_rotation_asks_for_none() {
     assert_eq!(after.spec.ca_config.force_rotate, 1);
     assert!(after.rotation == cluster.rotation);
 }
+
+#[test]
+fn rotation_waits_for_a_node_that_has_left_only_at_released_levels() {
+    for (level, ends) in [(model::FeatureLevel::V3, false), (model::FeatureLevel::LATEST, true)] {
+        let mut world = TestCluster::at_level(level, 1);
+        rotate(&mut world, "old", "new");
+        world.settle();
+        follow(&mut world, "m1");
+        manager_follows(&mut world, "m1");
+        let (node, state) = (world.node("w1"), model::object::NodeState::Disconnected);
+        let left = Command::NodeStatus { node, state, message: String::new(), back_within: None };
+        world.propose(left).expect("recorded");
+        world.settle();
+        assert_eq!(alone(&world).is_some(), ends, "{level:?}");
+    }
+}

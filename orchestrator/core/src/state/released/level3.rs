@@ -32,6 +32,8 @@ omissions! {
     /// A request joins a backup that has begun, two operations may enter a repository at once, and
     /// restores and withdrawn specs are not recorded.
     has_loose_backups;
+    /// A rotation of the authority also waits for the nodes that have left.
+    awaits_departed_nodes;
 }
 
 /// Whether the cluster or the node's agent is too old to verify a backup.
