@@ -108,6 +108,17 @@ impl Mount {
         };
         holds_data && !self.read_only
     }
+
+    /// The source of a bind mount, or the device of a volume that is one.
+    #[must_use]
+    pub fn host_path(&self) -> Option<&str> {
+        if matches!(self.r#type.as_str(), "" | "bind") {
+            return Some(&self.source);
+        }
+        let options = &self.volume_options.as_ref()?.driver_config.as_ref()?.options;
+        let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
+        options.get("device").filter(|_| is_bind && self.is_local_volume()).map(String::as_str)
+    }
 }
 
 impl TaskSpec {

@@ -38,6 +38,8 @@ pub struct WriteClaim {
     pub volume: VolumeName,
     /// The volume's name or the host's directory, followed by the part of it that is used.
     pub path: PathBuf,
+    /// The same part as a path of the host, if the volume is a directory under another name.
+    device: Option<PathBuf>,
     pub exclusivity: Exclusivity,
     /// The image's name, if nothing but the path suggests a database: it may be a backup tool.
     unknown_image: Option<String>,
@@ -53,7 +55,14 @@ impl WriteClaim {
             (Database, Database) => self.unknown_image == other.unknown_image,
             _ => false,
         };
-        is_exclusive && (self.path.starts_with(&other.path) || other.path.starts_with(&self.path))
+        let overlaps =
+            |own: &PathBuf| other.paths().any(|it| own.starts_with(it) || it.starts_with(own));
+        is_exclusive && self.paths().any(overlaps)
+    }
+
+    /// Each name that the data goes by.
+    fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        std::iter::once(&self.path).chain(&self.device)
     }
 }
 
@@ -164,25 +173,27 @@ fn claim(container: &ContainerSpec, mount: &Mount) -> Option<WriteClaim> {
     if mount.source.is_empty() || !mount.is_writable_data() {
         return None;
     }
-    let mut path = match mount.r#type.as_str() {
-        "" | "bind" => data_path(&mount.source)?,
-        _ => PathBuf::from(&mount.source),
+    let (root, device) = match mount.r#type.as_str() {
+        "" | "bind" => (data_path(&mount.source)?, None),
+        _ => (PathBuf::from(&mount.source), mount.host_path().and_then(data_path)),
     };
-    let volume = VolumeName(path.to_string_lossy().into_owned());
+    let volume = VolumeName(root.to_string_lossy().into_owned());
+    let mut part = PathBuf::new();
     if let Some(options) = &mount.volume_options {
-        path.push(options.subpath.trim_start_matches('/'));
+        part.push(options.subpath.trim_start_matches('/'));
     }
     let exclusivity = match container.labels.get(&label(&mount.target)).map(String::as_str) {
         Some("true") => Exclusivity::Declared,
         Some("false") => Exclusivity::Shared,
         _ => match databases::data_directory(container, mount) {
             Some(directory) => {
-                path.push(directory);
+                part.push(directory);
                 Exclusivity::Database
             }
             None => Exclusivity::Shared,
         },
     };
     let unknown_image = databases::unknown_image(container).map(str::to_owned);
-    Some(WriteClaim { volume, path, exclusivity, unknown_image })
+    let (path, device) = (root.join(&part), device.map(|it| it.join(&part)));
+    Some(WriteClaim { volume, path, device, exclusivity, unknown_image })
 }

@@ -88,3 +88,35 @@ fn backup_tool_at_database_path_does_not_conflict() {
     assert!(claim("mysql:8").conflicts_with(&claim("mariadb")));
     assert!(claim("acme/db:1").conflicts_with(&claim("acme/db:2")));
 }
+
+#[test]
+fn databases_conflict_on_one_directory_under_any_name() {
+    let plain = task("/var/lib/postgresql/data", json!({"Image": "postgres"}));
+    let on_device = |name: &str, device: &str| {
+        let options =
+            json!({"DriverConfig": {"Options": {"type": "none", "o": "bind", "device": device}}});
+        edited(&plain, |it| {
+            it.source = name.to_owned();
+            it.volume_options = serde_json::from_value(options).expect("options");
+        })
+    };
+    let bound = edited(&plain, |it| (it.r#type, it.source) = ("bind".into(), "/srv/pg".into()));
+    let claim = |task: &TaskSpec| claims(task).next().expect("a claim").1;
+    let own = claim(&on_device("data", "/srv/pg"));
+    for (other, conflicts) in [
+        (on_device("staging", "/srv/pg/"), true),
+        (on_device("staging", "/srv/pg2"), false),
+        (bound, true),
+        (plain.clone(), true),
+    ] {
+        assert_eq!(own.conflicts_with(&claim(&other)), conflicts, "{other:?}");
+    }
+}
+
+#[test]
+fn leased_database_keeps_its_anonymous_volume_unless_it_has_shared_storage() {
+    let container = json!({"Image": "redis:7", "Labels": {crate::lease::LABEL: "true"}});
+    let bare = serde_json::from_value(json!({"ContainerSpec": container})).expect("a task");
+    assert!(crate::lease::of(&bare).is_some() && is_database(&bare, "/data"));
+    assert!(!is_database(&task("/data", container), "/data"));
+}

@@ -21,9 +21,7 @@ pub fn with_volume(
     stack: Option<&str>,
 ) -> Option<TaskSpec> {
     let mut task = task.clone();
-    // Such a task has its data on shared storage, and must be free to follow its lease.
-    let has_lease = crate::lease::of(&task).is_some();
-    let container = task.container_spec.as_mut().filter(|_| !has_lease)?;
+    let container = task.container_spec.as_mut()?;
     let is_there = |target: &String| Path::new(target) == Path::new(path);
     let engine = container.engine.as_ref();
     if engine.is_some_and(|it| it.tmpfs.keys().any(is_there) || !it.volumes_from.is_empty()) {

@@ -39,7 +39,7 @@ pub use preview::preview;
 pub use service::{HostIpFrom, UpdateOptions};
 
 use crate::automation::rollouts::{self, RolloutAction};
-use crate::command::{Batch, Command, CommandError, ObjectKind, keep_clear};
+use crate::command::{Batch, Command, CommandError, ObjectKind, ServiceChange, keep_clear};
 use crate::refusal::{both, found, refuse_any};
 use crate::state::fresh_enough;
 use crate::upgrade::Feature;
@@ -111,6 +111,8 @@ pub fn admit(
 ) -> Result<(Admitted, Vec<String>), Refusal> {
     match request {
         Request::Write(mut command, options) => {
+            let is_rollback =
+                matches!(command, Command::UpdateService { change: ServiceChange::Rollback, .. });
             let notes = admit_command(state, &mut command, Source::Client(options), context)?;
             service::keep_former_data(state, &command)?;
             if let Command::UpdateNode { id, spec, .. } = &command {
@@ -120,7 +122,7 @@ pub fn admit(
             if let Command::UpdateService { id, change, .. } = &mut command {
                 let old = updated.insert(state.existing_service(*id)?);
                 if !options.accepts_data_loss {
-                    service::keep_data(state, old, change)?;
+                    service::keep_data(state, old, change, options, is_rollback)?;
                 }
             }
             let mut commands = vec![command];

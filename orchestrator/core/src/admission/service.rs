@@ -96,12 +96,17 @@ pub(super) fn keep_data(
     state: &State,
     old: &Service,
     change: &mut ServiceChange,
+    options: UpdateOptions,
+    is_rollback: bool,
 ) -> Result<(), Refusal> {
+    // `--mount-rm` drops a mount on purpose. A rollback does not, and neither does a file that
+    // `docker stack deploy` sends as a plain update.
+    let may_drop =
+        !is_rollback && (old.spec.stack().is_none() || options.host_ip_from == HostIpFrom::Spec);
     let new = change.spec_mut().map(|it| &*it).or(old.rollback_spec().map(|it| &**it));
     let mut losses =
         new.map(|new| data_loss::find(state, old, new, &|_, _| false)).unwrap_or_default();
-    // That is what `--mount-rm` is for.
-    losses.retain(|it| !it.is_dropped);
+    losses.retain(|it| !(it.is_dropped && may_drop));
     refuse_any(&data_loss::describe(&[(old.spec.name.clone(), losses)]))
 }
 

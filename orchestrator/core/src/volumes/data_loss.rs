@@ -538,6 +538,6 @@ fn places(task: &TaskSpec, path: &Path, expand: &dyn Fn(&str) -> String) -> Vec<
     let Some(mount) = innermost_mount(task, path) else { return Vec::new() };
     let subpath = mount.volume_options.as_ref().map_or("", |it| it.subpath.trim_start_matches('/'));
     let below = Path::new(subpath).join(path.strip_prefix(&mount.target).unwrap_or(path));
-    let sources = [Some(mount.source.as_str()), mounts::host_path(mount)].into_iter().flatten();
+    let sources = [Some(mount.source.as_str()), mount.host_path()].into_iter().flatten();
     sources.filter_map(|it| Some(data_path(&expand(it))?.join(&below))).collect()
 }

@@ -52,7 +52,7 @@ pub(crate) fn of(
     };
     let expanded = |text: &str| expand(text, |word| placeholders::value(word, service, slot, node));
     for mount in template.task.mounts() {
-        let path = host_path(mount);
+        let path = mount.host_path();
         if path.is_some() && Policy::of(&service.spec.labels) == Some(Policy::Shared) {
             continue;
         }
@@ -119,7 +119,7 @@ pub(crate) fn of_service(service: &Service) -> BTreeMap<VolumeName, DataMount> {
         return BTreeMap::new();
     };
     let is_per_slot = template.task.mounts().any(|mount| {
-        mount.source.contains("{{") || host_path(mount).is_some_and(|path| path.contains("{{"))
+        mount.source.contains("{{") || mount.host_path().is_some_and(|path| path.contains("{{"))
     });
     let count = if is_per_slot { replicas.clamp(1, MAX_SCANNED_SLOTS) } else { 1 };
     let first = u64::from(service.job.is_none());
@@ -134,16 +134,6 @@ pub(crate) fn replicas(service: &Service) -> Option<u64> {
         ModeKind::ReplicatedJob { total, .. } => Some(total),
         ModeKind::Global | ModeKind::GlobalJob => None,
     }
-}
-
-/// The source of a bind mount, or the device of a volume that is one.
-pub(crate) fn host_path(mount: &Mount) -> Option<&str> {
-    if matches!(mount.r#type.as_str(), "" | "bind") {
-        return Some(&mount.source);
-    }
-    let options = &mount.volume_options.as_ref()?.driver_config.as_ref()?.options;
-    let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
-    options.get("device").filter(|_| is_bind && mount.is_local_volume()).map(String::as_str)
 }
 
 /// Fills in every `{{…}}`; `None` if one has no value.

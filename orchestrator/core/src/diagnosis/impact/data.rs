@@ -6,7 +6,6 @@ use std::path::Path;
 use model::NodeId;
 use model::api::{Impact, ImpactKind};
 use model::object::{Slot, Task, Template};
-use model::spec::LOCAL_VOLUMES_LABEL;
 use model::storage::VolumeName;
 
 use super::{ServiceView, hostname, is_live};
@@ -159,10 +158,9 @@ fn describe(view: ServiceView<'_>, cause: Cause, data: &str) -> Impact {
         ),
         Cause::Anonymous => (
             format!("{name} will lose the data in its anonymous volumes: {data}."),
-            format!(
-                "Save it with `swarmctl cp`, and mount a named volume there. If it is disposable, \
-                 set the label {LOCAL_VOLUMES_LABEL}=move."
-            ),
+            "Save it with `swarmctl cp`, and mount a named volume there. If it is disposable, \
+             mount a tmpfs there."
+                .to_owned(),
         ),
     };
     view.impact(ImpactKind::DataLeftBehind, summary, &remedy)

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::admission::stack::{self, DeployOptions, Prune};
-use crate::admission::{Context, Logins, Request, UpdateOptions, admit};
+use crate::admission::{Context, HostIpFrom, Logins, Request, UpdateOptions, admit};
 use crate::command::{Command, RegistryAuth, ServiceChange};
 use crate::test_kit::TestCluster;
 
@@ -79,12 +79,23 @@ fn write(
     change: ServiceChange,
     accepts_data_loss: bool,
 ) -> Result<(), String> {
+    let host_ip_from = HostIpFrom::Spec;
+    write_with(
+        world,
+        change,
+        UpdateOptions { accepts_data_loss, host_ip_from, ..Default::default() },
+    )
+}
+
+fn write_with(
+    world: &TestCluster,
+    change: ServiceChange,
+    options: UpdateOptions,
+) -> Result<(), String> {
     let service = world.state.service_named("db").expect("there");
     let (id, version) = (service.id, service.meta.version);
     let command = Command::UpdateService { id, version, change, registry_auth: RegistryAuth::Keep };
-    let request =
-        Request::Write(command, UpdateOptions { accepts_data_loss, ..Default::default() });
-    admit(&world.state, request, Context::simulated(world.now))
+    admit(&world.state, Request::Write(command, options), Context::simulated(world.now))
         .map(drop)
         .map_err(|it| it.to_string())
 }
@@ -430,6 +441,21 @@ fn deploy_drops_no_mount_with_content_that_the_program_may_expect() {
         report(&mut world, "a", content);
         let deployed = deploy(&mut world, &[spec("db", new)], &DeployOptions::default());
         assert_eq!(deployed.is_ok(), passes, "{content:?}, {new}");
+    }
+}
+
+#[test]
+fn only_a_deliberate_update_drops_a_mount_with_content() {
+    let mut world = running(FeatureLevel::LATEST, "app");
+    deploy(&mut world, &[spec("db", "app a:/d")], &DeployOptions::default()).expect("deployed");
+    report(&mut world, "a", VolumeContent::Data);
+    let mut bare = spec("db", "app");
+    bare["Labels"] = json!({STACK_LABEL: "s"});
+    update(&world, bare.clone(), false).expect("--mount-rm");
+    let of_docker = ServiceChange::Spec(serde_json::from_value(bare).expect("a spec"));
+    for change in [of_docker, ServiceChange::Rollback] {
+        let refusal = write_with(&world, change, UpdateOptions::default()).expect_err("refused");
+        assert!(refusal.contains("volume a on m1"), "{refusal}");
     }
 }
 

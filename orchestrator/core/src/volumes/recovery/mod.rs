@@ -327,7 +327,7 @@ fn restored_snapshot<'a>(
 pub(crate) fn is_alias(backup: &Backup, name: &VolumeName) -> bool {
     let all = backup.services.iter().flat_map(|it| it.spec.task_template.mounts());
     let own = all.filter(|it| it.is_local_volume() && it.source == name.0);
-    own.filter_map(|it| mounts::directory(mounts::host_path(it)?))
+    own.filter_map(|it| mounts::directory(it.host_path()?))
         .any(|device| backup.volumes.iter().any(|it| it.name == device))
 }
 
