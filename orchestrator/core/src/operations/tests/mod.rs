@@ -36,7 +36,10 @@ enum Fault {
     Lost,
     /// The leader changes once after each effect.
     NewLeader,
+    /// A call to a node fails for good.
     Fail(Point),
+    /// The step gives up by itself. For those that call no node.
+    GiveUp(Point),
     Cancel(Point),
 }
 
@@ -127,6 +130,14 @@ impl Rig {
                 self.fault = Fault::None;
                 self.expected = if point.1.is_final() { Done } else { Failed };
                 Err(JobError::permanent("broken"))
+            }
+            Fault::GiveUp(at) if at == point => {
+                (self.fault, self.expected) = (Fault::None, Failed);
+                let (step, result) = (operation.step, StepResult::Failed("broken".to_owned()));
+                self.world
+                    .propose(VolumeChange::Step { number, step, result }.into())
+                    .expect("recorded");
+                self.carry_out(&state, effect)
             }
             Fault::Cancel(at) if at == point => {
                 // The effect was decided before, and arrives after.
@@ -237,7 +248,12 @@ fn check_every_step(begun: impl Fn() -> Rig, check: impl Fn(&mut Rig, OperationP
         let end = rig.finish();
         assert_eq!(end.step.phase, rig.expected, "{fault:?}: {:?}", end.error);
         assert_eq!(rig.hosts.staged, BTreeMap::new(), "{fault:?}");
-        let points = BTreeSet::from_iter(rig.seen.iter().map(|it| it.0));
+        assert!(!matches!(rig.fault, Fault::Fail(_) | Fault::GiveUp(_)), "{fault:?} did not occur");
+        // Whether each calls a node.
+        let mut points = BTreeMap::<Point, bool>::new();
+        for (point, effect) in &rig.seen {
+            *points.entry(*point).or_default() |= !["watch", "propose"].contains(&effect.as_str());
+        }
         rig.fault = Fault::None;
         check(&mut rig, end.step.phase);
         rig.await_writes();
@@ -245,8 +261,12 @@ fn check_every_step(begun: impl Fn() -> Rig, check: impl Fn(&mut Rig, OperationP
     };
     let (end, points) = run(Fault::None);
     let kind = &end.spec.kind;
-    assert!(kind.phases().iter().all(|it| points.contains(&(kind.name(), *it))), "{points:?}");
-    let at_points = points.into_iter().flat_map(|it| [Fault::Fail(it), Fault::Cancel(it)]);
+    assert!(kind.phases().iter().all(|it| points.contains_key(&(kind.name(), *it))), "{points:?}");
+    let at_points = points.into_iter().flat_map(|(point, calls)| {
+        let gives_up = (!point.1.is_final()).then_some(Fault::GiveUp(point));
+        let failure = if calls { Some(Fault::Fail(point)) } else { gives_up };
+        failure.into_iter().chain([Fault::Cancel(point)])
+    });
     [Fault::Repeat, Fault::Lost, Fault::NewLeader]
         .into_iter()
         .chain(at_points)
