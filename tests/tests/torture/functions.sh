@@ -18,7 +18,7 @@ retry() { # command...: for a minute
   done
 }
 
-# The lab has no registry to ask for digests.
+# A digest, if there is one, is in the file.
 deploy() { swarmctl deploy "$1" -c "$1/compose.yml" --resolve-image never --timeout 150s "${@:2}"; }
 
 deploy_on_volume() { # stack, service, volume
@@ -78,7 +78,7 @@ services:
     <<: *python
     command: [site, "$2"]
     depends_on: {migrate: {condition: service_completed_successfully}}
-    deploy: {x-routes: [{host: site.$1.test, port: 8000}]}
+    deploy: {x-routes: [{host: site.$1.test, port: 8000${AUTH:+, forward_auth: http://$AUTH/ }}]}
 END
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s --prune
 }
@@ -148,6 +148,26 @@ all_ready() { [ "$(swarmctl node ls --format '{{.Status}}' | grep -c Ready)" = "
 load_images() { # host...
   local image
   for image in "$SHARED"/*.tar; do lab load "$image" "${@/#/--into=}" >/dev/null; done
+}
+
+push() { # registry, image: uploads its archive as it is, without compression, and prints its digest
+  local url=http://$1/v2/${2%:*} archive=$SHARED/$(tr '/:' '--' <<<"$2").tar parts=() manifest
+  local request=(curl -fsS --noproxy '*' --max-time 120) member file digest location
+  retry "${request[@]}" "http://$1/v2/" &>/dev/null || return
+  file=$HOME/blob
+  for member in $(tar -xOf "$archive" manifest.json | jq -r '.[0] | .Config, .Layers[0]'); do
+    tar -xOf "$archive" "$member" >"$file"
+    digest=sha256:$(sha256sum "$file" | cut -d' ' -f1)
+    location=$("${request[@]}" -X POST -w '%header{location}' "$url/blobs/uploads/") || return
+    "${request[@]}" -T "$file" "$location&digest=$digest" || return
+    parts+=("\"size\": $(stat -c %s "$file"), \"digest\": \"$digest\"")
+  done
+  local docker=application/vnd.docker
+  manifest="{\"schemaVersion\": 2, \"mediaType\": \"$docker.distribution.manifest.v2+json\",
+    \"config\": {\"mediaType\": \"$docker.container.image.v1+json\", ${parts[0]}},
+    \"layers\": [{\"mediaType\": \"$docker.image.rootfs.diff.tar\", ${parts[1]}}]}"
+  "${request[@]}" -X PUT -H "Content-Type: $docker.distribution.manifest.v2+json" --data-binary "$manifest" \
+    -w '%header{docker-content-digest}' "$url/manifests/${2#*:}"
 }
 
 volume_of() { # service: its named volume, or the path of its directory

@@ -58,7 +58,8 @@ pub fn generate(seed: u64, count: u64) -> Script {
     let mut random = Random::of(seed);
     let hosts = if random.chance(65) { ["m1", "w1", "w2"] } else { ["m1", "m2", "m3"] };
     let services = draw_services(&mut random);
-    let mut script = Script { hosts: hosts.map(str::to_owned).into(), services, steps: Vec::new() };
+    let (hosts, has_registry) = (hosts.map(str::to_owned).into(), random.chance(85));
+    let mut script = Script { hosts, has_registry, services, steps: Vec::new() };
     let mut generator = Generator { lists: lists(&script, &mut random), random, serial: 0 };
 
     let mut all = templates();

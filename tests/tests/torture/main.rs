@@ -12,6 +12,7 @@ mod generator;
 mod judge;
 mod monitor;
 mod protocols;
+mod registry;
 mod report;
 mod run;
 mod script;

@@ -11,6 +11,8 @@ use crate::services::Service;
 pub struct Script {
     /// Managers are called m1, m2, …, and workers w1, w2, ….
     pub hosts: Vec<String>,
+    /// Whether the services' images are pinned to the digests of a registry.
+    pub has_registry: bool,
     pub services: Vec<Service>,
     pub steps: Vec<Step>,
 }
@@ -104,6 +106,8 @@ impl Script {
         for line in head {
             if let Some(hosts) = line.strip_prefix("hosts ") {
                 script.hosts = hosts.split_whitespace().map(str::to_owned).collect();
+            } else if line == "registry" {
+                script.has_registry = true;
             } else {
                 let service = line.strip_prefix("service ");
                 let service = service.with_context(|| format!("{line:?} is in no step"))?;
@@ -138,6 +142,9 @@ impl Script {
 impl fmt::Display for Script {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "hosts {}", self.hosts.join(" "))?;
+        if self.has_registry {
+            writeln!(f, "registry")?;
+        }
         self.services.iter().try_for_each(|service| writeln!(f, "service {service}"))?;
         self.steps
             .iter()

@@ -121,6 +121,16 @@ impl Service {
         }
     }
 
+    /// The variable with what follows the image's tag in the file: its digest, or nothing.
+    pub fn digest_variable(&self) -> String {
+        let name = self.image().trim_start_matches("swarm-demo/").trim_end_matches(":1");
+        format!("{}_DIGEST", name.to_uppercase())
+    }
+
+    fn pinned_image(&self) -> String {
+        format!("{}${{{}:-}}", self.image(), self.digest_variable())
+    }
+
     pub fn command(&self) -> &'static str {
         match self.app {
             App::Postgres => "postgres",
@@ -169,7 +179,8 @@ impl Service {
                 vec![format!("{}:{}", self.app.word(), self.mount_point())]
             }
         };
-        let mut service = json!({"image": self.image(), "command": self.command(), "deploy": {}});
+        let mut service =
+            json!({"image": self.pinned_image(), "command": self.command(), "deploy": {}});
         if matches!(self.protocol(), Protocol::App(_)) {
             mounts.push("./app.py:/app.py:ro".into());
             service["init"] = json!(true);
@@ -182,7 +193,7 @@ impl Service {
         match self.app {
             App::Postgres => service["environment"] = json!(["POSTGRES_HOST_AUTH_METHOD=trust"]),
             App::Site => {
-                service["image"] = json!(format!("${{IMAGE:-{}}}", self.image()));
+                service["image"] = json!(format!("${{IMAGE:-{}}}", self.pinned_image()));
                 service["environment"] =
                     json!(["VERSION=${VERSION:-0}", "BEHAVIOUR=${BEHAVIOUR:-}"]);
                 service["deploy"]["replicas"] = json!(2);
@@ -209,7 +220,7 @@ pub fn compose_file(stack: &str, services: &[Service]) -> String {
         let definition = service.definition(index);
         if service.app == App::Web {
             file["services"]["worker"] = json!({
-                "image": service.image(), "command": "python3 /app.py worker", "init": true,
+                "image": service.pinned_image(), "command": "python3 /app.py worker", "init": true,
                 "volumes": definition["volumes"],
             });
         }

@@ -11,6 +11,7 @@ use cluster_tests::cluster::{TestCluster, text_of};
 use cluster_tests::lab::{LabHost, make_repository, program};
 use tempfile::TempDir;
 
+use crate::registry::{self, Registry};
 use crate::script::Script;
 use crate::services::{APP_SOURCE, compose_file};
 
@@ -31,6 +32,7 @@ pub struct Shell {
     /// Below `/var`, of which each host has its own, as servers and laptops do.
     home: TempDir,
     checkout: String,
+    registry: Option<Registry>,
 }
 
 /// Named after this process, so that `scripts/torture.sh` can remove it after an interruption.
@@ -48,7 +50,9 @@ impl Shell {
             script.hosts.len() - managers
         );
         let agent = bins.join("agent").display().to_string();
-        let flags: Vec<_> = flags.split(' ').chain([agent.as_str()]).collect();
+        let mirror = format!("--engine-flags=--registry-mirror=http://outside:{}", registry::PORT);
+        let mut flags: Vec<_> = flags.split(' ').chain([agent.as_str()]).collect();
+        flags.extend(script.has_registry.then_some(mirror.as_str()));
         let cluster = TestCluster::with("torture", &flags);
 
         let home = temporary_directory("/var/tmp")?;
@@ -80,13 +84,35 @@ impl Shell {
             ("REPOSITORY", text(&shared.join("repository"))),
         ];
         let variables = variables.map(|(name, value)| (name.to_owned(), value)).into();
-        let (down, partitioned) = Default::default();
-        let mut shell =
-            Self { cluster, hosts, down, partitioned, variables, home, checkout: "one".into() };
+        let (down, partitioned, registry) = Default::default();
+        let mut shell = Self {
+            cluster,
+            hosts,
+            down,
+            partitioned,
+            variables,
+            home,
+            checkout: "one".into(),
+            registry,
+        };
         shell.export_hosts();
         make_repository(&shared.join("repository"));
         shell.output("load_images $HOSTS_UP")?;
+        if script.has_registry {
+            shell.pin_images(script, shared)?;
+        }
         Ok(shell)
+    }
+
+    fn pin_images(&mut self, script: &Script, shared: &Path) -> Result<()> {
+        let address = self.own_address();
+        self.registry = Some(Registry::start(&address, shared)?);
+        let images = script.services.iter().map(|it| (it.digest_variable(), it.image()));
+        for (variable, image) in BTreeMap::from_iter(images) {
+            let digest = self.output(&format!("push {address}:{} {image}", registry::PORT))?;
+            self.set(&variable, &format!("@{digest}"));
+        }
+        Ok(())
     }
 
     /// Where the hosts reach this machine.
