@@ -1,6 +1,7 @@
 //! Counts the requests that fail on their route before they reach a task, as when its
 //! authentication server is down. For the visitor it is the service that has failed.
 
+use http::StatusCode;
 use model::wire::traffic::RequestOutcomes;
 use tokio::time::Instant;
 
@@ -41,8 +42,16 @@ impl Service {
         let mut passage = Passage { service: self, rule, began: Some(Instant::now()) };
         let result = guards.await;
         passage.began = None;
-        if result.as_ref().is_err_and(|it| it.status().is_server_error()) {
-            passage.count(RequestOutcomes { errors: 1, ..RequestOutcomes::default() });
+        match result.as_ref().map_err(Reply::status) {
+            Err(status) if status.is_server_error() => {
+                passage.count(RequestOutcomes { errors: 1, ..RequestOutcomes::default() });
+            }
+            // Other refusals are what guards are for, but this is a wrong address of the server.
+            Err(StatusCode::NOT_FOUND) => {
+                self.state.lock().dead_ends += 1;
+                passage.count(RequestOutcomes { served: 1, ..RequestOutcomes::default() });
+            }
+            _ => {}
         }
         result
     }

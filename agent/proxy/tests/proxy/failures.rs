@@ -53,6 +53,15 @@ async fn server_errors_of_a_routes_guards_count_for_its_service() {
 }
 
 #[tokio::test]
+async fn missing_page_of_an_authentication_server_is_a_dead_end_of_the_route() {
+    let harness = Harness::new(&["route.forward_auth=http://web/no-such-page"], &[1]);
+    harness.expect("GET /", 404, &[]).await;
+    let traffic = &harness.proxy.traffic().services[&SERVICE];
+    // The service is its own authentication server, so it has one in each role.
+    assert_eq!((traffic.dead_ends, traffic.routes.len()), (2, 1));
+}
+
+#[tokio::test]
 async fn only_idempotent_requests_are_repeated() {
     let harness = Harness::new(&[], &[CRASHING, BUSY, 1]);
     for _ in 0..3 {

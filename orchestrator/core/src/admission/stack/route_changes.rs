@@ -1,6 +1,8 @@
 //! What a deploy does to the stack's routes as a whole: those that end, and those that pass from one
 //! service to another, as when it is renamed.
 
+use std::path::Path;
+
 use model::api::StackRequest;
 use model::routing::Route;
 
@@ -43,7 +45,8 @@ pub(super) fn of_deploy(
             let count = |routes: &[Owned]| routes.iter().filter(|(_, it)| it == owner).count();
             let is_kept = |host: &str| {
                 new.iter().any(|(it, _)| {
-                    let [path, root] = [route, it].map(|it| it.rule.path().unwrap_or("/"));
+                    let [path, root] =
+                        [route, it].map(|it| Path::new(it.rule.path().unwrap_or("/")));
                     path.starts_with(root)
                         && it.rule.hosts().is_none_or(|all| {
                             all.iter().any(|it| model::routing::host_matches(it, host))

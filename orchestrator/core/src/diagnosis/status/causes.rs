@@ -59,9 +59,12 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
             it.since.is_some(),
             is_harmless_cut(it),
             it.topic == ProblemTopic::HaltedUpdate,
-            // Of the routes that fail together, the worst and then the first stands for all.
-            (it.topic == ProblemTopic::Requests)
-                .then(|| (it.severity < Critical, it.since.map(|at| at.0))),
+            // Of the routes that fail together, the worst stands for all, then one that others ask,
+            // then the first.
+            (it.topic == ProblemTopic::Requests).then(|| {
+                let is_asked = links.iter().any(|(_, id)| it.id.parse().ok() == Some(*id));
+                (it.severity < Critical, !is_asked, it.since.map(|at| at.0))
+            }),
             // A service has more dependencies than any of them has.
             crashing(state, it).map_or(0, |service| transitive(state, service).len()),
         )

@@ -226,14 +226,18 @@ fn removal_of_a_lost_node_advises_the_snapshots_of_the_former_cluster() {
 
 #[test]
 fn removal_of_a_lost_member_advises_no_restore_while_the_others_serve() {
-    let mut world = restored(&lost_cluster(&[volume(false)], &[DATA]), &[DATA]);
-    scan(&mut world, &[DATA]);
+    let mount = json!({"Type": "volume", "Source": "data{{.Task.Slot}}", "Target": "/d"});
+    let found = [("w1", "data1", Data)];
+    let mut world = restored(&lost_cluster(&[mount], &found), &found);
+    scan(&mut world, &found);
     world.update("db", |it| {
         it.labels.insert(model::spec::NOT_READY_PEERS_LABEL.to_owned(), "true".to_owned());
         it.task_template.placement.get_or_insert_default().max_replicas = 1;
         model::takeover::set_count(it, 2);
     });
+    scan(&mut world, &found);
     world.advance(model::Millis::from_secs(60));
+    assert!(world.running("db").contains("2 running"), "{}", world.running("db"));
     world.silence("w1");
     world.advance(model::Millis::from_secs(60));
     let (state, lost) = (&world.state, world.node("w1"));
