@@ -14,6 +14,7 @@ use crate::diagnosis::{describe, disruption, exclusive, explain, ports};
 use crate::english::{capital, counted, duration, few};
 use crate::one_shot::is_one_shot;
 use crate::progress::{Convergence, judge, warnings};
+use crate::released::level3;
 use crate::state::State;
 use crate::stateful::holds_data_or_identity;
 use crate::volumes;
@@ -22,6 +23,8 @@ use crate::volumes;
 const STABLE_AFTER: Millis = Millis::from_secs(30);
 /// How long a task may take to start before that is a warning.
 const SLOW_START: Millis = Millis::from_secs(300);
+/// How long a change may leave published ports without a task before that is a warning.
+const LONG_PAUSE: Millis = Millis::from_secs(60);
 /// How long nodes may take to list their volumes before that is a problem.
 const SLOW_INVENTORY: Millis = Millis::from_secs(10);
 /// How long an automatic rollback stays a warning.
@@ -119,7 +122,18 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let probe = probe.filter(|why| *why != PROCESS_ENDED).or(port.as_deref());
         let probe = probe.map(|why| format!(" Not ready yet: {why}.")).unwrap_or_default();
         let summary = format!("{name} is {doing}: {done} of {wanted} done.{probe}");
-        found.push(problem(Changing, summary, ""));
+        found.push(match long_pause(state, service, now) {
+            None => problem(Changing, summary, ""),
+            Some(pause) => ClusterProblem {
+                key: causes::TASKS.to_owned(),
+                topic: ProblemTopic::Tasks,
+                ..problem(
+                    Warning,
+                    format!("{summary} No task has served its ports for {}.", duration(pause)),
+                    format!("`swarmctl explain {name}` says what it waits for."),
+                )
+            },
+        });
     }
     found.extend(update);
     found.extend(crate::diagnosis::dependencies::problem(state, service));
@@ -138,6 +152,27 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let warnings = warnings(state, service).into_iter().take(3);
     found.extend(warnings.map(|text| problem(Warning, format!("{name}: {text}."), "")));
     found
+}
+
+/// For how long a service that ran before has had no task behind its published ports, if that is an
+/// outage for its clients. Routes need no such rule, because their requests are counted.
+fn long_pause(state: &State, service: &Service, now: Timestamp) -> Option<Millis> {
+    let tasks = || state.tasks_of(service.id);
+    if level3::omits_incidents(state)
+        || service.job.is_some()
+        || service.endpoint.ports.is_empty()
+        || state.is_routed(&service.spec)
+        || crate::specs::replicas(&service.spec) == Some(0)
+        || tasks().any(|it| state.serves(it))
+    {
+        return None;
+    }
+    let ended =
+        tasks().filter(|it| it.status.running_since.is_some() && it.status.state.is_terminal());
+    let stopped_at = ended.map(|it| it.status.since).max()?;
+    // It may have been scaled to 0 in between.
+    let wanted_at = state.wanted_tasks(service.id).map(|it| it.meta.created_at).min();
+    Some(now.since(stopped_at.max(wanted_at.unwrap_or_default()))).filter(|it| *it >= LONG_PAUSE)
 }
 
 /// The node on which the missing tasks were lost, unless tasks elsewhere have trouble too.

@@ -562,3 +562,26 @@ fn unreadable_repository_holds_a_restore_up_only_if_it_may_have_a_newer_snapshot
     assert!(check(&world, start).is_err_and(|it| it.contains("`--snapshot abc`")));
     check(&world, world.now + SECOND).expect("its last backup is older");
 }
+
+#[test]
+fn long_pause_of_a_published_port_is_a_warning() {
+    use model::api::ClusterHealth::{Changing, Warning};
+    let mut world = cluster();
+    let ports = json!({"Ports": [{"TargetPort": 5432, "PublishedPort": 5432}]});
+    world.update("db", |it| it.endpoint_spec = serde_json::from_value(ports).expect("ports"));
+    world.advance(Millis::from_secs(60));
+    begin(&mut world, backup);
+    run_until(&mut world, OperationPhase::Syncing);
+    for (seconds, severity) in [(40, Changing), (30, Warning)] {
+        world.advance(Millis::from_secs(seconds));
+        let status = crate::diagnosis::status::assess(
+            &world.state,
+            &Default::default(),
+            &[],
+            None,
+            world.now,
+        );
+        let of = |name| status.problems.iter().find(|it| it.name == name).map(|it| it.severity);
+        assert_eq!((of("db"), of("reader")), (Some(severity), Some(Changing)), "{status:?}");
+    }
+}
