@@ -132,11 +132,13 @@ impl Rig {
                 Err(JobError::permanent("broken"))
             }
             Fault::GiveUp(at) if at == point => {
-                (self.fault, self.expected) = (Fault::None, Failed);
+                // A switch of encryption may fail only while traffic has stopped.
+                let may_fail = !matches!(operation.spec.kind, OperationKind::Encryption { .. });
+                (self.fault, self.expected) = (Fault::None, if may_fail { Failed } else { Done });
                 let (step, result) = (operation.step, StepResult::Failed("broken".to_owned()));
-                self.world
-                    .propose(VolumeChange::Step { number, step, result }.into())
-                    .expect("recorded");
+                let recorded =
+                    self.world.propose(VolumeChange::Step { number, step, result }.into());
+                assert_eq!(recorded.is_ok(), may_fail, "{point:?}");
                 self.carry_out(&state, effect)
             }
             Fault::Cancel(at) if at == point => {
