@@ -129,7 +129,10 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
                 topic: ProblemTopic::Tasks,
                 ..problem(
                     Warning,
-                    format!("{summary} No task has served its ports for {}.", duration(pause)),
+                    format!(
+                        "{summary} Its ports have been without a task for {}.",
+                        duration(pause)
+                    ),
                     format!("`swarmctl explain {name}` says what it waits for."),
                 )
             },
@@ -155,7 +158,8 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
 }
 
 /// For how long a service that ran before has had no task behind its published ports, if that is an
-/// outage for its clients. Routes need no such rule, because their requests are counted.
+/// outage for its clients. Pauses that follow closely on each other are one outage. Routes need no
+/// such rule, because their requests are counted.
 fn long_pause(state: &State, service: &Service, now: Timestamp) -> Option<Millis> {
     let tasks = || state.tasks_of(service.id);
     if level3::omits_incidents(state)
@@ -167,12 +171,21 @@ fn long_pause(state: &State, service: &Service, now: Timestamp) -> Option<Millis
     {
         return None;
     }
-    let ended =
-        tasks().filter(|it| it.status.running_since.is_some() && it.status.state.is_terminal());
-    let stopped_at = ended.map(|it| it.status.since).max()?;
-    // It may have been scaled to 0 in between.
+    let mut ran = Vec::from_iter(tasks().filter_map(|it| Some((it.status.running_since?, it))));
+    ran.sort_by_key(|(started_at, _)| *started_at);
     let wanted_at = state.wanted_tasks(service.id).map(|it| it.meta.created_at).min();
-    Some(now.since(stopped_at.max(wanted_at.unwrap_or_default()))).filter(|it| *it >= LONG_PAUSE)
+    let runs = ran.into_iter().map(|(at, it)| (it.meta.created_at, at, it.status.since));
+    let (mut stopped_at, mut pause) = (None::<Timestamp>, Millis(0));
+    for (created_at, started_at, ended_at) in
+        runs.chain([(wanted_at.unwrap_or_default(), now, now)])
+    {
+        if let Some(stopped_at) = stopped_at.filter(|_| now.since(started_at) < LONG_PAUSE) {
+            // It may have been scaled to 0 in between.
+            pause.0 += started_at.since(stopped_at.max(created_at)).0;
+        }
+        stopped_at = stopped_at.max(Some(ended_at));
+    }
+    Some(pause).filter(|it| *it >= LONG_PAUSE)
 }
 
 /// The node on which the missing tasks were lost, unless tasks elsewhere have trouble too.

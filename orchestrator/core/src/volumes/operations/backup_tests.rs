@@ -585,3 +585,27 @@ fn long_pause_of_a_published_port_is_a_warning() {
         assert_eq!((of("db"), of("reader")), (Some(severity), Some(Changing)), "{status:?}");
     }
 }
+
+#[test]
+fn short_pauses_of_a_published_port_add_up() {
+    use model::api::ClusterHealth::{Changing, Warning};
+    let mut world = cluster();
+    let ports = json!({"Ports": [{"TargetPort": 5432, "PublishedPort": 5432}]});
+    world.update("db", |it| it.endpoint_spec = serde_json::from_value(ports).expect("ports"));
+    for (calm, severity) in [(120, Changing), (20, Warning), (120, Changing)] {
+        world.advance(Millis::from_secs(calm));
+        begin(&mut world, backup);
+        run_until(&mut world, OperationPhase::Syncing);
+        world.advance(Millis::from_secs(35));
+        let status = crate::diagnosis::status::assess(
+            &world.state,
+            &Default::default(),
+            &[],
+            None,
+            world.now,
+        );
+        let found = status.problems.iter().find(|it| it.name == "db").map(|it| it.severity);
+        assert_eq!(found, Some(severity), "{status:?}");
+        run_until(&mut world, Done);
+    }
+}
