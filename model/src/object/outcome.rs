@@ -170,7 +170,7 @@ impl fmt::Display for RouteAnswers {
                 f.write_str("; a repeated deploy passes only if visitors get good answers")?;
             }
             f.write_str(
-                "; if that is meant, deploy this service once with \
+                "; `swarmctl stack rollback` goes back, or if that is meant, deploy this service once with \
                  `deploy.update_config.failure_action: continue`",
             )?;
         }
