@@ -4,6 +4,7 @@
 //! Files change without an event, so it also looks once a minute. On its way it records the
 //! generations that the orders ask for, marks those whose files have changed, and lists their disks.
 
+pub(crate) mod files;
 mod inspection;
 mod probe;
 mod written;
@@ -181,6 +182,11 @@ async fn scan(
         timeout(ENGINE_TIMEOUT, list(engine, engine_id)).await.ok().flatten().unzip();
     let named = listed.as_ref().map(named_volumes).unwrap_or_default();
     let (mut volumes, mut places) = look(prober, named, &order.directories).await;
+    if order.lists_files {
+        let others = order.directories.iter().filter(|it| !volumes.contains_key(*it));
+        let others = others.map(|it| it.0.clone()).collect();
+        volumes.extend(written_files(prober, others, orders, data_dir).await);
+    }
     let ordered = copies.keys().filter(|it| it.is_directory());
     places.extend(ordered.map(|name| (name.0.clone(), name.clone())));
     let mut kept = places.clone();
@@ -194,7 +200,7 @@ async fn scan(
     let generations = update_generations(prober, places, orders).await;
     let unused = Vec::from_iter(volumes.iter().filter_map(|(name, it)| {
         let is_used = copies.contains_key(name) || matches!(generations.get(name), Some(Some(_)));
-        (name.is_directory() && it.content == VolumeContent::Data && !is_used)
+        (name.is_directory() && !it.is_file && it.content == VolumeContent::Data && !is_used)
             .then(|| name.0.clone())
     }));
     for (path, digest) in
@@ -203,6 +209,23 @@ async fn scan(
         volumes.entry(VolumeName(path)).and_modify(|it| it.digest = digest.flatten());
     }
     Inventory { scan: order.scan, engine_id, volumes, generations }
+}
+
+/// Reports those of the paths that are files which tasks have written to.
+async fn written_files(
+    prober: &mut Prober,
+    paths: Vec<String>,
+    orders: &LatestOrders,
+    data_dir: &Path,
+) -> impl Iterator<Item = (VolumeName, VolumeReport)> + use<> {
+    // Tasks that began under an older agent were not noted at their start.
+    let latest = orders.borrow().clone();
+    let mounts = latest.iter().flat_map(|it| it.tasks.values()).flat_map(|it| it.spec.mounts());
+    let written = mounts.filter(|it| !it.read_only).map(|it| data_disks::name_of(&it.source).0);
+    let (mounted, list) = (BTreeSet::from_iter(written), data_dir.join(files::LIST));
+    let look = move |_: &_, path: &str| files::look(&list, path, mounted.contains(path));
+    let found = prober.visit(paths, look).await.into_iter();
+    found.map(|(path, it)| (VolumeName(path), it.unwrap_or(VolumeContent::Unknown.into())))
 }
 
 /// Reports those that exist. Also returns the names that can have a generation, by their paths.

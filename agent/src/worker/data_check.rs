@@ -128,7 +128,14 @@ pub(super) async fn note_mounts(tools: &WorkerTools, orders: &Orders, task: &Tas
             at: std::time::SystemTime::now().into(),
         };
         let file = tools.local_store.beside(journal::FILE);
-        if let Ok(Err(error)) = on_thread(&name, move || journal::add(&file, new)).await {
+        let list = tools.local_store.beside(inventory::files::LIST);
+        let note = move || {
+            if new.name.is_directory() {
+                drop(inventory::files::look(&list, &new.name.0, true));
+            }
+            journal::add(&file, new)
+        };
+        if let Ok(Err(error)) = on_thread(&name, note).await {
             tracing::warn!(%error, "cannot note a task's mounts");
         }
     }

@@ -17,6 +17,9 @@ pub struct InventoryOrder {
     /// The bind directories that services name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub directories: BTreeSet<VolumeName>,
+    /// Those that turn out to be single files are listed too, once a task has written to them.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub lists_files: bool,
 }
 
 /// What a node is to do with one of its copies.
@@ -65,10 +68,12 @@ pub struct VolumeReport {
     /// Of the files in a directory that no task has written to, unless they are too many.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<u64>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub is_file: bool,
 }
 
 impl From<VolumeContent> for VolumeReport {
     fn from(content: VolumeContent) -> VolumeReport {
-        VolumeReport { content, modified: None, digest: None }
+        VolumeReport { content, modified: None, digest: None, is_file: false }
     }
 }

@@ -13,7 +13,7 @@ use model::{Id, NodeId, ServiceId};
 use super::index::{keep, mark};
 use super::read::with_any_id;
 use super::{Map, State};
-use crate::released::level2;
+use crate::released::{level2, level3};
 use crate::volumes::{blank_volume, mounts};
 
 /// The name and the node of a copy.
@@ -158,6 +158,7 @@ impl State {
         level2::has_records(self).then(|| InventoryOrder {
             scan: self.volume_scan().number,
             directories: self.index.volumes.scanned.iter().map(|key| key.0.clone()).collect(),
+            lists_files: !level3::lets_data_go(self),
         })
     }
 

@@ -40,7 +40,7 @@ pub fn targets<'a>(state: &State, service: &'a Service) -> Vec<BackupTarget<'a>>
     for slot in slots::current(state, service) {
         let Slot::Replica(number) = slot else { continue };
         let mut claims = location::own_claims(state, service, &saved, slot);
-        claims.retain(|(_, claim)| claim.since.is_some());
+        claims.retain(|(copy, claim)| claim.since.is_some() && !copy.is_file);
         let node = claims.first().map(|(copy, _)| copy.node);
         let host = node.and_then(|it| state.node(it)).map(AsRef::as_ref);
         let mut all = mounts::of(service, &saved, slot, host);

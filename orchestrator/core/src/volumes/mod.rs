@@ -248,6 +248,7 @@ pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
         hostname: node.description.hostname.clone(),
         engine_id: node.inventory.as_ref().map(|it| it.engine_id.clone()).unwrap_or_default(),
         content: VolumeContent::Unknown,
+        is_file: false,
         last_used: None,
         last_written: None,
         modified: None,

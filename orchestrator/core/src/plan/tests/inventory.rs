@@ -35,8 +35,11 @@ pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     let own = found.iter().filter(|it| it.0 == host);
     let modified = |content| (content == Data).then_some(world.now);
     let digest = |content| (content == Data).then_some(1);
-    let report =
-        |content| VolumeReport { content, modified: modified(content), digest: digest(content) };
+    let report = |content| VolumeReport {
+        modified: modified(content),
+        digest: digest(content),
+        ..VolumeReport::from(content)
+    };
     let inventory = Inventory {
         scan: world.state.inventory_order().expect("an order").scan,
         engine_id: Some(host.to_owned()),
@@ -109,6 +112,38 @@ fn first_task_waits_for_inventories_then_goes_to_directory() {
         assert!(why(&world).starts_with("waiting for the list of volumes on "));
         scan(&mut world, &[(host, "/shop", Data)]);
         assert_eq!(world.running("db"), format!("1 running {host}"));
+    }
+}
+
+#[test]
+fn single_file_ties_its_task_to_the_node_once_it_is_written_to() {
+    for is_written in [false, true] {
+        let mut world = cluster();
+        let mount = json!({"Type": "bind", "Source": "/shop/app.db", "Target": "/app.db"});
+        create(&mut world, "db", 1, mount, &["node.role==worker"]);
+        scan(&mut world, &[]);
+        let (name, node) = (VolumeName("/shop/app.db".into()), world.newest("db", 1).node);
+        let node = node.expect("it is placed");
+        let host = world.state.node(node).expect("a node").description.hostname.clone();
+        if is_written {
+            let volumes = [(name.clone(), VolumeReport { is_file: true, ..Data.into() })].into();
+            let scan = world.state.volume_scan().number;
+            let inventory = Inventory { scan, volumes, ..Inventory::default() };
+            let command = world.state.inventory_changes(node, &inventory).expect("it is new");
+            world.propose(command).expect("written");
+            let request = model::api::MoveRequest { name: name.0, ..Default::default() };
+            let refusal = volumes::requests::to_move(&world.state, &request).expect_err("a file");
+            assert!(refusal.to_string().contains("is a single file"), "{refusal}");
+        }
+        let other = if host == "w1" { "w2" } else { "w1" };
+        pin(&mut world, other, 1);
+        world.advance(Millis::from_secs(60));
+        if is_written {
+            assert!(why(&world).contains("/shop/app.db"), "{}", why(&world));
+        } else {
+            scan(&mut world, &[]);
+            assert_eq!(world.running("db"), format!("1 running {other}"));
+        }
     }
 }
 
@@ -396,7 +431,7 @@ fn cluster_with_newer_files_on_w2() -> TestCluster {
     world.advance(Millis::from_secs(600));
     for (host, age) in [("w1", 100), ("w2", 10)] {
         let modified = Some(world.state.clock() + Millis::from_secs(600 - age));
-        let copy = model::wire::inventory::VolumeReport { content: Data, modified, digest: None };
+        let copy = VolumeReport { modified, ..Data.into() };
         let changes = Box::new(Inventory {
             scan: 0,
             engine_id: Some(host.to_owned()),

@@ -44,6 +44,7 @@ without! {
     it: StackRequest { level2 => it.source = None; }
     it: Volume {
         level3 => (it.generation, it.lacks, it.dropped_at, it.global_claim) = (None, None, None, None);
+        level3 => it.is_file = false;
         level3 => it.claims.iter_mut().for_each(|claim| (claim.resumes, claim.former) = (false, None));
     }
 }

@@ -44,6 +44,12 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
         let doubt = doubted.and_then(|it| generations::doubt(state, it));
         found.extend(doubt.map(|(text, _)| format!("{text}; see `swarmctl status`")));
         let Some(_) = spec.source else { continue };
+        if reads && valid.is_some_and(|it| it.is_file) {
+            found.push(format!(
+                "{name} is a single file that a task has written to, and only directories are moved; put it into a directory and mount that, or copy it yourself and run `swarmctl volume forget {name} --node {}`",
+                hostname(state, from)
+            ));
+        }
         if let Some(claim) = own.and_then(|it| it.claims.first()) {
             found.push(format!(
                 "{name} on {host} belongs to {}.{}; choose another node",

@@ -30,7 +30,7 @@ impl State {
             let known = self.volume(name, node);
             let digest = report.digest.filter(|_| !level3::omits_generations(self));
             let is_same = |it: &Arc<Volume>| {
-                it.content == report.content
+                (it.content, it.is_file) == (report.content, report.is_file)
                     && (it.digest == digest || (it.digest.is_some() && !self.awaits_writer(name)))
             };
             let report = match (known.map(|it| it.content), report.content) {
@@ -189,6 +189,9 @@ impl State {
         {
             volume.content = VolumeContent::Missing;
         }
+        if matches!(volume.content, VolumeContent::Unknown | VolumeContent::Missing) {
+            volume.is_file = old.is_file;
+        }
         if volume.content == VolumeContent::Empty && self.must_have_data(old) {
             volume.content = VolumeContent::Missing;
         }
@@ -345,6 +348,9 @@ impl Transaction<'_> {
             volume.modified = report.modified.or(has_lost_files.then_some(self.now));
             volume.content = report.content;
             volume.digest = report.digest;
+            if report.content != VolumeContent::Missing {
+                volume.is_file = report.is_file;
+            }
             if self.state.is_abandoned_copy(&volume) {
                 (volume.forgotten, volume.superseded) = (true, true);
             }

@@ -1,0 +1,105 @@
+//! Tells which single files that tasks mount have been written to. Only those are data: the others
+//! are configuration, which ties no task to a node.
+//!
+//! A container cannot replace a mounted file, so its writes keep the inode. Most editors, Git and
+//! package managers make a new one.
+
+use std::collections::BTreeMap;
+use std::fs::Metadata;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::SystemTime;
+
+use model::object::VolumeContent;
+use model::wire::inventory::VolumeReport;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use transport::disk::{self, Care};
+
+/// In the agent's data directory. It outlives the cluster.
+pub(crate) const LIST: &str = "mounted-files.json";
+
+/// A file as it was when a task first had it.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct MountedFile {
+    /// Numbers of inodes are used again, so the time of its creation belongs to it.
+    inode: (u64, Option<SystemTime>),
+    modified: SystemTime,
+    is_written: bool,
+}
+
+impl MountedFile {
+    fn of(metadata: &Metadata) -> io::Result<Self> {
+        let inode = (metadata.ino(), metadata.created().ok());
+        Ok(Self { inode, modified: metadata.modified()?, is_written: false })
+    }
+}
+
+/// Reports the file if it is data. With `is_mounted`, a task of this node can write to it from now on.
+///
+/// # Errors
+/// `NotFound` unless it is a regular file that was written to.
+pub(crate) fn look(list: &Path, path: &str, is_mounted: bool) -> io::Result<VolumeReport> {
+    static WRITER: Mutex<()> = Mutex::new(());
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() {
+        return Err(ErrorKind::NotFound.into());
+    }
+    let mut found = MountedFile::of(&metadata)?;
+    let _guard = WRITER.lock();
+    let bytes = crate::disk::if_found(std::fs::read(list))?;
+    let mut all: BTreeMap<String, MountedFile> =
+        bytes.map(|it| serde_json::from_slice(&it)).transpose()?.unwrap_or_default();
+    let (known, modified) = (all.get(path), found.modified);
+    if let Some(known) = known.filter(|it| it.is_written || it.inode == found.inode) {
+        let is_written = known.is_written || known.modified != modified;
+        found = MountedFile { is_written, ..known.clone() };
+    }
+    let is_written = found.is_written;
+    if (is_mounted || is_written) && known != Some(&found) {
+        all.insert(path.to_owned(), found);
+        // A full disk must not hide the write.
+        if let Err(error) = disk::write_json(list, &all, Care::Durable) {
+            tracing::warn!(%error, path, "cannot record a mounted file");
+        }
+    }
+    let report = VolumeReport {
+        modified: Some(modified.into()),
+        is_file: true,
+        ..VolumeContent::Data.into()
+    };
+    is_written.then_some(report).ok_or_else(|| ErrorKind::NotFound.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn only_a_write_to_the_mounted_inode_makes_a_file_data() -> io::Result<()> {
+        let home = tempfile::tempdir()?;
+        let [list, file, new] = [LIST, "app.db", "new"].map(|it| home.path().join(it));
+        let is_data = |is_mounted| look(&list, &file.to_string_lossy(), is_mounted).is_ok();
+        let write = |path: &Path, second| {
+            let file = File::options().create(true).append(true).open(path)?;
+            file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(second))
+        };
+        let replace = |second| write(&new, second).and_then(|()| fs::rename(&new, &file));
+
+        write(&file, 1)?;
+        assert!(!is_data(false));
+        write(&file, 2)?;
+        assert!(!is_data(true), "no task had it");
+        replace(3)?;
+        assert!(!is_data(true), "an editor has saved it");
+        write(&file, 4)?;
+        assert!(is_data(false));
+        replace(5)?;
+        assert!(is_data(true), "it stays data");
+        Ok(())
+    }
+}
