@@ -60,13 +60,12 @@ fn a_missing_directory_beside_the_file_is_made_and_one_elsewhere_only_when_asked
 }
 
 #[test]
-fn a_file_is_never_made_as_a_directory_and_nodes_need_it() {
+fn a_file_is_never_made_as_a_directory_and_travels_to_the_nodes() {
     let reader = MemoryReader::default().with("/opt/shop/nginx.conf", "x");
     let text = "services: {a: {image: x, volumes: ['./nginx.conf:/etc/nginx.conf']}}";
     let loaded = read(text, &reader).expect("a stack");
     assert_eq!(made(&loaded), [(false, false)]);
-    let lines = loaded.warnings.lines();
-    assert!(lines[0].contains("has to be on every node") && lines.len() == 1, "{lines:?}");
+    assert!(!loaded.stack.specs.bind_sources[0].data.is_empty() && loaded.warnings.is_empty());
 }
 
 fn with_volumes(volumes: &str) -> Result<Loaded, Problems> {
@@ -85,8 +84,10 @@ fn source_with_content_is_copied_or_required_but_never_created() {
     };
     for (volumes, expected, is_created) in [
         ("'./conf:/c:ro'", Some(("./conf", CopyPolicy::Auto, true)), false),
-        ("'./conf:/c'", Some(("./conf", CopyPolicy::Written, false)), false),
-        ("'./conf:/c:ro', './conf/sub:/d'", Some(("./conf", CopyPolicy::Written, false)), false),
+        ("'./conf:/c'", Some(("./conf", CopyPolicy::Written, true)), false),
+        ("'./conf:/c:ro', './conf/sub:/d'", Some(("./conf", CopyPolicy::Written, true)), false),
+        ("'./large:/c'", Some(("./large", CopyPolicy::Written, false)), false),
+        ("'/srv/data:/c'", Some(("/srv/data", CopyPolicy::Written, false)), false),
         ("'./large:/c:ro'", Some(("./large", CopyPolicy::Auto, false)), false),
         ("'./data:/c:ro'", Some(("./data", CopyPolicy::Auto, false)), true),
         ("'./data:/c'", None, true),

@@ -291,7 +291,7 @@ fn wanted(
 ) -> Result<Vec<TaskFile>, FilesError> {
     let Some(spec) = &order.spec.container_spec else { return Ok(Vec::new()) };
     let mut all = Vec::new();
-    for reference in &spec.secrets {
+    for reference in spec.secrets.iter().filter(|it| spec.seeds().all(|seed| seed.1 != *it)) {
         let file = reference.secret().and_then(|id| orders.secrets.get(&id));
         let name = &reference.secret_name;
         all.push(one("secret", name, "/run/secrets", reference.file.as_ref(), file)?);

@@ -36,10 +36,10 @@ impl MountedFile {
     }
 }
 
-/// Reports the file if it is data. With `is_mounted`, a task of this node can write to it from now on.
+/// Reports the file as empty until it is data. With `is_mounted`, a task of this node can write to it from now on.
 ///
 /// # Errors
-/// `NotFound` unless it is a regular file that was written to.
+/// `NotFound` unless it is a regular file.
 pub(crate) fn look(list: &Path, path: &str, is_mounted: bool) -> io::Result<VolumeReport> {
     static WRITER: Mutex<()> = Mutex::new(());
     let metadata = std::fs::metadata(path)?;
@@ -64,12 +64,8 @@ pub(crate) fn look(list: &Path, path: &str, is_mounted: bool) -> io::Result<Volu
             tracing::warn!(%error, path, "cannot record a mounted file");
         }
     }
-    let report = VolumeReport {
-        modified: Some(modified.into()),
-        is_file: true,
-        ..VolumeContent::Data.into()
-    };
-    is_written.then_some(report).ok_or_else(|| ErrorKind::NotFound.into())
+    let content = if is_written { VolumeContent::Data } else { VolumeContent::Empty };
+    Ok(VolumeReport { modified: Some(modified.into()), is_file: true, ..content.into() })
 }
 
 #[cfg(test)]
@@ -83,7 +79,10 @@ mod tests {
     fn only_a_write_to_the_mounted_inode_makes_a_file_data() -> io::Result<()> {
         let home = tempfile::tempdir()?;
         let [list, file, new] = [LIST, "app.db", "new"].map(|it| home.path().join(it));
-        let is_data = |is_mounted| look(&list, &file.to_string_lossy(), is_mounted).is_ok();
+        let is_data = |is_mounted| {
+            look(&list, &file.to_string_lossy(), is_mounted).expect("a file").content
+                == VolumeContent::Data
+        };
         let write = |path: &Path, second| {
             let file = File::options().create(true).append(true).open(path)?;
             file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(second))

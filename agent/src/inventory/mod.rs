@@ -182,10 +182,17 @@ async fn scan(
         timeout(ENGINE_TIMEOUT, list(engine, engine_id)).await.ok().flatten().unzip();
     let named = listed.as_ref().map(named_volumes).unwrap_or_default();
     let (mut volumes, mut places) = look(prober, named, &order.directories).await;
+    let mut files = BTreeSet::new();
     if order.lists_files {
         let others = order.directories.iter().filter(|it| !volumes.contains_key(*it));
         let others = others.map(|it| it.0.clone()).collect();
-        volumes.extend(written_files(prober, others, orders, data_dir).await);
+        for (name, report) in single_files(prober, others, orders, data_dir).await {
+            if report.content == VolumeContent::Empty {
+                files.insert(name);
+            } else {
+                volumes.insert(name, report);
+            }
+        }
     }
     let ordered = copies.keys().filter(|it| it.is_directory());
     places.extend(ordered.map(|name| (name.0.clone(), name.clone())));
@@ -208,11 +215,11 @@ async fn scan(
     {
         volumes.entry(VolumeName(path)).and_modify(|it| it.digest = digest.flatten());
     }
-    Inventory { scan: order.scan, engine_id, volumes, generations }
+    Inventory { scan: order.scan, engine_id, volumes, files, generations }
 }
 
-/// Reports those of the paths that are files which tasks have written to.
-async fn written_files(
+/// Reports those of the paths that are regular files.
+async fn single_files(
     prober: &mut Prober,
     paths: Vec<String>,
     orders: &LatestOrders,

@@ -142,7 +142,7 @@ pub(super) async fn note_mounts(tools: &WorkerTools, orders: &Orders, task: &Tas
 }
 
 /// A blocked thread of the runtime would hold up the agent's exit.
-async fn on_thread<T: Send + 'static>(
+pub(super) async fn on_thread<T: Send + 'static>(
     name: &VolumeName,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, StepError> {

@@ -11,6 +11,7 @@ mod event_filter;
 mod identity;
 mod processes;
 mod reports;
+mod seed;
 mod steps;
 mod watch;
 

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use transport::client::error_chain;
 
 use super::identity::ContainerIdentity;
+use super::seed::{self, Stage};
 use super::{WorkerTools, observed};
 use crate::engine::create::{self, CreateInputs};
 use crate::engine::resources::{self, KnownTasks};
@@ -113,6 +114,7 @@ async fn act(
             let mounted = named.as_ref().unwrap_or(order.as_ref());
             super::data_check::run(tools, orders, mounted).await?;
             data_directory::check(engine, orders, mounted, container).await?;
+            seed::apply(tools, orders, mounted, Stage::Start).await?;
             super::data_check::note_mounts(tools, orders, mounted).await;
             if named.is_some() {
                 match start(tools, &order, container).await {
@@ -223,6 +225,7 @@ async fn make(
     let networks = wanted.iter().filter_map(|id| orders.networks.get(id).cloned()).collect();
     let networks = tools.net.ensure_networks(networks).await;
     let networks = networks.map_err(|error| StepError::new(error.to_string(), error.unanswered))?;
+    seed::apply(tools, orders, order, Stage::Create).await?;
     let host = tools.files.host(order, &tools.engine).await?;
     let files = tools.files.ensure(order, orders, &host).map_err(StepError::refused)?;
     let socket = tools.socket.clone();

@@ -87,7 +87,8 @@ pub(super) fn check_support(
     if reply.changes.iter().any(|change| change.copies.is_some()) {
         return Ok(reply);
     }
-    for source in request.bind_sources.iter().filter(|source| !source.data.is_empty()) {
+    let sent = request.bind_sources.iter().filter(|source| !source.data.is_empty());
+    for source in sent.filter(|source| source.mounts.iter().any(|it| it.copy.wants_copy())) {
         let message = format!(
             "{} is not copied to the nodes, because the managers run an older version; upgrade \
              them, then run `swarmctl cluster finalize`",

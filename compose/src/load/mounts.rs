@@ -41,5 +41,5 @@ pub(super) fn settle(tree: &mut Node, reader: &dyn FileReader, problems: &mut Ve
 }
 
 const CREATE: &str = "create_host_path";
-const COPY: &str = "nodes get a copy if it is in the project and only mounted with `:ro`, or if the \
-                    mount has `x-copy: true`";
+const COPY: &str = "nodes get a copy of up to 4 MiB if it is in the project, or if a read-only mount \
+                    has `x-copy: true`";

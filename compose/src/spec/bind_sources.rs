@@ -49,10 +49,17 @@ pub(crate) fn collect(
     }
     let mut room = MAX_BYTES;
     let mut sources = Vec::new();
+    // Read-only copies have the first claim on the room.
+    let mut by_source = Vec::from_iter(by_source);
+    by_source.sort_by_key(|(_, uses)| !uses.iter().any(|(_, copy)| copy.wants_copy()));
     for (path, uses) in by_source {
         let mut source = BindSource { path: relative(project, path), ..BindSource::default() };
         let mut private = None;
-        if uses.iter().any(|(_, copy)| copy.wants_copy()) {
+        let is_written = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Written);
+        let wants_copy = uses.iter().any(|(_, copy)| copy.wants_copy());
+        if is_written && !wants_copy && (path == project || !contains(project, path)) {
+            "it is no part of the project".clone_into(&mut source.problem);
+        } else if wants_copy || is_written {
             let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);
             match read(input, path, may_be_empty, &mut room) {
                 Ok((archive, data)) => {
@@ -134,7 +141,10 @@ fn policy(
     if written.iter().any(|path| contains(path, source) || contains(source, path)) {
         // The keys of the short syntax have no spans of their own.
         let is_short = mount.as_map()?.get("type").is_some_and(|it| it.key == it.node.span);
-        return (is_short && input.reader.has_content(source)).then_some(CopyPolicy::Written);
+        // Nodes make no missing directory for an absolute path, as Compose would.
+        let is_data = !contains(project, source) && model::storage::directory(source).is_some();
+        return (is_short && (is_data || input.reader.has_content(source)))
+            .then_some(CopyPolicy::Written);
     }
     let is_per_task = source.contains("{{") || string(mount, "target").contains("{{");
     let propagation = mount.get("bind").and_then(|options| options.str("propagation"));
@@ -182,7 +192,7 @@ fn report(
         let help = "put it into the image, or use the hosts' path with `x-copy: false`";
         problems.error(span, &bind.key, message).help(help);
     }
-    if !copy.wants_copy() || source.data.is_empty() {
+    if copy == CopyPolicy::Never || source.data.is_empty() {
         return;
     }
     // Before the files were merged, it was noted that nodes need this path.

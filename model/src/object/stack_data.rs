@@ -32,4 +32,7 @@ pub struct StackDirectory {
     pub former: BTreeSet<String>,
     /// Other stacks that had it too when it was recorded.
     pub shared_with: BTreeSet<String>,
+    /// No node had it, so it is filled and updated from the project.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub has_seed: bool,
 }

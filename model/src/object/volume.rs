@@ -1,5 +1,6 @@
 //! One copy of a volume or bind directory on one node, and the slots that use it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -225,4 +226,7 @@ pub struct InventoryStatus {
     pub scan: u64,
     /// The entry with its last report.
     pub revision: Revision,
+    /// The single files that services mount writable, and that are no data yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub files: BTreeSet<VolumeName>,
 }

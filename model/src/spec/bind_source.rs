@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, FileTarget, SecretReference};
+use super::{ContainerSpec, FileTarget, Mount, SecretReference};
 
 /// A file or directory on the client. The managers decide which mounts get a copy of it.
 #[derive(Clone, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub enum CopyPolicy {
     Always,
     /// `x-copy: false`.
     Never,
-    /// No: a service writes to it. It would be created on the hosts if it had no content.
+    /// No: a service writes to it. If no node has the path, the copy is its first content.
     Written,
 }
 
@@ -61,9 +61,18 @@ impl CopyPolicy {
 }
 
 impl ContainerSpec {
-    /// Replaces the mount at `target` with the secret that has the archive of its source.
+    /// The writable bind mounts whose path is filled from an archive, each with its secret.
+    pub fn seeds(&self) -> impl Iterator<Item = (&Mount, &SecretReference)> {
+        let writable = self.mounts.iter().filter(|it| it.r#type == "bind" && !it.read_only);
+        writable.filter_map(|mount| {
+            let is_there = |file: &FileTarget| file.name == mount.target;
+            Some((mount, self.secrets.iter().find(|it| it.file.as_ref().is_some_and(is_there))?))
+        })
+    }
+
+    /// Adds the secret that has the archive of a mount's source. It replaces a read-only mount.
     pub fn mount_copy(&mut self, target: &str, secret: &str) {
-        self.mounts.retain(|mount| mount.target != target);
+        self.mounts.retain(|mount| mount.target != target || !mount.read_only);
         let (uid, gid) = ("0".to_owned(), "0".to_owned());
         self.secrets.push(SecretReference {
             file: Some(FileTarget { name: target.to_owned(), uid, gid, mode: 0o444 }),

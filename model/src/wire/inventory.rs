@@ -53,6 +53,9 @@ pub struct Inventory {
     /// `None` if the engine did not answer: only directories are listed then.
     pub engine_id: Option<String>,
     pub volumes: BTreeMap<VolumeName, VolumeReport>,
+    /// The ordered paths that are single files to which no task has written.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub files: BTreeSet<VolumeName>,
     /// `None` for a directory that has none. Those that cannot be read are left out.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub generations: BTreeMap<VolumeName, Option<Generation>>,

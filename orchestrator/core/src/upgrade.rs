@@ -132,7 +132,12 @@ pub fn check_manager(state: &State, host: &NodeDescription) -> Result<(), Comman
 /// The level that an agent must support to run a task as it is specified.
 pub(crate) fn agent_level(state: &State, task: &TaskSpec, ports: &[PortConfig]) -> FeatureLevel {
     let is_private = |port: &PortConfig| port.publish_mode.is_host() && !port.host_ip.is_empty();
-    if model::lease::of(task).is_some()
+    let is_archive = |it: &model::spec::SecretReference| {
+        it.secret().and_then(|id| state.secret(id)).is_some_and(|it| it.spec.is_archive())
+    };
+    if task.container_spec.iter().flat_map(|it| it.seeds()).any(|it| is_archive(it.1)) {
+        FeatureLevel::V4
+    } else if model::lease::of(task).is_some()
         || model::exclusive::is_declared(task)
         || secret_ids(task).filter_map(|id| state.secret(id)).any(|it| it.spec.is_archive())
         || task.has_stdin_once()

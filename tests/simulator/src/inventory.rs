@@ -1,5 +1,7 @@
 //! Simulated agents list their engines' volumes, and keep the generations on them.
 
+use std::collections::BTreeSet;
+
 use agent_core::generations::{FoundCopy, StartObstacle};
 use agent_core::session::SessionEvent;
 use model::storage::VolumeName;
@@ -60,6 +62,7 @@ impl SimCluster {
         let generation = |name: &String| known.found_copy(name, Id(0)).generation();
         let listed = known.engine.volumes.iter().filter(|_| known.engine_up);
         let inventory = Inventory {
+            files: BTreeSet::new(),
             scan: order.scan,
             engine_id: known.engine_up.then(|| format!("engine-{host}")),
             generations: listed

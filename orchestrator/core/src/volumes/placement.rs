@@ -115,7 +115,14 @@ impl DataPlacement<'_> {
                     followers.filter_map(|it| location::requirements_of(state, it)).collect();
                 let common =
                     state.nodes().filter(|node| followers.iter().all(|it| it.selects(node)));
-                nodes.extend(common.map(|node| node.id));
+                let common = Vec::from_iter(common.map(|node| node.id));
+                let all = location.followers.iter().copied().chain([service]);
+                let paths = Vec::from_iter(all.flat_map(|it| nodes_with_paths(state, it)));
+                let has_paths = |node: &&NodeId| paths.iter().all(|it| it.contains(node));
+                nodes.extend(common.iter().filter(has_paths));
+                if nodes.is_empty() {
+                    nodes.extend(common);
+                }
             }
             nodes.retain(|node| !refused.contains(node));
         }
@@ -164,4 +171,17 @@ impl DataPlacement<'_> {
         };
         waits.then_some(Err(Reason::NoSuitableNode { objections, volumes_on: Some(home) }))
     }
+}
+
+/// For each path that the service needs and only some nodes have, those nodes.
+fn nodes_with_paths(state: &State, service: &Service) -> Vec<BTreeSet<NodeId>> {
+    let needed = mounts::of_service(service).into_values().filter(|it| !it.creates);
+    let found = needed.map(|mount| {
+        let has_it = state.nodes().filter(|node| {
+            state.volume(&mount.name, node.id).is_some_and(|it| it.is_intact())
+                || node.inventory.as_ref().is_some_and(|it| it.files.contains(&mount.name))
+        });
+        BTreeSet::from_iter(has_it.map(|node| node.id))
+    });
+    found.filter(|it| !it.is_empty()).collect()
 }

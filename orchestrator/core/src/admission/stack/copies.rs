@@ -18,6 +18,7 @@ use model::{TaskState, archive};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::dry_run::DryRun;
+use super::seeds::Seeds;
 use super::stack_of;
 use crate::State;
 use crate::command::ObjectKind;
@@ -36,14 +37,19 @@ const MAX_NAME_PREFIX: usize = 46;
 
 const CHOOSE: &str =
     "set `x-copy: true` on the mount to copy it, or `x-copy: false` to use the hosts' path";
-const OPT_OUT: &str = "`x-copy: false` on the mount chooses the hosts' path";
+pub(super) const OPT_OUT: &str = "`x-copy: false` on the mount chooses the hosts' path";
 
 /// The names of secrets by service and target.
 pub(super) type Copies = BTreeMap<String, BTreeMap<String, String>>;
 
 impl DryRun {
     /// Takes the bind sources out of the request, and turns those that are copied into secrets.
-    pub(super) fn copy_mounts(&mut self, stack: &str, request: &mut StackRequest) -> Copies {
+    pub(super) fn copy_mounts(
+        &mut self,
+        stack: &str,
+        request: &mut StackRequest,
+        seeds: &Seeds,
+    ) -> Copies {
         let sources = std::mem::take(&mut request.bind_sources);
         self.refuse_empty_directories(&request.services, &sources);
         let mut copies = Copies::new();
@@ -59,7 +65,10 @@ impl DryRun {
                 };
                 if used.copy == CopyPolicy::Written {
                     keep_creating(&self.state, &used.service, mount);
-                } else if used.copy.wants_copy() && self.is_copied(stack, source, used, mount) {
+                }
+                if seeds.contains(&(used.service.clone(), used.target.clone()))
+                    || used.copy.wants_copy() && self.is_copied(stack, source, used, mount)
+                {
                     of_service.insert(used.target.clone(), secret.name.clone());
                     is_used = true;
                 }
@@ -70,7 +79,9 @@ impl DryRun {
             let Some(container) = &mut service.task_template.container_spec else { continue };
             for (target, secret) in copies.get(&service.name).into_iter().flatten() {
                 container.mount_copy(target, secret);
-                container.labels.remove(&model::exclusive::label(target));
+                if !seeds.contains(&(service.name.clone(), target.clone())) {
+                    container.labels.remove(&model::exclusive::label(target));
+                }
             }
         }
         copies
@@ -94,7 +105,8 @@ impl DryRun {
         let state = &self.state;
         let is_settled =
             used.copy == CopyPolicy::Always || has_copy(state, &used.service, &used.target);
-        let why = match obstacle(state, stack, source, mount) {
+        let writable = (!mount.read_only).then(|| "the mount is writable".to_owned());
+        let why = match writable.or_else(|| obstacle(state, stack, source)) {
             Some(why) => format!("{why}; {OPT_OUT}"),
             None if is_settled => return true,
             None => match reason_for_host_path(state, source, used, mount) {
@@ -136,7 +148,10 @@ impl DryRun {
     }
 }
 
-fn find_mount<'a>(services: &'a mut [ServiceSpec], used: &BindUse) -> Option<&'a mut Mount> {
+pub(super) fn find_mount<'a>(
+    services: &'a mut [ServiceSpec],
+    used: &BindUse,
+) -> Option<&'a mut Mount> {
     let service = services.iter_mut().find(|service| service.name == used.service)?;
     let mounts = &mut service.task_template.container_spec.as_mut()?.mounts;
     mounts.iter_mut().find(|mount| mount.r#type == "bind" && mount.target == used.target)
@@ -164,10 +179,8 @@ fn has_copy(state: &State, service: &str, target: &str) -> bool {
 }
 
 /// Why a copy is impossible.
-fn obstacle(state: &State, stack: &str, source: &BindSource, mount: &Mount) -> Option<String> {
-    if !mount.read_only {
-        Some("the mount is writable".to_owned())
-    } else if source.data.is_empty() {
+pub(super) fn obstacle(state: &State, stack: &str, source: &BindSource) -> Option<String> {
+    if source.data.is_empty() {
         Some(source.problem.clone())
     } else if let Some(steps) = state.steps_to(Feature::CopiedFiles) {
         Some(format!("the upgrade is not finalized ({steps})"))
@@ -234,7 +247,11 @@ fn reason_for_host_path(
 }
 
 /// Whether the service has such a mount, unless nodes have only ever rejected it.
-fn runs_with(state: &State, service: &Service, is_same: &dyn Fn(&Mount) -> bool) -> bool {
+pub(super) fn runs_with(
+    state: &State,
+    service: &Service,
+    is_same: &dyn Fn(&Mount) -> bool,
+) -> bool {
     let has_it =
         |task: &Task| state.template_of(task).is_some_and(|it| it.task.mounts().any(is_same));
     let tasks = || state.tasks_of(service.id).filter(|task| has_it(task));

@@ -19,6 +19,7 @@ use model::wire::agent_call::{OldPath, PathComparison, PathPair};
 use model::{NodeId, Timestamp};
 
 use super::dry_run::DryRun;
+use super::seeds::{self, Seeds};
 use super::{DeployOptions, services_of};
 use crate::State;
 use crate::command::Command;
@@ -40,7 +41,7 @@ struct RelativeMount<'a> {
     mount: &'a Mount,
 }
 
-/// What to ask which nodes before a deploy. Nothing, unless it comes from another checkout.
+/// What to ask which nodes before a deploy. Nothing, unless it comes from another checkout or has new paths.
 #[must_use]
 pub fn paths_to_compare(
     state: &State,
@@ -59,6 +60,15 @@ pub fn paths_to_compare(
         };
         for node in or_all(state, holders(state, stack, &known.path)) {
             pairs.entry(node).or_default().push(pair.clone());
+        }
+    }
+    let new = seeds::candidates(state, &data, &project, request).into_iter();
+    for path in BTreeSet::from_iter(new.filter(|it| !it.had_seed).map(|it| it.path)) {
+        for node in seeds::asked_nodes(state) {
+            let own = pairs.entry(node.id).or_default();
+            if own.iter().all(|it| it.old != path) {
+                own.push(PathPair { old: path.clone(), new: path.clone(), age: None });
+            }
         }
     }
     pairs
@@ -82,17 +92,27 @@ impl DryRun {
         before: &StackData,
         project: &Project,
         request: &mut StackRequest,
+        seeds: &Seeds,
         options: &DeployOptions,
     ) -> StackData {
         let (mut data, mounts) = (before.clone(), relative_mounts(project, request));
         self.relocate(&mut data, project, &mounts);
+        let seeded = mounts
+            .iter()
+            .filter(|it| seeds.contains(&(it.spec.name.clone(), it.mount.target.clone())));
+        let seeded = Vec::from_iter(seeded.map(|it| it.relative.clone()));
         for (relative, has_content) in displaced(&data, project, &mounts) {
+            // What this checkout has is brought to the recorded path.
+            let has_content = has_content && !seeded.contains(&relative);
             let Some(known) = data.directories.get_mut(&relative) else { continue };
             let new = project.absolute(&relative);
             let (stack, comparisons) = (&before.stack, &options.comparisons);
             self.keep_or_follow(stack, (&relative, known), (new, has_content), comparisons);
         }
         let placed = self.record_new(&mut data, project, &mounts);
+        for (_, known) in data.directories.iter_mut().filter(|it| seeded.contains(it.0)) {
+            known.has_seed = true;
+        }
         if !options.accepts_data_loss {
             self.refuse_other_data(before, &data, project, &mounts, request);
         }
@@ -389,7 +409,7 @@ fn displaced(
 
 /// The recorded path that decides where a relative one is, and that place. It is the nearest that
 /// contains it, or else one inside it.
-fn place_of<'a>(data: &'a StackData, relative: &str) -> Option<(&'a String, String)> {
+pub(super) fn place_of<'a>(data: &'a StackData, relative: &str) -> Option<(&'a String, String)> {
     let mut known = data.directories.iter();
     let above =
         known.clone().rev().find_map(|(by, it)| Some((by, rebased(relative, by, &it.path)?)));

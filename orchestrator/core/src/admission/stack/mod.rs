@@ -17,6 +17,7 @@ mod ports;
 mod restore;
 pub mod revisions;
 mod route_changes;
+mod seeds;
 mod sharing;
 mod source;
 mod unused;
@@ -116,11 +117,12 @@ pub fn deploy(
     run.limit_source(&mut request);
     run.fill_kept(name, &mut request);
     refuse_any(&run.problems)?;
-    let mut data = run.place_directories(&before, &project, &mut request, options);
+    let seeds = run.choose_seeds(&before, &project, &mut request, &options.comparisons);
+    let mut data = run.place_directories(&before, &project, &mut request, &seeds, options);
     let taken = run.claim_directories((&before, &mut data), &project, &written);
     run.claim_volumes(&mut data, &project, &request);
     data.spelled_out = sharing::spelled_out(&data, &project, &request);
-    let copies = run.copy_mounts(name, &mut request);
+    let copies = run.copy_mounts(name, &mut request, &seeds);
     let deployed = run.deploy(name, &request, options);
     run.note_copies(copies);
     // A service that was refused defines nothing, which would add false problems.

@@ -1,6 +1,6 @@
 //! Predicts which data a recovery takes, by running its decisions on a copy of the state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Moment, OperationPlan, RecoveredData};
 use model::object::{OperationKind, OperationSpec, Revision, Volume};
@@ -112,6 +112,7 @@ impl Trial<'_> {
         for (node, copies) in self.found.iter().chain(self.found) {
             let status = self.state.node(*node).and_then(|it| it.inventory.as_ref());
             let inventory = Inventory {
+                files: BTreeSet::new(),
                 scan: self.state.volume_scan().number,
                 // A node that has just joined may answer before its first inventory is written.
                 engine_id: Some(status.map(|it| it.engine_id.clone()).unwrap_or_default()),

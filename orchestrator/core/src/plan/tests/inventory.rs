@@ -41,6 +41,7 @@ pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
         ..VolumeReport::from(content)
     };
     let inventory = Inventory {
+        files: Default::default(),
         scan: world.state.inventory_order().expect("an order").scan,
         engine_id: Some(host.to_owned()),
         generations: Default::default(),
@@ -144,6 +145,32 @@ fn single_file_ties_its_task_to_the_node_once_it_is_written_to() {
             scan(&mut world, &[]);
             assert_eq!(world.running("db"), format!("1 running {other}"));
         }
+    }
+}
+
+#[test]
+fn services_that_share_a_volume_go_where_one_of_them_has_its_file() {
+    for host in HOSTS {
+        let mut world = cluster();
+        create(&mut world, "app", 1, volume(false), &[]);
+        create(&mut world, "proxy", 1, volume(false), &[]);
+        let file = json!({"Type": "bind", "Source": "/shop/proxy.conf", "Target": "/proxy.conf"});
+        world.update("proxy", |spec| {
+            let container = spec.task_template.container_spec.as_mut().expect("a container");
+            container.mounts.push(serde_json::from_value(file).expect("a mount"));
+        });
+        for other in HOSTS {
+            let files = (other == host).then(|| VolumeName("/shop/proxy.conf".into()));
+            let (scan, files) = (world.state.volume_scan().number, files.into_iter().collect());
+            let inventory = Inventory { scan, files, ..Inventory::default() };
+            let command = world.state.inventory_changes(world.node(other), &inventory);
+            world.propose(command.expect("it is new")).expect("written");
+        }
+        world.advance(Millis::from_secs(15));
+        assert_eq!(
+            ["app", "proxy"].map(|it| world.running(it)),
+            [0, 1].map(|_| format!("1 running {host}"))
+        );
     }
 }
 
@@ -433,6 +460,7 @@ fn cluster_with_newer_files_on_w2() -> TestCluster {
         let modified = Some(world.state.clock() + Millis::from_secs(600 - age));
         let copy = VolumeReport { modified, ..Data.into() };
         let changes = Box::new(Inventory {
+            files: Default::default(),
             scan: 0,
             engine_id: Some(host.to_owned()),
             generations: Default::default(),

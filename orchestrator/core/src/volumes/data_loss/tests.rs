@@ -54,6 +54,7 @@ fn send(world: &mut TestCluster, request: Value, options: &DeployOptions) -> Res
 
 fn report(world: &mut TestCluster, name: &str, content: VolumeContent) {
     let changes = Box::new(Inventory {
+        files: Default::default(),
         scan: world.state.volume_scan().number,
         engine_id: None,
         volumes: [(VolumeName(name.to_owned()), content.into())].into(),
@@ -411,6 +412,7 @@ fn directory_whose_files_have_changed_or_moved_is_no_configuration() {
     for (generation, passes) in [(Generation::default(), true), (written, false), (moved, false)] {
         let mut world = running(FeatureLevel::LATEST, "app /given:/d");
         let changes = Box::new(Inventory {
+            files: Default::default(),
             scan: world.state.volume_scan().number,
             engine_id: None,
             volumes: BTreeMap::new(),

@@ -77,10 +77,20 @@ impl State {
         let generations: BTreeMap<_, _> = generations.take(MAX_CHANGES).collect();
         let is_known = volumes.is_empty()
             && generations.is_empty()
-            && status.is_some_and(|it| it.scan == inventory.scan && it.engine_id == *engine_id);
+            && status.is_some_and(|it| {
+                it.scan == inventory.scan
+                    && it.engine_id == *engine_id
+                    && it.files == inventory.files
+            });
         let is_complete = volumes.len().max(generations.len()) < MAX_CHANGES;
         let (scan, engine_id) = (inventory.scan, inventory.engine_id.clone());
-        let changes = Box::new(Inventory { scan, engine_id, volumes, generations });
+        let changes = Box::new(Inventory {
+            scan,
+            engine_id,
+            volumes,
+            files: inventory.files.clone(),
+            generations,
+        });
         (!is_known).then_some(Command::ReportVolumes { node, changes, is_complete })
     }
 
@@ -327,7 +337,12 @@ impl Transaction<'_> {
         if is_complete {
             let engine_id = changes.engine_id.clone().or(before.map(|it| it.engine_id));
             let (engine_id, revision) = (engine_id.unwrap_or_default(), self.revision);
-            node.inventory = Some(InventoryStatus { engine_id, scan: changes.scan, revision });
+            node.inventory = Some(InventoryStatus {
+                engine_id,
+                scan: changes.scan,
+                revision,
+                files: changes.files.clone(),
+            });
             self.put_inventory_status(&node);
             self.state.relabel_volumes(&node);
         }

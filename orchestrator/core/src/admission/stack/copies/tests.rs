@@ -4,7 +4,9 @@ use data_encoding::BASE64;
 use model::FeatureLevel;
 use model::api::StackRequest;
 use model::archive::{Archive, Kind};
-use model::spec::CopyPolicy;
+use model::object::VolumeContent;
+use model::spec::{CopyPolicy, Mount, Project};
+use model::wire::agent_call::{OldPath, PathComparison};
 use serde_json::json;
 
 use crate::admission::stack::{self, DeployOptions, StackPlan};
@@ -121,4 +123,60 @@ fn old_versions_over_the_budget_are_removed() {
         deploy(&mut world, &auto(&version.to_string().repeat(3 << 20)));
     }
     assert_eq!(world.state.secrets().count(), 4, "the first, the current and two before it");
+}
+
+/// Deploys `./conf:/conf`, while the nodes find `found` at every path that they are asked for.
+fn deploy_writable(
+    world: &mut TestCluster,
+    mut request: StackRequest,
+    found: OldPath,
+) -> Result<(Vec<Mount>, Option<String>), Refusal> {
+    let container = request.services[0].task_template.container_spec.as_mut().expect("there");
+    container.mounts[0].read_only = false;
+    let directory = container.mounts[0].source.trim_end_matches("/conf").to_owned();
+    let relative_mounts = [("web".to_owned(), ["/conf".to_owned()].into())].into();
+    request.project = Some(Box::new(Project { directory, relative_mounts, ..Project::default() }));
+    let new = if found == OldPath::Same { VolumeContent::Data } else { VolumeContent::Missing };
+    let answer = PathComparison { old: found, new, timeline: None };
+    let pairs = stack::paths_to_compare(&world.state, "shop", &request, world.now).into_iter();
+    let answers =
+        pairs.flat_map(|(node, pairs)| pairs.into_iter().map(move |it| ((node, it.old), answer)));
+    let options = DeployOptions { comparisons: answers.collect(), ..DeployOptions::default() };
+    let plan =
+        stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now))?;
+    assert_eq!(plan.warnings, [""; 0]);
+    if let Some(batch) = plan.batch {
+        assert!(world.entry(batch.into_batch()).responses.iter().all(Result::is_ok));
+    }
+    let service = world.state.service_named("web").expect("deployed");
+    let container = service.spec.task_template.container_spec.as_ref().expect("there");
+    let seed = container.seeds().next().and_then(|it| world.state.secret(it.1.secret()?));
+    Ok((container.mounts.clone(), seed.map(|it| it.spec.data.clone())))
+}
+
+#[test]
+fn writable_mount_gets_a_seed_only_if_no_node_has_its_path() {
+    let written = |checkout, content| request(checkout, &packed(content), CopyPolicy::Written);
+    let mut world = TestCluster::with_workers(1);
+    let (mounts, seed) =
+        deploy_writable(&mut world, written("/a", "1"), OldPath::Missing).expect("valid");
+    assert_eq!((mounts[0].source.as_str(), seed), ("/a/conf", Some(packed("1"))));
+    let later = deploy_writable(&mut world, written("/b", "2"), OldPath::Written).expect("valid");
+    assert_eq!(later, (mounts, Some(packed("2"))));
+
+    let mut world = TestCluster::with_workers(1);
+    for content in ["1", "2"] {
+        let deployed = deploy_writable(&mut world, written("/a", content), OldPath::Same);
+        assert_eq!(deployed.expect("valid").1, None);
+    }
+}
+
+#[test]
+fn path_that_no_node_has_and_that_cannot_be_copied_is_refused() {
+    let mut world = TestCluster::with_workers(1);
+    let mut large = request("/a", "", CopyPolicy::Written);
+    large.bind_sources[0].problem = "it is larger than 4 MiB".to_owned();
+    let refusal = deploy_writable(&mut world, large.clone(), OldPath::Missing).expect_err("absent");
+    assert!(refusal.to_string().contains("no node has /a/conf"), "{refusal}");
+    deploy_writable(&mut world, large, OldPath::Same).expect("a node has it");
 }

@@ -230,6 +230,7 @@ fn moved_data_does_not_pass_for_configuration() {
     let mut world = deployed(&["./data"]);
     deploy(&mut world, &shop("/b/two", &["./data+"]), MOVED);
     let changes = Box::new(model::wire::inventory::Inventory {
+        files: Default::default(),
         scan: world.state.volume_scan().number,
         engine_id: None,
         volumes: [(VolumeName("/b/two/data".to_owned()), Data.into())].into(),
@@ -285,6 +286,7 @@ fn vanished_data_is_replaced_only_by_a_directory_with_its_generation() {
     let timeline = Timeline { id: model::Id(7), runs: 3, marks: 0 };
     let generation = Generation { timeline, ..Default::default() };
     let changes = Box::new(model::wire::inventory::Inventory {
+        files: Default::default(),
         scan: world.state.volume_scan().number,
         engine_id: None,
         volumes: [(name.clone(), Data.into())].into(),

@@ -1,0 +1,335 @@
+//! Fills a writable bind mount with the project's files, and brings later changes of them there.
+//!
+//! As for a package's configuration files, the node records what it was last given. A file is
+//! replaced only while it still is that; one that has changed on both sides fails the task.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown, lchown, symlink};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use data_encoding::{BASE64, HEXLOWER};
+use model::archive::{self, Archive, Entry, Kind, MAX_BYTES};
+use model::storage::VolumeName;
+use model::wire::orders::{Orders, TaskOrder};
+use parking_lot::Mutex;
+use rustix::fs::{Mode, OFlags};
+use sha2::{Digest as _, Sha256};
+use transport::disk::{self, Care};
+
+use super::WorkerTools;
+use super::data_check::on_thread;
+use super::steps::StepError;
+
+/// In the agent's data directory.
+const RECORDS: &str = "seeds";
+const TEMPORARY: &str = ".swarmctl-new";
+
+/// The digest and mode of each entry, by its path in the archive.
+type Manifest = BTreeMap<String, (String, u16)>;
+
+/// How far a task has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Its predecessor may still run, and goes on if this fails. Only a new path is written to.
+    Create,
+    Start,
+}
+
+pub(super) async fn apply(
+    tools: &WorkerTools,
+    orders: &Orders,
+    task: &TaskOrder,
+    stage: Stage,
+) -> Result<(), StepError> {
+    let Some(spec) = &task.spec.container_spec else { return Ok(()) };
+    for (mount, reference) in spec.seeds() {
+        let secret = reference.secret().and_then(|id| orders.secrets.get(&id));
+        let missing = || StepError::Unknown(format!("{} has not arrived", reference.secret_name));
+        let bytes = BASE64.decode(secret.ok_or_else(missing)?.data.as_bytes()).unwrap_or_default();
+        let archive = Archive::decode(&bytes).map_err(|it| StepError::Refused(it.to_string()))?;
+        let (uid, gid) = archive::owner(&spec.user).unwrap_or_default();
+        let owner = tools.files.host(task, &tools.engine).await?.access.on_host(uid, gid);
+        let (records, root) = (tools.local_store.beside(RECORDS), PathBuf::from(&mount.source));
+        let work = move || merge(&records, &root, &archive, owner, stage);
+        let merged = on_thread(&VolumeName(mount.source.clone()), work).await?;
+        merged.map_err(|error| StepError::Refused(format!("{error:#}")))?;
+    }
+    Ok(())
+}
+
+/// May be repeated after any interruption.
+fn merge(
+    records: &Path,
+    root: &Path,
+    archive: &Archive,
+    owner: (u32, u32),
+    stage: Stage,
+) -> anyhow::Result<()> {
+    static WRITER: Mutex<()> = Mutex::new(());
+    let _guard = WRITER.lock();
+    let record = |path: &Path| records.join(digest(Kind::File, path.as_os_str().as_bytes()));
+    let save = |path: &Path, manifest: &Manifest| {
+        crate::disk::make_dir(records)
+            .and_then(|()| disk::write_json(&record(path), manifest, Care::Durable))
+            .with_context(|| format!("cannot write to {}", records.display()))
+    };
+    let entries = || archive.entries();
+    let new =
+        entries().map(|(name, it)| (name.to_owned(), (digest(it.kind, &it.content), it.mode)));
+    let new = Manifest::from_iter(new);
+
+    // A parent may get a seed of its own later.
+    for missing in root.ancestors().take_while(|it| matches!(it.try_exists(), Ok(false))) {
+        save(missing, &Manifest::new())?;
+    }
+    let old: Manifest = match crate::disk::if_found(fs::read(record(root)))? {
+        Some(bytes) => serde_json::from_slice(&bytes)?,
+        None if matches!(crate::inventory::has_content(root), Ok(false)) => {
+            save(root, &Manifest::new())?;
+            Manifest::new()
+        }
+        // It was moved or restored here, with what its tasks had made of these files.
+        None => return save(root, &new),
+    };
+    if old == new {
+        return Ok(());
+    }
+    let tree = Tree::at(root).with_context(|| format!("cannot create {}", root.display()))?;
+    let shown = |name: &str| root.join(name).components().as_path().display().to_string();
+    let changed = Vec::from_iter(entries().filter(|(name, _)| old.get(*name) != new.get(*name)));
+    let mut conflicts = Vec::new();
+    for (name, _) in &changed {
+        let found = tree.digest(name).with_context(|| format!("cannot read {}", shown(name)))?;
+        let is_known =
+            |it: &String| [&old, &new].iter().any(|of| of.get(*name).is_some_and(|of| of.0 == *it));
+        conflicts.extend(found.filter(|it| !is_known(it)).map(|_| shown(name)));
+    }
+    if let Some(first) = conflicts.first() {
+        bail!(
+            "{first} has changed both in the project and on this node ({} in all); copy the node's \
+             into the project (swarmctl cp), or delete it there, or set `x-copy: false` on the mount",
+            conflicts.len()
+        );
+    }
+    if stage == Stage::Create && !old.is_empty() {
+        return Ok(());
+    }
+    let directory = digest(Kind::Directory, &[]);
+    for (name, (was, _)) in old.iter().rev() {
+        // A rename replaces neither a directory nor by one.
+        let is_in_the_way =
+            new.get(name).is_none_or(|it| (it.0 == directory) != (*was == directory));
+        if is_in_the_way && tree.digest(name).is_ok_and(|it| it.as_ref() == Some(was)) {
+            tree.remove(name).with_context(|| format!("cannot remove {}", shown(name)))?;
+        }
+    }
+    for (name, entry) in changed {
+        tree.write(name, entry, owner).with_context(|| format!("cannot write {}", shown(name)))?;
+    }
+    save(root, &new)
+}
+
+fn digest(kind: Kind, content: &[u8]) -> String {
+    HEXLOWER.encode(&Sha256::new().chain_update([kind as u8]).chain_update(content).finalize())
+}
+
+/// A container may turn any name below the root into a link at any time, so none is followed.
+struct Tree {
+    parent: PathBuf,
+    name: PathBuf,
+}
+
+impl Tree {
+    fn at(root: &Path) -> io::Result<Self> {
+        let root = crate::disk::if_found(root.canonicalize())?.unwrap_or_else(|| root.to_owned());
+        let (parent, name) = root.parent().zip(root.file_name()).ok_or(ErrorKind::InvalidInput)?;
+        fs::create_dir_all(parent)?;
+        Ok(Self { parent: parent.to_owned(), name: name.into() })
+    }
+
+    /// The directory of an entry, and a path to the entry that holds while that is open.
+    fn find(&self, name: &str, creates: bool) -> io::Result<(File, PathBuf)> {
+        let mut directory = File::open(&self.parent)?;
+        let mut path = inside(&directory).join(&self.name);
+        for part in name.split('/').filter(|it| !it.is_empty()) {
+            if creates && path.symlink_metadata().is_err() {
+                fs::create_dir(&path)?;
+            }
+            directory = open(&path, OFlags::DIRECTORY)?;
+            path = inside(&directory).join(part);
+        }
+        Ok((directory, path))
+    }
+
+    /// `None` if nothing is there.
+    fn digest(&self, name: &str) -> io::Result<Option<String>> {
+        let found = self.find(name, false).and_then(|(_open, path)| {
+            let metadata = path.symlink_metadata()?;
+            let mut content = Vec::new();
+            Ok(if metadata.is_symlink() {
+                digest(Kind::Symlink, path.read_link()?.as_os_str().as_bytes())
+            } else if metadata.is_dir() {
+                digest(Kind::Directory, &content)
+            } else if metadata.is_file() {
+                open(&path, OFlags::NONBLOCK)?.take(MAX_BYTES as u64).read_to_end(&mut content)?;
+                digest(Kind::File, &content)
+            } else {
+                String::new()
+            })
+        });
+        match found {
+            Err(error) if error.kind() == ErrorKind::NotADirectory => Ok(None),
+            found => crate::disk::if_found(found),
+        }
+    }
+
+    /// A directory with other files stays.
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let (_open, path) = self.find(name, false)?;
+        match fs::remove_file(&path).or_else(|_| fs::remove_dir(&path)) {
+            Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => Ok(()),
+            removed => removed,
+        }
+    }
+
+    /// An entrypoint may have changed the owner of the entry that this replaces.
+    fn write(&self, name: &str, entry: &Entry, owner: (u32, u32)) -> io::Result<()> {
+        let (directory, path) = self.find(name, true)?;
+        let found = path.symlink_metadata().ok();
+        let (uid, gid) = found.as_ref().map_or(owner, |it| (it.uid(), it.gid()));
+        let finish = |file: &File| {
+            fchown(file, Some(uid), Some(gid))?;
+            file.set_permissions(Permissions::from_mode(entry.mode.into()))?;
+            file.sync_all()
+        };
+        let temporary = inside(&directory).join(TEMPORARY);
+        crate::disk::if_found(fs::remove_file(&temporary))?;
+        match entry.kind {
+            Kind::Directory if found.is_some_and(|it| it.is_dir()) => {}
+            Kind::Directory => {
+                fs::create_dir(&path)?;
+                finish(&open(&path, OFlags::DIRECTORY)?)?;
+            }
+            Kind::File => {
+                let mut file = File::from(rustix::fs::open(
+                    &temporary,
+                    OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC,
+                    Mode::RUSR,
+                )?);
+                file.write_all(&entry.content)?;
+                finish(&file)?;
+                fs::rename(&temporary, &path)?;
+            }
+            Kind::Symlink => {
+                symlink(OsStr::from_bytes(&entry.content), &temporary)?;
+                lchown(&temporary, Some(uid), Some(gid))?;
+                fs::rename(&temporary, &path)?;
+            }
+        }
+        directory.sync_all()
+    }
+}
+
+fn inside(directory: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", directory.as_raw_fd()).into()
+}
+
+fn open(path: &Path, flags: OFlags) -> io::Result<File> {
+    Ok(rustix::fs::open(path, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Host(tempfile::TempDir);
+
+    impl Host {
+        fn new() -> Self {
+            Self(tempfile::tempdir().expect("a directory"))
+        }
+
+        fn path(&self, name: &str) -> PathBuf {
+            self.0.path().join(name)
+        }
+
+        fn merge(&self, root: &str, files: &[(&str, &str)], stage: Stage) -> anyhow::Result<()> {
+            let mut archive = Archive::default();
+            for (name, text) in files {
+                archive.add_with_parents(name, Kind::File, text.as_bytes().to_vec())?;
+            }
+            let me = self.0.path().metadata()?;
+            merge(&self.path(RECORDS), &self.path(root), &archive, (me.uid(), me.gid()), stage)
+        }
+
+        fn read(&self, name: &str) -> String {
+            fs::read_to_string(self.path(name)).unwrap_or_else(|_| "-".to_owned())
+        }
+    }
+
+    #[test]
+    fn changes_of_the_project_arrive_and_those_of_the_task_stay() -> anyhow::Result<()> {
+        let host = Host::new();
+        let first = [("a", "1"), ("b", "1"), ("c", "1"), ("old/d", "1"), ("old/e", "1")];
+        host.merge("shop/conf", &first, Stage::Create)?;
+        fs::write(host.path("shop/conf/b"), "task")?;
+        fs::write(host.path("shop/conf/old/e"), "task")?;
+        fs::remove_file(host.path("shop/conf/c"))?;
+        let all = || {
+            ["a", "b", "c", "old/d", "old/e", "new/f"]
+                .map(|it| host.read(&format!("shop/conf/{it}")))
+        };
+
+        let second = [("a", "2"), ("b", "1"), ("c", "1"), ("new/f", "2")];
+        host.merge("shop/conf", &second, Stage::Create)?;
+        assert_eq!(all(), ["1", "task", "-", "1", "task", "-"]);
+        host.merge("shop/conf", &second, Stage::Start)?;
+        assert_eq!(all(), ["2", "task", "-", "-", "task", "2"]);
+
+        for stage in [Stage::Create, Stage::Start] {
+            let error = host.merge("shop/conf", &[("a", "3"), ("b", "3")], stage).expect_err("b");
+            assert!(error.to_string().contains("conf/b has changed both"), "{error}");
+            assert_eq!(all(), ["2", "task", "-", "-", "task", "2"]);
+        }
+        host.merge("shop/conf", &[("a", "3"), ("b", "task")], Stage::Start)?;
+        assert_eq!(all(), ["3", "task", "-", "-", "task", "-"]);
+        Ok(())
+    }
+
+    #[test]
+    fn single_file_and_then_its_directory_are_filled() -> anyhow::Result<()> {
+        let host = Host::new();
+        host.merge("conf/a", &[("", "1")], Stage::Create)?;
+        host.merge("conf", &[("a", "1"), ("b", "1")], Stage::Create)?;
+        host.merge("conf/a", &[("", "2")], Stage::Start)?;
+        assert_eq!([host.read("conf/a"), host.read("conf/b")], ["2", "1"]);
+        Ok(())
+    }
+
+    #[test]
+    fn directory_that_was_moved_here_is_left_as_it_is() -> anyhow::Result<()> {
+        let host = Host::new();
+        fs::create_dir(host.path("conf"))?;
+        fs::write(host.path("conf/a"), "task")?;
+        host.merge("conf", &[("a", "1"), ("b", "1")], Stage::Start)?;
+        assert_eq!([host.read("conf/a"), host.read("conf/b")], ["task", "-"]);
+        Ok(())
+    }
+
+    #[test]
+    fn link_that_a_task_has_made_is_not_followed() -> anyhow::Result<()> {
+        let host = Host::new();
+        host.merge("conf", &[("sub/a", "1")], Stage::Create)?;
+        fs::rename(host.path("conf/sub"), host.path("outside"))?;
+        symlink(host.path("outside"), host.path("conf/sub"))?;
+        assert!(host.merge("conf", &[("sub/a", "2"), ("sub/b", "2")], Stage::Start).is_err());
+        assert_eq!([host.read("outside/a"), host.read("outside/b")], ["1", "-"]);
+        Ok(())
+    }
+}

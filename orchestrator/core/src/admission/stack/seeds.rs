@@ -1,0 +1,147 @@
+//! Decides which writable bind mounts start with the project's content.
+//!
+//! Such a mount stays a path of the host, and gets a seed: a [copy](super::copies) at the same
+//! target, from which the node fills and updates that path. A path that a node already has gets none,
+//! because it may be the project itself.
+
+use std::collections::BTreeSet;
+
+use data_encoding::BASE64;
+use model::api::StackRequest;
+use model::archive::{Archive, Kind};
+use model::object::{Node, StackData, VolumeContent};
+use model::spec::{BindSource, CopyPolicy, Mount, Project, ServiceSpec};
+use model::storage::VolumeName;
+use model::wire::agent_call::OldPath;
+
+use super::copies::{OPT_OUT, find_mount, obstacle, runs_with};
+use super::directories::{PathComparisons, contains, place_of};
+use super::dry_run::DryRun;
+use crate::State;
+use crate::released::level3;
+use crate::specs::creates_source;
+
+/// The mounts that get a seed, by service and target.
+pub(super) type Seeds = BTreeSet<(String, String)>;
+
+/// A mount whose path no task has run with, or that has had a seed.
+pub(super) struct Candidate<'a> {
+    source: &'a BindSource,
+    spec: &'a ServiceSpec,
+    mount: &'a Mount,
+    /// On the hosts.
+    pub(super) path: String,
+    pub(super) had_seed: bool,
+}
+
+pub(super) fn candidates<'a>(
+    state: &State,
+    data: &StackData,
+    project: &Project,
+    request: &'a StackRequest,
+) -> Vec<Candidate<'a>> {
+    if level3::lets_data_go(state) {
+        return Vec::new();
+    }
+    // Older clients send neither the content nor why they cannot.
+    let sources =
+        request.bind_sources.iter().filter(|it| !it.data.is_empty() || !it.problem.is_empty());
+    let uses = sources.flat_map(|source| source.mounts.iter().map(move |used| (source, used)));
+    let found = uses.filter(|it| it.1.copy == CopyPolicy::Written).filter_map(|(source, used)| {
+        let spec = request.services.iter().find(|it| it.name == used.service)?;
+        let mount = spec.task_template.mounts().find(|it| it.target == used.target)?;
+        let place = project.relative_source(&spec.name, mount).and_then(|it| place_of(data, &it));
+        let had_seed = place.as_ref().is_some_and(|(by, _)| data.directories[*by].has_seed);
+        let path = place.map_or_else(|| mount.source.clone(), |it| it.1);
+        let is_used = || {
+            state.volumes_named(&VolumeName(path.clone())).any(|it| it.holds_data())
+                || state.live_services().any(|it| runs_with(state, it, &|it| it.source == path))
+        };
+        let is_open = !creates_source(mount) && !path.contains("{{") && (had_seed || !is_used());
+        is_open.then_some(Candidate { source, spec, mount, path, had_seed })
+    });
+    found.collect()
+}
+
+/// Those whose answers decide. As for a new volume, a node that is down holds nothing up.
+pub(super) fn asked_nodes(state: &State) -> impl Iterator<Item = &Node> {
+    state.nodes().map(|it| &**it).filter(|it| it.status.takes_orders())
+}
+
+impl DryRun {
+    /// Chooses the seeds, and refuses the mounts that every node would reject.
+    pub(super) fn choose_seeds(
+        &mut self,
+        data: &StackData,
+        project: &Project,
+        request: &mut StackRequest,
+        comparisons: &PathComparisons,
+    ) -> Seeds {
+        let state = &self.state;
+        // An empty directory counts only if it can be filled.
+        let is_absent = |it: &Candidate<'_>, can_fill: bool| {
+            asked_nodes(state).next().is_some()
+                && asked_nodes(state).all(|node| {
+                    comparisons.get(&(node.id, it.path.clone())).is_some_and(|it| {
+                        it.old == OldPath::Missing
+                            || can_fill && (it.old, it.new) == (OldPath::Same, VolumeContent::Empty)
+                    })
+                })
+        };
+        let all = candidates(state, data, project, request);
+        let why_not = |it: &Candidate<'_>| {
+            let only_read = || "only a part of it is mounted writable".to_owned();
+            obstacle(state, &data.stack, it.source).or(it.mount.read_only.then(only_read))
+        };
+        let (seeded, others): (Vec<_>, Vec<_>) = all
+            .iter()
+            .partition(|it| why_not(it).is_none() && (it.had_seed || is_absent(it, true)));
+        for it in others.iter().filter(|it| !seeded.iter().any(|top| contains(&top.path, &it.path)))
+        {
+            let (name, why) = (&it.spec.name, why_not(it).unwrap_or_default());
+            if it.had_seed && !it.mount.read_only {
+                let path = &it.source.path;
+                self.problems
+                    .push(format!("service {name}: {path} cannot be copied: {why}; {OPT_OUT}"));
+            } else if is_absent(it, false) && !may_appear(request, it) {
+                self.problems.push(format!(
+                    "service {name}: no node has {}, and it is not copied from here: {why}. Create \
+                     it on a node, or set `bind: {{create_host_path: true}}` on the mount to start \
+                     with an empty directory, or `x-copy: false` to wait for it",
+                    it.path
+                ));
+            }
+        }
+        let seeded = seeded.iter().map(|it| (it.spec.name.clone(), it.mount.target.clone()));
+        let seeds = Seeds::from_iter(seeded);
+        for source in &request.bind_sources {
+            let is_seeded = |service: &String, target: &String| {
+                seeds.contains(&(service.clone(), target.clone())) && is_directory(source)
+            };
+            // From here on it is the stack's data, as a directory that starts empty is.
+            for used in source.mounts.iter().filter(|it| is_seeded(&it.service, &it.target)) {
+                if let Some(mount) = find_mount(&mut request.services, used) {
+                    let options = mount.bind_options.get_or_insert_default();
+                    (options.create_mountpoint, options.if_new) = (true, true);
+                }
+            }
+        }
+        seeds
+    }
+}
+
+/// Whether another service may create the path, or its node may not have joined yet.
+fn may_appear(request: &StackRequest, it: &Candidate<'_>) -> bool {
+    let mut mounts = request.services.iter().flat_map(|it| it.task_template.mounts());
+    it.spec.task_template.placement.as_ref().is_some_and(|it| !it.constraints.is_empty())
+        || mounts.any(|other| {
+            let is_parent = other.source != it.mount.source && !other.read_only;
+            (is_parent || creates_source(other)) && contains(&other.source, &it.mount.source)
+        })
+}
+
+fn is_directory(source: &BindSource) -> bool {
+    let archive =
+        BASE64.decode(source.data.as_bytes()).ok().and_then(|it| Archive::decode(&it).ok());
+    archive.is_some_and(|it| it.kind("") == Some(Kind::Directory))
+}
