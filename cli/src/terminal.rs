@@ -5,11 +5,11 @@ use terminal_size::{Height, Width, terminal_size_of};
 #[cfg(unix)]
 mod unix;
 #[cfg(unix)]
-pub use unix::{InputMode, Resizes, allow_escapes};
+pub use unix::{InputMode, Resizes, allow_escapes, has_redirected_input};
 #[cfg(windows)]
 mod windows;
 #[cfg(windows)]
-pub use windows::{InputMode, Resizes, allow_escapes};
+pub use windows::{InputMode, Resizes, allow_escapes, has_redirected_input};
 
 /// Rows and columns of the terminal on standard error, else of that on standard output; none when
 /// neither is one.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::attach::{self, NOT_RUN};
 use crate::client::{Client, encoded};
-use crate::{names, wait};
+use crate::{names, terminal, wait};
 
 /// `swarmctl exec`
 #[derive(Debug, Args)]
@@ -27,6 +27,9 @@ pub struct ExecArgs {
     /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
+    /// Pass standard input on without a pseudo-TTY, as Compose does; the same as -i alone
+    #[arg(short = 'T', long, alias = "no-TTY", conflicts_with = "tty")]
+    no_tty: bool,
     /// Run the command in the background
     #[arg(short, long)]
     detach: bool,
@@ -77,8 +80,14 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
         "-it needs a terminal on standard input; leave out -t"
     );
     let place = super::target::find(client, &args.target).await?;
+    let passes_input = (args.interactive || args.no_tty) && !args.detach;
+    // The input may be that of a `while read` loop around this command, so it must stay unread.
+    if !passes_input && terminal::has_redirected_input() {
+        let remedy = if args.detach { "-i instead of -d" } else { "-i" };
+        eprintln!("warning: standard input is not passed to the command; for that, use {remedy}");
+    }
     let body = json!({
-        "AttachStdin": args.interactive && !args.detach,
+        "AttachStdin": passes_input,
         "AttachStdout": !args.detach,
         "AttachStderr": !args.detach,
         "Tty": args.tty,
@@ -98,7 +107,7 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
     }
     let stream = attach::open(client, &start, Bytes::from(how.to_string())).await?;
     let exec = format!("/exec/{}", created.id);
-    attach::copy(stream, args.interactive, args.tty, attach::follow_size(client, &exec)).await?;
+    attach::copy(stream, passes_input, args.tty, attach::follow_size(client, &exec)).await?;
     let code = exit_code(client, &created.id).await?;
     Ok(ExitCode::from(u8::try_from(code).unwrap_or(NOT_RUN)))
 }

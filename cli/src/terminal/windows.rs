@@ -73,6 +73,12 @@ impl Resizes {
     }
 }
 
+/// Whether standard input may have something that was not typed.
+#[must_use]
+pub fn has_redirected_input() -> bool {
+    !std::io::stdin().is_terminal()
+}
+
 /// Lets the console on standard output interpret escape sequences instead of showing them.
 pub fn allow_escapes() {
     // Fails harmlessly if the output is not a console.

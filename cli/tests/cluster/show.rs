@@ -147,6 +147,11 @@ async fn exec_runs_a_command_in_a_task_and_ends_as_it_does() {
     assert_eq!((&made["User"], &made["WorkingDir"]), (&json!("1:2"), &json!("/x")));
     let done = world.with_input(&["exec", "-i", "web", "cat"], "some input", &[]).await;
     assert_eq!((done.code, done.out.as_str()), (7, "catsome input"), "a service means a task");
+    let done = world.with_input(&["exec", "-T", "web", "cat"], "a dump", &[]).await;
+    assert_eq!((done.out.as_str(), done.err.as_str()), ("cata dump", "warned"));
+    let done = world.with_input(&["exec", "web", "cat"], "the next line of a loop", &[]).await;
+    assert_eq!((done.code, done.out.as_str()), (7, "cat"));
+    assert!(done.err.starts_with("warning: standard input is not passed"), "{}", done.err);
     let done = world.run("exec web forever").await;
     assert!(done.code == 125 && done.err.contains("the output is incomplete"), "{}", done.err);
     let done = world.run("exec -it web sh").await;
