@@ -86,7 +86,7 @@ enum Command {
     /// Show cluster health, problems and suggested fixes
     Status(status::StatusArgs),
     /// List tasks, and why any are not running
-    Ps(task::ListArgs),
+    Ps(task::PsArgs),
     /// Set the number of replicas of services
     Scale(service::ScaleArgs),
     /// Restart services with a rolling update
@@ -335,7 +335,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Service(command) => service::run(client, command).await?,
         Command::Stack(command) => return stack::run(client, command).await,
         Command::Convert(args) => return convert::container(&client.first_host(), args).await,
-        Command::Ps(args) => task::list(client, &[], args).await?,
+        Command::Ps(args) => task::ps(client, args).await?,
         Command::Ingress(command) => ingress::run(client, command).await?,
         Command::Repository(command) => repository::run(client, command).await?,
         Command::Recover(args) => recover::run(client, args).await?,

@@ -5,12 +5,14 @@
 
 mod search;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, Write as _};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anstyle::{AnsiColor, Style};
 use bytes::{Bytes, BytesMut};
+use futures_util::future::try_join_all;
 use http::{Method, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -26,9 +28,9 @@ use crate::tasks::{is_over, name_of, service_names};
 /// `swarmctl logs`
 #[derive(Debug, Default, clap::Args)]
 pub struct LogsArgs {
-    /// Service, task or stack; omit it to search the whole cluster
-    #[arg(add = crate::names::of(crate::names::NameKind::Task), required_unless_present_any = ["all", "grep", "regexp", "field", "since", "until"])]
-    service: Option<String>,
+    /// Services, tasks or stacks; omit them to search the whole cluster
+    #[arg(value_name = "SERVICE", add = crate::names::of(crate::names::NameKind::Task), required_unless_present_any = ["all", "grep", "regexp", "field", "since", "until"])]
+    services: Vec<String>,
     /// Follow log output
     #[arg(short, long)]
     follow: bool,
@@ -59,8 +61,8 @@ pub(super) async fn of_job(
     since: Option<Moment>,
     raw: bool,
 ) -> anyhow::Result<()> {
-    let (service, since) = (Some(id.to_owned()), since.map(|it| it.to_string()));
-    run(client, &LogsArgs { service, since, raw, tail: "all".into(), ..Default::default() }).await
+    let (services, since) = (vec![id.to_owned()], since.map(|it| it.to_string()));
+    run(client, &LogsArgs { services, since, raw, tail: "all".into(), ..Default::default() }).await
 }
 
 /// Runs `logs`.
@@ -68,21 +70,37 @@ pub(super) async fn of_job(
 /// # Errors
 /// When an API call fails, or the stream breaks.
 pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
-    let Some(name) = args.service.as_ref().filter(|_| args.search == search::SearchArgs::default())
-    else {
+    if args.services.is_empty() || args.search != search::SearchArgs::default() {
         return search::run(client, args).await;
-    };
-    let Some((kind, id)) = find(client, name).await? else {
-        anyhow::bail!(
-            "no service or task is named {name}, nor a stack (swarmctl service ls, swarmctl ps); for a removed one, add --all"
-        )
-    };
+    }
+    let mut sources = BTreeSet::new();
+    for name in &args.services {
+        let Some(source) = find(client, name).await? else {
+            anyhow::bail!(
+                "no service or task is named {name}, nor a stack (swarmctl service ls, swarmctl ps); for a removed one, add --all"
+            )
+        };
+        sources.insert(source);
+    }
+    let width = AtomicUsize::new(0);
+    try_join_all(sources.iter().map(|(kind, id)| print_log(client, args, kind, id, &width))).await?;
+    Ok(())
+}
+
+/// Prints the log of one service, task or stack.
+async fn print_log(
+    client: &Client,
+    args: &LogsArgs,
+    kind: &str,
+    id: &str,
+    width: &AtomicUsize,
+) -> anyhow::Result<()> {
     let (since, until) =
         crate::time_flag::range(args.since.as_deref(), args.until.as_deref(), &jiff::Zoned::now())?;
     let since = since.map(|time| time.as_second().max(0).to_string());
     let (names, positions) = (BTreeMap::new(), LogPositions::default());
     let has_colour = std::io::stdout().is_terminal();
-    let mut printer = Printer { client, names, has_colour, positions, until, args };
+    let mut printer = Printer { client, names, width, has_colour, positions, until, args };
     let path = |since: Option<&str>, tail: &str| {
         let since = since.map(|at| format!("&since={}", encoded(at))).unwrap_or_default();
         format!(
@@ -99,7 +117,7 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
             Ok(response) => {
                 (broken_since, backoff) = (None, BACKOFF);
                 match printer.print_all(response).await {
-                    Ok(()) if !args.follow || ended(client, kind, &id).await => return Ok(()),
+                    Ok(()) if !args.follow || ended(client, kind, id).await => return Ok(()),
                     Ok(()) => "the manager ended the connection".to_owned(),
                     Err(error) if !args.follow || !error.is::<hyper::Error>() => return Err(error),
                     Err(_) => "the connection broke".to_owned(),
@@ -159,6 +177,8 @@ struct Printer<'a> {
     client: &'a Client,
     /// The names of tasks that were looked up, by id.
     names: BTreeMap<String, String>,
+    /// Of the longest name so far, in all logs that are printed together.
+    width: &'a AtomicUsize,
     has_colour: bool,
     positions: LogPositions,
     /// Applied here, because the API for the logs of services has no such parameter.
@@ -208,7 +228,8 @@ impl Printer<'_> {
             self.names.insert(task.to_owned(), name.unwrap_or_else(|| format!("{task}@{node}")));
         }
         let name = &self.names[task];
-        let width = self.names.values().map(|name| name.chars().count()).max().unwrap_or(0);
+        let length = name.chars().count();
+        let width = self.width.fetch_max(length, Ordering::Relaxed).max(length);
         let style = if self.has_colour { colour_of(name) } else { Style::new() };
         format!("{style}{name:<width$} |{style:#} ")
     }

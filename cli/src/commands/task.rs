@@ -25,6 +25,33 @@ pub struct ListArgs {
     listing: ListOptions,
 }
 
+/// `swarmctl ps`
+#[derive(Debug, Args)]
+pub struct PsArgs {
+    /// Stacks or services [default: all]
+    #[arg(value_name = "NAME", add = crate::names::of(crate::names::NameKind::Stack))]
+    names: Vec<String>,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+/// Runs `ps`.
+///
+/// # Errors
+/// When an API call fails, or a name is neither a stack's nor a service's.
+pub async fn ps(client: &Client, args: &PsArgs) -> anyhow::Result<()> {
+    let mut services = Vec::new();
+    for name in &args.names {
+        let of_stack = super::stack::services_of(client, name).await?;
+        if of_stack.is_empty() {
+            services.push(super::service::find(client, name).await?);
+        }
+        services.extend(of_stack);
+    }
+    let matching = Vec::from_iter(services.iter().map(|it| ("service", it.id.as_str())));
+    list(client, &matching, &args.list).await
+}
+
 /// Errors are truncated to this many characters unless requested in full.
 const ERROR_WIDTH: usize = 60;
 

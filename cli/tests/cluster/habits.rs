@@ -95,3 +95,44 @@ async fn running_server_keeps_its_restart_policy_until_the_file_sets_one() {
         assert_eq!(done.code, code, "{done:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ps_takes_stacks_and_services() {
+    let world = shop().await;
+    world.ok("service create --name other --verify 0s demo/web:1").await;
+    for (names, expected) in [
+        ("shop", "shop_front-end.1\n"),
+        ("front-end", "shop_front-end.1\n"),
+        ("shop other", "other.1\nshop_front-end.1\n"),
+    ] {
+        assert_eq!(world.ok(&("ps --format {{.Name}} ".to_owned() + names)).await, expected);
+    }
+    refused(&world, "ps absent", 1, "absent").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logs_prints_several_services() {
+    use axum::extract::Path;
+    use axum::routing::get;
+
+    let world = TestCluster::stopped(0);
+    let service = |Path(name): Path<String>| async move {
+        axum::Json(serde_json::json!({"ID": name, "Spec": {"Name": name}}))
+    };
+    let log = |Path(name): Path<String>| async move {
+        let raw = [(http::header::CONTENT_TYPE, "application/vnd.docker.raw-stream")];
+        (raw, format!("2026-11-21T09:41:14Z details from {name}\n"))
+    };
+    let api = axum::Router::new()
+        .route("/services/{id}", get(service))
+        .route("/services/{id}/logs", get(log));
+    let listener = tokio::net::UnixListener::bind(world.path("logs.sock")).expect("a socket");
+    let server = tokio::spawn(async move { axum::serve(listener, api).await });
+    let host = format!("-H unix://{}", world.path("logs.sock").display());
+    let out = world.ok(&format!("{host} logs --raw web db web")).await;
+    let mut lines = Vec::from_iter(out.lines());
+    lines.sort_unstable();
+    assert_eq!(lines, ["from db", "from web"]);
+    refused(&world, "logs --all web db", 2, "a search takes one name").await;
+    server.abort();
+}

@@ -53,7 +53,11 @@ pub(super) async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> 
     let tail = Some(&args.tail).filter(|tail| *tail != "all").map(|tail| tail.parse::<usize>());
     let tail =
         tail.transpose().map_err(|_| UsageError("--tail must be a number, or all".to_owned()))?;
-    let given = args.service.as_deref().unwrap_or("");
+    ensure!(
+        args.services.len() < 2,
+        UsageError("a search takes one name: a service, a task, or their stack".to_owned())
+    );
+    let given = args.services.first().map_or("", String::as_str);
     let current = current_name(client, given).await?;
     let path = path(args, current.as_deref().unwrap_or(given))?;
     let mut pager = Pager { client, args, path, missing: BTreeSet::new(), width: 0 };
