@@ -135,7 +135,7 @@ async fn set_platform(
         config["architecture"].as_str().filter(|it| platforms.is_empty() && *it != "arm")
     {
         eprintln!(
-            "warning: {image} is built for {architecture}, which no node is; unless they emulate it, set `build.platforms`"
+            "warning: {image} is built for {architecture}, which no node is; unless they emulate it, set the service's `platform`"
         );
     }
     for task in services.iter_mut().map(|service| &mut service.task_template) {

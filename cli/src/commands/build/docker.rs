@@ -12,6 +12,30 @@ use transport::image_archive::ImageArchive;
 use super::object;
 use super::project::Builder;
 
+/// Variables that the docker CLI reads. In its environment, a build argument of such a name would
+/// change where it looks for its engine, logins and plugins.
+const CLI_VARIABLES: &[&str] = &[
+    "HOME",
+    "USERPROFILE",
+    "PATH",
+    "TMPDIR",
+    "LD_LIBRARY_PATH",
+    "LD_PRELOAD",
+    "SSH_AUTH_SOCK",
+    "SSL_CERT_DIR",
+    "SSL_CERT_FILE",
+    "DOCKER_API_VERSION",
+    "DOCKER_BUILDKIT",
+    "DOCKER_CERT_PATH",
+    "DOCKER_CONFIG",
+    "DOCKER_CONTEXT",
+    "DOCKER_DEFAULT_PLATFORM",
+    "DOCKER_HOST",
+    "DOCKER_TLS",
+    "DOCKER_TLS_VERIFY",
+];
+const CLI_PREFIXES: &[&str] = &["BUILDKIT_", "BUILDX_", "XDG_"];
+
 /// One image to build.
 #[derive(Debug, Default)]
 pub(super) struct BuildSpec {
@@ -34,15 +58,15 @@ impl BuildSpec {
         builders
             .iter()
             .map(|Builder { service: name, tag, .. }| {
-                let build = &document["services"][name]["build"];
                 let spec = BuildSpec { service: name.clone(), tag: tag.clone(), ..Self::default() };
-                spec.with(document, build, project)
+                spec.with(document, &document["services"][name], project)
                     .with_context(|| format!("services.{name}.build"))
             })
             .collect()
     }
 
-    fn with(mut self, document: &Value, build: &Value, project: &Path) -> anyhow::Result<Self> {
+    fn with(mut self, document: &Value, service: &Value, project: &Path) -> anyhow::Result<Self> {
+        let build = &service["build"];
         let text = |key: &str| build.get(key).and_then(Value::as_str);
         let context = text("context").unwrap_or(".");
         let directory = local_directory(context, project);
@@ -62,6 +86,12 @@ impl BuildSpec {
             (None, None) => {}
         }
         for (name, value) in object(build, "args") {
+            let is_read_by_cli = CLI_VARIABLES.contains(&name.as_str())
+                || CLI_PREFIXES.iter().any(|prefix| name.starts_with(*prefix));
+            if is_read_by_cli && !value.is_null() {
+                self.add("--build-arg", format!("{name}={}", shown(value)));
+                continue;
+            }
             self.add("--build-arg", name.clone());
             // An argument without a value is taken from the environment.
             if !value.is_null() {
@@ -94,6 +124,10 @@ impl BuildSpec {
             };
             self.add("--secret", format!("id={id},{from}"));
         }
+        let platforms = [list(build, "platforms"), list(service, "platform")].map(|it| it.join(","));
+        if let Some(platforms) = platforms.into_iter().find(|it| !it.is_empty()) {
+            self.add("--platform", platforms);
+        }
         let mut unknown = Vec::new();
         for (key, value) in build.as_object().into_iter().flatten() {
             let flag = match key.as_str() {
@@ -104,10 +138,6 @@ impl BuildSpec {
                 }
                 "extra_hosts" => "--add-host".to_owned(),
                 "entitlements" => "--allow".to_owned(),
-                "platforms" => {
-                    self.add("--platform", list(build, key).join(","));
-                    continue;
-                }
                 "no_cache" | "pull" => {
                     if value.as_bool() == Some(true) {
                         self.arguments.push(format!("--{}", key.replace('_', "-")));
@@ -121,6 +151,7 @@ impl BuildSpec {
                 | "args"
                 | "secrets"
                 | "additional_contexts"
+                | "platforms"
                 | "ssh"
                 | "tags" => continue,
                 key => {
@@ -272,10 +303,34 @@ mod tests {
         assert_eq!(
             web.arguments.join(" "),
             "--tag shop-web --file /project/web/Dockerfile.dev --build-arg A --build-arg B --ssh default \
-             --secret id=npm,src=/project/npm --add-host a:1.2.3.4 --label x=y --no-cache \
-             --platform linux/amd64,linux/arm64 --target prod /project/web"
+             --secret id=npm,src=/project/npm --platform linux/amd64,linux/arm64 \
+             --add-host a:1.2.3.4 --label x=y --no-cache --target prod /project/web"
         );
         assert_eq!(web.variables, [("A".to_owned(), "1".to_owned())]);
+    }
+
+    fn spec_of(service: &Value) -> BuildSpec {
+        let document = json!({"services": {"web": service}});
+        let specs = BuildSpec::all(&document, &Builder::all(&document, "shop"), Path::new("/p"));
+        specs.expect("valid").pop().expect("one image")
+    }
+
+    #[test]
+    fn platform_of_the_service_is_the_default() {
+        for (build, expected) in [
+            (json!({"context": "."}), "linux/amd64"),
+            (json!({"platforms": ["linux/amd64", "linux/arm64"]}), "linux/amd64,linux/arm64"),
+        ] {
+            let spec = spec_of(&json!({"platform": "linux/amd64", "build": build}));
+            assert_eq!(spec.arguments[2..4], ["--platform", expected]);
+        }
+    }
+
+    #[test]
+    fn argument_does_not_change_the_home_of_the_docker_cli() {
+        let spec = spec_of(&json!({"build": {"args": {"HOME": "/home/app"}}}));
+        assert_eq!(spec.arguments[2..4], ["--build-arg", "HOME=/home/app"]);
+        assert!(spec.variables.is_empty());
     }
 
     #[test]
