@@ -15,6 +15,7 @@ pub enum Severity {
     /// The stack can be built, but probably not as intended.
     Warning,
     /// Something the user may want to know, such as a key that means nothing to an orchestrator.
+    /// Only a note with a hint [needs action](Problem::needs_action).
     Note,
 }
 
@@ -136,6 +137,12 @@ impl Problem {
     pub(crate) fn related(&mut self, span: impl Into<Option<Span>>, words: &str) -> &mut Problem {
         self.related = span.into().map(|span| (span, words.to_owned()));
         self
+    }
+
+    /// Whether the user may have to do something. The others are shown only on request.
+    #[must_use]
+    pub fn needs_action(&self) -> bool {
+        self.severity != Severity::Note || self.help.is_some()
     }
 
     /// `file:line:column: error: path: message; allowed: …; help`, on one line.

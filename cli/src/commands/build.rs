@@ -23,7 +23,7 @@ use transport::image_archive::ImageArchive;
 
 use self::docker::BuildSpec;
 use self::project::Builder;
-use super::files::{self, ComposeFiles};
+use super::files::ComposeFiles;
 use crate::client::Client;
 
 /// Where images come from and go to.
@@ -65,19 +65,19 @@ impl BuildArgs {
     ) -> anyhow::Result<Loaded> {
         let mut input = files.input(stack)?;
         // Loading reports the problems.
-        let Ok(read) = compose::normalise(&input) else { return files::load(&input) };
+        let Ok(read) = compose::normalise(&input) else { return files.load(&input) };
         let document = read.document.to_json();
         let builders = Builder::all(&document, stack);
         if builders.is_empty() {
             anyhow::ensure!(!self.build, "no service of the files has a build section");
-            return files::load(&input);
+            return files.load(&input);
         }
         let running = super::stack::services_of(client, stack).await?;
         let running: Vec<ServiceSpec> =
             running.into_iter().map(|service| Arc::unwrap_or_clone(service.spec)).collect();
         if !self.build {
             input.files.extend(changes(&kept(&builders, stack, &running, purpose)));
-            return files::load(&input);
+            return files.load(&input);
         }
         let specs = BuildSpec::all(&document, &builders, Path::new(&input.project_dir))?;
         let nodes: Vec<Node> = client.get("/nodes").await?;
@@ -102,7 +102,7 @@ impl BuildArgs {
             builder.assign(&BuiltImage { image, pushed: self.push }, &mut images);
         }
         input.files.extend(changes(&images));
-        let mut loaded = files::load(&input)?;
+        let mut loaded = files.load(&input)?;
         for (image, archive) in &builds {
             if let Some(archive) = archive {
                 set_platform(client, image, archive, &mut loaded.stack.specs.services).await;

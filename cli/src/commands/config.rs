@@ -1,7 +1,7 @@
 //! `config`: prints normalised Compose files, or every mistake in them. Works offline.
 
 use super::build;
-use super::files::{self, ComposeFiles, InvalidFiles};
+use super::files::{ComposeFiles, InvalidFiles};
 
 /// `swarmctl config`
 #[derive(Debug, clap::Args)]
@@ -51,13 +51,13 @@ pub fn run(args: &ConfigArgs) -> anyhow::Result<()> {
         input.files.extend(build::placeholders(&written.document.to_json(), &args.stack));
     }
     if args.specs {
-        let loaded = files::load(&input)?;
+        let loaded = args.files.load(&input)?;
         if !args.quiet {
             println!("{:#}", compose::wire::specs_json(&loaded.stack.specs));
         }
         return Ok(());
     }
-    let checked = files::normalise(&input)?;
+    let checked = args.files.normalise(&input)?;
     let document = &written.as_ref().unwrap_or(&checked).document;
     match args.format {
         _ if args.quiet => {}

@@ -1,4 +1,4 @@
-//! Loads a stack from Compose files or standard input, printing every problem.
+//! Loads a stack from Compose files or standard input, printing their problems.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Read as _};
@@ -34,6 +34,9 @@ pub struct ComposeFiles {
     /// Read variables from this file instead of `.env`; later files override earlier ones
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
+    /// Also print the notes about the files that need no action
+    #[arg(long)]
+    verbose: bool,
 }
 
 /// The files are invalid. The problems have been printed.
@@ -152,50 +155,53 @@ impl ComposeFiles {
         );
         Ok(PathBuf::from(compose::path::absolute("/", &directory.display().to_string())))
     }
-}
 
-/// Loads a stack from its inputs, printing every problem.
-///
-/// # Errors
-/// [`InvalidFiles`] when the files are invalid.
-pub fn load(input: &Input<'_>) -> anyhow::Result<Loaded> {
-    let loaded = compose::load_recorded(input, None).map_err(refuse)?;
-    print_problems(&loaded.warnings);
-    Ok(loaded)
-}
+    /// Loads a stack from its inputs, printing the problems.
+    ///
+    /// # Errors
+    /// [`InvalidFiles`] when the files are invalid.
+    pub fn load(&self, input: &Input<'_>) -> anyhow::Result<Loaded> {
+        let loaded = compose::load_recorded(input, None).map_err(|it| self.refuse(&it))?;
+        self.print_problems(&loaded.warnings);
+        Ok(loaded)
+    }
 
-/// The normalised files, even if they cannot be deployed, and whether they can.
-///
-/// # Errors
-/// [`InvalidFiles`] when the files cannot be parsed.
-pub fn normalise(input: &Input<'_>) -> anyhow::Result<Normalised> {
-    let shown = compose::normalise(input).map_err(refuse)?;
-    print_problems(&shown.problems);
-    Ok(shown)
-}
+    /// The normalised files, even if they cannot be deployed, and whether they can.
+    ///
+    /// # Errors
+    /// [`InvalidFiles`] when the files cannot be parsed.
+    pub fn normalise(&self, input: &Input<'_>) -> anyhow::Result<Normalised> {
+        let shown = compose::normalise(input).map_err(|it| self.refuse(&it))?;
+        self.print_problems(&shown.problems);
+        Ok(shown)
+    }
 
-fn refuse(problems: Problems) -> InvalidFiles {
-    print_problems(&problems);
-    InvalidFiles
+    fn refuse(&self, problems: &Problems) -> InvalidFiles {
+        self.print_problems(problems);
+        InvalidFiles
+    }
+
+    /// Prints problems, the errors last, where they are read first.
+    fn print_problems(&self, all: &Problems) {
+        let mut problems = all.clone();
+        problems.list.retain(|problem| self.verbose || problem.needs_action());
+        let hidden = all.list.len() - problems.list.len();
+        if hidden > 0 {
+            eprintln!("no action is needed for {} (show with --verbose)", counted(hidden, "note"));
+        }
+        let colour = if std::io::stderr().is_terminal() { Colour::Always } else { Colour::Never };
+        std::eprint!("{}", problems.render(colour));
+        let count = |severity| problems.list.iter().filter(|p| p.severity == severity).count();
+        let errors = count(Severity::Error);
+        if errors > 0 {
+            let warnings = counted(count(Severity::Warning), "warning");
+            eprintln!("{}, {warnings}: nothing was changed", counted(errors, "error"));
+        }
+    }
 }
 
 fn shown(path: &Path, cwd: &Path) -> String {
     path.strip_prefix(cwd).unwrap_or(path).display().to_string()
-}
-
-/// Prints problems, the errors last, where they are read first.
-fn print_problems(problems: &Problems) {
-    if problems.is_empty() {
-        return;
-    }
-    let colour = if std::io::stderr().is_terminal() { Colour::Always } else { Colour::Never };
-    std::eprint!("{}", problems.render(colour));
-    let count = |severity| problems.list.iter().filter(|p| p.severity == severity).count();
-    let errors = count(Severity::Error);
-    if errors > 0 {
-        let warnings = counted(count(Severity::Warning), "warning");
-        eprintln!("{}, {warnings}: nothing was changed", counted(errors, "error"));
-    }
 }
 
 /// Reads local files.

@@ -136,3 +136,19 @@ async fn logs_prints_several_services() {
     refused(&world, "logs --all web db", 2, "a search takes one name").await;
     server.abort();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn notes_that_need_no_action_are_counted() {
+    let world = TestCluster::stopped(0);
+    let services = [
+        "a: {image: i, expose: [80], depends_on: {b: {condition: service_started, required: false}}}",
+        "b: {image: i, profiles: [debug]}",
+    ];
+    world.write("compose.yml", &format!("services: {{{}}}", services.join(", ")));
+    let counted = "no action is needed for 2 notes (show with --verbose)\n";
+    assert_eq!(world.run("config").await.err, counted);
+    let all = world.run("config --verbose").await.err;
+    assert!(all.contains("`expose` is left out") && all.contains("is not active"), "{all}");
+    world.write("compose.yml", "services: {a: {image: i, volume_driver: nfs}}");
+    assert!(world.run("config").await.err.contains("`volume_driver` is left out"));
+}

@@ -6,6 +6,10 @@ use crate::problem::Report;
 use crate::schema::{KeyHandling, ValueKind, top};
 use crate::yaml::Node;
 
+/// Keys that a service does not miss when they are left out. Any other gets a warning.
+const HARMLESS: &[&str] =
+    &["attach", "build", "container_name", "cpu_count", "cpu_percent", "develop", "expose", "version"];
+
 impl Check<'_> {
     pub(super) fn notes(&mut self, node: &Node, kind: &ValueKind, path: &KeyPath<'_>) {
         match kind {
@@ -16,7 +20,12 @@ impl Check<'_> {
                     match field.fate {
                         KeyHandling::Noted(_) if entry.node.is_empty() => {}
                         KeyHandling::Noted(reason) => {
-                            self.note(entry.key, path, format!("`{key}` is left out: {reason}"));
+                            let message = format!("`{key}` is left out: {reason}");
+                            if HARMLESS.contains(&field.name) {
+                                self.note(entry.key, path, message);
+                            } else {
+                                self.warn(entry.key, path, message);
+                            }
                         }
                         _ => self.notes(&entry.node, field.kind, &path),
                     }
@@ -52,7 +61,7 @@ impl Check<'_> {
             && let Some(KeyHandling::Noted(reason)) =
                 top::FILE_SHAPE.field("models").map(|f| f.fate)
         {
-            self.note(models.key, "models", format!("`models` is left out: {reason}"));
+            self.warn(models.key, "models", format!("`models` is left out: {reason}"));
         }
     }
 }
