@@ -15,7 +15,8 @@ const SHORT_ID: usize = 12;
 /// The full name for a short one. Any other word is returned as it is.
 ///
 /// # Errors
-/// When several stacks have such a service, or the cluster does not answer.
+/// When several stacks have such a service and `COMPOSE_PROJECT_NAME` chooses none, or the cluster
+/// does not answer.
 pub async fn resolve(client: &Client, name: &str) -> anyhow::Result<String> {
     resolve_among(client, &["service"], name).await
 }
@@ -49,6 +50,12 @@ pub(crate) async fn resolve_among(
         && let Some((service, slot)) = name.rsplit_once('.')
     {
         found = full_names(&services, service).iter().map(|it| format!("{it}.{slot}")).collect();
+    }
+    if found.len() > 1
+        && let Ok(project) = std::env::var("COMPOSE_PROJECT_NAME")
+        && let Some(own) = found.iter().find(|it| **it == format!("{project}_{name}"))
+    {
+        return Ok(own.clone());
     }
     anyhow::ensure!(found.len() < 2, "{name} is ambiguous: use {}", found.join(" or "));
     match (found.pop(), refusal) {

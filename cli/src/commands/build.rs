@@ -24,6 +24,7 @@ use transport::image_archive::ImageArchive;
 use self::docker::BuildSpec;
 use self::project::Builder;
 use super::files::ComposeFiles;
+use crate::UsageError;
 use crate::client::Client;
 
 /// Where images come from and go to.
@@ -53,6 +54,7 @@ impl BuildArgs {
     }
 
     /// Loads the stack, with new builds of its images if requested, and otherwise those that run.
+    /// Without `stack`, its name is `COMPOSE_PROJECT_NAME` or the file's.
     ///
     /// # Errors
     /// When the files are invalid, a build fails, or an image cannot be sent.
@@ -60,13 +62,21 @@ impl BuildArgs {
         &self,
         client: &Client,
         files: &ComposeFiles,
-        stack: &str,
+        stack: Option<&str>,
         purpose: Purpose,
     ) -> anyhow::Result<Loaded> {
-        let mut input = files.input(stack)?;
+        let mut input = files.input(stack.unwrap_or(""))?;
         // Loading reports the problems.
         let Ok(read) = compose::normalise(&input) else { return files.load(&input) };
         let document = read.document.to_json();
+        let name = match input.stack.as_str() {
+            "" => document["name"].as_str().unwrap_or("").to_owned(),
+            given => given.to_owned(),
+        };
+        let unnamed = "the stack has no name: give one in the command, in COMPOSE_PROJECT_NAME, \
+                       or as `name:` in the file";
+        anyhow::ensure!(!name.is_empty(), UsageError(unnamed.to_owned()));
+        let stack = name.as_str();
         let builders = Builder::all(&document, stack);
         if builders.is_empty() {
             anyhow::ensure!(!self.build, "no service of the files has a build section");

@@ -20,7 +20,7 @@ pub struct ConfigArgs {
     /// Print the API specs that a deploy would send, as JSON
     #[arg(long)]
     specs: bool,
-    /// The stack's name, for --specs [default: the file's `name`]
+    /// The stack's name, for --specs [default: COMPOSE_PROJECT_NAME, or the file's `name`]
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     stack: String,
     /// Only validate the files
@@ -48,7 +48,7 @@ pub fn run(args: &ConfigArgs) -> anyhow::Result<()> {
     // The files are checked with an image for each `build` section, and shown as they are written.
     let written = compose::normalise(&input).ok();
     if let Some(written) = &written {
-        input.files.extend(build::placeholders(&written.document.to_json(), &args.stack));
+        input.files.extend(build::placeholders(&written.document.to_json(), &input.stack));
     }
     if args.specs {
         let loaded = args.files.load(&input)?;

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use clap::builder::NonEmptyStringValueParser;
 use model::api::{StackAction, StackChange, StackReply};
 use model::object::Goal;
 
@@ -22,8 +23,10 @@ use crate::{wait, warnings};
     With --plan: 0 when there is a plan, 1 when the managers would refuse it or cannot be asked, 2 when a \
     file is wrong; with --detailed-exitcode as well: 3 when something would change.")]
 pub struct DeployArgs {
-    /// The stack's name
-    stack: String,
+    /// The stack's name [default: COMPOSE_PROJECT_NAME, or the file's `name`]
+    // A script's unset variable must not select the default.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    stack: Option<String>,
     #[command(flatten)]
     files: ComposeFiles,
     /// Show the changes and the tasks to be replaced, without applying them
@@ -84,13 +87,13 @@ impl DeployArgs {
     swarmctl stack diff shop --from 2 --to 3        two revisions"
 )]
 pub struct DiffArgs {
-    /// The stack's name
-    #[arg(add = crate::names::of(crate::names::NameKind::Stack))]
-    stack: String,
+    /// The stack's name [default: COMPOSE_PROJECT_NAME, or the file's `name`]
+    #[arg(value_parser = NonEmptyStringValueParser::new(), add = crate::names::of(crate::names::NameKind::Stack))]
+    stack: Option<String>,
     #[command(flatten)]
     files: ComposeFiles,
     /// Compare with this revision instead of files (swarmctl stack history)
-    #[arg(long, value_name = "REVISION", conflicts_with = "compose_file")]
+    #[arg(long, value_name = "REVISION", conflicts_with = "compose_file", requires = "stack")]
     to: Option<u64>,
     /// Compare from this revision instead of the running stack
     #[arg(long, value_name = "REVISION", requires = "to")]
@@ -115,16 +118,17 @@ const EXIT_CHANGES: u8 = 3;
 /// When the API call fails, or the stack does not converge.
 pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode> {
     let purpose = if args.plan { build::Purpose::Preview } else { build::Purpose::Deploy };
-    let loaded = args.build.load(client, &args.files, &args.stack, purpose).await?;
+    let loaded = args.build.load(client, &args.files, args.stack.as_deref(), purpose).await?;
+    let stack = loaded.stack.name.as_str();
     let mut specs = loaded.stack.specs;
     if let Some(project) = &mut specs.project {
         project.relocated.extend(args.relocate.iter().cloned());
     }
-    let (logins, unchecked) = args.images.pin(client, &args.stack, &mut specs).await?;
+    let (logins, unchecked) = args.images.pin(client, stack, &mut specs).await?;
     let mut request: model::api::StackRequest = specs.into();
     request.source = loaded.source.map(Box::new);
     if args.plan {
-        let plan = plan::plan(client, &args.stack, request, &args.query(), &logins).await?;
+        let plan = plan::plan(client, stack, request, &args.query(), &logins).await?;
         let changes = plan.show(args.format)?;
         if args.detailed_exitcode && !changes {
             unchecked.check(&[])?;
@@ -132,7 +136,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         let code = if changes && args.detailed_exitcode { EXIT_CHANGES } else { 0 };
         return Ok(ExitCode::from(code));
     }
-    let path = format!("/stacks/{}?{}{}", encoded(&args.stack), args.query(), args.wait.query());
+    let path = format!("/stacks/{}?{}{}", encoded(stack), args.query(), args.wait.query());
     super::old_leader::check(client, &request.services, None).await?;
     let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
     unchecked.check(&planned.changes)?;
@@ -146,7 +150,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         }
         reply => reply?,
     };
-    finish(client, &args.stack, reply, &args.wait).await?;
+    finish(client, stack, reply, &args.wait).await?;
     super::deployed::note_new_data(&request.services, &planned);
     Ok(ExitCode::SUCCESS)
 }
@@ -246,7 +250,8 @@ pub(super) fn change_line(change: &StackChange, dry_run: bool) -> String {
 /// # Errors
 /// When an API call fails.
 pub async fn diff(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> {
-    let (stack, consent) = (&args.stack, DataLossArgs::ACCEPTED);
+    // The parser requires the name for revisions.
+    let (stack, consent) = (args.stack.as_deref().unwrap_or(""), DataLossArgs::ACCEPTED);
     let plan = match (args.from, args.to) {
         (Some(from), Some(to)) => {
             let differs = super::revisions::between(client, stack, (from, to), args.format).await?;
@@ -255,7 +260,8 @@ pub async fn diff(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> 
         (None, Some(to)) => plan::of_rollback(client, stack, Some(to), consent).await?,
         (_, None) => {
             let builds = build::BuildArgs::without_push(args.build);
-            let loaded = builds.load(client, &args.files, stack, build::Purpose::Preview).await?;
+            let loaded = builds.load(client, &args.files, args.stack.as_deref(), build::Purpose::Preview).await?;
+            let stack = loaded.stack.name.as_str();
             let mut specs = loaded.stack.specs;
             let (logins, unchecked) = args.images.pin(client, stack, &mut specs).await?;
             // Objects missing from the files count as differences too.

@@ -56,15 +56,13 @@ const DEFAULTS: [(&str, &str); 4] = [
 const MAX_FILE: u64 = 4 << 20;
 
 impl ComposeFiles {
-    /// Reads all inputs of a stack.
+    /// Reads all inputs of a stack. An empty `stack` stands for `COMPOSE_PROJECT_NAME`.
     ///
     /// # Errors
     /// When a file cannot be read.
     pub fn input(&self, stack: &str) -> anyhow::Result<Input<'static>> {
         let cwd = std::env::current_dir()?;
-        let environment: BTreeMap<String, String> = std::env::vars_os()
-            .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
-            .collect();
+        let environment = environment();
         let env_files = self.env_files()?;
         let named = self.names(&cwd, &environment, &env_files)?;
         let project_dir = self.project_directory(&cwd, &named)?;
@@ -85,13 +83,17 @@ impl ComposeFiles {
             };
             files.push(InputFile { name, bytes });
         }
+        let stack = match stack {
+            "" => project_name(&project_dir, &env_files).unwrap_or_default(),
+            given => given.to_owned(),
+        };
         Ok(Input {
             files,
             project_dir: project_dir.display().to_string(),
             environment,
             env_files,
             reader: &DiskReader,
-            stack: stack.to_owned(),
+            stack,
             profiles: self.profile.clone(),
         })
     }
@@ -117,12 +119,7 @@ impl ComposeFiles {
             return Ok(self.compose_file.clone());
         }
         let dir = self.project_directory.as_deref().map_or(cwd.to_owned(), |dir| cwd.join(dir));
-        let dotenv = || DiskReader.read(&dir.join(".env").display().to_string()).ok();
-        let files: Vec<Vec<u8>> = match env_files {
-            [] => dotenv().into_iter().collect(),
-            files => files.iter().map(|file| file.bytes.clone()).collect(),
-        };
-        let set = compose::env_file::compose_files(environment, &files);
+        let set = compose::env_file::compose_files(environment, &variable_files(&dir, env_files));
         if !set.is_empty() {
             return Ok(set.iter().map(|name| shown(&dir.join(name), cwd)).collect());
         }
@@ -198,6 +195,26 @@ impl ComposeFiles {
             eprintln!("{}, {warnings}: nothing was changed", counted(errors, "error"));
         }
     }
+}
+
+fn environment() -> BTreeMap<String, String> {
+    std::env::vars_os()
+        .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+        .collect()
+}
+
+/// The contents of the named files of variables, or else of the directory's `.env`.
+fn variable_files(dir: &Path, named: &[InputFile]) -> Vec<Vec<u8>> {
+    match named {
+        [] => Vec::from_iter(DiskReader.read(&dir.join(".env").display().to_string()).ok()),
+        files => files.iter().map(|file| file.bytes.clone()).collect(),
+    }
+}
+
+/// `COMPOSE_PROJECT_NAME` for a project in `dir`.
+fn project_name(dir: &Path, env_files: &[InputFile]) -> Option<String> {
+    compose::env_file::variables(&environment(), &variable_files(dir, env_files))
+        .remove("COMPOSE_PROJECT_NAME")
 }
 
 fn shown(path: &Path, cwd: &Path) -> String {

@@ -152,3 +152,19 @@ async fn notes_that_need_no_action_are_counted() {
     world.write("compose.yml", "services: {a: {image: i, volume_driver: nfs}}");
     assert!(world.run("config").await.err.contains("`volume_driver` is left out"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn project_name_is_the_default_stack() {
+    let world = shop().await;
+    refused(&world, "deploy", 2, "the stack has no name").await;
+    world.write("compose.yml", "name: file\nservices: {front-end: {image: 'demo/web:1'}}\n");
+    assert!(world.ok("deploy -d").await.contains("file_front-end"));
+    world.write(".env", "COMPOSE_PROJECT_NAME=blog\n");
+    assert!(world.ok("deploy -d").await.contains("blog_front-end"));
+    assert!(world.ok("deploy given -d").await.contains("given_front-end"));
+    assert!(world.ok("config --specs").await.contains("blog_front-end"));
+    assert_eq!(world.with_input(&["deploy", ""], "", &[]).await.code, 2);
+    let shell = [("COMPOSE_PROJECT_NAME", "shop")];
+    let done = world.with_input(&["ps", "front-end"], "", &shell).await;
+    assert!(done.out.contains("shop_front-end.1"), "{done:?}");
+}
