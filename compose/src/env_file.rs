@@ -95,9 +95,12 @@ fn raw(
     out
 }
 
-/// The Compose files that `COMPOSE_FILE` names, in the environment or in files of variables.
+/// The variables of these files and of the environment, which wins.
 #[must_use]
-pub fn compose_files(environment: &BTreeMap<String, String>, files: &[Vec<u8>]) -> Vec<String> {
+pub fn variables(
+    environment: &BTreeMap<String, String>,
+    files: &[Vec<u8>],
+) -> BTreeMap<String, String> {
     let lookup = |name: &str| environment.get(name).cloned();
     let mut all = BTreeMap::new();
     for bytes in files {
@@ -107,6 +110,13 @@ pub fn compose_files(environment: &BTreeMap<String, String>, files: &[Vec<u8>]) 
         all.extend(read.into_iter().filter_map(|(name, value)| Some((name, value?))));
     }
     all.extend(environment.clone());
+    all
+}
+
+/// The Compose files that `COMPOSE_FILE` names, in the environment or in files of variables.
+#[must_use]
+pub fn compose_files(environment: &BTreeMap<String, String>, files: &[Vec<u8>]) -> Vec<String> {
+    let all = variables(environment, files);
     let is_windows = cfg!(windows);
     let separator = all.get("COMPOSE_PATH_SEPARATOR").filter(|text| !text.is_empty());
     let separator = separator.map_or(if is_windows { ";" } else { ":" }, String::as_str);

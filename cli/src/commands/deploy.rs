@@ -260,7 +260,9 @@ pub async fn diff(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> 
         (None, Some(to)) => plan::of_rollback(client, stack, Some(to), consent).await?,
         (_, None) => {
             let builds = build::BuildArgs::without_push(args.build);
-            let loaded = builds.load(client, &args.files, args.stack.as_deref(), build::Purpose::Preview).await?;
+            let loaded = builds
+                .load(client, &args.files, args.stack.as_deref(), build::Purpose::Preview)
+                .await?;
             let stack = loaded.stack.name.as_str();
             let mut specs = loaded.stack.specs;
             let (logins, unchecked) = args.images.pin(client, stack, &mut specs).await?;

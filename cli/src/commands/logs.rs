@@ -83,7 +83,8 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
         sources.insert(source);
     }
     let width = AtomicUsize::new(0);
-    try_join_all(sources.iter().map(|(kind, id)| print_log(client, args, kind, id, &width))).await?;
+    try_join_all(sources.iter().map(|(kind, id)| print_log(client, args, kind, id, &width)))
+        .await?;
     Ok(())
 }
 

@@ -85,3 +85,15 @@ async fn deploy_and_its_operation_have_one_verdict() {
     assert_eq!(world.ok("operation ls --format {{.Phase}}").await, "done\nfailed\nfailed\ndone\n");
     assert_eq!(lines(&world.ok("volume operations").await).len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plan_refuses_more_than_a_log_entry_holds() {
+    let world = TestCluster::start(0);
+    world.write("large", &"x".repeat(499 << 10));
+    let names = Vec::from_iter((0..13).map(|number| format!("s{number}")));
+    let (used, defined) = (names.join(", "), names.join(": {file: large}, ") + ": {file: large}");
+    let service = format!("{{image: 'demo/web:1', secrets: [{used}]}}");
+    world.write("compose.yml", &format!("services: {{a: {service}}}\nsecrets: {{{defined}}}\n"));
+    let done = world.run("deploy shop --plan").await;
+    assert!(done.code == 1 && done.err.contains("at most 8 MiB"), "{done:?}");
+}

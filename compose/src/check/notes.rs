@@ -7,8 +7,16 @@ use crate::schema::{KeyHandling, ValueKind, top};
 use crate::yaml::Node;
 
 /// Keys that a service does not miss when they are left out. Any other gets a warning.
-const HARMLESS: &[&str] =
-    &["attach", "build", "container_name", "cpu_count", "cpu_percent", "develop", "expose", "version"];
+const HARMLESS: &[&str] = &[
+    "attach",
+    "build",
+    "container_name",
+    "cpu_count",
+    "cpu_percent",
+    "develop",
+    "expose",
+    "version",
+];
 
 impl Check<'_> {
     pub(super) fn notes(&mut self, node: &Node, kind: &ValueKind, path: &KeyPath<'_>) {

@@ -25,11 +25,9 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
             || active.contains("*")
             || profiles.iter().any(|p| active.contains(p));
         if !takes_part {
-            let message = format!("`{name}` is left out: its profile is not active");
-            problems
-                .note(entry.key, path.key(name), message)
-                .about(name.as_str())
-                .help(format!("activate one of: {}", profiles.join(", ")));
+            let profiles = profiles.join(" or ");
+            let message = format!("`{name}` is left out: the profile {profiles} is not active");
+            problems.note(entry.key, path.key(name), message).about(name.as_str());
             left_out.insert(name.clone());
         }
         takes_part
@@ -39,7 +37,7 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
         let Some(dependencies) = entry.node.map_mut("depends_on") else { continue };
         dependencies.retain(|other, dependency| {
             let gone = left_out.contains(other);
-            if gone {
+            if gone && dependency.node.get("required").and_then(Node::as_bool) != Some(false) {
                 let message = format!("`{other}` is left out by its profile; it is not waited for");
                 problems.warn(dependency.key, path.key(name).key("depends_on"), message);
             }

@@ -124,7 +124,8 @@ impl BuildSpec {
             };
             self.add("--secret", format!("id={id},{from}"));
         }
-        let platforms = [list(build, "platforms"), list(service, "platform")].map(|it| it.join(","));
+        let platforms =
+            [list(build, "platforms"), list(service, "platform")].map(|it| it.join(","));
         if let Some(platforms) = platforms.into_iter().find(|it| !it.is_empty()) {
             self.add("--platform", platforms);
         }

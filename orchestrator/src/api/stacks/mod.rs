@@ -11,11 +11,11 @@ use model::api::{StackReply, StackRequest, StackSummary};
 use model::object::OperationKind;
 use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use orchestrator_core::State;
-use orchestrator_core::admission::Refusal;
 pub(super) use orchestrator_core::admission::stack::services_of;
 use orchestrator_core::admission::stack::{
     self, ChangedFiles, DeployOptions, PathComparisons, Prune, StackPlan, no_such_stack, stack_of,
 };
+use orchestrator_core::admission::{Admitted, Refusal};
 use orchestrator_core::command::{AppliedEntry, ChangeKind, CommandError, ObjectKey};
 use orchestrator_core::operations::deploy::is_settled;
 use orchestrator_core::upgrade::Feature;
@@ -26,6 +26,7 @@ use super::response::{ApiError, ApiResult, ok};
 use super::write::context;
 use super::{Api, caller, digests, impact, render};
 use crate::backend::node_call::{self, NodeCall};
+use crate::log::MAX_ENTRY;
 
 /// How often a deploy is replanned after concurrent writes.
 const MAX_ATTEMPTS: usize = 5;
@@ -155,6 +156,7 @@ async fn run(
         if dry_run {
             if let Some(batch) = &batch {
                 caller::current().authorizer(&state).admitted(batch.commands())?;
+                check_size(batch)?;
             }
             reply.revision = state.stack(name).and_then(|it| it.newest()).map(|it| it.number);
             reply.impacts = impact::of_deploy(state, after, &reply.changes, followed).await?;
@@ -178,6 +180,20 @@ async fn run(
     }
     let last = refused.unwrap_or(CommandError::Outdated { what: "the stack".to_owned() });
     Err(last.into())
+}
+
+/// Foresees the log's refusal of an entry that is too large.
+fn check_size(batch: &Admitted) -> ApiResult<()> {
+    let size = serde_json::to_vec(batch.commands()).map_or(0, |text| text.len());
+    if size <= MAX_ENTRY {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(format!(
+        "the changes take {size} bytes, but one deploy may write at most {} MiB. Add them over \
+         several deploys, or create large secrets and configs first (swarmctl secret create, \
+         swarmctl config create) and mark them `external: true`",
+        MAX_ENTRY >> 20
+    )))
 }
 
 /// The operation that has the verdict. A new revision begins it in the same entry; a deploy that
