@@ -147,7 +147,8 @@ impl DnsContext {
             return answer.ok()?.ok();
         }
         let servers = self.servers(&who.netns_client);
-        if servers.is_empty() && !who.netns_client.is_isolated {
+        let uses_hosts = who.netns_client.nameservers.is_empty() && !who.netns_client.is_isolated;
+        if servers.is_empty() && uses_hosts {
             return Some(query.answer_code(ResponseCode::NXDomain));
         }
         query_in_turn(&servers, query, bytes, over).await
@@ -167,14 +168,15 @@ impl DnsContext {
 
     /// The upstream servers of the client's container.
     fn servers(&self, netns_client: &NetnsClient) -> Vec<SocketAddr> {
+        let names = self.names.load();
         let mut servers: Vec<SocketAddr> = if netns_client.nameservers.is_empty() {
             self.host_servers()
         } else {
-            netns_client.nameservers.iter().map(|ip| SocketAddr::new(*ip, dns::PORT)).collect()
+            let own = names.nameservers(netns_client);
+            own.into_iter().map(|ip| SocketAddr::new(ip, dns::PORT)).collect()
         };
         if netns_client.is_isolated {
             // A name is data too: it may leave for a server on the container's own networks only.
-            let names = self.names.load();
             servers.retain(|server| match server.ip() {
                 IpAddr::V4(ip) => names.is_near(netns_client, ip),
                 IpAddr::V6(_) => false,

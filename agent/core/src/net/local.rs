@@ -29,7 +29,8 @@ pub struct NetnsClient {
     pub networks: Vec<NetworkId>,
     /// Servers for names that are not ours; empty: those of the host.
     pub nameservers: Vec<IpAddr>,
-    /// The service and stack whose task it is.
+    /// Its task, with that task's service and stack.
+    pub task: Option<TaskId>,
     pub service: Option<ServiceId>,
     pub stack: Option<String>,
     /// All its networks are internal: nothing of it may leave the cluster.
@@ -155,6 +156,7 @@ pub fn netns_client(orders: &Orders, addresses: &BTreeSet<Ipv4Addr>) -> Option<N
     (!networks.is_empty()).then(|| NetnsClient {
         networks,
         nameservers,
+        task: owner.map(|task| task.id),
         service: owner.map(|task| task.service),
         stack: owner.and_then(|task| task.stack.clone()),
         is_isolated: addresses.iter().all(internal),

@@ -4,13 +4,17 @@
 //! their aliases, both with the prefix `tasks.`, tasks by container name and host name, and
 //! standalone containers. A service in the client's stack takes precedence over others of that
 //! name, and any service over a container. Other names are forwarded.
+//!
+//! While no other replica serves, a service's names lead its task to itself, as under Compose. So a
+//! health check can call them, and a program can listen on them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use model::wire::orders::{Backend, NetworkOrder, Orders, ServiceOrder};
-use model::{NetworkId, ServiceId};
+use model::object::Attachment;
+use model::wire::orders::{Backend, NetworkOrder, Orders, ServiceOrder, TaskOrder};
+use model::{NetworkId, ServiceId, TaskId};
 
 use super::local::NetnsClient;
 
@@ -35,9 +39,40 @@ struct Zone {
     peer_groups: BTreeMap<ServiceId, PeerGroup>,
     /// Virtual addresses of services that have only such tasks. Peers get the tasks' instead.
     unserved: BTreeSet<Ipv4Addr>,
+    /// This node's tasks beside which no other replica serves.
+    sole: BTreeMap<TaskId, SoleTask>,
+    /// The tasks behind each virtual address.
+    backends: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>,
     /// Names by address, for reverse lookups.
     reverse: BTreeMap<Ipv4Addr, String>,
     subnet: Option<model::object::Subnet>,
+}
+
+/// A task to which its service's names mean itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct SoleTask {
+    names: BTreeSet<String>,
+    address: Ipv4Addr,
+    /// What others get for those names: the virtual address, or another task of its slot.
+    replaced: BTreeSet<Ipv4Addr>,
+}
+
+impl SoleTask {
+    /// `None` while another replica serves: a new member of a cluster finds the others by that name.
+    fn of(task: &TaskOrder, service: &ServiceOrder, attachment: &Attachment) -> Option<SoleTask> {
+        let on = service.networks.get(&attachment.network)?;
+        if service.backends.values().any(|it| it.slot != task.slot && !it.failing) {
+            return None;
+        }
+        let of_slot = service.backends.values().filter(|it| it.slot == task.slot);
+        let of_slot = of_slot.filter_map(|it| it.addresses.get(&attachment.network).copied());
+        let names = on.aliases.iter().chain([&service.name]);
+        Some(SoleTask {
+            names: names.map(|name| name.to_ascii_lowercase()).collect(),
+            address: attachment.address,
+            replaced: of_slot.chain(on.vip).collect(),
+        })
+    }
 }
 
 /// Tasks that find each other before they are healthy.
@@ -142,6 +177,26 @@ impl NameTable {
         self.zone_of(netns_client, address).is_some()
     }
 
+    /// The client's name servers as its host reaches them. Only containers translate virtual
+    /// addresses, so the tasks behind one take its place.
+    #[must_use]
+    pub fn nameservers(&self, netns_client: &NetnsClient) -> Vec<IpAddr> {
+        let mut servers = Vec::new();
+        for server in &netns_client.nameservers {
+            let backends = match server {
+                IpAddr::V4(ip) => {
+                    self.zone_of(netns_client, *ip).and_then(|zone| zone.backends.get(ip))
+                }
+                IpAddr::V6(_) => None,
+            };
+            match backends {
+                Some(backends) => servers.extend(backends.iter().copied().map(IpAddr::V4)),
+                None => servers.push(*server),
+            }
+        }
+        servers
+    }
+
     fn zone_of(&self, netns_client: &NetnsClient, address: Ipv4Addr) -> Option<&Arc<Zone>> {
         let mut zones = netns_client.networks.iter().filter_map(|id| self.networks.get(id));
         zones.find(|zone| zone.subnet.is_some_and(|subnet| subnet.contains(address)))
@@ -192,6 +247,11 @@ fn add_own_tasks(zones: &mut BTreeMap<NetworkId, Zone>, orders: &Orders) {
         for attachment in &task.attachments {
             let Some(zone) = zones.get_mut(&attachment.network) else { continue };
             zone.add_container(attachment.address, [task.name.as_str()].into_iter());
+            let service = orders.services.get(&task.service);
+            if let Some(sole) = service.and_then(|service| SoleTask::of(task, service, attachment))
+            {
+                zone.sole.insert(task.id, sole);
+            }
             if !hostname.is_empty() && !zone.containers.contains_key(&hostname) {
                 hostnames.push((attachment.network, attachment.address, hostname.clone()));
             }
@@ -220,10 +280,20 @@ fn find_in(
         Some(entries.values().flat_map(|entry| entry.addresses(vips)).collect())
     };
     let containers = || zones.iter().find_map(|zone| zone.containers.get(name)).cloned();
-    let found: Option<BTreeSet<Ipv4Addr>> = own_stack()
+    let mut found: Option<BTreeSet<Ipv4Addr>> = own_stack()
         .map(|entry| entry.addresses(vips).collect())
         .or_else(services)
         .or_else(containers);
+    let sole = netns_client.task.and_then(|task| {
+        let zone = zones.iter().find(|zone| {
+            zone.services.get(name).is_some_and(|stacks| stacks.contains_key(&netns_client.stack))
+        })?;
+        zone.sole.get(&task).filter(|sole| sole.names.contains(name))
+    });
+    if let (Some(found), Some(sole)) = (&mut found, sole) {
+        found.retain(|address| !sole.replaced.contains(address));
+        found.insert(sole.address);
+    }
     let not_ready = netns_client.service.and_then(|service| {
         zones.iter().find_map(|zone| zone.not_ready.get(zone.peer_groups.get(&service)?)?.get(name))
     });
@@ -234,7 +304,8 @@ fn find_in(
         not_ready.is_none() || !zones.iter().any(|zone| zone.unserved.contains(*address))
     };
     let kept = found.iter().flatten().filter(is_kept);
-    Some(kept.chain(not_ready.into_iter().flatten()).copied().collect())
+    let is_new = |address: &&Ipv4Addr| found.as_ref().is_none_or(|it| !it.contains(*address));
+    Some(kept.chain(not_ready.into_iter().flatten().filter(is_new)).copied().collect())
 }
 
 impl Zone {
@@ -284,6 +355,7 @@ impl Zone {
         }
         if let Some(vip) = vip {
             self.reverse.insert(vip, own);
+            self.backends.insert(vip, serving.clone());
         }
         for (task, backend) in &service.backends {
             if let Some(address) = backend.addresses.get(&network) {

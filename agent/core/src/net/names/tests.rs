@@ -338,6 +338,50 @@ fn starting_service_resolves_to_its_tasks_for_peers_in_its_stack() {
 }
 
 #[test]
+fn own_names_lead_a_task_to_itself_while_no_other_replica_serves() {
+    let client = NetnsClient {
+        task: Some(TaskId(Id(100))),
+        service: Some(ServiceId(Id(1))),
+        stack: Some("demo".into()),
+        ..netns_client(&[NET_A, NET_B])
+    };
+    // The serving tasks with their slots. The client has slot 1.
+    for (serving, name, expected) in [
+        (&[][..], "web", "10.1.0.10"),
+        (&[], "demo_web", "10.1.0.10"),
+        (&[], "site.demo_back", "10.2.0.10"),
+        (&[], "demo_idle", "10.1.0.7"),
+        (&[(100, 1)], "web", "10.1.0.10"),
+        (&[(101, 1)], "web", "10.1.0.10"),
+        (&[(101, 2)], "web", "10.1.0.5"),
+        (&[(100, 1), (101, 2)], "web", "10.1.0.5"),
+    ] {
+        let mut orders = orders();
+        change_web(&mut orders, |web| {
+            let all = std::mem::take(&mut web.backends);
+            for &(task, slot) in serving {
+                let task = TaskId(Id(task));
+                let backend = all.get(&task).expect("a task").clone();
+                web.backends.insert(task, Backend { slot: Slot::Replica(slot), ..backend });
+            }
+        });
+        let found = NameTable::new(&orders).find(&client, VipSupport::Work, name);
+        assert_eq!(addresses(found), expected, "{name} with {serving:?}");
+    }
+}
+
+#[test]
+fn a_name_server_at_a_virtual_address_is_asked_at_its_tasks() {
+    let parsed = |list: &str| -> Vec<IpAddr> {
+        list.split(' ').map(|it| it.parse().expect("an address")).collect()
+    };
+    let nameservers = parsed("10.1.0.7 10.1.0.5 192.0.2.53");
+    let client = NetnsClient { nameservers, ..netns_client(&[NET_A]) };
+    let asked = NameTable::new(&orders()).nameservers(&client);
+    assert_eq!(asked, parsed("10.1.0.10 10.1.0.11 192.0.2.53"));
+}
+
+#[test]
 fn a_task_on_internal_networks_only_is_isolated() {
     let mut orders = orders();
     let here = [Ipv4Addr::new(10, 1, 0, 10), Ipv4Addr::new(10, 2, 0, 10)];
