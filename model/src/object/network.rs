@@ -100,6 +100,14 @@ impl Subnet {
         u32::from(address).wrapping_sub(u32::from(self.address)) < self.size()
     }
 
+    /// Whether `address` is in the subnet, and neither its first nor its last.
+    #[must_use]
+    pub fn has_host(self, address: Ipv4Addr) -> bool {
+        self.contains(address)
+            && address != self.address
+            && Some(address) != self.nth(self.size() - 1)
+    }
+
     /// Whether the two share an address.
     #[must_use]
     pub fn overlaps(self, other: Subnet) -> bool {

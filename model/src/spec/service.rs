@@ -292,6 +292,23 @@ pub const CURRENT_VERSION_LABEL: &str = "swarmctl.current-version";
 /// The services of one stack that have it find each other too.
 pub const NOT_READY_PEERS_LABEL: &str = "swarmctl.not-ready-peers";
 
+/// Begins the service labels that choose its virtual address on a network, whose name follows.
+pub const ADDRESS_LABEL_PREFIX: &str = "swarmctl.address.";
+
+impl ServiceSpec {
+    /// The virtual address that it asks for on the network of this name.
+    #[must_use]
+    pub fn static_address(&self, network: &str) -> Option<&str> {
+        self.labels.get(&format!("{ADDRESS_LABEL_PREFIX}{network}")).map(String::as_str)
+    }
+
+    /// Whether it asks for a virtual address on any network.
+    #[must_use]
+    pub fn has_static_address(&self) -> bool {
+        self.labels.keys().any(|key| key.starts_with(ADDRESS_LABEL_PREFIX))
+    }
+}
+
 /// The service label that says what becomes of tasks whose local volumes are on a node that cannot run
 /// them: `stay` (the default), `move`, `per-node` or `shared`.
 pub const LOCAL_VOLUMES_LABEL: &str = "swarmctl.local-volumes";

@@ -8,6 +8,7 @@
 //! one, so `State::apply` checks versions, uniqueness, references and allocation again.
 
 mod access_changes;
+mod addresses;
 mod channels;
 mod compare;
 mod cronjob;

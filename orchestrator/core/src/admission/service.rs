@@ -6,7 +6,7 @@ use model::spec::ServiceSpec;
 
 use super::compare::fields;
 use super::logins::{self, AuthFrom};
-use super::{Notes, Source, kept, label_routes, takeover, versions};
+use super::{Notes, Source, addresses, kept, label_routes, takeover, versions};
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
 use crate::command::{Command, CommandError, RegistryAuth, ServiceChange};
@@ -182,6 +182,7 @@ fn validate(
     let of_container = both(of_container, backups).map(drop);
     let labels = both(of_container, both(automation, routes));
     let (((), (mut automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
+    automation.warnings.extend(addresses::check(state, &checked.spec, old, source)?);
     if source != Source::Backup {
         check::exclusive_canary(&checked.spec, old)?;
         automation.warnings.extend(shared_writers::warnings(state, spec));

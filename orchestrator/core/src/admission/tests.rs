@@ -264,3 +264,70 @@ fn returning_traefik_is_not_refused_for_its_own_routers() {
     spec["EndpointSpec"] = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 80}]});
     warnings(&world, create(&spec)).expect("it takes the ports");
 }
+
+/// Deploys services to the network `n`, each with its static address unless that is empty. Returns
+/// the warnings or the refusal.
+fn deploy_at(world: &mut TestCluster, subnet: &str, services: &[(&str, &str)]) -> String {
+    let services = services.iter().map(|(name, address)| {
+        let mut spec = service(name);
+        spec["TaskTemplate"]["Networks"] = json!([{"Target": "n"}]);
+        if !address.is_empty() {
+            spec["Labels"] = json!({"swarmctl.address.n": address});
+        }
+        spec
+    });
+    let services = Vec::from_iter(services);
+    let network = json!({"Name": "n", "IPAM": {"Config": [{"Subnet": subnet}]}});
+    let request: StackRequest = read(&json!({"Networks": [network], "Services": services}));
+    let context = Context::simulated(world.now);
+    match stack::deploy(&world.state, "shop", &request, &DeployOptions::default(), context) {
+        Ok(plan) => {
+            commit(world, plan.batch);
+            plan.warnings.join("\n")
+        }
+        Err(refusal) => refusal.to_string(),
+    }
+}
+
+const SUBNET: &str = "172.29.5.0/24";
+
+fn virtual_address(world: &TestCluster, name: &str) -> String {
+    let service = world.state.service_named(name).expect("there");
+    service.endpoint.vips.values().next().expect("an address").to_string()
+}
+
+#[test]
+fn a_static_address_becomes_the_virtual_address_or_is_refused() {
+    let mut world = TestCluster::with_workers(0);
+    deploy_at(&mut world, SUBNET, &[("a", ""), ("b", "172.29.5.2")]);
+    assert_eq!(virtual_address(&world, "b"), "172.29.5.2");
+    for (wanted, words) in [
+        (("c", "172.29.5.2"), "service b has it"),
+        (("c", "172.29.5.1"), "it is in use"),
+        (("c", "172.29.5.255"), "a host address of 172.29.5.0/24"),
+        (("b", "172.29.5.9"), "it keeps 172.29.5.2"),
+    ] {
+        let before = world.state.revision();
+        let told = deploy_at(&mut world, SUBNET, &[wanted]);
+        assert!(told.contains(words), "{told}");
+        assert_eq!(world.state.revision(), before);
+    }
+}
+
+#[test]
+fn a_service_that_ran_without_its_static_address_keeps_the_one_it_has() {
+    let mut world = TestCluster::with_workers(0);
+    deploy_at(&mut world, SUBNET, &[("a", "")]);
+    for _ in 0..2 {
+        let told = deploy_at(&mut world, SUBNET, &[("a", "172.29.5.9")]);
+        assert!(told.contains("it keeps 172.29.5.2"), "{told}");
+        assert!(world.state.service_named("a").expect("there").spec.has_static_address());
+        assert_eq!(virtual_address(&world, "a"), "172.29.5.2");
+    }
+}
+
+#[test]
+fn a_refused_network_is_not_reported_again_for_its_services() {
+    let told = deploy_at(&mut TestCluster::with_workers(0), "nonsense", &[("a", "")]);
+    assert!(told.contains("invalid subnet") && !told.contains("not found"), "{told}");
+}

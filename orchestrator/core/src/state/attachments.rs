@@ -84,8 +84,7 @@ impl Transaction<'_> {
         address: Ipv4Addr,
     ) -> Result<Ipv4Addr, CommandError> {
         let subnet = network.subnet;
-        let is_edge = address == subnet.address || Some(address) == subnet.nth(subnet.size() - 1);
-        if is_edge || !subnet.contains(address) {
+        if !subnet.has_host(address) {
             let problems = vec![format!("{address} is not a host address of its subnet {subnet}")];
             return Err(CommandError::Invalid { problems });
         }

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use model::object::{Config, Network, Secret, Subnet, Version};
-use model::spec::{ConfigSpec, Driver, NetworkSpec, SecretSpec};
+use model::spec::{ConfigSpec, Driver, NetworkSpec, SecretSpec, ServiceSpec};
 use model::{ConfigId, NetworkId, NodeId, SecretId};
 
 use super::State;
@@ -14,6 +14,7 @@ use super::transaction::Transaction;
 use crate::check;
 use crate::command::{CommandError, CommandResult, ObjectKind, ObjectRef, Response};
 use crate::refusal::found;
+use crate::released::level3;
 
 /// The first VXLAN identifier we allocate: above those of Docker's swarm mode, so that both can run
 /// on the same hosts during a migration.
@@ -166,11 +167,28 @@ impl Transaction<'_> {
         Arc::make_mut(self.state.pools.get_mut(&id)?).take(now)
     }
 
+    /// Takes the virtual address that the spec asks for, if it is free. Admission refuses one that
+    /// is not, but a rollback or a restore must not fail for it.
+    pub(super) fn take_static_address(
+        &mut self,
+        id: NetworkId,
+        spec: &ServiceSpec,
+    ) -> Option<Ipv4Addr> {
+        if level3::omits_static_addresses(self) {
+            return None;
+        }
+        let network = self.state.network(id)?;
+        let address: Ipv4Addr = spec.static_address(&network.spec.name)?.parse().ok()?;
+        let is_host = network.subnet.has_host(address);
+        let pool = self.state.pools.get_mut(&id)?;
+        (is_host && Arc::make_mut(pool).take_exact(address)).then_some(address)
+    }
+
     /// Takes an address back; it rests before it is given again.
     pub(super) fn give_back(&mut self, id: NetworkId, address: Ipv4Addr) {
         let now = self.now;
         if let Some(pool) = self.state.pools.get_mut(&id) {
-            Arc::make_mut(pool).give_back(address, now);
+            Arc::make_mut(pool).give_back_exact(address, now);
         }
     }
 

@@ -336,7 +336,9 @@ impl Transaction<'_> {
         if !requested.is_dnsrr() {
             for network in overlay_networks(template) {
                 let kept = old.vips.get(&network).copied();
-                let address = kept.or_else(|| self.take_address(network, None));
+                let address = kept
+                    .or_else(|| self.take_static_address(network, spec))
+                    .or_else(|| self.take_address(network, None));
                 let address = address.ok_or_else(|| self.exhausted(network))?;
                 vips.insert(network, address);
             }

@@ -55,6 +55,7 @@ features! {
     Incidents(V4, "health over time", Command::RecordIncident { .. });
     Operations(V4, "drains and recoveries as operations", Command::Volumes(it) if begins_composite(it));
     StackData(V4, "the record of a stack's directories and volumes", Command::RecordStackData { .. });
+    StaticAddresses(V4, "static addresses");
     VerifiedBackups(V4, "verified backups, and restores under another name");
 }
 

@@ -93,6 +93,14 @@ impl DryRun {
         let request = self.files(stack, request, options.changed_files);
         let mut left: Vec<&ServiceSpec> = request.services.iter().collect();
         left.retain(|spec| !self.spared.contains(&spec.name));
+        // A network that was refused would be reported again, as missing, for each of its services.
+        let own = request.networks.iter().map(|network| &network.name);
+        let refused = Vec::from_iter(own.filter(|name| self.state.network_named(name).is_none()));
+        left.retain(|spec| {
+            spec.effective_networks().iter().all(|it| !refused.contains(&&it.target))
+        });
+        // Static addresses are taken before any is allocated.
+        left.sort_by_key(|spec| !spec.has_static_address());
         while !left.is_empty() {
             let spec = self.next_service(&mut left);
             let container = spec.task_template.container_spec.as_ref();

@@ -81,7 +81,10 @@ pub fn restore(
     backup.networks.iter().for_each(|spec| run.network(spec));
     let accounts = secrets(&mut run, backup);
     backup.configs.iter().for_each(|spec| run.file(spec));
-    backup.services.iter().for_each(|saved| service(&mut run, saved, jobs));
+    // Static addresses are taken before any is allocated.
+    let mut services = Vec::from_iter(&backup.services);
+    services.sort_by_key(|saved| !saved.spec.has_static_address());
+    services.into_iter().for_each(|saved| service(&mut run, saved, jobs));
     if removes {
         run.remove_files(|old: &SecretSpec| backup.secrets.iter().all(|s| s.name != old.name));
         run.remove_files(|old: &ConfigSpec| backup.configs.iter().all(|c| c.name != old.name));

@@ -34,6 +34,8 @@ omissions! {
     has_loose_backups;
     /// A rotation of the authority also waits for the nodes that have left.
     awaits_departed_nodes;
+    /// A service cannot choose its virtual address.
+    omits_static_addresses;
 }
 
 /// Whether the cluster or the node's agent is too old to verify a backup.
