@@ -3,6 +3,7 @@
 //! A full name wins over a short one, and a short one over the beginning of an id. Commands that
 //! remove something take no short names: `service rm web || true` must not find another `web`.
 
+use compose::spec::service_name;
 use http::StatusCode;
 use model::api::Service;
 use serde_json::Value;
@@ -120,7 +121,7 @@ fn full_names(services: &[Service], name: &str) -> Vec<String> {
     }
     let specs = services.iter().map(|service| &service.spec);
     let own =
-        specs.filter(|it| it.stack().is_some_and(|stack| it.name == format!("{stack}_{name}")));
+        specs.filter(|it| it.stack().is_some_and(|stack| it.name == service_name(stack, name)));
     let mut found: Vec<String> = own.map(|spec| spec.name.clone()).collect();
     found.sort();
     found

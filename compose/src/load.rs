@@ -231,7 +231,7 @@ impl Loader<'_> {
         specs.bind_sources = spec::bind_sources::collect(&source, &place.dir, &mut self.problems);
         let project = spec::bind_sources::project(&source, &place.dir, &self.relative_sources);
         specs.project = Some(Box::new(project));
-        check::check_specs(&specs, &file, &mut self.problems);
+        check::check_names(&name, &file, &mut self.problems);
         self.settle_kept(&mut specs, input, &place);
         let source = match purpose {
             Purpose::Record => self.stack_source(&file, &specs, input, &place),
@@ -253,7 +253,7 @@ impl Loader<'_> {
         let own = file.located("name").filter(|_| input.stack.is_empty());
         let (name, span) = own.unwrap_or((&input.stack, file.span));
         let name = name.to_owned();
-        let fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
+        let fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
         let starts = name.chars().next().is_some_and(|c| c.is_ascii_alphanumeric());
         if name.is_empty() && purpose == Purpose::Show {
             return name;
@@ -265,7 +265,7 @@ impl Loader<'_> {
         } else if !starts || !name.chars().all(fine) {
             self.problems
                 .error(span, "name", format!("`{name}` cannot be the name of a stack"))
-                .allowed("letters, digits, `_`, `-` and `.`, a letter or digit first");
+                .allowed("letters, digits, `_` and `-`, a letter or digit first");
         }
         name
     }

@@ -162,6 +162,24 @@ fn a_link_whose_name_means_two_services_gives_none() {
 }
 
 #[test]
+fn dots_static_addresses_and_ipv6_subnets_become_what_the_cluster_accepts() {
+    let loaded = stack(
+        "services:
+  a.b: {image: x, networks: {n.m: {ipv4_address: 10.1.0.9}}}
+  c: {image: x, depends_on: [a.b]}
+networks:
+  n.m: {ipam: {config: [{subnet: 'fd00::/64'}, {subnet: 10.1.0.0/24}]}}
+",
+    );
+    assert_eq!(names(&loaded, "a-b"), ["a.b"]);
+    assert_eq!(service(&loaded, "a-b").static_address("s_n-m"), Some("10.1.0.9"));
+    assert_eq!(service(&loaded, "c").depends_on[0].service, "s_a-b");
+    let network = loaded.stack.specs.networks.iter().find(|it| it.name == "s_n-m");
+    let pools = &network.and_then(|it| it.ipam.as_ref()).expect("its pools").config;
+    assert_eq!(Vec::from_iter(pools.iter().map(|it| it.subnet.as_str())), ["10.1.0.0/24"]);
+}
+
+#[test]
 fn nothing_runs_around_the_container_whose_network_it_was_to_share() {
     for mode in ["service:vpn", "container:vpn"] {
         let text =

@@ -7,6 +7,7 @@ mod deploy;
 mod files;
 mod lease;
 mod mounts;
+mod names;
 mod network;
 mod notes;
 mod ports;
@@ -14,10 +15,11 @@ mod probes;
 mod references;
 mod service;
 
+pub use names::check_names;
+
 use crate::path::KeyPath;
 use crate::problem::{Missing, Problem, Report};
 use crate::source::{Sources, Span};
-use crate::spec::Specs;
 use crate::yaml::{Map, Node};
 
 /// The input of the checks, and the problems found.
@@ -41,7 +43,6 @@ pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
     }
     for (name, entry) in all.iter().filter(|(_, entry)| entry.node.as_map().is_some()) {
         let path = services.key(name);
-        check.name(name, entry.key, &path);
         check.service(&entry.node, &path);
         check.deploy(&entry.node, &path);
         check.mounts(&entry.node, &path);
@@ -54,31 +55,13 @@ pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
     check.cycles(all, &services);
     check.ports(all, &services);
     check.links(file, &services);
+    check.static_addresses(&services);
     check.networks(&root.key("networks"));
     check.files("secrets", &root.key("secrets"));
     check.files("configs", &root.key("configs"));
     check.volumes(&root.key("volumes"));
     check.version();
 }
-
-/// Checks the full names in the generated specs.
-pub fn check_specs(specs: &Specs, file: &Node, problems: &mut Vec<Problem>) {
-    for service in &specs.services {
-        let key = service.name.split_once('_').map_or("", |(_, key)| key);
-        // A key that is itself too long has already been reported.
-        if service.name.len() > MAX_LABEL_BYTES && key.len() <= MAX_LABEL_BYTES {
-            let entry = file.get("services").and_then(|s| s.as_map()?.get(key));
-            let span = entry.map_or(file.span, |e| e.key);
-            let message = format!("`{}` has {} characters", service.name, service.name.len());
-            problems.error(span, "services", message).allowed(format!(
-                "{MAX_LABEL_BYTES}: the name of stack and service is a DNS label"
-            ));
-        }
-    }
-}
-
-/// The longest label of a DNS name, in bytes (RFC 1035).
-const MAX_LABEL_BYTES: usize = 63;
 
 impl Report for Check<'_> {
     fn add(&mut self, problem: Problem) -> &mut Problem {
@@ -97,13 +80,6 @@ impl Check<'_> {
     /// The entries of a section.
     fn section(&self, name: &str) -> Option<&Map> {
         self.file.get(name)?.as_map()
-    }
-
-    fn name(&mut self, name: &str, span: Span, path: &KeyPath<'_>) {
-        if name.len() > MAX_LABEL_BYTES {
-            self.error(span, path, format!("the name has {} characters", name.len()))
-                .allowed(format!("{MAX_LABEL_BYTES}: it is a label of DNS names"));
-        }
     }
 }
 

@@ -117,6 +117,59 @@ secrets: {k: {}}
 }
 
 #[test]
+fn names_and_networks_that_the_managers_refuse_are_errors() {
+    for (services, network, words) in [
+        ("b_: {image: x}", "{}", "DNS does not allow"),
+        ("b.c: {image: x}, b-c: {image: x}", "{}", "the name is taken"),
+        ("", "{name: 'a b'}", "DNS does not allow"),
+        ("", "{name: host}", "every engine has a network `host`"),
+        ("", "{driver: macvlan}", "`macvlan` is not supported"),
+        ("", "{ipam: {config: [{subnet: 10.1.0.0/24}, {subnet: 10.2.0.0/24}]}}", "at most one"),
+        ("", "{ipam: {config: [{subnet: 10.1.0.0/31}]}}", "out of range"),
+        ("", "{ipam: {config: [{gateway: 10.1.0.1}]}}", "needs a subnet"),
+        (
+            "",
+            "{ipam: {config: [{subnet: 10.1.0.0/24, aux_addresses: {r: 10.2.0.1}}]}}",
+            "is not an address of",
+        ),
+    ] {
+        let lines = told(&format!(
+            "services: {{a: {{image: x, networks: [n]}}, {services}}}\nnetworks: {{n: {network}}}\n"
+        ));
+        let found = lines.iter().any(|l| l.contains(": error: ") && l.contains(words));
+        assert!(found, "{words}: {lines:#?}");
+    }
+}
+
+#[test]
+fn a_static_address_that_cannot_work_is_an_error_if_the_file_depends_on_it() {
+    for (address, own, other, severity, words) in [
+        ("10.2.0.9", "", "", "warning", "is left out"),
+        ("10.2.0.9", "", "dns: [10.2.0.9]", "error", "the file depends on"),
+        ("10.1.0.1", "", "", "warning", "gateway"),
+        ("10.1.0.9", "deploy: {endpoint_mode: dnsrr}", "dns: [10.1.0.9]", "error", "dnsrr"),
+        ("10.1.0.9", "command: [serve, '10.1.0.9:80']", "", "error", "cannot listen"),
+        ("10.1.0.9", "", "networks: {n: {ipv4_address: 10.1.0.9}}", "error", "is taken"),
+    ] {
+        let lines = told(&format!(
+            "services:
+  a:
+    image: x
+    networks: {{n: {{ipv4_address: {address}}}}}
+    {own}
+  b:
+    image: x
+    {other}
+networks: {{n: {{ipam: {{config: [{{subnet: 10.1.0.0/24}}]}}}}}}
+"
+        ));
+        let severity = format!(": {severity}: ");
+        let found = lines.iter().any(|l| l.contains(&severity) && l.contains(words));
+        assert!(found, "{words}: {lines:#?}");
+    }
+}
+
+#[test]
 fn extension_with_our_name_is_refused_only_if_it_has_our_keys() {
     for (service, severity) in [
         ("deploy: {x-schedule: nightly}", "warning"),

@@ -257,8 +257,8 @@ const NETWORK_USE_OBJECT: ValueKind = ValueKind::Object(&shape(
     &[
         field("aliases", &TEXT_SET).to("Aliases").merge(Merge::Replace),
         field("driver_opts", &WORDS_BY_KEY).to("DriverOpts"),
-        field("ipv4_address", &TEXT).noted("tasks get their addresses from the network: use names"),
-        field("ipv6_address", &TEXT).noted("tasks get their addresses from the network: use names"),
+        field("ipv4_address", &TEXT).used("it becomes the service's virtual address"),
+        field("ipv6_address", &TEXT).noted("networks have no IPv6 addresses"),
         field("link_local_ips", &TEXT_SET).noted("tasks get their addresses from the network"),
         field("mac_address", &TEXT).to("TaskTemplate.ContainerSpec.Engine.MacAddress"),
         field("interface_name", &TEXT).noted("interfaces are named by the engine"),

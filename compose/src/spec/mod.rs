@@ -12,7 +12,7 @@ mod files;
 pub(crate) mod lease;
 mod mounts;
 pub(crate) mod names;
-mod network;
+pub(crate) mod network;
 mod policy;
 mod ports;
 pub(crate) mod probes;
@@ -85,9 +85,9 @@ impl SpecSource<'_> {
         full_name(self.stack, key, self.definition(section, key))
     }
 
-    /// A name that no other stack has.
+    /// The full name of a service.
     fn scoped(&self, key: &str) -> String {
-        full_name(self.stack, key, None)
+        service_name(self.stack, key)
     }
 
     fn labels(&self, node: Option<&Node>) -> Labels {
@@ -104,6 +104,13 @@ pub(crate) fn full_name(stack: &str, key: &str, definition: Option<&Node>) -> St
         None if definition.is_some_and(is_external) => key.to_owned(),
         None => [stack, "_", key].concat(),
     }
+}
+
+/// The cluster's name for a service of a file. It is one label of DNS names, and a dot separates it
+/// from a task's slot. The key stays an alias.
+#[must_use]
+pub fn service_name(stack: &str, key: &str) -> String {
+    format!("{stack}_{}", key.replace('.', "-"))
 }
 
 /// Builds all specs. The only new problems at this stage are unreadable files and wrong labels.

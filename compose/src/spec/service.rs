@@ -29,6 +29,7 @@ pub(super) fn service(
     let deploy = node.get("deploy");
     let mut labels = source.labels(deploy);
     labels.insert(IMAGE_LABEL.to_owned(), string(node, "image"));
+    labels.extend(network::address_labels(source, node));
     ServiceSpec {
         name: source.scoped(name),
         labels,

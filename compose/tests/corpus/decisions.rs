@@ -177,6 +177,9 @@ fn of_request(difference: &Difference<'_>, text: &str) -> Option<&'static str> {
         () if path.ends_with("/BindOptions") && theirs.is_none() => "create-host-path",
         () if path.ends_with("/BindOptions/IfNew") => "create-host-path",
         () if path.ends_with("/Aliases") => "further-names",
+        () if path.contains("/Labels/swarmctl.address.") => "static-address",
+        () if path.contains("/IPAM") && text.contains("::") => "ipv6-subnet",
+        () if mine != cli && mine == cli.replace('.', "-") => "dotted-names",
         _ => return None,
     })
 }
@@ -335,6 +338,7 @@ fn of_refusal(path: &str, message: &str) -> Option<&'static str> {
         () if says("`/HOME/") && says("cannot be read") => "home",
         () if path.contains(".volumes[") && says("undefined volume") => "drive-letter",
         () if says("unknown value") => "unknown-words",
+        () if path.ends_with(".ipv4_address") => "static-address",
         () if [
             "is not a mount",
             "is not a number of CPUs",
@@ -348,6 +352,10 @@ fn of_refusal(path: &str, message: &str) -> Option<&'static str> {
             "a test cannot begin with",
             "has no address",
             "is not a subnet",
+            "the network driver",
+            "at most one IPv4 subnet",
+            "needs a subnet",
+            "every engine has a network",
             "`target` is missing",
             "has no `target`",
             "is not a port",

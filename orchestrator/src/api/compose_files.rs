@@ -64,7 +64,7 @@ fn edited(
     let Some(mut source) = newest.request.source.as_deref().cloned() else { return Ok(None) };
     // A rollback leaves a migration on its newer build; the older one would run again.
     for (name, build) in &mut source.builds {
-        let running = state.service_named(&format!("{stack}_{name}"));
+        let running = state.service_named(&compose::spec::service_name(stack, name));
         let running = running.and_then(|it| it.spec.task_template.container_spec.as_ref());
         if let Some(running) = running.filter(|it| !build.pushed && is_built(&it.image)) {
             build.image.clone_from(&running.image);

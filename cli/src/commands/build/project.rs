@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use compose::quantity::image::normal;
+use compose::spec::service_name;
 use model::built_image;
 use model::spec::ServiceSpec;
 use serde_json::Value;
@@ -67,7 +68,7 @@ impl Builder {
 
     /// The build of this image that the service runs; for a new service, the one that serves.
     pub(super) fn deployed(&self, stack: &str, running: &[ServiceSpec]) -> Option<String> {
-        let name = format!("{stack}_{}", self.service);
+        let name = service_name(stack, &self.service);
         match running.iter().find(|spec| spec.name == name) {
             Some(own) => self.build_in(own),
             None => self.serving(stack, running),
@@ -77,7 +78,7 @@ impl Builder {
     /// The build of a long-running service, or else of any.
     fn serving(&self, stack: &str, running: &[ServiceSpec]) -> Option<String> {
         let runs_once = |spec: &ServiceSpec| {
-            self.one_shots.iter().any(|name| spec.name == format!("{stack}_{name}"))
+            self.one_shots.iter().any(|name| spec.name == service_name(stack, name))
         };
         let builds =
             running.iter().filter_map(|spec| Some((runs_once(spec), self.build_in(spec)?)));
@@ -91,7 +92,7 @@ impl Builder {
         running: &[ServiceSpec],
     ) -> Vec<(String, BuiltImage)> {
         let own = self.sharers.iter().filter_map(|service| {
-            let spec = running.iter().find(|it| it.name == format!("{stack}_{service}"));
+            let spec = running.iter().find(|it| it.name == service_name(stack, service));
             let image =
                 spec.and_then(|it| self.build_in(it)).or_else(|| self.serving(stack, running))?;
             Some((service.clone(), BuiltImage { image, pushed: false }))
