@@ -84,8 +84,8 @@ fn one(base: &mut Node, over: Node, kind: &'static ValueKind, rule: Merge) {
     }
 }
 
-/// The identity of a port: the later one replaces the earlier. The address is not part of it, since
-/// an orchestrator's port is open on every address.
+/// The identity of a port: the later one replaces the earlier. The address is not part of it, so
+/// that a later file can restrict a port to an address.
 fn port_key(node: &Node) -> Option<String> {
     let published = node.get("published").and_then(Node::as_int).unwrap_or(0);
     let target = node.get("target").and_then(Node::as_int).unwrap_or(0);

@@ -107,11 +107,12 @@ fn source_with_content_is_copied_or_required_but_never_created() {
 }
 
 #[test]
-fn a_port_of_loopback_stays_there() {
+fn a_port_keeps_its_addresses() {
     let loaded = stack(
         "services:\n  a:\n    image: x\n    ports:\n      - 127.0.0.1:1:1\n      - '[::1]:2:2'\n      \
          - 127.0.0.1:3:3\n      - '[::1]:3:3'\n      - 0.0.0.0:4:4\n      - '[::]:4:4'\n      \
-         - {target: 5, published: 5, mode: host, host_ip: 127.0.0.1}\n      - 10.0.0.5:6:6\n",
+         - {target: 5, published: 5, mode: host, host_ip: 127.0.0.1}\n      - 10.0.0.5:6:6\n      \
+         - 0.0.0.0:7:7\n",
     );
     let ports = &service(&loaded, "a").endpoint_spec.as_ref().expect("ports").ports;
     let shown: Vec<String> = ports.iter().map(ToString::to_string).collect();
@@ -121,11 +122,14 @@ fn a_port_of_loopback_stays_there() {
         "127.0.0.1,::1:3->3/tcp",
         "*:4->4/tcp",
         "127.0.0.1:5->5/tcp",
-        "*:6->6/tcp",
+        "10.0.0.5:6->6/tcp",
+        "0.0.0.0:7->7/tcp",
     ];
     assert_eq!(shown, expected);
-    let lines = loaded.warnings.lines();
-    assert!(lines[0].contains("not only on 10.0.0.5") && lines.len() == 1, "{lines:?}");
+    assert!(loaded.warnings.is_empty());
+    let named = "services: {a: {image: x, ports: [{target: 1, host_ip: localhost}]}}";
+    let refused = read(named, &MemoryReader::default()).expect_err("a name is no address");
+    assert!(refused.lines()[0].contains("`localhost` is not an IP address"));
     let two =
         "services: {a: {image: x, ports: ['127.0.0.1:1:1']}, b: {image: x, ports: ['[::1]:1:1']}}";
     let refused = read(two, &MemoryReader::default()).expect_err("one port, two services");

@@ -32,6 +32,10 @@ const FEATURES: &[Feature] = &[
     ("verified backups", FeatureLevel::V4, |spec| {
         BACKUP_CHECKS.iter().any(|key| spec.labels.contains_key(&BACKUP.label(key)))
     }),
+    ("ingress ports on one address", FeatureLevel::V4, |spec| {
+        let mut ports = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
+        ports.any(|port| !port.publish_mode.is_host() && !port.host_addresses().is_empty())
+    }),
     ("canaries", FeatureLevel::V2, |spec| has_labels(spec, CANARY)),
     ("disruption budgets", FeatureLevel::V3, |spec| has_labels(spec, DISRUPTION_BUDGET)),
     ("exclusive volumes", FeatureLevel::V3, |spec| {

@@ -101,6 +101,17 @@ mod on_real_hosts {
         eventually("the link's name leads to the service", SOON, || cluster.swarmctl("m1", &get));
         assert_eq!(task(&cluster, "shop_web").expect("a task").2, web);
         assert_eq!(task(&cluster, "shop_db").expect("a task").2, second);
+
+        // A port with the address of one host is open only there, wherever the task is.
+        let bound = cluster.address("w1", 8097);
+        deploy(&format!("{FILE}    ports: ['{bound}:8000']\n"));
+        eventually("the address answers", SOON, || http("GET", &bound, "/", None));
+        for host in ["m1", "w2"] {
+            let answer = http("GET", &cluster.address(host, 8097), "/", None);
+            assert!(answer.is_err(), "{host} is open");
+        }
+        let page = ["exec", "w1", "curl", "-sf", "-m5", "http://127.0.0.1:8097/"];
+        assert!(!cluster.output(&page).status.success(), "another address of w1 is open");
     }
 
     #[test]

@@ -186,9 +186,9 @@ fn ports(document: &Value) -> Vec<PortConfig> {
                 continue;
             };
             let address = binding.get("HostIp").and_then(Value::as_str).unwrap_or_default();
-            let is_loopback = address.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+            let is_one = address.parse::<IpAddr>().is_ok_and(|address| !address.is_unspecified());
             let port = PortConfig {
-                host_ip: if is_loopback { address.to_owned() } else { String::new() },
+                host_ip: if is_one { address.to_owned() } else { String::new() },
                 protocol,
                 target_port,
                 published_port,

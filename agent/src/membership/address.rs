@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use agent_core::address::{AdvertisedAddress, HostAddresses};
+use agent_core::net::overlay::BRIDGE_PREFIX;
 use model::object::NodeDescription;
 use model::spec::Role;
 use transport::resolve;
@@ -10,6 +11,8 @@ use transport::resolve;
 use crate::config::MANAGER_PORT;
 use crate::local_store::Member;
 
+/// Bounded because every manager stores them for every host.
+const MAX_REPORTED: usize = 256;
 /// An unassigned address (RFC 5737), used to find the default route.
 const ROUTE_PROBE: &str = "192.0.2.1:9";
 
@@ -233,6 +236,15 @@ async fn advertised(
             ))
         }
     }
+}
+
+/// The addresses that a published port can be bound to. None, which means unknown, if there are too
+/// many.
+pub(super) fn reported() -> Vec<IpAddr> {
+    let own = addresses().into_iter().filter(|(name, _)| !name.starts_with(BRIDGE_PREFIX));
+    let mut own: Vec<IpAddr> = own.map(|(_, ip)| ip).collect();
+    own.sort_unstable();
+    if own.len() > MAX_REPORTED { Vec::new() } else { own }
 }
 
 /// This host's addresses and their interfaces, excluding loopback, link-local and WireGuard's.

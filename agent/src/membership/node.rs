@@ -499,6 +499,7 @@ impl NodeReconciler {
         description.trust = Some(self.identity.borrow().trust.clone());
         description.closed_ports.clone_from(&self.parts.net.closed_ports().borrow());
         description.subnets = subnets::of_this_host();
+        description.addresses = address::reported();
         let silent = self.parts.net.silent_peers();
         description.silent_peers = silent.borrow().iter().take(MAX_SILENT_PEERS).copied().collect();
         self.description.send_if_modified(|current| {

@@ -126,7 +126,7 @@ fn every_host_takes_connections_and_tasks_see_who_the_client_is() {
 }
 
 #[test]
-fn a_port_of_loopback_is_open_to_its_own_host_only() {
+fn a_port_with_addresses_is_open_only_there() {
     if !possible() {
         return;
     }
@@ -149,6 +149,10 @@ fn a_port_of_loopback_is_open_to_its_own_host_only() {
     };
     assert_eq!(only_on("127.0.0.1"), [false, false, true, false]);
     assert_eq!(only_on("127.0.0.1,::1"), [false, false, true, true]);
+    assert_eq!(only_on(&published(3).ip().to_string()), [true, true, false, false]);
+    assert_eq!(only_on(&published(1).ip().to_string()), [false; 4]);
+    assert_eq!(only_on("0.0.0.0"), [true, true, true, false]);
+    assert_eq!(only_on("::"), [false, false, false, true]);
     assert_eq!(only_on(""), [true; 4]);
 }
 

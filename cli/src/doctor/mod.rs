@@ -139,7 +139,7 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     checks.extend(kernel::judge(&kernel::KernelFacts::gather(firewall.rules.is_ok())));
     checks.push(firewall::judge(&firewall));
     let published =
-        host.orders.services.values().flat_map(|it| &it.ports).filter(|it| it.host_ip.is_empty());
+        host.orders.services.values().flat_map(|it| &it.ports).filter(|it| it.is_on_all_ipv4());
     checks.extend(firewall::judge_published(&firewall, published.map(|it| it.published_port)));
     checks.extend(addresses::check(&host));
     checks.extend(disk::check(&host));

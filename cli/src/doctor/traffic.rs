@@ -124,7 +124,7 @@ fn to_published_ports(host: &HostFacts) -> Vec<Probe> {
     let ports =
         serving.flat_map(|service| service.ports.iter().map(move |port| (&service.name, port)));
     let ports = ports
-        .filter(|(_, port)| port.protocol.effective() == Protocol::Tcp && port.host_ip.is_empty());
+        .filter(|(_, port)| port.protocol.effective() == Protocol::Tcp && port.is_on_all_ipv4());
     let probes = ports.flat_map(|(service, port)| {
         host.peers.iter().map(move |(name, address)| Probe {
             pid: None,

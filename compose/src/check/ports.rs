@@ -1,11 +1,11 @@
 //! Checks published ports for conflicts and invalid values.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use super::{Check, mappings};
 use crate::path::KeyPath;
 use crate::problem::Report;
-use crate::spec::loopback;
 use crate::yaml::{Map, Node};
 
 /// A published port of the stack: number and protocol.
@@ -46,7 +46,15 @@ impl Check<'_> {
                             format!("the service `{other}`")
                         };
                         let message = format!("{who} publishes port {}/{}", key.0, key.1);
-                        self.error(port.span, path, message).related(first.span, "first here");
+                        let is_elsewhere = port.str("host_ip") != first.str("host_ip");
+                        let problem =
+                            self.error(port.span, path, message).related(first.span, "first here");
+                        if is_elsewhere {
+                            problem.help(
+                                "a port number leads to one target on all addresses; publish \
+                                 another number",
+                            );
+                        }
                     }
                     None => {
                         let map = if on_host { &mut host } else { &mut ingress };
@@ -59,15 +67,10 @@ impl Check<'_> {
 
     fn address(&mut self, port: &Node, path: &KeyPath<'_>) {
         let address = port.str("host_ip").unwrap_or_default();
-        if matches!(address, "" | "0.0.0.0" | "::") || loopback(port).is_some() {
-            return;
+        if !address.is_empty() && address.parse::<IpAddr>().is_err() {
+            self.error(port.span, path, format!("`{address}` is not an IP address"))
+                .allowed("an address such as 127.0.0.1, 10.0.0.5 or ::1");
         }
-        let message =
-            format!("the port is open on every address of the node, not only on {address}");
-        self.warn(port.span, path, message).help(
-            "one address is one node's; write `127.0.0.1` for a port that only programs of the \
-             nodes use",
-        );
     }
 }
 

@@ -153,7 +153,6 @@ fn services(
 
 pub(crate) use engine::{is_anothers, seccomp_file};
 pub(crate) use mounts::is_implied;
-pub(crate) use ports::loopback;
 
 /// Builds only the specs with content from files, to check that these are readable.
 pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {

@@ -18,10 +18,10 @@ pub(super) fn endpoint(node: &Node) -> EndpointSpec {
     }
 }
 
-/// The address of loopback that the port is open on; `None` for every address. Another address is one node's:
-/// the service may run on others.
-pub(crate) fn loopback(port: &Node) -> Option<IpAddr> {
-    port.str("host_ip")?.parse().ok().filter(IpAddr::is_loopback)
+/// In its shortest spelling. An invalid one stays, so that the managers refuse it too.
+fn address(port: &Node) -> String {
+    let text = port.str("host_ip").unwrap_or_default();
+    text.parse::<IpAddr>().map_or_else(|_| text.to_owned(), |address| address.to_string())
 }
 
 fn port(node: &Node) -> PortConfig {
@@ -43,7 +43,7 @@ fn port(node: &Node) -> PortConfig {
             Some("host") => PublishMode::Host,
             _ => PublishMode::Unset,
         },
-        host_ip: loopback(node).map(|address| address.to_string()).unwrap_or_default(),
+        host_ip: address(node),
         ..PortConfig::default()
     }
 }
@@ -63,6 +63,12 @@ fn joined(ports: Vec<PortConfig>) -> Vec<PortConfig> {
             Some(known) if known.host_ip.split(',').any(|known| known == port.host_ip) => {}
             Some(known) => known.host_ip = format!("{},{}", known.host_ip, port.host_ip),
             None => out.push(port),
+        }
+    }
+    for port in &mut out {
+        // `0.0.0.0` and `::` together.
+        if port.addresses().into_iter().filter(IpAddr::is_unspecified).count() == 2 {
+            port.host_ip.clear();
         }
     }
     out

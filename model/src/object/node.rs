@@ -1,6 +1,7 @@
 //! A host that has joined.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -69,6 +70,10 @@ pub struct NodeDescription {
     /// The subnets in the host's routing table, which cluster networks avoid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub subnets: Vec<Subnet>,
+    /// The addresses of its interfaces, without loopback. Empty if unknown: they are reported and
+    /// stored from feature level 4 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<IpAddr>,
     /// Live nodes that do not respond through the overlay tunnel; truncated if there are many.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent_peers: BTreeSet<NodeId>,
@@ -143,6 +148,12 @@ impl NodeDescription {
     #[must_use]
     pub fn reports_volumes(&self) -> bool {
         self.capabilities.iter().any(|it| it == INVENTORY_CAPABILITY)
+    }
+
+    /// Whether it is known not to have this address.
+    #[must_use]
+    pub fn lacks(&self, address: IpAddr) -> bool {
+        !self.addresses.is_empty() && !self.addresses.contains(&address)
     }
 
     /// Whether its release has WireGuard.

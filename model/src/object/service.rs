@@ -160,9 +160,8 @@ impl Template {
     /// named such addresses when they had no effect: a running container is not replaced for one,
     /// and users are warned instead.
     pub fn leaves_open<'a>(&'a self, other: &'a Template) -> impl Iterator<Item = &'a PortConfig> {
-        let adds = |one: &PortConfig, other: &PortConfig| {
-            one.host_ip.is_empty() && !other.loopbacks().is_empty()
-        };
+        let adds =
+            |one: &PortConfig, other: &PortConfig| one.host_ip.is_empty() && other.is_on_loopback();
         let fits = |one: &PortConfig, other: &PortConfig| {
             one == other
                 || adds(one, other)

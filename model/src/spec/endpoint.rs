@@ -61,8 +61,7 @@ pub struct PortConfig {
     pub published_port: u16,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_zero")]
     pub publish_mode: PublishMode,
-    /// Ours: the only address of the host that it is open on; several are parted by commas. Absent: all. An
-    /// ingress port knows addresses of loopback only.
+    /// Ours: the only addresses of a host that it is open on, separated by commas. Absent: all.
     #[serde(
         rename = "HostIP",
         deserialize_with = "text",
@@ -79,13 +78,70 @@ fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
     Ok(value.as_str().unwrap_or_default().to_owned())
 }
 
+/// The key with the number of a port in [`PortConfig::ordered`].
+const BOUND_PORT: &str = "BoundPort";
+
 impl PortConfig {
-    /// The addresses of loopback that it is open on instead of every address. None for any other address: no
-    /// node may have it.
+    /// The addresses that it is open on; empty for all. `0.0.0.0` and `::` stand for every address
+    /// of their version of IP.
     #[must_use]
-    pub fn loopbacks(&self) -> Vec<IpAddr> {
+    pub fn addresses(&self) -> Vec<IpAddr> {
         let parsed: Result<Vec<IpAddr>, _> = self.host_ip.split(',').map(str::parse).collect();
-        parsed.ok().filter(|all| all.iter().all(IpAddr::is_loopback)).unwrap_or_default()
+        let all = parsed.unwrap_or_default();
+        let is_covered = |one: &IpAddr| {
+            !one.is_unspecified()
+                && all.iter().any(|it| it.is_unspecified() && it.is_ipv4() == one.is_ipv4())
+        };
+        all.iter().copied().filter(|it| !is_covered(it)).collect()
+    }
+
+    /// Those of its addresses that only some hosts have.
+    #[must_use]
+    pub fn host_addresses(&self) -> Vec<IpAddr> {
+        let mut addresses = self.addresses();
+        addresses.retain(|it| !it.is_loopback() && !it.is_unspecified());
+        addresses
+    }
+
+    /// Whether only programs of a host itself can reach it.
+    #[must_use]
+    pub fn is_on_loopback(&self) -> bool {
+        let addresses = self.addresses();
+        !addresses.is_empty() && addresses.iter().all(IpAddr::is_loopback)
+    }
+
+    /// Whether it is open on every IPv4 address.
+    #[must_use]
+    pub fn is_on_all_ipv4(&self) -> bool {
+        let addresses = self.addresses();
+        addresses.is_empty() || addresses.iter().any(|it| it.is_ipv4() && it.is_unspecified())
+    }
+
+    /// Whether it names an address that releases before 0.3.0 left out when they read a stack file.
+    #[must_use]
+    pub fn is_bound_beyond_loopback(&self) -> bool {
+        !self.host_ip.is_empty() && !self.is_on_loopback()
+    }
+
+    /// An ingress port as agents get it. Those before 0.3.0 would open a port with a host's address
+    /// on every address, so its number is where they do not look. They still relay to its tasks.
+    #[must_use]
+    pub fn ordered(&self) -> PortConfig {
+        let mut port = self.clone();
+        if !self.host_addresses().is_empty() {
+            port.extra.insert(BOUND_PORT.to_owned(), self.published_port.into());
+            port.published_port = 0;
+        }
+        port
+    }
+
+    /// The published number of an [ordered](Self::ordered) port.
+    #[must_use]
+    pub fn ordered_number(&self) -> Option<u16> {
+        match self.published_port {
+            0 => u16::try_from(self.extra.get(BOUND_PORT)?.as_u64()?).ok(),
+            number => Some(number),
+        }
     }
 
     /// True when both publish the same port of the container as the same port of the host.
@@ -179,12 +235,29 @@ mod tests {
         serde_json::from_str(json).expect("a port")
     }
 
+    fn on(address: &str) -> PortConfig {
+        port(&format!(r#"{{"PublishedPort":80,"HostIP":"{address}"}}"#))
+    }
+
     #[test]
     fn a_port_is_on_loopback_only_if_all_its_addresses_are() {
-        let loopbacks =
-            |address: &str| port(&format!(r#"{{"HostIP":"{address}"}}"#)).loopbacks().len();
-        assert_eq!(["127.0.0.1", "::1", "127.0.0.1,::1"].map(loopbacks), [1, 1, 2]);
-        assert_eq!(["", "0.0.0.0", "10.0.0.5", "127.0.0.1,10.0.0.5", "x"].map(loopbacks), [0; 5]);
+        let is_local = |address: &str| on(address).is_on_loopback();
+        assert_eq!(["127.0.0.1", "::1", "127.0.0.1,::1"].map(is_local), [true; 3]);
+        let others = ["", "0.0.0.0", "10.0.0.5", "127.0.0.1,10.0.0.5", "x"];
+        assert_eq!(others.map(is_local), [false; 5]);
+    }
+
+    #[test]
+    fn a_wildcard_covers_the_addresses_of_its_version_of_ip() {
+        assert_eq!(on("10.0.0.5,0.0.0.0,::1").addresses(), on("0.0.0.0,::1").addresses());
+    }
+
+    #[test]
+    fn old_agents_see_no_number_of_a_port_with_the_address_of_a_host() {
+        for (address, seen) in [("", 80), ("127.0.0.1", 80), ("0.0.0.0", 80), ("::1,fd00::5", 0)] {
+            let ordered = on(address).ordered();
+            assert_eq!((ordered.published_port, ordered.ordered_number()), (seen, Some(80)));
+        }
     }
 
     #[test]

@@ -30,6 +30,7 @@ pub mod operations;
 pub mod outcomes;
 mod placeholders;
 pub mod plan;
+mod port_addresses;
 mod port_check;
 pub mod progress;
 pub mod project;

@@ -221,7 +221,12 @@ fn networks() -> Vec<Case> {
             Body("/HostConfig/PortBindings"),
             r#"{"53/udp":[{"HostPort":""}]}"#,
         ),
-        ("ports", "ports: ['10.0.0.5:80:80']", Told("open on every address"), ""),
+        (
+            "ports",
+            "ports: ['10.0.0.5:80:80']",
+            Spec("/EndpointSpec/Ports/0/HostIP"),
+            r#""10.0.0.5""#,
+        ),
         (
             "ports",
             "ports: ['127.0.0.1:80:80']",

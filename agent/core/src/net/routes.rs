@@ -64,7 +64,7 @@ pub struct IngressRoutes {
 pub struct Port {
     pub service: ServiceId,
     pub service_name: String,
-    /// The addresses of loopback that it is open on; empty: every address of the node.
+    /// The addresses that it is open on, if this node has them; empty: every address of the node.
     pub only_on: Vec<IpAddr>,
     /// Tasks that get new connections, ordered by ID.
     pub targets: Vec<IngressBackend>,
@@ -146,9 +146,7 @@ impl IngressRoutes {
             for port in published {
                 let Some(transport) = transport(port) else { continue };
                 routes.allow_relay(service.id, (transport, port.target_port));
-                if port.published_port == 0 {
-                    continue;
-                }
+                let Some(number) = port.ordered_number() else { continue };
                 let targets = service
                     .serving()
                     .filter_map(|(task, backend)| {
@@ -156,11 +154,11 @@ impl IngressRoutes {
                         Some(IngressBackend { task: *task, place, port: port.target_port })
                     })
                     .collect();
-                let key = PublishedPort { transport, port: port.published_port };
+                let key = PublishedPort { transport, port: number };
                 routes.ports.entry(key).or_insert_with(|| Port {
                     service: service.id,
                     service_name: service.name.clone(),
-                    only_on: port.loopbacks(),
+                    only_on: port.addresses(),
                     targets,
                     is_updating: service.updating,
                 });
@@ -222,15 +220,14 @@ impl IngressRoutes {
     }
 }
 
-/// The ports that every node has open to others under these orders.
+/// The ports that nodes have open to others under these orders.
 #[must_use]
 pub fn published(orders: &Orders) -> BTreeSet<PublishedPort> {
     let ports = orders.services.values().flat_map(|service| &service.ports);
     ports
-        .filter(|port| !port.publish_mode.is_host() && port.published_port != 0)
-        .filter(|port| port.loopbacks().is_empty())
+        .filter(|port| !port.publish_mode.is_host() && !port.is_on_loopback())
         .filter_map(|port| {
-            Some(PublishedPort { transport: transport(port)?, port: port.published_port })
+            Some(PublishedPort { transport: transport(port)?, port: port.ordered_number()? })
         })
         .collect()
 }
@@ -308,6 +305,20 @@ mod tests {
         assert_eq!(routes.ports[&WEB].only_on, [IpAddr::V4(Ipv4Addr::LOCALHOST)]);
         assert_eq!(places(&routes).len(), 2, "from there it leads to every task");
         assert_eq!(published(&orders), BTreeSet::new());
+    }
+
+    #[test]
+    fn a_port_with_the_address_of_a_host_is_open_only_there() {
+        let mut orders = orders();
+        for service in orders.services.values_mut() {
+            for port in &mut std::sync::Arc::make_mut(service).ports {
+                "10.0.0.5".clone_into(&mut port.host_ip);
+                *port = port.ordered();
+            }
+        }
+        let routes = IngressRoutes::new(&orders, &[]);
+        assert_eq!(routes.ports[&WEB].only_on, [IpAddr::V4(Ipv4Addr::new(10, 0, 0, 5))]);
+        assert!(published(&orders).contains(&WEB), "the host's firewall applies to it");
     }
 
     #[test]

@@ -53,12 +53,18 @@ impl ListenerKey {
             return vec![key(IpFamily::V4, None), key(IpFamily::V6, None)];
         }
         let family = |address: &IpAddr| if address.is_ipv4() { IpFamily::V4 } else { IpFamily::V6 };
-        only_on.iter().map(|address| key(family(address), Some(*address))).collect()
+        let one = |address: &IpAddr| (!address.is_unspecified()).then_some(*address);
+        only_on.iter().map(|address| key(family(address), one(address))).collect()
     }
 
-    /// True for the companion of an IPv4 socket.
+    /// True for the companion of an IPv4 socket, and for an address that only some nodes have.
     pub(super) fn may_be_missing(self) -> bool {
-        matches!(self, ListenerKey::Published { family: IpFamily::V6, address: None, .. })
+        match self {
+            ListenerKey::Published { family, address, .. } => {
+                address.map_or(family == IpFamily::V6, |address| !address.is_loopback())
+            }
+            ListenerKey::Relay { .. } => false,
+        }
     }
 }
 

@@ -19,7 +19,7 @@ pub mod udp;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -84,8 +84,8 @@ pub struct IngressShared {
     pub http: Arc<Proxy>,
     connections: drain::TaskConnections,
     udp: Arc<udp::TaskSockets>,
-    /// The [`Listener::turn`] of each port whose connections can be offloaded.
-    turns: ArcSwap<BTreeMap<u16, Arc<AtomicUsize>>>,
+    /// The [`Listener::turn`] of each socket whose connections can be offloaded.
+    turns: ArcSwap<BTreeMap<SocketAddrV4, Arc<AtomicUsize>>>,
     max: usize,
     /// Unresponsive nodes, which are tried last.
     suspects: RecentFailures<IpAddr>,
@@ -164,7 +164,7 @@ impl Ingress {
         }
 
         self.close_others(&wanted).await;
-        // A wildcard listener would conflict with the loopback one.
+        // A wildcard listener would conflict with that of one address.
         self.inherited.retain(|it, _| matches!(it, SocketKind::Door(key) if wanted.contains(key)));
         let mut errors = Vec::new();
         for listener_key in wanted {
@@ -173,7 +173,7 @@ impl Ingress {
             }
             let Err(error) = self.open_listener(listener_key) else { continue };
             let (port, message) = match listener_key {
-                // No IPv6 on this host: nothing is missing.
+                // This host has no IPv6, or not that address: nothing is missing.
                 _ if listener_key.may_be_missing() && is_unsupported(&error) => continue,
                 ListenerKey::Published { port, .. } => (Some(port), error.to_string()),
                 ListenerKey::Relay { .. } => (None, format!("relay at {relay}: {error}")),
@@ -186,14 +186,20 @@ impl Ingress {
         errors
     }
 
-    /// The TCP ports that this process has open on all IPv4 addresses, without those of HTTP routes.
-    fn offloadable(&self) -> BTreeMap<u16, Arc<AtomicUsize>> {
+    /// The TCP sockets that this process has open for IPv4, without those of loopback and of HTTP
+    /// routes.
+    fn offloadable(&self) -> BTreeMap<SocketAddrV4, Arc<AtomicUsize>> {
         let routes = self.shared.routes.load();
         let turns = self.open.iter().filter_map(|(key, listener)| match key {
-            ListenerKey::Published { port, family: IpFamily::V4, address: None }
+            ListenerKey::Published { port, family: IpFamily::V4, address }
                 if port.transport == Transport::Tcp && !routes.http.contains_key(port) =>
             {
-                Some((port.port, listener.turn.clone()))
+                let address = match address {
+                    None => Ipv4Addr::UNSPECIFIED,
+                    Some(IpAddr::V4(address)) if !address.is_loopback() => *address,
+                    Some(_) => return None,
+                };
+                Some((SocketAddrV4::new(address, port.port), listener.turn.clone()))
             }
             ListenerKey::Published { .. } | ListenerKey::Relay { .. } => None,
         });

@@ -49,29 +49,16 @@ pub fn ports(text: &str) -> Result<Ports, String> {
     let short = port::parse(text).map_err(|e| format!("{e}; allowed: {}", port::ALLOWED))?;
     let mut configs = Vec::with_capacity(short.len());
     for port in short {
-        let port = PortConfig {
+        configs.push(PortConfig {
             protocol: protocol(port.protocol)?,
             target_port: port.target,
             published_port: port.published.unwrap_or(0),
             publish_mode: PublishMode::Ingress,
             host_ip: port.host_ip,
             ..PortConfig::default()
-        };
-        configs.push(with_known_address(port)?);
+        });
     }
     Ok(Ports(configs))
-}
-
-/// An ingress port is the same on every node, and nodes share only their loopback addresses.
-fn with_known_address(port: PortConfig) -> Result<PortConfig, String> {
-    if port.host_ip.is_empty() || port.publish_mode.is_host() || !port.loopbacks().is_empty() {
-        return Ok(port);
-    }
-    Err(format!(
-        "an ingress port is open on every address, or on 127.0.0.1 and ::1 only; for one address of the \
-         task's node: target={},published={},mode=host,host_ip={}",
-        port.target_port, port.published_port, port.host_ip
-    ))
 }
 
 fn long_port(text: &str) -> Result<PortConfig, String> {
@@ -98,7 +85,10 @@ fn long_port(text: &str) -> Result<PortConfig, String> {
             "host_ip" | "host-ip" => {
                 let _: std::net::IpAddr =
                     value.parse().map_err(|_| format!("{value} is not an IP address"))?;
-                configs.host_ip = value;
+                if !configs.host_ip.is_empty() {
+                    configs.host_ip.push(',');
+                }
+                configs.host_ip.push_str(&value);
             }
             _ => {
                 return Err(unknown(&key, &["target", "published", "protocol", "mode", "host_ip"]));
@@ -108,7 +98,7 @@ fn long_port(text: &str) -> Result<PortConfig, String> {
     if configs.target_port == 0 {
         return Err("target=PORT is missing".to_owned());
     }
-    with_known_address(configs)
+    Ok(configs)
 }
 
 fn protocol(text: &str) -> Result<Protocol, String> {
@@ -525,7 +515,8 @@ mod tests {
         assert_eq!(read("target=80,published=81,mode=host"), "81:80/tcp host");
         let wrong = |text: &str| ports(text).map(|_| ()).expect_err(text);
         assert_eq!(ports("[::1]:81:80").expect("a port").0[0].to_string(), "::1:81->80/tcp");
-        assert!(wrong("10.0.0.5:80:80").contains("mode=host,host_ip=10.0.0.5"));
+        let two = ports("target=80,host_ip=10.0.0.5,host_ip=::1").expect("a port");
+        assert_eq!(two.0[0].host_ip, "10.0.0.5,::1");
         assert!(wrong("published=80").contains("target=PORT is missing"));
         assert!(wrong("target=80,mod=host").contains("did you mean mode?"));
         assert!(wrong("target=70000").contains("not a port"));

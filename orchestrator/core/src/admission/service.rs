@@ -15,7 +15,7 @@ use crate::refusal::{Refusal, both, refuse_any};
 use crate::released::level1;
 use crate::upgrade::Feature;
 use crate::volumes::{data_loss, former, shared_writers};
-use crate::{State, outcomes};
+use crate::{State, outcomes, port_addresses};
 
 /// What the update of a service may cost, and where it takes what the client has left out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -163,6 +163,7 @@ fn validate(
     source: Source,
 ) -> Result<(Checked<ServiceSpec>, AdmittedStatus), CommandError> {
     fill_in(state, spec, old, source);
+    let of_addresses = addresses(state, spec, old, source)?;
     takeover::map_node_ids(state, spec);
     if let Some(old) = old.filter(|_| source != Source::Backup) {
         takeover::keep_tasks(state, old, spec);
@@ -190,8 +191,28 @@ fn validate(
             .warnings
             .extend(old.and_then(|old| super::dependencies::moved_port(state, old, spec)));
     }
-    automation.warnings.extend(routes.into_iter().chain(dropped));
+    automation.warnings.extend(routes.into_iter().chain(dropped).chain(of_addresses));
     Ok((checked, automation))
+}
+
+/// Settles the addresses of published ports. Returns warnings.
+fn addresses(
+    state: &State,
+    spec: &mut ServiceSpec,
+    old: Option<&Service>,
+    source: Source,
+) -> Result<Vec<String>, CommandError> {
+    if source == Source::Backup {
+        return Ok(Vec::new());
+    }
+    if let Some(text) = port_addresses::invalid(spec, old) {
+        return Err(CommandError::invalid(format!("HostIP {text} is not an IP address")));
+    }
+    let open = old
+        .filter(|_| source == Source::Stack)
+        .and_then(|it| port_addresses::keep(state, it, spec));
+    let found = open.into_iter().chain(port_addresses::missing(state, spec));
+    Ok(found.map(|(summary, remedy)| format!("{summary}. {remedy}")).collect())
 }
 
 /// What `x-backup` needs of the cluster. A backup brings its repositories along.

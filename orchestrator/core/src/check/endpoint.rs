@@ -27,13 +27,6 @@ pub(super) fn endpoint(found: &mut Findings, spec: &ServiceSpec) {
         if port.target_port == 0 {
             found.problem("EndpointSpec: a port needs a target port of 1 to 65535");
         }
-        let is_anywhere = port.host_ip.is_empty() || !port.loopbacks().is_empty();
-        if !is_anywhere && !port.publish_mode.is_host() {
-            found.warn(format!(
-                "port {}: HostIP {} has no effect in ingress mode: nodes have 127.0.0.1 and ::1 in common",
-                port.published_port, port.host_ip
-            ));
-        }
         if port.published_port == 0 {
             continue;
         }

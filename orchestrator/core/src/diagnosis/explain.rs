@@ -1,10 +1,12 @@
 //! Explains the state of a service, task or node in plain words.
 
+use std::collections::BTreeSet;
+
 use model::api::{ClusterProblem, Explanation, Verdict, WaitingTask};
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task, Trial};
 use model::reason::{Objection, Reason};
-use model::spec::{Availability, ModeKind};
+use model::spec::{Availability, ModeKind, PortConfig};
 use model::{TaskState, Timestamp};
 
 use super::managers::Members;
@@ -263,6 +265,11 @@ fn demands(state: &State, task: &Task, reason: &Reason) -> String {
         let (cores, mebibytes) = (reserved.nano_cpus as f64 / 1e9, reserved.memory_bytes >> 20);
         parts.extend((cores > 0.0).then(|| format!("reserves {cores} CPU")));
         parts.extend((mebibytes > 0).then(|| format!("reserves {mebibytes} MiB of memory")));
+    }
+    if objections.contains_key(&Objection::Constraint) {
+        let ports = service.endpoint.ports.iter().filter(|port| port.publish_mode.is_host());
+        let addresses: BTreeSet<_> = ports.flat_map(PortConfig::host_addresses).collect();
+        parts.extend(addresses.iter().map(|address| format!("needs the address {address}")));
     }
     if objections.contains_key(&Objection::HostPort) {
         let ports = service.endpoint.ports.iter().filter(|port| port.publish_mode.is_host());

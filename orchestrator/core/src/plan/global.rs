@@ -48,6 +48,7 @@ fn suitable<'a>(
         node.status.state == NodeState::Ready
             && requirements.still_suits(node)
             && requirements.runs_on(node)
+            && (held || requirements.can_bind_on(node))
             && (held || node.spec.availability == Availability::Active)
     };
     candidates.filter(|n| suits(n)).map(|n| Slot::Node(n.id)).collect()

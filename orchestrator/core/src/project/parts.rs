@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::lifecycle::Desired;
 use model::object::{Audience, AutomationStatus, Node, NodeState, RolloutState, Task};
 use model::routing::{ISSUER_LABEL, IngressSettings, NODE_LABEL, is_ingress_node};
-use model::spec::{Driver, MTU_OPTION};
+use model::spec::{Driver, MTU_OPTION, PortConfig};
 use model::wire::orders::{
     Backend, CanaryOrder, ClusterOrder, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
     PeerOrder, ServiceNetwork, ServiceOrder,
@@ -256,7 +256,7 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
         stack: template.stack.clone(),
         dnsrr,
         networks,
-        ports: ports.cloned().collect(),
+        ports: ports.map(PortConfig::ordered).collect(),
         backends,
         not_ready,
         not_ready_peers: has_not_ready_peers(service),

@@ -6,10 +6,12 @@
 
 pub mod devices;
 
+use std::net::IpAddr;
+
 use model::FeatureLevel;
 use model::object::{Node, Template};
 use model::reason::Objection;
-use model::spec::{Availability, DeviceRequest, Platform};
+use model::spec::{Availability, DeviceRequest, Platform, PortConfig};
 use model::wire::mesh::Generation;
 
 use crate::State;
@@ -22,6 +24,8 @@ pub struct TaskRequirements {
     pub claim: Claim,
     constraints: Vec<Constraint>,
     platforms: Vec<Platform>,
+    /// The engine binds its host ports to these.
+    addresses: Vec<IpAddr>,
     /// Per node; 0 means no limit.
     max_replicas: u64,
     volume_drivers: Vec<String>,
@@ -52,6 +56,7 @@ impl TaskRequirements {
                 .map(|p| p.constraints.iter().filter_map(|text| text.parse().ok()).collect())
                 .unwrap_or_default(),
             platforms: placement.map(|p| p.platforms.clone()).unwrap_or_default(),
+            addresses: template.host_ports.iter().flat_map(PortConfig::host_addresses).collect(),
             max_replicas: placement.map_or(0, |p| p.max_replicas),
             volume_drivers: template.task.mounts().filter_map(driver).collect(),
             device_requests: devices::requests(template).to_vec(),
@@ -81,13 +86,19 @@ impl TaskRequirements {
         self.platforms.is_empty() || self.platforms.iter().any(|p| runs(node, p))
     }
 
+    /// Whether a task can bind its host ports there. A running one stays while an address is gone.
+    #[must_use]
+    pub fn can_bind_on(&self, node: &Node) -> bool {
+        !self.addresses.iter().any(|address| node.description.lacks(*address))
+    }
+
     /// Why the node is unsuitable, regardless of its load.
     #[must_use]
     pub fn unsuited(&self, node: &Node) -> Option<Objection> {
         if let Some(objection) = closed(node) {
             return Some(objection);
         }
-        if !self.constraints.iter().all(|c| c.met_by(node)) {
+        if !self.constraints.iter().all(|c| c.met_by(node)) || !self.can_bind_on(node) {
             return Some(Objection::Constraint);
         }
         if !self.runs_on(node) {

@@ -159,7 +159,10 @@ impl Dispatcher {
     fn next_target(&self, flow: Flow) -> Option<Candidate> {
         let port = PublishedPort { transport: Transport::Tcp, port: flow.destination.port() };
         let (routes, turns) = (self.shared.routes.load(), self.shared.turns.load());
-        let (published, turn) = (routes.ports.get(&port)?, turns.get(&port.port)?);
+        // The kernel queues by port alone, also what is sent to an address where the port is closed.
+        let everywhere = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port.port);
+        let turn = turns.get(&flow.destination).or_else(|| turns.get(&everywhere))?;
+        let published = routes.ports.get(&port)?;
         let target =
             tcp::in_order(&self.shared, &published.targets, turn.load(Ordering::Relaxed)).next()?;
         let candidate = self.candidate(flow, target.clone(), flow.source)?;

@@ -7,6 +7,7 @@ mod dispatcher;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ impl Offload {
         shared.fast_open.set_enabled(enabled);
         let is_wanted = enabled && shared.routes.load().has_tcp();
         let ports: Option<BTreeSet<u16>> =
-            is_wanted.then(|| shared.turns.load().keys().copied().collect());
+            is_wanted.then(|| shared.turns.load().keys().map(SocketAddrV4::port).collect());
         if ports.is_none() && self.dispatcher.is_none() {
             return;
         }

@@ -17,7 +17,7 @@ use crate::progress::{Convergence, judge, warnings};
 use crate::released::level3;
 use crate::state::State;
 use crate::stateful::holds_data_or_identity;
-use crate::volumes;
+use crate::{port_addresses, volumes};
 
 /// How long a task must run after repeated failures until its slot no longer counts as crashing.
 const STABLE_AFTER: Millis = Millis::from_secs(30);
@@ -147,6 +147,10 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         conflicts.chain(backups).map(|(summary, remedy)| problem(Warning, summary, remedy)),
     );
     found.extend(without_backup(state, service));
+    let open = port_addresses::left_open(state, service);
+    for (summary, remedy) in open.into_iter().chain(port_addresses::missing(state, &service.spec)) {
+        found.push(problem(Warning, format!("{name}: {summary}."), format!("{remedy}.")));
+    }
     let mut vanished = volumes::vanished(state, service);
     vanished.retain(|(_, remedy)| {
         found.iter().all(|it| it.remedy != *remedy || it.severity != Critical)

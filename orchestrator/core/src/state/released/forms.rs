@@ -37,6 +37,7 @@ without! {
     it: NodeDescription {
         level2 => it.conditions = HostConditions::default();
         level3 => it.mesh.iter_mut().for_each(|report| report.filtered.clear());
+        level3 => it.addresses.clear();
     }
     it: NodeOrder { level3 => it.copies.clear(); }
     it: Operation { level3 => it.author = None; }
