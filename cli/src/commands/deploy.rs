@@ -127,6 +127,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     let (logins, unchecked) = args.images.pin(client, stack, &mut specs).await?;
     let mut request: model::api::StackRequest = specs.into();
     request.source = loaded.source.map(Box::new);
+    super::old_leader::keep_open(client, &mut request.services).await?;
     if args.plan {
         let plan = plan::plan(client, stack, request, &args.query(), &logins).await?;
         let changes = plan.show(args.format)?;

@@ -39,6 +39,7 @@ use crate::plan::{Liveness, PlanLimits, WorkQueue, heartbeat_timeout, plan, read
 use crate::project::Projector;
 use crate::released::Lower;
 use crate::released::level2::IgnoredEnds;
+use crate::released::level3;
 use coalescer::Coalescer;
 use inventories::Inventories;
 
@@ -77,6 +78,8 @@ pub struct LeaderState {
     commands: Vec<Command>,
     /// The latest description of each node, until a round takes it.
     descriptions: BTreeMap<NodeId, NodeDescription>,
+    /// Descriptions whose addresses the level does not store yet. Agents send only changes.
+    deferred: BTreeMap<NodeId, NodeDescription>,
     /// The nodes that have sent an ordinary heartbeat since the last round.
     present: BTreeSet<NodeId>,
     inventories: Inventories,
@@ -382,6 +385,13 @@ impl LeaderState {
         frames: &mut Vec<OutgoingFrame>,
     ) -> Option<Batch> {
         let mut descriptions = std::mem::take(&mut self.descriptions);
+        self.deferred.retain(|node, _| !descriptions.contains_key(node));
+        if level3::omits_addresses(state) {
+            let with_addresses = descriptions.iter().filter(|(_, it)| !it.addresses.is_empty());
+            self.deferred.extend(with_addresses.map(|(node, it)| (*node, it.clone())));
+        } else {
+            descriptions.append(&mut self.deferred);
+        }
         let mut commands = Vec::new();
         descriptions.retain(|node, description| {
             let command = self.describe(state, *node, description.clone());

@@ -36,6 +36,8 @@ omissions! {
     awaits_departed_nodes;
     /// A service cannot choose its virtual address.
     omits_static_addresses;
+    /// The addresses of nodes are not stored.
+    omits_addresses;
 }
 
 /// Whether the cluster or the node's agent is too old to verify a backup.
