@@ -78,6 +78,9 @@ pub struct StackSource {
     pub filled_mounts: BTreeSet<String>,
     /// By the service's name in the files.
     pub builds: BTreeMap<String, SourceBuild>,
+    /// The specs have all addresses of ports. Releases before 0.3.0 kept only those of loopback.
+    #[serde(skip_serializing_if = "super::is_zero")]
+    pub has_port_addresses: bool,
 }
 
 /// A Compose file as it was written.

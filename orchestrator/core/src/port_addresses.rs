@@ -100,7 +100,8 @@ fn requested<'a>(request: &'a StackRequest, name: &str) -> impl Iterator<Item = 
 
 /// If so, its client has left out no address.
 fn has_addresses(request: &StackRequest) -> bool {
-    request.services.iter().flat_map(ports).any(PortConfig::is_bound_beyond_loopback)
+    request.source.as_ref().is_some_and(|it| it.has_port_addresses)
+        || request.services.iter().flat_map(ports).any(PortConfig::is_bound_beyond_loopback)
 }
 
 fn is_open(service: &Service, port: &PortConfig) -> bool {

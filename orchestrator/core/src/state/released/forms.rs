@@ -42,7 +42,10 @@ without! {
     it: NodeOrder { level3 => it.copies.clear(); }
     it: Operation { level3 => it.author = None; }
     it: Option<Mesh> { level2 => *it = None; }
-    it: StackRequest { level2 => it.source = None; }
+    it: StackRequest {
+        level2 => it.source = None;
+        level3 => it.source.iter_mut().for_each(|source| source.has_port_addresses = false);
+    }
     it: Volume {
         level3 => (it.generation, it.lacks, it.dropped_at, it.global_claim) = (None, None, None, None);
         level3 => it.is_file = false;
