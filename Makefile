@@ -119,6 +119,11 @@ test-upgrade: ## a cluster of each release, upgraded host by host under load (as
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
 	@scripts/test-upgrade.sh
 
+.PHONY: test-released
+test-released: ## the repository, backups and disks of release 0.2.0, restored with this build (as root; BINS=DIR)
+	@scripts/install-deps.sh tests
+	@BINS='$(BINS)' scripts/test-released.sh
+
 FAULTS ?= 200
 SEED ?= 1
 .PHONY: test-databases
