@@ -335,7 +335,7 @@ impl Loader<'_> {
     fn undecodable(&mut self, name: &str, bytes: &[u8], error: &EncodingError) {
         let at = match error {
             EncodingError::NotUtf8 { at, .. } | EncodingError::Control { at, .. } => *at,
-            EncodingError::TooLarge(_) | EncodingError::NotUtf16 => 0,
+            EncodingError::TooLarge | EncodingError::NotUtf16 => 0,
         };
         let shown = String::from_utf8_lossy(&bytes[..bytes.len().min(64 * 1024)]).into_owned();
         let shown = shown.replace('\0', "␀");

@@ -367,3 +367,14 @@ fn volumes_from_refuses_anonymous_volumes() {
         assert_eq!(problems.map(|it| it.contains("cannot be shared")), is_refused.then_some(true));
     }
 }
+
+#[test]
+fn tagged_merge_key_disabled_test_and_days_are_accepted() {
+    let loaded = stack(
+        "x-base: &base {image: x}\nservices:\n  a:\n    !!merge <<: *base\n    \
+         healthcheck: {test: ready, disable: true}\n    stop_grace_period: 1d1s\n",
+    );
+    let container = container(&loaded, "a");
+    assert_eq!(container.healthcheck.as_ref().expect("a check").test, ["NONE"]);
+    assert_eq!(container.stop_grace_period, Some(86_401_000_000_000));
+}

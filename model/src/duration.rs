@@ -6,6 +6,18 @@
 /// # Errors
 /// A parse error, with an optional suggestion.
 pub fn parse(text: &str) -> Result<i64, DurationError> {
+    parse_units(text, false)
+}
+
+/// As [`parse`], with `d` and `w` too. Not for labels, which managers of every release must read alike.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_with_days(text: &str) -> Result<i64, DurationError> {
+    parse_units(text, true)
+}
+
+fn parse_units(text: &str, has_days: bool) -> Result<i64, DurationError> {
     let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
     if rest == "0" {
         return Ok(0);
@@ -30,6 +42,8 @@ pub fn parse(text: &str) -> Result<i64, DurationError> {
             "s" => 1_000_000_000,
             "m" => 60_000_000_000,
             "h" => 3_600_000_000_000,
+            "d" if has_days => 86_400_000_000_000,
+            "w" if has_days => 604_800_000_000_000,
             "" => return Err(DurationError::NoUnit(number.to_owned())),
             "d" | "w" => {
                 let factor = if unit == "d" { 24 } else { 168 };

@@ -77,7 +77,7 @@ pub(super) fn number(node: &Node) -> Outcome<Value> {
 }
 
 pub(super) fn duration(node: &Node) -> Outcome<Value> {
-    const ALLOWED: &str = "a duration such as 10s, 1m30s, 500ms (units h, m, s, ms, us)";
+    const ALLOWED: &str = "a duration such as 10s, 1m30s, 500ms (units w, d, h, m, s, ms, us)";
     match &node.value {
         Value::Str(text) => match nanos(text, ALLOWED)? {
             ..0 => Err(Invalid::new(format!("`{text}` is negative"), ALLOWED)),
@@ -99,7 +99,7 @@ pub(super) fn micros(node: &mut Node) -> Outcome<Value> {
 }
 
 fn nanos(text: &str, allowed: &str) -> Outcome<i64> {
-    duration::parse(text).map_err(|error| {
+    duration::parse_with_days(text).map_err(|error| {
         Invalid::new(format!("`{text}` is not a duration: {error}"), allowed).help(error.help())
     })
 }

@@ -65,11 +65,6 @@ impl Check<'_> {
         let Some(health) = service.get("healthcheck") else { return };
         let path = path.key("healthcheck");
         let words = health.strings("test");
-        if health.flag("disable") && !words.is_empty() && words != ["NONE"] {
-            let span = health.get("disable").map_or(health.span, |n| n.span);
-            let message = "`disable` and `test` contradict each other";
-            self.error(span, path, message).help("keep one of the two");
-        }
         if let (Some(first), Some(test)) = (words.first(), health.get("test"))
             && !matches!(first.as_str(), "NONE" | "CMD" | "CMD-SHELL")
         {

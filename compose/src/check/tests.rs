@@ -68,7 +68,7 @@ fn every_fault_is_told_at_its_place() {
         ("environment: {PY: 3.10}", "3:23", "becomes `3.1`"),
         ("imag: y", "3:5", "did you mean `image`?"),
         ("replicas: 3", "3:5", "`replicas` belongs under `deploy`"),
-        ("stop_grace_period: 1d", "3:24", "write `24h`"),
+        ("stop_grace_period: 1y", "3:24", "unknown unit `y`"),
         ("tty: 3", "3:10", "allowed: true or false"),
         ("ulimits: {nofile: {soft: 3, hard: 2}}", "3:15", "above the hard one"),
         ("build: .", "3:5", "note: services.a.build: `build` is left out"),

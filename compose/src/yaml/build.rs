@@ -314,7 +314,11 @@ fn key_of(node: Node, text: &str, problems: &mut Vec<Problem>) -> Key {
     let (start, end) = (node.span.start as usize, node.span.end as usize);
     let source = || text.get(start..end).unwrap_or("");
     match node.value {
-        Value::Str(name) if name == "<<" && source() == "<<" => Key::Merge(node.span),
+        Value::Str(name)
+            if name == "<<" && (source() == "<<" || source().starts_with("!!merge")) =>
+        {
+            Key::Merge(node.span)
+        }
         Value::Str(name) => Key::Text(name, node.span),
         Value::List(_) | Value::Map(_) => {
             let after = text.get(node.span.start as usize..).unwrap_or("");

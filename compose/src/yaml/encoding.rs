@@ -7,8 +7,8 @@ pub const MAX_FILE_SIZE: usize = 1024 * 1024;
 /// Why bytes are not text, and at which byte.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
-    #[error("the file has {0} bytes; at most {MAX_FILE_SIZE} are read")]
-    TooLarge(usize),
+    #[error("the file is larger than {MAX_FILE_SIZE} bytes")]
+    TooLarge,
     #[error("byte {at} (0x{byte:02x}) is not UTF-8")]
     NotUtf8 { at: usize, byte: u8 },
     #[error("the file is not valid UTF-16")]
@@ -22,10 +22,7 @@ pub enum EncodingError {
 /// # Errors
 /// When the bytes are too many, no text, or hold a control character that YAML forbids.
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
-    if bytes.len() > MAX_FILE_SIZE {
-        return Err(EncodingError::TooLarge(bytes.len()));
-    }
-    let text = unicode(bytes)?;
+    let text = decode_text(bytes)?;
     // Nearly every text is of these bytes only.
     if all(text.as_bytes(), |b| matches!(b, b'\n' | b'\r' | b'\t' | b' '..=b'~')) {
         return Ok(text);
@@ -34,6 +31,14 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
         Some((at, c)) => Err(EncodingError::Control { at, code: u32::from(c) }),
         None => Ok(text),
     }
+}
+
+/// As [`decode`], for a file that is not YAML.
+///
+/// # Errors
+/// When the bytes are too many, or no text.
+pub fn decode_text(bytes: &[u8]) -> Result<String, EncodingError> {
+    if bytes.len() > MAX_FILE_SIZE { Err(EncodingError::TooLarge) } else { unicode(bytes) }
 }
 
 /// Decodes a non-YAML file in any common encoding. If the encoding was guessed, also returns the

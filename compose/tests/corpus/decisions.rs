@@ -307,6 +307,7 @@ pub fn accepted_by(reason: &str) -> Option<&'static str> {
             "shell-dollars"
         }
         () if has("invalid reference format") || has("interpolation format") => "nested-defaults",
+        () if has("unknown unit") => "plain-meaning",
         () if has("+Inf") => "infinity",
         () if has("conflicting parameters") => "config",
         () if has("test and disable") => "health-merged",
