@@ -12,7 +12,7 @@ use model::object::Goal;
 use transport::sealed;
 
 use self::file::Output;
-use super::common::read_limited;
+use super::common::{read_limited, read_text};
 use crate::UsageError;
 use crate::client::Client;
 use crate::wait;
@@ -89,17 +89,37 @@ const MIN_PASSPHRASE_LENGTH: usize = 12;
 const MAX_BACKUP_SIZE: u64 = 64 << 20;
 
 impl Passphrase {
-    fn read(&self) -> anyhow::Result<Option<String>> {
+    /// The file's first line.
+    fn line(&self) -> anyhow::Result<Option<String>> {
         let Some(file) = &self.passphrase_file else { return Ok(None) };
-        let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
-        let line = text.lines().next().unwrap_or_default().to_owned();
+        let text = read_text(file).with_context(|| file.display().to_string())?;
+        Ok(Some(text.lines().next().unwrap_or_default().to_owned()))
+    }
+
+    /// The passphrase of a new backup.
+    fn read(&self) -> anyhow::Result<Option<String>> {
+        let Some((file, line)) = self.passphrase_file.as_ref().zip(self.line()?) else {
+            return Ok(None);
+        };
         anyhow::ensure!(
-            line.chars().count() >= MIN_PASSPHRASE_LENGTH,
+            line.trim().chars().count() >= MIN_PASSPHRASE_LENGTH,
             "{}: a passphrase has at least {MIN_PASSPHRASE_LENGTH} characters, in its first line",
             file.display()
         );
-        Ok(Some(line))
+        Ok(Some(line.trim().to_owned()))
     }
+}
+
+/// Clients up to 0.2.0 seal with the line as it is, with its blanks and the file's byte order mark.
+fn unseal(bytes: &[u8], line: &str) -> Result<Vec<u8>, sealed::OpenError> {
+    let mut forms = vec![line.trim(), line];
+    forms.dedup();
+    let marked = forms.iter().map(|form| format!("\u{feff}{form}"));
+    let mut opened = Err(sealed::OpenError::Wrong);
+    for passphrase in forms.iter().copied().map(str::to_owned).chain(marked) {
+        opened = opened.or_else(|_| sealed::open(bytes, &passphrase));
+    }
+    opened
 }
 
 /// Writes a backup.
@@ -211,9 +231,9 @@ fn read(args: &RestoreArgs) -> anyhow::Result<Backup> {
         bytes.len() as u64 <= MAX_BACKUP_SIZE,
         "{file}: larger than {MAX_BACKUP_SIZE} bytes"
     );
-    let bytes = match (sealed::is_sealed(&bytes), args.passphrase.read()?) {
+    let bytes = match (sealed::is_sealed(&bytes), args.passphrase.line()?) {
         (false, _) => bytes,
-        (true, Some(passphrase)) => sealed::open(&bytes, &passphrase).context(file.clone())?,
+        (true, Some(line)) => unseal(&bytes, &line).context(file.clone())?,
         (true, None) => anyhow::bail!("{file} is sealed: --passphrase-file FILE opens it"),
     };
     let not_a_backup = || format!("{file} is not a backup");
@@ -223,4 +243,15 @@ fn read(args: &RestoreArgs) -> anyhow::Result<Backup> {
         "{file} has format {format}, this program reads {BACKUP_FORMAT}: a newer swarmctl wrote it"
     );
     serde_json::from_slice(&bytes).with_context(not_a_backup)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_sealed_with_a_mark_and_blanks_opens() {
+        let bytes = sealed::seal(b"state", "\u{feff}correct horse ").expect("sealed");
+        assert_eq!(unseal(&bytes, "correct horse ").expect("opened"), b"state");
+    }
 }

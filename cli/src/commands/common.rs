@@ -5,6 +5,7 @@ use std::path::Path;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use compose::yaml::encoding::{MAX_FILE_SIZE, decode_text};
 use serde::Serialize;
 
 use super::watch::WatchArgs;
@@ -191,20 +192,25 @@ where
 pub(super) const ROLES: &[&str] = &["worker", "manager"];
 pub(super) const AVAILABILITIES: &[&str] = &["active", "pause", "drain"];
 
-/// The trimmed text of a file, or of standard input for `-`.
-pub(super) fn read_trimmed(path: &Path) -> io::Result<String> {
-    let text =
-        if path == "-" { io::read_to_string(io::stdin()) } else { std::fs::read_to_string(path) };
-    Ok(text?.trim_start_matches('\u{feff}').trim().to_owned())
+/// The text of a small file, or of standard input for `-`, in the encodings that editors save.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    let bytes = read_limited(path, MAX_FILE_SIZE as u64 + 1)?;
+    decode_text(&bytes).map_err(io::Error::other)
+}
+
+/// The same without surrounding white space.
+pub(crate) fn read_trimmed(path: &Path) -> io::Result<String> {
+    Ok(read_text(path)?.trim().to_owned())
 }
 
 /// The first `limit` bytes of a file, or of standard input for `-`.
-pub(super) fn read_limited(name: &str, limit: u64) -> io::Result<Vec<u8>> {
+pub(super) fn read_limited(path: impl AsRef<Path>, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    match name {
-        "-" => io::stdin().take(limit).read_to_end(&mut bytes)?,
-        _ => std::fs::File::open(name)?.take(limit).read_to_end(&mut bytes)?,
-    };
+    if path.as_ref() == Path::new("-") {
+        io::stdin().take(limit).read_to_end(&mut bytes)?;
+    } else {
+        std::fs::File::open(path)?.take(limit).read_to_end(&mut bytes)?;
+    }
     Ok(bytes)
 }
 

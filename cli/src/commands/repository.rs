@@ -92,6 +92,16 @@ fn read(file: &Path) -> anyhow::Result<String> {
     read_trimmed(file).with_context(|| file.display().to_string())
 }
 
+/// A value without its quotes and comment. Dollar signs and backslashes may belong to a key.
+fn bare(value: &str) -> &str {
+    let quoted = ['"', '\''].into_iter().find_map(|quote| {
+        let (inner, rest) = value.trim().strip_prefix(quote)?.split_once(quote)?;
+        (rest.is_empty() || rest.trim_start().starts_with('#')).then_some(inner)
+    });
+    let uncommented = value.split_once(" #").map_or(value, |(before, _)| before);
+    quoted.unwrap_or_else(|| uncommented.trim().trim_matches(['"', '\'']))
+}
+
 impl AccessArgs {
     pub(super) fn read(&self) -> anyhow::Result<RepositoryAccess> {
         let optional = |file: &Option<PathBuf>| file.as_deref().map_or(Ok(String::new()), read);
@@ -106,7 +116,7 @@ impl AccessArgs {
                 .trim_start_matches("export ")
                 .split_once('=')
                 .with_context(|| format!("--env-file, line {number}: expected NAME=VALUE"))?;
-            Ok((key.trim().to_owned(), value.trim().trim_matches(['"', '\'']).to_owned()))
+            Ok((key.trim().to_owned(), bare(value).to_owned()))
         });
         Ok(RepositoryAccess {
             url: self.url.trim_end_matches('/').to_owned(),
@@ -180,4 +190,19 @@ fn table(all: &[RepositoryStatus]) -> Table {
         );
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn value_loses_only_its_quotes_and_comment() {
+        for (written, value) in [
+            ("\"abc\" # prod", "abc"),
+            ("abc # prod", "abc"),
+            ("'a # b'", "a # b"),
+            ("a$b#c", "a$b#c"),
+        ] {
+            assert_eq!(super::bare(written), value);
+        }
+    }
 }

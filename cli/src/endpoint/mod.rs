@@ -15,6 +15,7 @@ use rustls::pki_types::pem::PemObject as _;
 use transport::tls;
 
 use crate::UsageError;
+use crate::commands::common::read_trimmed;
 use crate::endpoint::contexts::{Contexts, KnownCluster};
 
 /// The default API address.
@@ -136,9 +137,8 @@ impl ApiEndpoint {
         };
         chosen.token = match &chosen.credentials.token_file {
             Some(file) => {
-                let text =
-                    std::fs::read_to_string(file).map_err(|error| UsageError::file(file, error))?;
-                Some(Token(text.trim_start_matches('\u{feff}').trim().to_owned()))
+                let text = read_trimmed(file).map_err(|error| UsageError::file(file, error))?;
+                Some(Token(text))
             }
             None => env("SWARMCTL_TOKEN").map(Token).or_else(|| contexts.session(&chosen.host)),
         };

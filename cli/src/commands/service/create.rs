@@ -15,7 +15,7 @@ use super::update::replace;
 use super::values::{self, Ports};
 use crate::UsageError;
 use crate::client::Client;
-use crate::commands::common::label;
+use crate::commands::common::{label, read_text};
 use crate::commands::login::HEADER;
 use crate::wait;
 
@@ -253,8 +253,7 @@ impl CreateArgs {
 /// Parses an env file like docker: one variable per line, and everything after `=` is the value.
 fn variables(path: &std::path::Path) -> anyhow::Result<Vec<String>> {
     let place = path.display();
-    let text = std::fs::read_to_string(path)
-        .map_err(|e| UsageError(format!("--env-file {place}: {e}")))?;
+    let text = read_text(path).map_err(|e| UsageError(format!("--env-file {place}: {e}")))?;
     let mut found = Vec::new();
     let mut wrong = Vec::new();
     for (number, line) in text.lines().enumerate() {
