@@ -117,6 +117,10 @@ impl Draft {
         match flag.to {
             ComposeTarget::Text(key) => self.set(key, text(value)),
             ComposeTarget::Bool(key) => self.set(key, Value::Bool(value != "false")),
+            // `docker run` takes the values literally.
+            ComposeTarget::Item(key @ "env_file") => {
+                self.push(key, map([("path", text(value)), ("format", text("raw"))]));
+            }
             ComposeTarget::Item(key) => self.push(key, text(value)),
             ComposeTarget::Under(outer, inner) => self.set_under(outer, inner, text(value)),
             ComposeTarget::Nothing(reason) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::interpolate::template::{Lookup, substitute};
-use crate::problem::{Problem, Report};
+use crate::problem::{Problem, Report, Severity};
 use crate::quantity::split_optional;
 use crate::source::{SourceId, Span, to_u32};
 
@@ -30,27 +30,89 @@ pub fn parse(
     lookup: Lookup<'_>,
     problems: &mut Vec<Problem>,
 ) -> Vec<Variable> {
+    check_line_ends(text, source, problems);
+    match form {
+        Form::Raw => raw(text, source, problems).into_iter().map(|(it, _)| it).collect(),
+        Form::Dotenv => Dotenv::new(text, source, lookup, problems).run(),
+    }
+}
+
+fn check_line_ends(text: &str, source: SourceId, problems: &mut Vec<Problem>) {
     if let Some(at) = text.trim_end().find('\r').filter(|_| !text.trim_end().contains('\n')) {
         let span = Span { source, start: 0, end: to_u32(at) };
         let message = "lines end with CR alone, so the file is read as one line";
         problems.warn(span, "", message).help("save it with LF or CRLF line ends");
     }
-    match form {
-        Form::Raw => raw(text, source, lookup, problems),
-        Form::Dotenv => {
-            let (done, places) = (Vec::new(), BTreeMap::new());
-            let room = MAX_BYTES;
-            Dotenv { text, source, at: 0, lookup, problems, done, places, room }.run()
-        }
+}
+
+/// The variables of a file that the docker CLI and Compose may read differently.
+#[derive(Default)]
+pub(crate) struct Readings {
+    pub(crate) chosen: Vec<Variable>,
+    pub(crate) other: Vec<Variable>,
+}
+
+impl Readings {
+    pub(crate) fn same(variables: Vec<Variable>) -> Readings {
+        Readings { other: variables.clone(), chosen: variables }
     }
 }
 
-fn raw(
+/// Reads a file of the short syntax in both ways. The literal one is chosen unless `is_plain`, or if
+/// Compose would refuse the file. `earlier` has the variables of the service's earlier files.
+pub(crate) fn parse_short(
     text: &str,
     source: SourceId,
+    is_plain: bool,
     lookup: Lookup<'_>,
+    earlier: Lookup<'_>,
     problems: &mut Vec<Problem>,
-) -> Vec<Variable> {
+) -> Readings {
+    check_line_ends(text, source, problems);
+    let (mut of_literal, mut of_compose) = (Vec::new(), Vec::new());
+    let mut reader = Dotenv::new(text, source, lookup, &mut of_compose);
+    (reader.earlier, reader.is_exact) = (earlier, true);
+    let composed = reader.run();
+    let mut literal = Vec::new();
+    let values: BTreeMap<_, _> = composed.iter().map(|(name, value)| (name, value)).collect();
+    let lines = raw(text, source, &mut of_literal);
+    let last: BTreeMap<_, _> = lines.iter().map(|((name, _), span)| (name, *span)).collect();
+    for ((name, written), span) in &lines {
+        let bare = written.as_deref().and_then(unquoted);
+        let value = bare.map(str::to_owned).or_else(|| written.clone());
+        if last.get(name) == Some(span) && values.get(name) != Some(&&value) {
+            let message = format!("the value of `{name}` is taken literally, unlike in Compose");
+            of_literal.warn(*span, "", message).help(AS_COMPOSE);
+        } else if bare.is_some() {
+            let message = format!("the quotes around the value of `{name}` are dropped");
+            of_literal.warn(*span, "", message).about(name);
+        }
+        literal.push((name.clone(), value));
+    }
+    let refusal = of_compose.iter().find(|it| it.severity == Severity::Error);
+    if is_plain {
+        let Some(refusal) = refusal else {
+            problems.append(&mut of_compose);
+            return Readings { chosen: composed, other: literal };
+        };
+        let message = format!("{}, so all values of the file are taken literally", refusal.message);
+        problems.warn(refusal.span, "", message).maybe_help(refusal.help.clone());
+    }
+    problems.append(&mut of_literal);
+    Readings { chosen: literal, other: composed }
+}
+
+/// The text inside quotes that enclose the entire value.
+fn unquoted(value: &str) -> Option<&str> {
+    let value = value.trim_end();
+    ['"', '\''].into_iter().find_map(|quote| {
+        let inner = value.strip_prefix(quote)?.strip_suffix(quote)?;
+        (!inner.contains(quote)).then_some(inner)
+    })
+}
+
+/// Each variable with its line.
+fn raw(text: &str, source: SourceId, problems: &mut Vec<Problem>) -> Vec<(Variable, Span)> {
     let mut out = Vec::new();
     let mut start = 0;
     for full in text.split_inclusive('\n') {
@@ -62,14 +124,7 @@ fn raw(
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let is_known = |name: &str| {
-            lookup(name).is_some() || out.iter().any(|(known, _): &Variable| known == name)
-        };
         let (name, value) = split_optional(line, '=');
-        if let Some(what) = value.and_then(|value| kept_as_is(value, &is_known)) {
-            let message = format!("{what} stays in the value as it is written");
-            problems.warn(span, "", message).help(AS_COMPOSE);
-        }
         let (bare, exported) = match name.strip_prefix("export ") {
             Some(rest) => (rest.trim(), true),
             None => (name.trim_end_matches([' ', '\t']), false),
@@ -81,7 +136,7 @@ fn raw(
                 .error(span, "", format!("the name `{name}` has a blank in it"))
                 .allowed("NAME=value");
         } else if bare == name {
-            out.push((name.to_owned(), value.map(str::to_owned)));
+            out.push(((name.to_owned(), value.map(str::to_owned)), span));
         } else {
             // `NAME = value` and `export NAME=value`, as Compose reads them.
             let what = if exported { "the word `export`" } else { "the blank before `=`" };
@@ -89,7 +144,7 @@ fn raw(
                 .warn(span, "", format!("{what} of `{bare}` has no effect and is dropped"))
                 .allowed("NAME=value");
             let value = value.map(|v| if exported { v } else { v.trim_start_matches([' ', '\t']) });
-            out.push((bare.to_owned(), value.map(str::to_owned)));
+            out.push(((bare.to_owned(), value.map(str::to_owned)), span));
         }
     }
     out
@@ -129,39 +184,16 @@ pub(crate) const AS_COMPOSE: &str =
     "to have the file read as Compose reads it: `env_file: [{path: FILE, required: true}]`";
 pub(crate) const NAME_OF_FILE: &str = "FILE";
 
-/// Syntax in a value that Compose would interpret. A dollar sign may belong to a password: without
-/// braces it begins a variable only if there is one of that name.
-fn kept_as_is(value: &str, is_known: &dyn Fn(&str) -> bool) -> Option<&'static str> {
-    let value = value.trim_start();
-    let quote = value.chars().next().filter(|c| ['"', '\''].contains(c));
-    if quote.is_some_and(|quote| !value[1..].contains(quote)) {
-        return Some("an open quote");
-    }
-    if quote == Some('\'') {
-        return None;
-    }
-    let names = value.split('$').skip(1).map(|rest| {
-        let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        &rest[..end.unwrap_or(rest.len())]
-    });
-    if value.contains("${") || names.into_iter().any(is_known) {
-        return Some("a variable");
-    }
-    if quote.is_some() {
-        let escapes = ["\\n", "\\t", "\\r", "\\\""];
-        return escapes.iter().any(|e| value.contains(e)).then_some("a backslash");
-    }
-    if value.contains(" #") || value.contains("\t#") {
-        return Some("a comment");
-    }
-    value.ends_with([' ', '\t']).then_some("trailing whitespace")
-}
-
 struct Dotenv<'t, 'p> {
     text: &'t str,
     source: SourceId,
     at: usize,
     lookup: Lookup<'p>,
+    /// For names that neither `lookup` nor this file has.
+    earlier: Lookup<'p>,
+    /// Only ` #` after a value begins a comment, as in Compose. Running services have values from
+    /// `.env` that end at other comments too.
+    is_exact: bool,
     problems: &'p mut Vec<Problem>,
     done: Vec<Variable>,
     /// Where in `done` the last value of each name is.
@@ -170,7 +202,29 @@ struct Dotenv<'t, 'p> {
     room: usize,
 }
 
-impl Dotenv<'_, '_> {
+impl<'t, 'p> Dotenv<'t, 'p> {
+    fn new(
+        text: &'t str,
+        source: SourceId,
+        lookup: Lookup<'p>,
+        problems: &'p mut Vec<Problem>,
+    ) -> Self {
+        let (done, places, room) = (Vec::new(), BTreeMap::new(), MAX_BYTES);
+        let earlier = lookup;
+        Dotenv {
+            text,
+            source,
+            at: 0,
+            lookup,
+            earlier,
+            is_exact: false,
+            problems,
+            done,
+            places,
+            room,
+        }
+    }
+
     fn run(mut self) -> Vec<Variable> {
         loop {
             self.take(char::is_whitespace);
@@ -205,8 +259,15 @@ impl Dotenv<'_, '_> {
         if let Some(quote @ ('\'' | '"')) = self.peek() {
             return self.quoted(quote);
         }
-        let value = cut_comment(self.rest_of_line()).trim_end().to_owned();
-        self.fill(&value, start)
+        let line = self.rest_of_line().to_owned();
+        let exact = line.split_once(" #").map_or(line.as_str(), |(value, _)| value).trim_end();
+        let value = if self.is_exact { exact } else { cut_comment(&line).trim_end() };
+        if value != exact {
+            let span = self.span_from(start);
+            let message = "`#` begins a comment here, but Compose takes it for part of the value";
+            self.problems.warn(span, "", message).help("put the value in quotes");
+        }
+        self.fill(value, start)
     }
 
     fn quoted(&mut self, quote: char) -> String {
@@ -244,12 +305,22 @@ impl Dotenv<'_, '_> {
         if quote == '"' { self.fill(&value, start) } else { value }
     }
 
-    /// Fills in variables: those of this file so far, then the environment's.
+    /// Fills in variables: the environment's, then those of this file so far.
     fn fill(&mut self, value: &str, start: usize) -> String {
         let here = |name: &str| self.done[*self.places.get(name)?].1.clone();
-        match substitute(value, &|name| (self.lookup)(name).or_else(|| here(name))) {
+        let lookup = |name: &str| {
+            (self.lookup)(name).or_else(|| here(name)).or_else(|| (self.earlier)(name))
+        };
+        let filled = substitute(&escape_lone_dollars(value), &lookup);
+        match filled {
             Ok(done) if done.text.len() <= self.room => {
                 self.room -= done.text.len();
+                if let Some((name, _)) = done.unset.first() {
+                    let span = self.span_from(start);
+                    let message = format!("the variable `{name}` is not set; it is taken as empty");
+                    let help = "set it, or put the value in single quotes to keep its `$`";
+                    self.problems.warn(span, "", message).about(name).help(help);
+                }
                 return done.text;
             }
             Ok(_) if self.room == 0 => {}
@@ -267,8 +338,12 @@ impl Dotenv<'_, '_> {
     }
 
     fn error(&mut self, start: usize, message: impl ToString) -> &mut Problem {
-        let span = Span { source: self.source, start: to_u32(start), end: to_u32(self.at) };
+        let span = self.span_from(start);
         self.problems.error(span, "", message)
+    }
+
+    fn span_from(&self, start: usize) -> Span {
+        Span { source: self.source, start: to_u32(start), end: to_u32(self.at) }
     }
 
     fn peek(&self) -> Option<char> {
@@ -285,6 +360,22 @@ impl Dotenv<'_, '_> {
         self.at += len;
         &rest[..len]
     }
+}
+
+/// Compose keeps a dollar sign that begins no variable.
+fn escape_lone_dollars(value: &str) -> String {
+    let mut out = String::with_capacity(value.len());
+    let mut chars = value.chars().peekable();
+    while let Some(c) = chars.next() {
+        out.push(c);
+        let is_variable =
+            chars.peek().is_some_and(|it| it.is_ascii_alphabetic() || matches!(*it, '_' | '{'));
+        if c == '$' && !is_variable {
+            chars.next_if_eq(&'$');
+            out.push('$');
+        }
+    }
+    out
 }
 
 /// Without a comment: ` #` begins one.
@@ -311,42 +402,39 @@ mod tests {
         assert_eq!(read(text, Form::Raw), ["A=\"x\" # y", "B= z", "C=-", "D="]);
     }
 
-    #[test]
-    fn variables_and_comments_that_stay_in_a_raw_file_are_named_with_their_line() {
+    /// The chosen value of the last variable, and the number of warnings.
+    fn short(text: &str, is_plain: bool) -> (String, usize) {
+        let lookup = |name: &str| (name == "HOST").then(|| "h".to_owned());
         let mut problems = Vec::new();
-        let text = "URL=postgres://${USER}@db\nWORKERS=4 # one for sqlite\nCOLOUR=#fff\nCASH=1$\n";
-        let read = parse(text, SourceId(0), Form::Raw, &|_| None, &mut problems);
-        assert_eq!(read[1].1.as_deref(), Some("4 # one for sqlite"));
-        let said: Vec<_> = problems.iter().map(|p| (p.message.as_str(), p.span)).collect();
-        let span = |start, end| Span { source: SourceId(0), start, end };
-        assert_eq!(
-            said,
-            [
-                ("a variable stays in the value as it is written", span(0, 25)),
-                ("a comment stays in the value as it is written", span(26, 52)),
-            ]
-        );
+        let mut read = parse_short(text, SourceId(0), is_plain, &lookup, &|_| None, &mut problems);
+        assert!(problems.iter().all(|it| it.severity == Severity::Warning), "{problems:?}");
+        (read.chosen.pop().and_then(|(_, value)| value).expect("a value"), problems.len())
     }
 
     #[test]
-    fn env_file_warns_only_where_compose_differs() {
-        let told = |value: &str| {
-            let known = |name: &str| name == "HOST";
-            kept_as_is(value, &known)
-        };
-        for (value, kept) in [
-            ("http://$HOST/", Some("a variable")),
-            ("\"${A}\"", Some("a variable")),
-            ("\"line\\nline\"", Some("a backslash")),
-            ("\"first of several lines", Some("an open quote")),
-            ("pa$word", None),
-            ("'${A} # b'", None),
-            ("\"a # b\"", None),
-            ("#fff", None),
-            ("C:\\new", None),
+    fn short_syntax_is_read_as_by_compose_or_warns_where_it_differs() {
+        for (written, by_compose) in [
+            ("\"s3cret\" # changed", "s3cret"),
+            ("$$argon2id$$v=19", "$argon2id$v=19"),
+            ("http://$HOST/", "http://h/"),
+            ("true  ", "true"),
+            ("#fff", "#fff"),
+            ("a$%b$", "a$%b$"),
+            ("C:\\new", "C:\\new"),
         ] {
-            assert_eq!(told(value), kept, "{value}");
+            let text = format!("A={written}\n");
+            assert_eq!(short(&text, true), (by_compose.to_owned(), 0));
+            assert_eq!(
+                short(&text, false),
+                (written.to_owned(), usize::from(written != by_compose))
+            );
         }
+    }
+
+    #[test]
+    fn unset_variable_and_file_that_compose_refuses_get_a_warning() {
+        assert_eq!(short("A=pa$word", true), ("pa".to_owned(), 1));
+        assert_eq!(short("A=pa${word", true), ("pa${word".to_owned(), 2));
     }
 
     #[test]
@@ -370,7 +458,7 @@ mod tests {
         let one = |name: &str, value: &str| (name.to_owned(), Some(value.to_owned()));
         assert_eq!(read, [one("A", "1"), one("B", "2"), one("C", ""), ("E".to_owned(), None)]);
         let said: Vec<_> = problems.iter().map(|p| p.severity).collect();
-        use crate::problem::Severity::{Error, Warning};
+        use Severity::{Error, Warning};
         assert_eq!(said, [Warning, Warning, Warning, Error, Warning]);
     }
 
@@ -384,14 +472,10 @@ mod tests {
     }
 
     #[test]
-    fn invisible_line_ends_get_a_warning() {
-        for (text, words, value) in [
-            ("A=true  \n", "trailing whitespace", Some("true  ")),
-            ("# c\rA=1\r", "CR alone", None),
-        ] {
+    fn surprising_ends_of_values_get_a_warning() {
+        for (text, words) in [("A=#fff\n", "begins a comment"), ("# c\rA=1\r", "CR alone")] {
             let mut problems = Vec::new();
-            let read = parse(text, SourceId(0), Form::Raw, &|_| None, &mut problems);
-            assert_eq!(read.first().and_then(|(_, value)| value.as_deref()), value);
+            parse(text, SourceId(0), Form::Dotenv, &|_| None, &mut problems);
             assert!(problems.iter().any(|p| p.message.contains(words)), "{problems:?}");
         }
     }

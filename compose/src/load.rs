@@ -45,6 +45,9 @@ const MAX_VARIABLE_BYTES: usize = 64 * 1024 * 1024;
 /// Their maximum total size in bytes, which bounds amplification through `include`.
 const MAX_BYTES: usize = 8 * 1024 * 1024;
 
+/// The variable in which Compose gives files the name of their project.
+const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+
 /// Reads, merges, checks and converts Compose files.
 ///
 /// # Errors
@@ -102,11 +105,32 @@ enum Purpose {
     Show,
 }
 
+/// Files that lack [`PROJECT_NAME`] are read a second time, because they may name the stack themselves.
 fn run<'a>(
     input: &Input<'_>,
     reader: &'a dyn FileReader,
     deployed: Option<Deployed<'a>>,
     purpose: Purpose,
+) -> (Option<MergedFile>, Problems) {
+    match run_once(input, reader, deployed, purpose, None) {
+        (Some(first), problems) if first.lacks_project_name => {
+            let (mut made, report) =
+                run_once(input, reader, deployed, purpose, Some(first.stack.name));
+            if let Some(made) = made.as_mut().filter(|_| !problems.has_errors()) {
+                made.stack.specs.alternatives.unnamed = Some(Box::new(first.stack.specs));
+            }
+            (made, report)
+        }
+        done => done,
+    }
+}
+
+fn run_once<'a>(
+    input: &Input<'_>,
+    reader: &'a dyn FileReader,
+    deployed: Option<Deployed<'a>>,
+    purpose: Purpose,
+    project_name: Option<String>,
 ) -> (Option<MergedFile>, Problems) {
     let mut loader = Loader {
         reader,
@@ -121,8 +145,9 @@ fn run<'a>(
         open: Vec::new(),
         trees: BTreeMap::new(),
         relative_sources: BTreeSet::new(),
+        empty_variables: BTreeSet::new(),
     };
-    let made = loader.stack(input, purpose);
+    let made = loader.stack(input, purpose, project_name);
     (made, Problems::new(loader.problems, loader.sources))
 }
 
@@ -132,6 +157,7 @@ struct MergedFile {
     kept: KeptContent,
     /// No error was found before the checks across keys.
     readable: bool,
+    lacks_project_name: bool,
 }
 
 type Variables = BTreeMap<String, String>;
@@ -145,13 +171,15 @@ struct FileContext {
     /// The values of the last deploy, for variables that are not set.
     deployed: Variables,
     lookups: Lookups,
+    /// The default of [`PROJECT_NAME`].
+    project_name: Option<String>,
 }
 
 impl FileContext {
     fn lookup(&self, name: &str) -> Option<String> {
         let value = self.variables.get(name).or_else(|| self.deployed.get(name)).cloned();
         self.lookups.borrow_mut().entry(name.to_owned()).or_default().insert(value.clone());
-        value
+        value.or_else(|| self.project_name.as_ref().filter(|_| name == PROJECT_NAME).cloned())
     }
 }
 
@@ -172,16 +200,24 @@ struct Loader<'a> {
     trees: BTreeMap<String, Node>,
     /// The sources of bind mounts that depend on the checkout.
     relative_sources: BTreeSet<Span>,
+    /// The keys under `environment` whose value is an empty string in their file.
+    empty_variables: BTreeSet<Span>,
 }
 
 impl Loader<'_> {
-    fn stack(&mut self, input: &Input<'_>, purpose: Purpose) -> Option<MergedFile> {
+    fn stack(
+        &mut self,
+        input: &Input<'_>,
+        purpose: Purpose,
+        project_name: Option<String>,
+    ) -> Option<MergedFile> {
         let dir = absolute("/", &input.project_dir);
         let place = FileContext {
             variables: self.variables(&dir, input),
             dir,
             deployed: self.deployed.map(|it| it.source.variables.clone()).unwrap_or_default(),
             lookups: Lookups::default(),
+            project_name,
         };
         let mut file: Option<Node> = None;
         let mut whole = true;
@@ -205,9 +241,10 @@ impl Loader<'_> {
         profiles::filter(&mut file, &active, &mut self.problems);
         self.record.source.profiles = active.into_iter().collect();
         self.keep_builds(&mut file);
-        self.read_into(&mut file, "env_file", "environment", &place);
+        let other_values = self.settle_environment(&mut file, &place);
+        let lacks_project_name = self.lacks_project_name(&name, &file, &place);
         let nowhere = FileContext { dir: "/".to_owned(), ..FileContext::default() };
-        self.read_into(&mut file, "label_file", "labels", &nowhere);
+        self.read_into(&mut file, "label_file", "labels", &nowhere, false);
         let readable = self.problems.iter().all(|p| p.severity != Severity::Error);
         if whole {
             check::check(&file, &self.sources, &mut self.problems);
@@ -231,6 +268,10 @@ impl Loader<'_> {
         specs.bind_sources = spec::bind_sources::collect(&source, &place.dir, &mut self.problems);
         let project = spec::bind_sources::project(&source, &place.dir, &self.relative_sources);
         specs.project = Some(Box::new(project));
+        specs.alternatives.variables = other_values
+            .into_iter()
+            .map(|(key, values)| (spec::service_name(&name, &key), values))
+            .collect();
         check::check_names(&name, &file, &mut self.problems);
         self.settle_kept(&mut specs, input, &place);
         let source = match purpose {
@@ -244,8 +285,23 @@ impl Loader<'_> {
                 Purpose::Show => document::shown(file, &name),
             };
             let stack = Stack { document, name, specs };
-            MergedFile { stack, source, kept, readable }
+            MergedFile { stack, source, kept, readable, lacks_project_name }
         })
+    }
+
+    /// Whether the files use [`PROJECT_NAME`] while it is not set. Warns if it is not the stack's name.
+    fn lacks_project_name(&mut self, stack: &str, file: &Node, place: &FileContext) -> bool {
+        let lookups = place.lookups.borrow();
+        let Some(values) = lookups.get(PROJECT_NAME).filter(|_| !stack.is_empty()) else {
+            return false;
+        };
+        if let Some(value) = values.iter().flatten().find(|it| !it.is_empty() && *it != stack) {
+            let message = format!("`{PROJECT_NAME}` is `{value}`, but the stack is `{stack}`");
+            self.problems
+                .warn(Span::start_of(file.span.source), "", message)
+                .help("unset it to have the stack's name there, as with `docker compose -p`");
+        }
+        values.contains(&None)
     }
 
     /// The name of the stack: the caller's, else the file's.
@@ -360,7 +416,7 @@ impl Loader<'_> {
         self.relative_sources.extend(paths::relative_sources(tree, &self.sources));
         paths::resolve(tree, &place.dir, home.as_deref());
         mounts::settle(tree, self.reader, &mut self.problems);
-        env::fill_in(tree, &|name| place.lookup(name));
+        self.empty_variables.extend(env::fill_in(tree, &|name| place.lookup(name)));
     }
 
     /// The variables of a project: those of its files, overridden by the caller's.

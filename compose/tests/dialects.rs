@@ -114,7 +114,7 @@ fn anchors_merge_keys_and_extension_fields_are_filled_in() {
 #[test]
 fn env_files_with_quotes_comments_and_exports_are_read_as_their_form_says() {
     let reader = MemoryReader::default()
-        .with("/p/short.env", "# c\nA=\"quoted\"\nB=plain # no comment\nHOME\n")
+        .with("/p/short.env", "# c\nA=\"quoted\"\nB=plain # comment\nHOME\n")
         .with("/p/long.env", "export A='x $TAG'\nB=\"y ${TAG}\"  # c\nC=z#w\n");
     let text = "services:\n  a: {image: x, env_file: short.env}\n  b:\n    image: x\n    \
                 env_file: [{path: long.env, required: true}, {path: none.env, required: false}]\n    \
@@ -122,7 +122,7 @@ fn env_files_with_quotes_comments_and_exports_are_read_as_their_form_says() {
     let loaded = read_with(text, &reader, &[]).unwrap_or_else(|p| panic!("{p}"));
     let mut env = container(&loaded, "a").env.clone();
     env.sort();
-    assert_eq!(env, ["A=quoted", "B=plain # no comment", "HOME=/home/me"]);
+    assert_eq!(env, ["A=quoted", "B=plain", "HOME=/home/me"]);
     assert_eq!(container(&loaded, "b").env, ["A=x $TAG", "B=y 7", "C=own"]);
 }
 
@@ -377,4 +377,65 @@ fn tagged_merge_key_disabled_test_and_days_are_accepted() {
     let container = container(&loaded, "a");
     assert_eq!(container.healthcheck.as_ref().expect("a check").test, ["NONE"]);
     assert_eq!(container.stop_grace_period, Some(86_401_000_000_000));
+}
+
+/// The stack `new` as it is sent while `old` runs, and the notes about it.
+fn redeployed(old: &Loaded, mut new: Loaded) -> (Loaded, Vec<String>) {
+    let services = &old.stack.specs.services;
+    let notes = new.stack.specs.keep_deployed(|name| services.iter().find(|it| it.name == name));
+    (new, notes)
+}
+
+#[test]
+fn plain_file_gets_the_values_of_compose_and_running_services_keep_theirs() {
+    let reader =
+        MemoryReader::default().with("/p/a.env", "A='x' # one\n").with("/p/b.env", "B=$A$OWN\n");
+    let read = |more: &str| {
+        let keys = "env_file: [a.env, b.env], environment: {OWN: o, TAG: ''}";
+        let text = format!("services: {{a: {{image: x, {keys}{more}}}}}");
+        read_with(&text, &reader, &[]).unwrap_or_else(|p| panic!("{p}"))
+    };
+    let (plain, swarm) = (read(""), read(", deploy: {replicas: 1}"));
+    assert_eq!(container(&plain, "a").env, ["A=x", "B=xo", "OWN=o", "TAG="]);
+    assert_eq!(container(&swarm, "a").env, ["A='x' # one", "B=$A$OWN", "OWN=o", "TAG=7"]);
+    assert_eq!((plain.warnings.list.len(), swarm.warnings.list.len()), (0, 3));
+    let (kept, notes) = redeployed(&swarm, plain.clone());
+    assert_eq!(container(&kept, "a").env, container(&swarm, "a").env);
+    assert!(notes[0].contains("A, B, TAG"), "{notes:?}");
+    let (kept, _) = redeployed(&plain, swarm);
+    assert_eq!(container(&kept, "a").env, container(&plain, "a").env);
+}
+
+#[test]
+fn project_name_is_the_stacks_unless_it_runs_without() {
+    let text = "services: {a: {image: x, volumes: ['/srv/db${COMPOSE_PROJECT_NAME}:/d']}}";
+    let source = |loaded: &Loaded| container(loaded, "a").mounts[0].source.clone();
+    assert_eq!(source(&redeployed(&stack(text), stack(text)).0), "/srv/dbs");
+    let old = stack(&text.replace("${COMPOSE_PROJECT_NAME}", ""));
+    assert_eq!(source(&redeployed(&old, stack(text)).0), "/srv/db");
+}
+
+#[test]
+fn only_a_client_of_the_database_runs_beside_it() {
+    let file = |keys: &str| {
+        stack(&format!(
+            "services:\n  db: {{image: mongo, volumes: ['data:/data/db']}}\n  \
+             init: {{image: mongo, volumes: ['data:/data/db'], {keys}}}\nvolumes: {{data: }}\n"
+        ))
+    };
+    let shares = |loaded: &Loaded| {
+        container(loaded, "init").labels.contains_key("swarmctl.exclusive./data/db")
+    };
+    for (keys, is_client) in [
+        ("command: 'mongosh mongodb://db:27017'", true),
+        ("command: 'sh -c set-up', depends_on: [db]", true),
+        ("command: 'tar -xf /old.tar -C /data/db'", false),
+        ("command: 'mongod --repair', depends_on: [db]", false),
+    ] {
+        let loaded = file(keys);
+        let warns = loaded.warnings.lines().iter().any(|it| it.contains("`init` and `db`"));
+        assert_eq!((shares(&loaded), warns), (is_client, !is_client), "{keys}");
+    }
+    let (kept, _) = redeployed(&file("command: id"), file("command: id, depends_on: [db]"));
+    assert!(!shares(&kept));
 }

@@ -199,7 +199,7 @@ fn nothing_runs_around_the_container_whose_network_it_was_to_share() {
 fn a_short_env_file_stays_as_it_is_and_the_way_out_works_as_it_is_written() {
     let reader = MemoryReader::default()
         .with("/opt/shop/conf/x.env", "USER=me\nURL=http://${USER}@db # main\nN=4 # one\n");
-    let short = "services: {a: {image: x, env_file: conf/x.env}}";
+    let short = "version: '3'\nservices: {a: {image: x, env_file: conf/x.env}}";
     let loaded = read(short, &reader).expect("a stack");
     let env = |loaded: &Loaded| {
         let container = service(loaded, "a").task_template.container_spec.as_ref();
@@ -208,7 +208,7 @@ fn a_short_env_file_stays_as_it_is_and_the_way_out_works_as_it_is_written() {
     assert_eq!(env(&loaded), ["N=4 # one", "URL=http://${USER}@db # main", "USER=me"]);
     let lines = loaded.warnings.lines();
     assert!(
-        lines[0].starts_with("/opt/shop/conf/x.env:2:1: warning: a variable stays"),
+        lines[0].starts_with("/opt/shop/conf/x.env:2:1: warning: the value of `URL`"),
         "{lines:?}"
     );
     let (_, way_out) = lines[0].split_once(": `").expect("a line to write");

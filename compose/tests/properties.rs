@@ -54,6 +54,7 @@ fn in_full(mut specs: Specs) -> Specs {
         options.if_new = false;
     }
     specs.bind_sources.clear();
+    specs.alternatives = compose::spec::Alternatives::default();
     specs.project.iter_mut().for_each(|it| it.relative_mounts.clear());
     specs
 }
@@ -66,7 +67,11 @@ fn judge(text: &str) {
             match read(&yaml) {
                 Ok(again) => {
                     let specs = in_full(loaded.stack.specs);
-                    assert_eq!(specs, again.stack.specs, "reads back differently:\n{yaml}");
+                    assert_eq!(
+                        specs,
+                        in_full(again.stack.specs),
+                        "reads back differently:\n{yaml}"
+                    );
                     let third = again.stack.document.to_yaml();
                     assert_eq!(yaml, third, "normalising twice differs");
                 }

@@ -15,6 +15,7 @@ fn in_full(mut specs: Specs) -> Specs {
         options.if_new = false;
     }
     specs.bind_sources.clear();
+    specs.alternatives = compose::spec::Alternatives::default();
     specs.project.iter_mut().for_each(|it| it.relative_mounts.clear());
     specs
 }
@@ -39,7 +40,7 @@ fuzz_target!(|data: &[u8]| {
         Ok(loaded) => {
             let yaml = loaded.stack.document.to_yaml();
             match load(&input(yaml.as_bytes())) {
-                Ok(again) => assert_eq!(again.stack.specs, in_full(loaded.stack.specs)),
+                Ok(again) => assert_eq!(in_full(again.stack.specs), in_full(loaded.stack.specs)),
                 // A bad value from a variable is a warning; a literal one is an error.
                 Err(problems) => {
                     let warned = |path: &str| loaded.warnings.list.iter().any(|w| w.path == path);

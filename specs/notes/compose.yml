@@ -47,6 +47,7 @@ services:
   worker:
     image: notes
     command: python3 -m notes.worker
+    restart: always
     environment: *database
     depends_on:
       migrate: {condition: service_completed_successfully}

@@ -54,7 +54,7 @@ enum When {
 }
 
 impl ImageArgs {
-    /// Pins the images of a stack's services, and keeps their restart policies. Returns the logins
+    /// Pins the images of a stack's services, and keeps what they run with. Returns the logins
     /// to send with them, and the services whose pinned tags could not be checked.
     ///
     /// # Errors
@@ -66,9 +66,9 @@ impl ImageArgs {
         specs: &mut Specs,
     ) -> anyhow::Result<(Logins, Unchecked)> {
         let stored = super::stack::services_of(client, stack).await?;
-        specs.keep_restart_policies(|name| {
-            stored.iter().map(|it| &*it.spec).find(|it| it.name == name)
-        });
+        let notes = specs
+            .keep_deployed(|name| stored.iter().map(|it| &*it.spec).find(|it| it.name == name));
+        crate::warnings::print(&notes);
         let services = &mut specs.services;
         let logins = if self.with_registry_auth {
             Logins::of(services.iter_mut().filter_map(pin::tag_of).map(|image| &**image))?

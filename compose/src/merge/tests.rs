@@ -40,7 +40,7 @@ fn each_key_merges_by_its_rule() {
         ("labels: {a: 1, b: 2}", "labels: [b=3]", r#"{"labels":{"a":"1","b":"3"}}"#),
         ("labels: {a: 1, b: 2}", "labels: {a: '', b: }", r#"{"labels":{"a":"","b":""}}"#),
         ("sysctls: {a: 1}", "sysctls: [a=]", r#"{"sysctls":{"a":""}}"#),
-        ("environment: {A: x}", "environment: {A: ''}", r#"{"environment":{"A":"x"}}"#),
+        ("environment: {A: x}", "environment: {A: ''}", r#"{"environment":{"A":""}}"#),
         (
             "logging: {options: {a: x}}",
             "logging: {options: {a: ''}}",

@@ -6,6 +6,7 @@
 
 pub(crate) mod bind_sources;
 mod container;
+mod deployed;
 mod engine;
 mod extensions;
 mod files;
@@ -19,6 +20,7 @@ pub(crate) mod probes;
 mod resources;
 mod schedule;
 mod service;
+mod set_up;
 
 use std::cell::Cell;
 
@@ -26,6 +28,7 @@ use model::spec::{
     BindSource, ConfigSpec, Labels, NetworkSpec, Project, STACK_LABEL, SecretSpec, ServiceSpec,
 };
 
+pub use self::deployed::Alternatives;
 pub use crate::document::is_external;
 use crate::input::FileReader;
 use crate::path::KeyPath;
@@ -43,21 +46,7 @@ pub struct Specs {
     pub project: Option<Box<Project>>,
     /// The services that run once only because their file does not show that they are servers.
     pub assumed_one_shots: Vec<String>,
-}
-
-impl Specs {
-    /// A deployed service that is restarted by default does not become a one-shot on an assumption.
-    pub fn keep_restart_policies<'a>(
-        &mut self,
-        deployed: impl Fn(&str) -> Option<&'a ServiceSpec>,
-    ) {
-        for spec in self.services.iter_mut().filter(|it| self.assumed_one_shots.contains(&it.name))
-        {
-            if deployed(&spec.name).is_some_and(|it| it.task_template.restart_policy.is_none()) {
-                spec.task_template.restart_policy = None;
-            }
-        }
-    }
+    pub alternatives: Alternatives,
 }
 
 /// The input for building specs.
@@ -138,6 +127,7 @@ fn services(
         one_shots: policy::OneShots::of(source.file),
         names: names::ServiceAliases::of(source.file),
     };
+    let mut written = Vec::new();
     for (name, node) in sorted {
         if node.as_map().is_some() && wanted(node) {
             let path = path.key(name);
@@ -147,12 +137,15 @@ fn services(
                 out.assumed_one_shots.push(spec.name.clone());
             }
             out.services.push(spec);
+            written.push((name.as_str(), node));
         }
     }
+    set_up::share_volumes(&written, out, problems);
 }
 
 pub(crate) use engine::{is_anothers, seccomp_file};
 pub(crate) use mounts::is_implied;
+pub(crate) use policy::is_plain;
 
 /// Builds only the specs with content from files, to check that these are readable.
 pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
@@ -160,7 +153,8 @@ pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -
     files::secrets(source, &mut out, problems);
     files::configs(source, &mut out, problems);
     // These settings are checked in the form that managers get.
-    services(source, &mut Specs::default(), extensions::is_used, problems);
+    let wanted = |it: &Node| extensions::is_used(it) || !it.list("volumes").is_empty();
+    services(source, &mut Specs::default(), wanted, problems);
     out
 }
 

@@ -9,7 +9,7 @@ use model::spec::{
 
 use super::{SpecSource, count, nanos, string};
 use crate::document::is_kept;
-use crate::yaml::Node;
+use crate::yaml::{Node, Value, map_of};
 
 /// `deploy.mode`, and `deploy.replicas` or `scale`.
 pub(super) fn mode(service: &Node) -> ServiceMode {
@@ -29,14 +29,34 @@ pub(super) fn mode(service: &Node) -> ServiceMode {
     }
 }
 
+/// Whether the file is one for `docker compose`, and not for `docker stack deploy`.
+pub(crate) fn is_plain(file: &Node) -> bool {
+    let services = || file.entries("services").map(|(_, entry)| &entry.node);
+    if services().any(has_swarm_settings) {
+        return false;
+    }
+    // Both programs took version 3. Swarm ignores these keys, and Compose makes no overlays.
+    !file.str("version").is_some_and(|version| version.starts_with('3'))
+        || (services().any(|it| is_kept(it, "restart") || is_kept(it, "container_name"))
+            && file.entries("networks").all(|(_, it)| it.node.str("driver") != Some("overlay")))
+}
+
+/// Whether its `deploy` has more than extensions.
+fn has_swarm_settings(service: &Node) -> bool {
+    let Some(deploy) = service.get("deploy") else { return false };
+    let mut own = deploy.as_map().cloned().unwrap_or_default();
+    own.retain(|key, _| !key.starts_with("x-"));
+    let rest = map_of([("deploy", Value::Map(own))], deploy.span);
+    is_kept(&Node::new(rest, deploy.span), "deploy")
+}
+
 /// The services that are expected to exit, unless they set a restart policy.
 pub(super) struct OneShots<'a> {
     /// Others start when these have ended well.
     awaited: BTreeSet<&'a str>,
     /// Others start when these are healthy.
     checked: BTreeSet<&'a str>,
-    /// The file is one for `docker compose`, where a container without `restart` runs once: it has no
-    /// `deploy` key, and no version of the format that `docker stack deploy` brought.
+    /// The file is one for `docker compose`, where a container without `restart` runs once.
     every: bool,
 }
 
@@ -52,9 +72,7 @@ impl<'a> OneShots<'a> {
         };
         let awaited = awaited_with("service_completed_successfully");
         let checked = awaited_with("service_healthy");
-        let version = file.get("version").and_then(Node::as_str).unwrap_or("");
-        let every = !version.starts_with('3') && !services().any(|s| is_kept(s, "deploy"));
-        OneShots { awaited, checked, every }
+        OneShots { awaited, checked, every: is_plain(file) }
     }
 
     /// Whether the service runs once only because nothing in the file shows that it is a server.
@@ -73,7 +91,9 @@ impl<'a> OneShots<'a> {
         });
         // Set-up scripts have health checks too, or inherit the keys of their server.
         let may_be_script = has("command") || has("entrypoint");
+        // Routes, scaling and the other extensions are for servers.
         has("ports")
+            || has("deploy")
             || (!may_be_script
                 && (has("expose") || has("x-probes") || has_check || self.checked.contains(name)))
     }
@@ -218,7 +238,8 @@ mod tests {
 
     #[test]
     fn service_awaited_for_completion_runs_once() {
-        let waits = "{image: i, depends_on: {m: {condition: service_completed_successfully}}}";
+        let waits = "{image: i, deploy: {replicas: 1}, \
+                     depends_on: {m: {condition: service_completed_successfully}}}";
         for (migration, condition) in [
             ("{image: i}", "on-failure"),
             ("{image: i, deploy: {restart_policy: {max_attempts: 3}}}", "on-failure"),
@@ -226,7 +247,7 @@ mod tests {
             ("{image: i, restart: 'no'}", "none"),
             ("{image: i, deploy: {restart_policy: {condition: any}}}", "any"),
         ] {
-            let file = format!("version: '3.8'\nservices:\n  a: {waits}\n  m: {migration}\n");
+            let file = format!("services:\n  a: {waits}\n  m: {migration}\n");
             assert_eq!(conditions(&file), format!("a -, m {condition}"), "{migration}");
         }
     }
@@ -236,7 +257,12 @@ mod tests {
         let services = "services: {a: {image: i}, b: {image: i, restart: unless-stopped}}";
         assert_eq!(conditions(services), "a on-failure, b any");
         assert_eq!(conditions(&format!("version: '2.4'\n{services}")), "a on-failure, b any");
-        assert_eq!(conditions(&format!("version: '3.8'\n{services}")), "a -, b any");
+        assert_eq!(conditions(&format!("version: '3.8'\n{services}")), "a on-failure, b any");
+        assert_eq!(conditions("version: '3.8'\nservices: {a: {image: i}}"), "a -");
+        let overlay = "networks: {default: {driver: overlay}}";
+        assert_eq!(conditions(&format!("version: '3.8'\n{services}\n{overlay}")), "a -, b any");
+        let extended = "services: {a: {image: i}, b: {image: i, deploy: {x-rebalance: true}}}";
+        assert_eq!(conditions(extended), "a on-failure, b -");
         let deployed = "services: {a: {image: i}, b: {image: i, deploy: {replicas: 2}}}";
         assert_eq!(conditions(deployed), "a -, b -");
         let nothing_said = "services: {a: {image: i, deploy: {resources: {}}}}";

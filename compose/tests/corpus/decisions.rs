@@ -168,6 +168,11 @@ fn of_request(difference: &Difference<'_>, text: &str) -> Option<&'static str> {
         () if cli.ends_with(" 00:00:00 +0000 UTC") => "dates",
         () if cli.contains("e+") && mine.chars().all(|c| c.is_ascii_digit()) => "large-numbers",
         () if cli.starts_with("%!s(") => "host-numbers",
+        () if path.contains("/Env/") && mine.ends_with('=') && cli.starts_with(&mine) => {
+            "empty-variable"
+        }
+        () if text.contains("COMPOSE_PROJECT_NAME") && mine.contains("demo") => "project-name",
+        () if path.contains("/Labels/swarmctl.exclusive.") && mine == "false" => "set-up",
         () if path.ends_with("/Labels/") => "no-name",
         () if path.ends_with("/Env") || path.ends_with("/Sysctls") => "no-name",
         () if path.ends_with("/Protocol") && mine == cli.to_lowercase() => "protocol-case",
@@ -219,6 +224,12 @@ fn of_document(difference: &Difference<'_>) -> Option<&'static str> {
             if b.strip_suffix(" 00:00:00 +0000 UTC") == Some(a) =>
         {
             "dates"
+        }
+        (Some(Value::String(a)), Some(_)) if a.is_empty() && path.contains("/environment/") => {
+            "empty-variable"
+        }
+        (Some(Value::String(a)), Some(Value::String(b))) if a.replace("demo", "") == *b => {
+            "project-name"
         }
         _ if last.is_empty() => "no-name",
         (None, Some(Value::Object(b))) if b.keys().all(String::is_empty) && !b.is_empty() => {

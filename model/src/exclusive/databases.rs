@@ -226,14 +226,31 @@ pub(super) fn is_unused(container: &ContainerSpec, mount: &Mount) -> bool {
 
 /// Whether the command names a tool, and nothing that could start a server.
 pub(super) fn runs_only_tools(container: &ContainerSpec) -> bool {
+    let programs = programs(container);
+    programs.iter().any(|it| TOOLS.contains(it) || CLIENTS.contains(it))
+        && !programs.into_iter().any(may_be_server)
+}
+
+/// Whether the container runs its image's own command, a server, or a script that could start one.
+#[must_use]
+pub fn may_start_server(container: &ContainerSpec) -> bool {
+    // The entry points of databases pass options on to their server.
+    let first = container.command.iter().chain(&container.args).next();
+    first.is_none_or(|it| it.starts_with('-')) || programs(container).into_iter().any(may_be_server)
+}
+
+fn may_be_server(program: &str) -> bool {
+    SERVERS.contains(&program) || program.ends_with(".sh")
+}
+
+/// The words of the command that may be programs, without their directories.
+fn programs(container: &ContainerSpec) -> Vec<&str> {
     let command = words(container.command.iter().chain(&container.args));
     // After an option, `postgres` or `mysql` is a host or a user.
     let is_value =
         |at: usize| at > 0 && command[at - 1].starts_with('-') && command[at - 1] != "-c";
     let programs = command.iter().enumerate().filter(|(at, _)| !is_value(*at));
-    let programs = Vec::from_iter(programs.map(|(_, word)| base_name(word)));
-    programs.iter().any(|it| TOOLS.contains(it) || CLIENTS.contains(it))
-        && !programs.iter().any(|it| SERVERS.contains(it) || it.ends_with(".sh"))
+    programs.map(|(_, &word)| base_name(word)).collect()
 }
 
 fn is_well_known(target: &Path) -> bool {

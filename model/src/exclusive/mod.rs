@@ -11,7 +11,7 @@ mod unnamed;
 
 use std::path::{Path, PathBuf};
 
-pub use databases::{image_name, known_directories, outline};
+pub use databases::{image_name, known_directories, may_start_server, outline};
 pub(crate) use unnamed::lacks_database_mount;
 pub use unnamed::{is_database, with_volume};
 

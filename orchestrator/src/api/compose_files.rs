@@ -108,7 +108,7 @@ fn load(
     };
     let loaded = compose::load_recorded(&input, deployed).map_err(text)?;
     let mut specs = loaded.stack.specs;
-    specs.keep_restart_policies(|name| Some(&*state.service_named(name)?.spec));
+    let notes = specs.keep_deployed(|name| Some(&*state.service_named(name)?.spec));
     let mut request = StackRequest::from(specs);
     request.source = loaded.source.map(Box::new);
     request.kept = loaded.kept;
@@ -118,7 +118,9 @@ fn load(
         }
     }
     refuse_relative_mounts(&request)?;
-    Ok(ComposeReply { request, warnings: text(loaded.warnings) })
+    let mut warnings = text(loaded.warnings);
+    warnings.extend(notes.iter().map(|note| format!("warning: {note}\n")));
+    Ok(ComposeReply { request, warnings })
 }
 
 /// A guessed directory could start a database without its data.
