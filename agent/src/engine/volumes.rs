@@ -32,15 +32,15 @@ pub(super) fn difference(volume: &Value, wanted: &BTreeMap<String, String>) -> O
     let keys: BTreeSet<&String> = has.keys().chain(wanted.keys()).collect();
     let differ = keys.into_iter().filter(|key| has.get(*key) != wanted.get(*key));
     let told = Vec::from_iter(differ.map(|key| {
-        let [old, new] = [&has, wanted].map(|it| it.get(key).map_or("none", String::as_str));
+        let [old, new] = [&has, wanted].map(|it| it.get(key).map_or("unset", String::as_str));
         let is_shown = SHOWN.contains(&key.as_str());
         if is_shown { format!("{key} {old}, not {new}") } else { format!("another {key}") }
     }));
     let name = volume.get("Name").and_then(Value::as_str).unwrap_or("");
     (!told.is_empty()).then(|| {
         format!(
-            "volume {name} exists with other options and is used as it is ({}); remove it there to have it \
-             recreated, or give the volume another name",
+            "volume {name} exists with other options and is used as it is ({}); to change them, stop its services, \
+             copy its data to the new place, and remove the volume there",
             told.join("; ")
         )
     })

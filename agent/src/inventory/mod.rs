@@ -38,6 +38,8 @@ pub(crate) use probe::{Prober, has_content};
 use written::WrittenDirectories;
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
+/// The managers let a service drop a mount that they know as empty.
+const EMPTY_INTERVAL: Duration = Duration::from_secs(1);
 const DISK_INTERVAL: Duration = Duration::from_secs(5);
 /// Events within this time cause one scan.
 const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -106,7 +108,8 @@ async fn keep_current(
             .0
             .directories
             .extend(written.left_over(&mut prober, cluster.unwrap_or_default()).await);
-        let inventory = scan(engine, engine_id, &mut prober, &wanted, orders, data_dir).await;
+        let (inventory, empty) =
+            scan(engine, engine_id, &mut prober, &wanted, orders, data_dir).await;
         engine_id = inventory.engine_id.clone();
         let pause = if engine_id.is_some() {
             backoff.reset();
@@ -122,8 +125,23 @@ async fn keep_current(
         order = tokio::select! {
             next = next_order(orders, Some(&order)) => next?,
             () = event => continue,
+            () = first_content(&mut prober, empty) => continue,
             () = sleep(pause) => continue,
         };
+    }
+}
+
+/// Waits until one of these empty directories has content.
+async fn first_content(prober: &mut Prober, paths: Vec<String>) {
+    if paths.is_empty() {
+        return std::future::pending().await;
+    }
+    loop {
+        sleep(EMPTY_INTERVAL).await;
+        let found = prober.visit(paths.clone(), |_, path| has_content(path.as_ref())).await;
+        if found.values().any(|it| *it == Some(true)) {
+            return;
+        }
     }
 }
 
@@ -170,6 +188,7 @@ async fn list(engine: &Docker, id: Option<String>) -> Option<(String, Value)> {
     Some((id, serde_json::from_slice(&engine.get("/volumes").await.ok()?).ok()?))
 }
 
+/// Also returns the paths of the replicas' copies that are still empty.
 async fn scan(
     engine: &Docker,
     engine_id: Option<String>,
@@ -177,7 +196,7 @@ async fn scan(
     (order, copies): &ScanOrder,
     orders: &LatestOrders,
     data_dir: &Path,
-) -> Inventory {
+) -> (Inventory, Vec<String>) {
     let (engine_id, listed) =
         timeout(ENGINE_TIMEOUT, list(engine, engine_id)).await.ok().flatten().unzip();
     let named = listed.as_ref().map(named_volumes).unwrap_or_default();
@@ -198,6 +217,8 @@ async fn scan(
     places.extend(ordered.map(|name| (name.0.clone(), name.clone())));
     let mut kept = places.clone();
     kept.retain(|_, name| matches!(copies.get(name), Some(CopyOrder::Keep { .. })));
+    let is_empty = |name| volumes.get(name).is_some_and(|it| it.content == VolumeContent::Empty);
+    let empty = Vec::from_iter(kept.iter().filter(|it| is_empty(it.1)).map(|it| it.0.clone()));
     let file = data_dir.join(data_disks::LIST);
     let noted = prober.visit(kept.into_keys().collect(), move |mounts, path| {
         data_disks::note(&file, &data_disks::mounted(mounts, path.as_ref(), false));
@@ -215,7 +236,7 @@ async fn scan(
     {
         volumes.entry(VolumeName(path)).and_modify(|it| it.digest = digest.flatten());
     }
-    Inventory { scan: order.scan, engine_id, volumes, files, generations }
+    (Inventory { scan: order.scan, engine_id, volumes, files, generations }, empty)
 }
 
 /// Reports those of the paths that are regular files.
@@ -330,6 +351,16 @@ pub(crate) async fn directory_of(
         Some((_, Storage::Engine(path))) => Some(path.into()),
         _ => None,
     })
+}
+
+/// The directories behind the engine's volumes of the type `bind`, by the volume's name.
+pub(crate) async fn bind_devices(engine: &Docker) -> Option<BTreeMap<String, String>> {
+    let (_, listed) = timeout(ENGINE_TIMEOUT, list(engine, Some(String::new()))).await.ok()??;
+    let found = named_volumes(&listed).into_iter().filter_map(|(name, storage)| match storage {
+        Storage::Bind(path) => Some((name.0, path)),
+        Storage::Engine(_) | Storage::Device | Storage::Remote => None,
+    });
+    Some(found.collect())
 }
 
 /// Where a volume has its files.

@@ -5,6 +5,7 @@
 //! step runs, `watch` for the engine's event stream, `event_filter` for which events require an
 //! inspection.
 
+mod bind_devices;
 mod data_check;
 mod early_health;
 mod event_filter;

@@ -113,6 +113,7 @@ async fn act(
             let named = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
             let mounted = named.as_ref().unwrap_or(order.as_ref());
             super::data_check::run(tools, orders, mounted).await?;
+            super::bind_devices::check(engine, orders, mounted).await?;
             data_directory::check(engine, orders, mounted, container).await?;
             seed::apply(tools, orders, mounted, Stage::Start).await?;
             super::data_check::note_mounts(tools, orders, mounted).await;

@@ -25,6 +25,8 @@ use crate::{State, placeholders};
 
 /// Unrelated programs keep their data there.
 const COMMON_PATHS: [&str; 2] = ["/config", "/data"];
+/// Begins what a service would use if only its volume's `device` changes.
+const DEVICE: &str = "the device ";
 /// Words in the images, commands and paths of databases that can take each other's place.
 const DATABASE_KINDS: [&[&str]; 4] = [
     &["postg", "pgdata", "pgsql", "pgvector", "timescale"],
@@ -61,7 +63,7 @@ pub(crate) fn find(
 ) -> Vec<Loss> {
     let is_checked = !level3::lets_data_go(state)
         && !Policy::of(&new.labels).is_some_and(Policy::leaves_data)
-        && old.task().mounts().any(Mount::is_writable_data);
+        && old.task().mounts().any(|it| is_own_data(state, old, it));
     let Some(was) = old.templates.get(&old.template).filter(|_| is_checked) else {
         return Vec::new();
     };
@@ -82,7 +84,7 @@ pub(crate) fn find(
         }
     }
     let mut losses = Vec::new();
-    for mount in was.task.mounts().filter(|it| it.is_writable_data()) {
+    for mount in was.task.mounts().filter(|it| is_own_data(state, old, it)) {
         let change =
             MountChange { state, old, mount, was, will_be: &will_be.task, is_renamed, follows };
         let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
@@ -119,6 +121,25 @@ pub(crate) fn find(
         }
     }
     losses
+}
+
+fn is_own_data(state: &State, service: &Service, mount: &Mount) -> bool {
+    mount.is_writable_data() || frozen_copies(state, service, mount).next().is_some()
+}
+
+/// The copies that were written to until the service made the mount read-only, with their slots.
+fn frozen_copies<'a>(
+    state: &'a State,
+    service: &'a Service,
+    mount: &Mount,
+) -> impl Iterator<Item = (Slot, (VolumeName, NodeId))> + use<'a> {
+    let name = mount.read_only.then(|| VolumeName(mount.source.clone()));
+    let copies = Vec::from_iter(name.iter().flat_map(|it| state.volumes_named(it)));
+    copies.into_iter().filter_map(|copy| {
+        let claim = copy.claims.iter().find(|it| it.service == service.spec.name)?;
+        (copy.holds_data() && copy.last_written.is_some() && copy.writers().next().is_none())
+            .then(|| (Slot::Replica(claim.slot), (copy.name.clone(), copy.node)))
+    })
 }
 
 /// Fills in the placeholders that are the same for all of the service's tasks.
@@ -327,6 +348,11 @@ impl Loss {
             [only] => &only.0,
             _ => &self.mount.source,
         };
+        if source.starts_with(DEVICE) {
+            return format!(
+                "{service} has its data in {data}, and an existing volume does not change to {source}. To keep the data, leave the volume's options as they are. To move it, scale {service} to 0, copy the files, and remove the volume on its node"
+            );
+        }
         if *source != self.mount.source && self.is_covered() {
             return format!(
                 "{service} would no longer see what {data} has at {path}, because {source} covers that. To keep it, copy those files into {source} first"
@@ -414,9 +440,16 @@ impl MountChange<'_> {
             return Some(("a volume of a file server or driver".to_owned(), from));
         }
         let before = places(&self.was.task, &from, expand);
-        let mut after = candidates.iter().flat_map(|it| places(self.will_be, it, expand));
+        // An engine keeps a volume's first device, so the same name does not make another one right.
+        let mut after = candidates.iter().filter_map(|it| places(self.will_be, it, expand).pop());
         if after.any(|new| before.iter().any(|old| *old == new || (self.follows)(old, &new))) {
             return self.cover();
+        }
+        let same = innermost_mount(self.will_be, &from).filter(|it| it.source == self.mount.source);
+        if let Some(device) = same.and_then(Mount::host_path)
+            && self.mount.host_path() != Some(device)
+        {
+            return Some((format!("{DEVICE}{device}"), from));
         }
         let path = candidates.into_iter().next().unwrap_or(from);
         let same = || self.will_be.mounts().find(|it| it.source == self.mount.source);
@@ -487,7 +520,7 @@ impl MountChange<'_> {
             Some(_) => &volumes::slots::current(state, old) | &[Slot::Replica(0)].into(),
             None => state.tasks_of(old.id).filter(|it| it.has_run()).map(|it| it.slot).collect(),
         };
-        let mut written = Vec::new();
+        let mut written = Vec::from_iter(frozen_copies(state, old, self.mount));
         for slot in slots {
             written.extend(
                 volumes::written_by(state, old, &own, slot).into_iter().map(|it| (slot, it)),

@@ -721,3 +721,42 @@ fn global_database_waits_on_a_new_node_while_its_data_is_out() {
         assert!(world.running("db").contains("m1"), "{}", world.show("db"));
     }
 }
+
+#[test]
+fn volume_gets_no_other_device_unasked() {
+    let with = |device: Option<&str>| {
+        let mut new = spec("db", "app a:/d");
+        let options = json!({"type": "none", "o": "bind", "device": device});
+        new["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] =
+            json!(device.map(|_| json!({"DriverConfig": {"Options": options}})));
+        new
+    };
+    for (old, new, passes) in [
+        (None, Some("/new"), false),
+        (Some("/old"), Some("/new"), false),
+        (Some("/old"), None, true),
+    ] {
+        let mut world = TestCluster::with_workers(0);
+        report(&mut world, "/old", VolumeContent::Data);
+        deploy(&mut world, &[with(old)], &DeployOptions::default()).expect("deployed");
+        report(&mut world, "a", VolumeContent::Data);
+        let refusal = deploy(&mut world, &[with(new)], &DeployOptions::default()).err();
+        assert_eq!(refusal.is_none(), passes, "{old:?} to {new:?}: {refusal:?}");
+        assert!(refusal.is_none_or(|it| it.contains("the device /new")));
+    }
+}
+
+#[test]
+fn data_stays_the_services_own_while_it_only_reads_it() {
+    for new in ["app b:/d", "app"] {
+        let mut world = running(FeatureLevel::LATEST, "app a:/d");
+        report(&mut world, "a", VolumeContent::Data);
+        let mut frozen = spec("db", "app a:/d");
+        frozen["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["ReadOnly"] = json!(true);
+        deploy(&mut world, &[frozen.clone()], &DeployOptions::default()).expect("the same data");
+        frozen["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["RELEASE=2"]);
+        deploy(&mut world, &[frozen], &DeployOptions::default()).expect("the same data");
+        let refusal = deploy(&mut world, &[spec("db", new)], &DeployOptions::default());
+        assert!(refusal.is_err_and(|it| it.contains("volume a on m1")), "{new}");
+    }
+}
