@@ -25,6 +25,8 @@ pub(super) fn complete(
     let found = copies(state, source)?;
     let mut trial = Trial { state: state.clone(), found, now: now.max(state.clock()) };
     objects.into_iter().for_each(|it| trial.apply(it));
+    // The real run waits for the keys that encrypted networks need.
+    trial.state.forget_mesh();
     trial.answer_scans();
     for _ in 0..trial.state.volumes().count() {
         let Some(choice) = next_heir(&trial.state, source)? else { break };

@@ -36,6 +36,13 @@ impl State {
         self.cluster.as_ref()?.mesh.as_ref()
     }
 
+    /// For a forecast on a copy, to which no node reports its keys.
+    pub(crate) fn forget_mesh(&mut self) {
+        if let Some(cluster) = &mut self.cluster {
+            std::sync::Arc::make_mut(cluster).mesh = None;
+        }
+    }
+
     /// Whether a network asks for encryption and lacks it, as one from before the upgrade does.
     pub(crate) fn lacks_encryption(&self, network: &Network) -> bool {
         network.spec.requests_encryption()
