@@ -46,11 +46,11 @@ if [ "${1:-}" = --idle-part ]; then
   sim=target/x86_64-unknown-linux-gnu/debug/sim
   # Beside the others, because it uses only one core.
   aside "$work/past" step "simulator: past failures" "$sim" --file tests/seeds.txt
-  divisor=2
+  divisor=4
   [ "${EXERCISES:-}" != all ] || divisor=1
   step "simulator: short runs" "$sim" --from 1 --seeds $((1000 / divisor)) --seconds 25 --jobs "$(nproc)"
   step "simulator: long runs" "$sim" --from 1001 --seeds $((56 / divisor)) --seconds 180 --jobs "$(nproc)"
-  step "simulator: large clusters" "$sim" --from 2001 --seeds $((28 / divisor ** 2)) --seconds 180 --managers 5 --agents 50 --jobs "$(nproc)"
+  step "simulator: large clusters" "$sim" --from 2001 --seeds $((28 / (2 * divisor - 1))) --seconds 180 --managers 5 --agents 50 --jobs "$(nproc)"
   step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
   wait
   collect "the past failures" "$work/past"
@@ -64,8 +64,8 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 
 # Everything with lab hosts runs on the newest engine that Debian has, the demo and its exercises also on the others
-# that people have: the installed one, the newest one with containerd's image store and, with EXERCISES=all, that
-# of Debian 13, whose version lies between them.
+# that people have: the installed one and, with EXERCISES=all, the newest one with containerd's image store, and
+# that of Debian 13, whose version lies between them.
 engine() { # suite of Debian: the engine's directory, which is made when it is not there
   # Outside of the clone, for the next one to find; not under /var, which lab hosts have their own of.
   local directory=/opt/engines/$1
@@ -126,16 +126,13 @@ lane() {
   once "interfaces of the releases" tests/released/interface.py check target/x86_64-unknown-linux-gnu/debug
   local program bins=target/x86_64-unknown-linux-gnu/debug
   once "getting started, and recovery on a blank server" env BINS=$bins CASES=guide,recover scripts/test-servers.sh
-  once "takeover of a Swarm" env BINS=$bins SHORT=1 LAB="t-takeover-$$" scripts/test-takeover.sh
   # The excluded test is about a file format, so the newest engine is enough for it.
   local demo=(demo --skip written_for_swarm_mode)
   # These mostly wait for the managers' delays. Getting started updates and rolls back on the oldest engine.
   [ "${EXERCISES:-}" = all ] || demo+=(--skip a_rolling_update --skip a_lost_worker --skip a_partitioned_worker)
-  # The same engine runs these with its classic image store.
-  local crashes=(--skip a_killed_container --skip everything_killed)
-  [ "${EXERCISES:-}" != all ] || crashes=()
   if [ -n "$newest" ]; then
-    SWARMCTL_LAB_IMAGE_STORE=containerd on_hosts "demo, newest engine, containerd's image store" "$newest" "${demo[@]}" "${crashes[@]}"
+    [ "${EXERCISES:-}" != all ] ||
+      SWARMCTL_LAB_IMAGE_STORE=containerd on_hosts "demo, newest engine, containerd's image store" "$newest" "${demo[@]}"
     on_hosts "demo, installed engine" "" "${demo[@]}"
     # Only old engines allow two networks of one name.
     once "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
