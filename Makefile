@@ -166,6 +166,10 @@ test-shop: shop-programs ## the whole shop on lab hosts (as root; CASES=browser,
 test-takeover: ## a real Swarm is taken over, given back and taken over again (as root; ONLY=swarm SHORT=1 KEEP=1 BINS=DIR)
 	@ONLY='$(ONLY)' KEEP='$(KEEP)' BINS='$(BINS)' scripts/test-takeover.sh
 
+.PHONY: test-compose
+test-compose: ## small projects under the real docker compose and on a cluster, with the same probes (as root; CASES=ports BINS=DIR)
+	@CASES='$(filter-out all,$(CASES))' BINS='$(BINS)' scripts/test-compose.sh
+
 .PHONY: test-traefik
 test-traefik: ## the move from a real Traefik, with the same requests before and after (as root)
 	@scripts/install-deps.sh tests

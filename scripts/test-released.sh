@@ -71,6 +71,7 @@ ctl recover /var/kit-repository --password-file $password 2>&1 | tee "$work/reco
 [ $status -eq 1 ] || die "recover exited with $status, although some volumes have no backup"
 expect $'/var/lib/traffic-store\nshop_data\ntraffic_data\ntraffic_parked' \
   sh -c 'sed -n "s/ has no backup\..*//p" "$0" | LC_ALL=C sort -u' "$work/recover"
+grep -E '^data_rows .*44607750' "$work/recover" || die "the plan does not name the snapshot of data_rows"
 expect "$saved_rows" rows
 expect 'a dumped note' notes
 expect $'edition 2\nhello' site

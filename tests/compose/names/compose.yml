@@ -1,0 +1,25 @@
+x-server: &server
+  image: busybox:test
+  init: true
+  restart: always
+  command: [sh, -c, "mkdir /www; hostname >/www/index.html; exec httpd -f -p 7000 -h /www"]
+services:
+  web:
+    <<: *server
+    hostname: front
+    command: [sh, -c, "mkdir /www; echo web >/www/index.html; exec httpd -f -p web:7000 -h /www"]
+    healthcheck: {test: [CMD, wget, -qO-, "http://web:7000/"], interval: 2s}
+  wazuh.manager:
+    !!merge <<: *server
+    hostname: manager
+    container_name: fixed
+    healthcheck: {test: [CMD, "false"], disable: true}
+    networks:
+      default: {ipv4_address: 192.168.203.254, aliases: [alias]}
+  client:
+    <<: *server
+    depends_on: {web: {condition: service_healthy}}
+networks:
+  default:
+    enable_ipv6: false
+    ipam: {config: [{subnet: 192.168.203.0/24}, {subnet: "fd00:203::/64"}]}

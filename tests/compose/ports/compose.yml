@@ -1,0 +1,7 @@
+services:
+  web:
+    image: busybox:test
+    init: true
+    restart: always
+    command: [sh, -c, "mkdir /www; echo open >/www/index.html; exec httpd -f -p 7000 -h /www"]
+    ports: ["8001:7000", "127.0.0.1:8002:7000", "${HOST_ADDRESS}:8003:7000", "0.0.0.0:8004:7000"]

@@ -1,0 +1,2 @@
+up
+inside app 'env | grep ^V_ | sort'
