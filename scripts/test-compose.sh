@@ -61,7 +61,7 @@ on_host ip address add "$SECOND_ADDRESS/24" dev eth0
 under_compose() (
   project=$shared/$case
   compose() { DOCKER_HOST=unix://$sockets/m1/docker.sock docker-compose -p "$case" --project-directory "$project" "$@"; }
-  up() { compose up --detach >&2; }
+  up() { compose up --detach >&2 || { compose logs >&2; false; }; }
   inside() { compose exec -T "$1" sh -c "$2" </dev/null; }
   trap 'compose down --volumes --timeout 1 >&2' EXIT
   cp -r "tests/compose/$case" "$project"

@@ -265,7 +265,12 @@ impl Loader<'_> {
             // Any further problems are in the files that they reference.
             Purpose::Show => spec::files_only(&source, &mut self.problems),
         };
-        specs.bind_sources = spec::bind_sources::collect(&source, &place.dir, &mut self.problems);
+        specs.bind_sources = spec::bind_sources::collect(
+            &source,
+            &place.dir,
+            &self.relative_sources,
+            &mut self.problems,
+        );
         let project = spec::bind_sources::project(&source, &place.dir, &self.relative_sources);
         specs.project = Some(Box::new(project));
         specs.alternatives.variables = other_values

@@ -91,7 +91,8 @@ fn source_with_content_is_copied_or_required_but_never_created() {
         ("'./large:/c:ro'", Some(("./large", CopyPolicy::Auto, false)), false),
         ("'./data:/c:ro'", Some(("./data", CopyPolicy::Auto, false)), true),
         ("'./data:/c'", None, true),
-        ("'../common:/c:ro'", None, false),
+        ("'../common:/c:ro'", Some(("../common", CopyPolicy::Written, false)), false),
+        ("'../common:/c'", Some(("../common", CopyPolicy::Written, true)), false),
         (long("../common", true).as_str(), Some(("../common", CopyPolicy::Always, true)), false),
         (long("./conf", false).as_str(), Some(("./conf", CopyPolicy::Never, false)), false),
     ] {

@@ -12,9 +12,9 @@ use model::object::Goal;
 use transport::sealed;
 
 use self::file::Output;
-use super::common::{read_limited, read_text};
 use crate::UsageError;
 use crate::client::Client;
+use crate::small_file::{read_limited, read_text};
 use crate::wait;
 
 /// `swarmctl backup`

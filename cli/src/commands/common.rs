@@ -1,11 +1,7 @@
 //! Helpers shared by commands: listing, inspecting and removing objects.
 
-use std::io::{self, Read as _};
-use std::path::Path;
-
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use compose::yaml::encoding::{MAX_FILE_SIZE, decode_text};
 use serde::Serialize;
 
 use super::watch::WatchArgs;
@@ -192,31 +188,9 @@ where
 pub(super) const ROLES: &[&str] = &["worker", "manager"];
 pub(super) const AVAILABILITIES: &[&str] = &["active", "pause", "drain"];
 
-/// The text of a small file, or of standard input for `-`, in the encodings that editors save.
-pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    let bytes = read_limited(path, MAX_FILE_SIZE as u64 + 1)?;
-    decode_text(&bytes).map_err(io::Error::other)
-}
-
-/// The same without surrounding white space.
-pub(crate) fn read_trimmed(path: &Path) -> io::Result<String> {
-    Ok(read_text(path)?.trim().to_owned())
-}
-
-/// The first `limit` bytes of a file, or of standard input for `-`.
-pub(super) fn read_limited(path: impl AsRef<Path>, limit: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    if path.as_ref() == Path::new("-") {
-        io::stdin().take(limit).read_to_end(&mut bytes)?;
-    } else {
-        std::fs::File::open(path)?.take(limit).read_to_end(&mut bytes)?;
-    }
-    Ok(bytes)
-}
-
 /// The same, where a file that cannot be read is a mistake of usage.
 pub(super) fn read_argument(name: &str, limit: u64, hint: &str) -> anyhow::Result<Vec<u8>> {
-    read_limited(name, limit).map_err(|error| match name {
+    crate::small_file::read_limited(name, limit).map_err(|error| match name {
         "-" => error.into(),
         _ => UsageError(format!("{name}: {error} ({hint})")).into(),
     })

@@ -6,13 +6,14 @@ use anyhow::Context as _;
 use model::api::RepositoryStatus;
 use model::object::{RepositoryAccess, RepositorySpec};
 
-use super::common::{needs_newer_managers, read_trimmed};
+use super::common::needs_newer_managers;
 use super::operations::{DetachArgs, FormatArgs, follow};
 use super::volume::backups;
 use crate::ago::ago;
 use crate::client::{Client, encoded};
 use crate::output::{Table, print};
 use crate::screen::printable;
+use crate::small_file::read_trimmed;
 
 const PATH: &str = "/swarm/repositories";
 

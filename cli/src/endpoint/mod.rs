@@ -15,8 +15,8 @@ use rustls::pki_types::pem::PemObject as _;
 use transport::tls;
 
 use crate::UsageError;
-use crate::commands::common::read_trimmed;
 use crate::endpoint::contexts::{Contexts, KnownCluster};
+use crate::small_file::read_trimmed;
 
 /// The default API address.
 pub const DEFAULT_HOST: &str = "unix:///run/swarmctl/docker.sock";

@@ -81,7 +81,11 @@ async fn renamed_service_of_a_removed_stack_finds_its_data() {
 async fn path_from_an_env_file_that_the_other_checkout_lacks_is_missed() {
     let world = TestCluster::start(1);
     ["one", "two"].into_iter().for_each(|it| check_out(&world, it, "'${DB_DATA:-./data}:/d'"));
-    for (stack, path) in [("relative", "./postgres"), ("absolute", "/srv/postgres")] {
+    let absolute = world.path("postgres").display().to_string();
+    world.write("one/.env", &format!("DB_DATA={absolute}\n"));
+    refused(&world, "deploy absolute -c one/s.yml", &format!("no node has {absolute}")).await;
+    std::fs::create_dir(&absolute).expect("a directory");
+    for (stack, path) in [("relative", "./postgres"), ("absolute", absolute.as_str())] {
         world.write("one/.env", &format!("DB_DATA={path}\n"));
         world.ok(&format!("deploy {stack} -c one/s.yml --verify 0s")).await;
         refused(&world, &format!("deploy {stack} -c two/s.yml"), "/postgres. To keep the data")

@@ -23,23 +23,11 @@ pub(super) fn settle(tree: &mut Node, reader: &dyn FileReader, problems: &mut Ve
             if options.is_empty() {
                 mount.remove("bind");
             }
-            let (message, help) = if reader.is_file(&source) {
-                (
-                    "this file has to be on every node that runs the service, at the same path",
-                    COPY.to_owned(),
-                )
-            } else {
-                (
-                    "this directory has content, so a new service runs only on nodes that have it at the same path",
-                    format!("{COPY}. To start empty, use a volume or `bind: {{{CREATE}: true}}`"),
-                )
-            };
-            let path = format!("services.{name}.volumes[{index}]");
-            problems.note(span, path, message).help(help);
+            let message =
+                "this has content, so a node must have it at the same path, or get a copy";
+            problems.note(span, format!("services.{name}.volumes[{index}]"), message);
         }
     }
 }
 
 const CREATE: &str = "create_host_path";
-const COPY: &str = "nodes get a copy of up to 4 MiB if it is in the project, or if a read-only mount \
-                    has `x-copy: true`";

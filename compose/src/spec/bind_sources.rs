@@ -21,10 +21,11 @@ struct Bind<'a> {
     key: String,
 }
 
-/// The sources that managers need to know of, by path.
+/// The sources that managers need to know of, by path. `relative_sources` is as for [`project`].
 pub(crate) fn collect(
     input: &SpecSource<'_>,
     project: &str,
+    relative_sources: &BTreeSet<Span>,
     problems: &mut Vec<Problem>,
 ) -> Vec<BindSource> {
     let binds = binds(input);
@@ -57,7 +58,13 @@ pub(crate) fn collect(
         let mut private = None;
         let is_written = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Written);
         let wants_copy = uses.iter().any(|(_, copy)| copy.wants_copy());
-        if is_written && !wants_copy && (path == project || !contains(project, path)) {
+        let is_relative = |bind: &Bind<'_>| {
+            let span = bind.mount.get("source").map(|it| it.span);
+            !bind.mount.flag("read_only") && span.is_some_and(|it| relative_sources.contains(&it))
+        };
+        let is_of_project = !contains(path, project)
+            && (contains(project, path) || uses.iter().any(|(bind, _)| is_relative(bind)));
+        if is_written && !wants_copy && !is_of_project {
             "it is no part of the project".clone_into(&mut source.problem);
         } else if wants_copy || is_written {
             let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);
@@ -135,16 +142,19 @@ fn policy(
         return Some(if copy { CopyPolicy::Always } else { CopyPolicy::Never });
     }
     let is_output = !mount.flag("read_only") && written.contains(source.as_str());
-    if project == "/" || !(contains(project, source) || is_output) {
+    if project == "/" {
         return None;
     }
-    if written.iter().any(|path| contains(path, source) || contains(source, path)) {
+    if !contains(project, source)
+        || written.iter().any(|path| contains(path, source) || contains(source, path))
+    {
         // The keys of the short syntax have no spans of their own.
         let is_short = mount.as_map()?.get("type").is_some_and(|it| it.key == it.node.span);
         // Nodes make no missing directory for an absolute path, as Compose would.
         let is_data = !contains(project, source) && model::storage::directory(source).is_some();
-        return (is_short && (is_data || input.reader.has_content(source)))
-            .then_some(CopyPolicy::Written);
+        let has_content =
+            || (is_output || contains(project, source)) && input.reader.has_content(source);
+        return (is_short && (is_data || has_content())).then_some(CopyPolicy::Written);
     }
     let is_per_task = source.contains("{{") || string(mount, "target").contains("{{");
     let propagation = mount.get("bind").and_then(|options| options.str("propagation"));

@@ -12,6 +12,9 @@ use crate::report::FEW;
 /// Cases that `index.tsv` expects to fail but that only get a warning, because working stacks contain them.
 const WARNED: [&str; 1] = ["external-with-driver.yml"];
 
+/// Cases that the docker CLI refuses, and Compose accepts.
+const VALID: [&str; 2] = ["duration-days.yml", "healthcheck-disable-and-test.yml"];
+
 #[test]
 fn every_file_with_a_fault_is_refused_at_its_line() {
     test_kit::corpora().for_each(|corpus| check_faults(&corpus));
@@ -28,6 +31,7 @@ fn check_faults(corpus: &Path) {
         if name.ends_with(".gz") {
             continue;
         }
+        let expected = if VALID.contains(&name) { "accept" } else { expected };
         let text = std::fs::read(corpus.join("broken").join(name)).expect(name);
         let mut project = Project::empty();
         project.any = !["missing", "extends-file", "without-source", "path-escape"]

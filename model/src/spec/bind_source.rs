@@ -48,7 +48,8 @@ pub enum CopyPolicy {
     Always,
     /// `x-copy: false`.
     Never,
-    /// No: a service writes to it. If no node has the path, the copy is its first content.
+    /// No: a service writes to it, or it is no part of the project. A copy fills a path that no
+    /// node has.
     Written,
 }
 

@@ -11,13 +11,13 @@ mod tests;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use model::FeatureLevel;
 use model::api::StackRequest;
 use model::object::{Node, Service};
 use model::spec::{PortConfig, ServiceSpec, StackSource};
 
 use crate::State;
 use crate::english::few;
+use crate::released::level3;
 
 /// A summary and its remedy, both without a full stop.
 type Finding = (String, String);
@@ -69,7 +69,7 @@ pub(crate) fn left_open(state: &State, service: &Service) -> Option<Finding> {
 
 /// The addresses of a spec's ports that no node can open them on.
 pub(crate) fn missing(state: &State, spec: &ServiceSpec) -> Option<Finding> {
-    let is_old = |node: &Node| node.description.supported_level() < FeatureLevel::V4;
+    let is_old = level3::ignores_port_addresses;
     let mut missing = BTreeSet::new();
     for port in ports(spec) {
         let opens = |node: &Node| port.publish_mode.is_host() || !is_old(node);

@@ -7,7 +7,14 @@ services:
   web:
     <<: *server
     hostname: front
-    command: [sh, -c, "mkdir /www; echo web >/www/index.html; exec httpd -f -p web:7000 -h /www"]
+    command:
+      - sh
+      - -c
+      - |
+        mkdir /www; echo web >/www/index.html
+        # httpd takes no names.
+        address=$$(ping -c 1 -W 1 web | sed -n '1s/.*(\(.*\)).*/\1/p')
+        exec httpd -f -p "$${address:?}:7000" -h /www
     healthcheck: {test: [CMD, wget, -qO-, "http://web:7000/"], interval: 2s}
   wazuh.manager:
     !!merge <<: *server

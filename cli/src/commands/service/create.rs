@@ -15,8 +15,9 @@ use super::update::replace;
 use super::values::{self, Ports};
 use crate::UsageError;
 use crate::client::Client;
-use crate::commands::common::{label, read_text};
+use crate::commands::common::label;
 use crate::commands::login::HEADER;
+use crate::small_file::read_text;
 use crate::wait;
 
 /// `swarmctl service create`

@@ -61,7 +61,7 @@ fn text_alone_gives_the_same_stack() {
     assert_eq!(again.stack.specs.services, first.stack.specs.services);
     assert_eq!(again.source, first.source);
     let kept = serde_json::json!({
-        "Secrets": ["shop_key", "shop_token"], "Configs": ["shop_site"], "Copies": ["./conf"],
+        "Secrets": ["shop_key", "shop_token"], "Configs": ["shop_site"], "Copies": ["./conf", "./data"],
     });
     assert_eq!(serde_json::json!(again.kept), kept);
     assert!(again.stack.specs.secrets.iter().all(|secret| secret.data.is_empty()));
@@ -74,7 +74,7 @@ fn uploads_replace_what_is_deployed() {
         .with("/app/conf/b", "new")
         .with("/app/.env", "MODE=other");
     let again = edited(&deployed(FILE), FILE, &uploads).expect("valid");
-    assert!(!again.kept.secrets.contains("shop_key") && again.kept.copies.is_empty());
+    assert!(!again.kept.secrets.contains("shop_key") && !again.kept.copies.contains("./conf"));
     assert_eq!(again.source.expect("recorded").variables["MODE"], "other");
 }
 

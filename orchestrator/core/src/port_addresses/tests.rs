@@ -1,5 +1,6 @@
 //! Tests of ports with addresses: deploys onto running services, orders and placement.
 
+use model::FeatureLevel;
 use model::object::NodeDescription;
 use serde_json::json;
 

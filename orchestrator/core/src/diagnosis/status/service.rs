@@ -175,20 +175,22 @@ fn long_pause(state: &State, service: &Service, now: Timestamp) -> Option<Millis
     {
         return None;
     }
-    let mut ran = Vec::from_iter(tasks().filter_map(|it| Some((it.status.running_since?, it))));
+    let mut ran = Vec::from_iter(
+        tasks()
+            .filter(|it| it.status.state.is_terminal())
+            .filter_map(|it| Some((it.status.running_since?, it))),
+    );
     ran.sort_by_key(|(started_at, _)| *started_at);
-    let wanted_at = state.wanted_tasks(service.id).map(|it| it.meta.created_at).min();
-    let runs = ran.into_iter().map(|(at, it)| (it.meta.created_at, at, it.status.since));
     let (mut stopped_at, mut pause) = (None::<Timestamp>, Millis(0));
-    for (created_at, started_at, ended_at) in
-        runs.chain([(wanted_at.unwrap_or_default(), now, now)])
-    {
+    for (started_at, task) in ran {
         if let Some(stopped_at) = stopped_at.filter(|_| now.since(started_at) < LONG_PAUSE) {
-            // It may have been scaled to 0 in between.
-            pause.0 += started_at.since(stopped_at.max(created_at)).0;
+            pause.0 += started_at.since(stopped_at).0;
         }
-        stopped_at = stopped_at.max(Some(ended_at));
+        stopped_at = stopped_at.max(Some(task.status.since));
     }
+    // It may have been scaled to 0 in between.
+    let wanted_at = state.wanted_tasks(service.id).map(|it| it.meta.created_at).min();
+    pause.0 += now.since(stopped_at?.max(wanted_at.unwrap_or_default())).0;
     Some(pause).filter(|it| *it >= LONG_PAUSE)
 }
 

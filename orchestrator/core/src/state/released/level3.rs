@@ -40,6 +40,11 @@ omissions! {
     omits_addresses;
 }
 
+/// Its agent opens no ingress port on a host's address.
+pub(crate) fn ignores_port_addresses(node: &Node) -> bool {
+    applies(&node.description)
+}
+
 /// Whether the cluster or the node's agent is too old to verify a backup.
 pub(crate) fn cannot_verify(state: &State, node: &Node) -> bool {
     applies(state) || applies(&node.description)
