@@ -68,8 +68,9 @@ wished=(
   dpkg-scanpackages:dpkg-dev
   vde_switch:vde-switch
   wirefilter:vde-wirefilter
-  # Only taken apart for images, by images-databases.sh.
+  # Only taken apart for images, by images-databases.sh and test-compose.sh.
   busybox:busybox
+  dnsmasq:dnsmasq-base
   etcd:etcd-server
   etcdctl:etcd-client
   initdb:postgresql

@@ -48,7 +48,7 @@ lab up --workers 1 --engine /opt/engines/forky
 work=$own out=$own root=$own/root
 . scripts/pack-image.sh
 mkdir -p "$root/bin"
-add busybox
+add busybox /usr/sbin/dnsmasq
 chroot "$root" "$(command -v busybox)" --install -s /bin
 pack "$root" busybox:test '{"Env": ["PATH=/bin"]}'
 lab load "$own/busybox-test.tar"

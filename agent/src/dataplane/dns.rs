@@ -28,7 +28,7 @@ use transport::dns::{self, query_tcp, query_udp, read_message, write_message};
 use transport::resolve::ResolverSettings;
 use transport::staggered::first_success;
 
-use super::engine_dns::EngineResolver;
+use super::netns_dns::NetnsResolver;
 use crate::metrics::QUESTIONS;
 
 /// Concurrent forwarded queries of one container, so that it cannot crowd out the others. Further
@@ -82,8 +82,7 @@ pub struct DnsServer {
 pub struct DnsClient {
     pub netns_client: NetnsClient,
     pub vips: VipSupport,
-    /// Where the other names of a standalone container go.
-    pub engine: Option<EngineResolver>,
+    pub resolver: NetnsResolver,
 }
 
 impl DnsContext {
@@ -139,14 +138,18 @@ impl DnsContext {
         over: Over,
     ) -> Option<Vec<u8>> {
         let _turn = self.forwards.try_acquire().ok()?;
-        if let Some(engine) = &who.engine {
+        if who.netns_client.is_standalone {
+            let engine = SocketAddr::from((DNS_ADDRESS, dns::PORT));
             let answer = match over {
-                Over::Udp => timeout(ENGINE_TIMEOUT, engine.query_udp(bytes)).await,
-                Over::Tcp => timeout(ENGINE_TIMEOUT, engine.query_tcp(bytes)).await,
+                Over::Udp => timeout(ENGINE_TIMEOUT, who.resolver.query_udp(engine, bytes)).await,
+                Over::Tcp => timeout(ENGINE_TIMEOUT, who.resolver.query_tcp(engine, bytes)).await,
             };
             return answer.ok()?.ok();
         }
-        let servers = self.servers(&who.netns_client);
+        let servers = self.servers(&who.netns_client).into_iter().map(|(address, is_inside)| {
+            Upstream { address, inside: is_inside.then_some(&who.resolver) }
+        });
+        let servers = Vec::from_iter(servers);
         let uses_hosts = who.netns_client.nameservers.is_empty() && !who.netns_client.is_isolated;
         if servers.is_empty() && uses_hosts {
             return Some(query.answer_code(ResponseCode::NXDomain));
@@ -166,29 +169,34 @@ impl DnsContext {
         servers.clone()
     }
 
-    /// The upstream servers of the client's container.
-    fn servers(&self, netns_client: &NetnsClient) -> Vec<SocketAddr> {
+    /// The upstream servers of the client's container, each with whether it is on its networks.
+    fn servers(&self, client: &NetnsClient) -> Vec<(SocketAddr, bool)> {
         let names = self.names.load();
-        let mut servers: Vec<SocketAddr> = if netns_client.nameservers.is_empty() {
+        let servers = if client.nameservers.is_empty() {
             self.host_servers()
         } else {
-            let own = names.nameservers(netns_client);
-            own.into_iter().map(|ip| SocketAddr::new(ip, dns::PORT)).collect()
+            client.nameservers.iter().map(|ip| SocketAddr::new(*ip, dns::PORT)).collect()
         };
-        if netns_client.is_isolated {
-            // A name is data too: it may leave for a server on the container's own networks only.
-            servers.retain(|server| match server.ip() {
-                IpAddr::V4(ip) => names.is_near(netns_client, ip),
-                IpAddr::V6(_) => false,
-            });
-        }
-        servers
+        let servers = servers.into_iter().map(|address| {
+            let is_near = matches!(address.ip(), IpAddr::V4(ip) if names.is_near(client, ip));
+            // The host's own servers are not in the cluster, whatever their addresses.
+            (address, is_near && !client.nameservers.is_empty())
+        });
+        // A name is data too: it may leave for a server on the container's own networks only.
+        servers.filter(|(_, is_inside)| !client.is_isolated || *is_inside).collect()
     }
+}
+
+#[derive(Clone, Copy)]
+struct Upstream<'a> {
+    address: SocketAddr,
+    /// Set for a server on the container's networks, to which the host has no route.
+    inside: Option<&'a NetnsResolver>,
 }
 
 /// The first usable response of any server.
 async fn query_in_turn(
-    servers: &[SocketAddr],
+    servers: &[Upstream<'_>],
     query: &Query,
     bytes: &[u8],
     over: Over,
@@ -201,16 +209,19 @@ async fn query_in_turn(
 }
 
 /// A server's response, unless it reports a failure.
-async fn query_one(server: SocketAddr, bytes: &[u8], over: Over) -> Result<Vec<u8>, NoAnswer> {
+async fn query_one(upstream: Upstream<'_>, bytes: &[u8], over: Over) -> Result<Vec<u8>, NoAnswer> {
     let is_answer = |answer: &[u8]| message::answers(answer, bytes);
+    let server = upstream.address;
     let asked = async {
-        match over {
-            Over::Udp => query_udp(server, bytes, is_answer).await,
-            Over::Tcp => query_tcp(server, bytes, is_answer).await,
+        match (upstream.inside, over) {
+            (None, Over::Udp) => query_udp(server, bytes, is_answer).await,
+            (None, Over::Tcp) => query_tcp(server, bytes, is_answer).await,
+            (Some(inside), Over::Udp) => inside.query_udp(server, bytes).await,
+            (Some(inside), Over::Tcp) => inside.query_tcp(server, bytes).await,
         }
     };
     match timeout(SERVER_TIMEOUT, asked).await {
-        Ok(Ok(answer)) if !message::is_failure(&answer) => return Ok(answer),
+        Ok(Ok(answer)) if is_answer(&answer) && !message::is_failure(&answer) => return Ok(answer),
         Ok(Ok(_)) => debug!(%server, "a DNS server failed or refused"),
         Ok(Err(error)) => debug!(%server, %error, "a DNS server did not answer"),
         Err(_) => debug!(%server, "a DNS server timed out"),
@@ -408,7 +419,7 @@ mod tests {
             let mut tasks = Vec::new();
             for code in codes {
                 let (address, task) = server(*code).await;
-                servers.push(address);
+                servers.push(Upstream { address, inside: None });
                 tasks.push(task);
             }
             let answer = query_in_turn(&servers, &query, QUESTION, Over::Udp).await;
@@ -434,7 +445,7 @@ mod tests {
         directory.set(NameTable::new(&orders));
         let mut netns_client = NetnsClient { networks: vec![network], ..NetnsClient::default() };
         let asked = |netns_client: &NetnsClient| {
-            directory.servers(netns_client).iter().map(|s| s.ip().to_string()).collect::<Vec<_>>()
+            directory.servers(netns_client).iter().map(|s| s.0.ip().to_string()).collect::<Vec<_>>()
         };
         assert_eq!(asked(&netns_client), ["192.0.2.53"]);
         netns_client.is_isolated = true;

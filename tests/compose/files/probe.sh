@@ -1,5 +1,5 @@
 show() {
-  inside app 'grep -r . /conf /data | sort'
+  inside app 'grep -r . /conf/* /data | sort'
   inside proxy 'grep -r . /proxy.conf /site.txt /media | sort'
 }
 up

@@ -23,8 +23,13 @@ services:
     healthcheck: {test: [CMD, "false"], disable: true}
     networks:
       default: {ipv4_address: 192.168.203.254, aliases: [alias]}
+  resolver:
+    <<: *server
+    command: [/usr/sbin/dnsmasq, --no-daemon, --no-resolv, --address=/outside.test/192.0.2.7]
+    networks: {default: {ipv4_address: 192.168.203.253}}
   client:
     <<: *server
+    dns: [192.168.203.253]
     depends_on: {web: {condition: service_healthy}}
 networks:
   default:

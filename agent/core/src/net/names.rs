@@ -9,7 +9,7 @@
 //! health check can call them, and a program can listen on them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use model::object::Attachment;
@@ -41,8 +41,6 @@ struct Zone {
     unserved: BTreeSet<Ipv4Addr>,
     /// This node's tasks beside which no other replica serves.
     sole: BTreeMap<TaskId, SoleTask>,
-    /// The tasks behind each virtual address.
-    backends: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>,
     /// Names by address, for reverse lookups.
     reverse: BTreeMap<Ipv4Addr, String>,
     subnet: Option<model::object::Subnet>,
@@ -175,26 +173,6 @@ impl NameTable {
     #[must_use]
     pub fn is_near(&self, netns_client: &NetnsClient, address: Ipv4Addr) -> bool {
         self.zone_of(netns_client, address).is_some()
-    }
-
-    /// The client's name servers as its host reaches them. Only containers translate virtual
-    /// addresses, so the tasks behind one take its place.
-    #[must_use]
-    pub fn nameservers(&self, netns_client: &NetnsClient) -> Vec<IpAddr> {
-        let mut servers = Vec::new();
-        for server in &netns_client.nameservers {
-            let backends = match server {
-                IpAddr::V4(ip) => {
-                    self.zone_of(netns_client, *ip).and_then(|zone| zone.backends.get(ip))
-                }
-                IpAddr::V6(_) => None,
-            };
-            match backends {
-                Some(backends) => servers.extend(backends.iter().copied().map(IpAddr::V4)),
-                None => servers.push(*server),
-            }
-        }
-        servers
     }
 
     fn zone_of(&self, netns_client: &NetnsClient, address: Ipv4Addr) -> Option<&Arc<Zone>> {
@@ -355,7 +333,6 @@ impl Zone {
         }
         if let Some(vip) = vip {
             self.reverse.insert(vip, own);
-            self.backends.insert(vip, serving.clone());
         }
         for (task, backend) in &service.backends {
             if let Some(address) = backend.addresses.get(&network) {

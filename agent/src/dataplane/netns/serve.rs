@@ -19,12 +19,12 @@ use tracing::{debug, info, warn};
 use super::lost_peers;
 use super::proxy::{self, ProxyListener};
 use crate::dataplane::dns::{self, DnsClient, DnsContext, DnsServer, DnsSockets};
-use crate::dataplane::engine_dns::EngineResolver;
 use crate::dataplane::ingress::IngressShared;
 use crate::dataplane::interfaces::{self, Interface};
 use crate::dataplane::kernel::container_rules::ContainerRules;
 use crate::dataplane::kernel::netns::{Netns, Threads};
 use crate::dataplane::kernel::{conntrack, nft};
+use crate::dataplane::netns_dns::NetnsResolver;
 
 #[derive(Debug, Default)]
 pub struct ServedNamespace {
@@ -139,9 +139,8 @@ impl NamespaceWork<'_> {
         if let Err(error) = self.forget(served).await {
             debug!(%error, "connections to removed backends could not be flushed");
         }
-        let resolver = || EngineResolver { threads: threads.clone(), netns: netns.clone() };
-        let engine = self.netns_client.is_standalone.then(resolver);
-        let who = DnsClient { netns_client: self.netns_client, vips: served.vips, engine };
+        let resolver = NetnsResolver { threads: threads.clone(), netns: netns.clone() };
+        let who = DnsClient { netns_client: self.netns_client, vips: served.vips, resolver };
         if let Some(server) = &served.server {
             server.set(who);
         } else if let Some(sockets) = sockets.filter(|_| complete || taken_over) {

@@ -371,17 +371,6 @@ fn own_names_lead_a_task_to_itself_while_no_other_replica_serves() {
 }
 
 #[test]
-fn a_name_server_at_a_virtual_address_is_asked_at_its_tasks() {
-    let parsed = |list: &str| -> Vec<IpAddr> {
-        list.split(' ').map(|it| it.parse().expect("an address")).collect()
-    };
-    let nameservers = parsed("10.1.0.7 10.1.0.5 192.0.2.53");
-    let client = NetnsClient { nameservers, ..netns_client(&[NET_A]) };
-    let asked = NameTable::new(&orders()).nameservers(&client);
-    assert_eq!(asked, parsed("10.1.0.10 10.1.0.11 192.0.2.53"));
-}
-
-#[test]
 fn a_task_on_internal_networks_only_is_isolated() {
     let mut orders = orders();
     let here = [Ipv4Addr::new(10, 1, 0, 10), Ipv4Addr::new(10, 2, 0, 10)];
