@@ -36,11 +36,21 @@ impl MountedFile {
     }
 }
 
-/// Reports the file as empty until it is data. With `is_mounted`, a task of this node can write to it from now on.
+/// What the tasks of this node have to do with a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    None,
+    /// One can write to it from now on.
+    Writable,
+    /// It was made for one, so it is data from the start.
+    Seeded,
+}
+
+/// Reports the file as empty until it is data.
 ///
 /// # Errors
 /// `NotFound` unless it is a regular file.
-pub(crate) fn look(list: &Path, path: &str, is_mounted: bool) -> io::Result<VolumeReport> {
+pub(crate) fn look(list: &Path, path: &str, access: Access) -> io::Result<VolumeReport> {
     static WRITER: Mutex<()> = Mutex::new(());
     let metadata = std::fs::metadata(path)?;
     if !metadata.is_file() {
@@ -56,8 +66,9 @@ pub(crate) fn look(list: &Path, path: &str, is_mounted: bool) -> io::Result<Volu
         let is_written = known.is_written || known.modified != modified;
         found = MountedFile { is_written, ..known.clone() };
     }
+    found.is_written |= access == Access::Seeded;
     let is_written = found.is_written;
-    if (is_mounted || is_written) && known != Some(&found) {
+    if (access != Access::None || is_written) && known != Some(&found) {
         all.insert(path.to_owned(), found);
         // A full disk must not hide the write.
         if let Err(error) = disk::write_json(list, &all, Care::Durable) {
@@ -79,8 +90,8 @@ mod tests {
     fn only_a_write_to_the_mounted_inode_makes_a_file_data() -> io::Result<()> {
         let home = tempfile::tempdir()?;
         let [list, file, new] = [LIST, "app.db", "new"].map(|it| home.path().join(it));
-        let is_data = |is_mounted| {
-            look(&list, &file.to_string_lossy(), is_mounted).expect("a file").content
+        let is_data = |access| {
+            look(&list, &file.to_string_lossy(), access).expect("a file").content
                 == VolumeContent::Data
         };
         let write = |path: &Path, second| {
@@ -90,15 +101,15 @@ mod tests {
         let replace = |second| write(&new, second).and_then(|()| fs::rename(&new, &file));
 
         write(&file, 1)?;
-        assert!(!is_data(false));
+        assert!(!is_data(Access::None));
         write(&file, 2)?;
-        assert!(!is_data(true), "no task had it");
+        assert!(!is_data(Access::Writable), "no task had it");
         replace(3)?;
-        assert!(!is_data(true), "an editor has saved it");
+        assert!(!is_data(Access::Writable), "an editor has saved it");
         write(&file, 4)?;
-        assert!(is_data(false));
+        assert!(is_data(Access::None));
         replace(5)?;
-        assert!(is_data(true), "it stays data");
+        assert!(is_data(Access::Writable), "it stays data");
         Ok(())
     }
 }

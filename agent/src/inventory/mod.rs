@@ -33,6 +33,7 @@ use crate::data_disks;
 use crate::engine::http::{if_found, request};
 use crate::engine::{Docker, EngineError};
 use crate::mount_table::MountTable;
+use files::Access;
 pub(crate) use inspection::inspect;
 pub(crate) use probe::{Prober, has_content};
 use written::WrittenDirectories;
@@ -125,20 +126,25 @@ async fn keep_current(
         order = tokio::select! {
             next = next_order(orders, Some(&order)) => next?,
             () = event => continue,
-            () = first_content(&mut prober, empty) => continue,
+            () = first_content(&mut prober, empty, data_dir) => continue,
             () = sleep(pause) => continue,
         };
     }
 }
 
-/// Waits until one of these empty directories has content.
-async fn first_content(prober: &mut Prober, paths: Vec<String>) {
+/// Waits until one of these empty directories or unwritten files is data.
+async fn first_content(prober: &mut Prober, paths: Vec<String>, data_dir: &Path) {
     if paths.is_empty() {
         return std::future::pending().await;
     }
+    let list = data_dir.join(files::LIST);
+    let is_data = move |_: &_, path: &str| {
+        let file = files::look(&list, path, Access::None);
+        file.map(|it| it.content == VolumeContent::Data).or_else(|_| has_content(path.as_ref()))
+    };
     loop {
         sleep(EMPTY_INTERVAL).await;
-        let found = prober.visit(paths.clone(), |_, path| has_content(path.as_ref())).await;
+        let found = prober.visit(paths.clone(), is_data.clone()).await;
         if found.values().any(|it| *it == Some(true)) {
             return;
         }
@@ -188,7 +194,7 @@ async fn list(engine: &Docker, id: Option<String>) -> Option<(String, Value)> {
     Some((id, serde_json::from_slice(&engine.get("/volumes").await.ok()?).ok()?))
 }
 
-/// Also returns the paths of the replicas' copies that are still empty.
+/// Also returns the paths of the replicas' copies that are still empty, and of unwritten files.
 async fn scan(
     engine: &Docker,
     engine_id: Option<String>,
@@ -213,12 +219,14 @@ async fn scan(
             }
         }
     }
-    let ordered = copies.keys().filter(|it| it.is_directory());
+    let is_file = |name| volumes.get(name).is_some_and(|it| it.is_file);
+    let ordered = copies.keys().filter(|it| it.is_directory() && !is_file(*it));
     places.extend(ordered.map(|name| (name.0.clone(), name.clone())));
     let mut kept = places.clone();
     kept.retain(|_, name| matches!(copies.get(name), Some(CopyOrder::Keep { .. })));
     let is_empty = |name| volumes.get(name).is_some_and(|it| it.content == VolumeContent::Empty);
-    let empty = Vec::from_iter(kept.iter().filter(|it| is_empty(it.1)).map(|it| it.0.clone()));
+    let empty = kept.iter().filter(|it| is_empty(it.1)).map(|it| it.0.clone());
+    let empty = Vec::from_iter(empty.chain(files.iter().map(|it| it.0.clone())));
     let file = data_dir.join(data_disks::LIST);
     let noted = prober.visit(kept.into_keys().collect(), move |mounts, path| {
         data_disks::note(&file, &data_disks::mounted(mounts, path.as_ref(), false));
@@ -251,7 +259,10 @@ async fn single_files(
     let mounts = latest.iter().flat_map(|it| it.tasks.values()).flat_map(|it| it.spec.mounts());
     let written = mounts.filter(|it| !it.read_only).map(|it| data_disks::name_of(&it.source).0);
     let (mounted, list) = (BTreeSet::from_iter(written), data_dir.join(files::LIST));
-    let look = move |_: &_, path: &str| files::look(&list, path, mounted.contains(path));
+    let look = move |_: &_, path: &str| {
+        let access = if mounted.contains(path) { Access::Writable } else { Access::None };
+        files::look(&list, path, access)
+    };
     let found = prober.visit(paths, look).await.into_iter();
     found.map(|(path, it)| (VolumeName(path), it.unwrap_or(VolumeContent::Unknown.into())))
 }

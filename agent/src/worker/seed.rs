@@ -1,7 +1,8 @@
 //! Fills a writable bind mount with the project's files, and brings later changes of them there.
 //!
-//! As for a package's configuration files, the node records what it was last given. A file is
-//! replaced only while it still is that; one that has changed on both sides fails the task.
+//! As for a package's configuration files, a manifest records what was last delivered. A file is
+//! replaced only while it still is that; one that has changed on both sides fails the task. A
+//! directory holds its own manifest, so that moves and backups keep the two together.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -25,9 +26,12 @@ use transport::disk::{self, Care};
 use super::WorkerTools;
 use super::data_check::on_thread;
 use super::steps::StepError;
+use crate::inventory::{self, files::Access};
 
-/// In the agent's data directory.
+/// In the agent's data directory: the manifests of single files, and of directories that are not
+/// filled yet.
 const RECORDS: &str = "seeds";
+const MANIFEST: &str = ".swarmctl-files";
 const TEMPORARY: &str = ".swarmctl-new";
 
 /// The digest and mode of each entry, by its path in the archive.
@@ -56,7 +60,15 @@ pub(super) async fn apply(
         let (uid, gid) = archive::owner(&spec.user).unwrap_or_default();
         let owner = tools.files.host(task, &tools.engine).await?.access.on_host(uid, gid);
         let (records, root) = (tools.local_store.beside(RECORDS), PathBuf::from(&mount.source));
-        let work = move || merge(&records, &root, &archive, owner, stage);
+        let files = tools.local_store.beside(inventory::files::LIST);
+        let work = move || {
+            merge(&records, &root, &archive, owner, stage)?;
+            // Another node would start from the project's content, without what a task has written.
+            if archive.kind("") == Some(Kind::File) {
+                inventory::files::look(&files, &root.to_string_lossy(), Access::Seeded)?;
+            }
+            anyhow::Ok(())
+        };
         let merged = on_thread(&VolumeName(mount.source.clone()), work).await?;
         merged.map_err(|error| StepError::Refused(format!("{error:#}")))?;
     }
@@ -79,7 +91,7 @@ fn merge(
             .and_then(|()| disk::write_json(&record(path), manifest, Care::Durable))
             .with_context(|| format!("cannot write to {}", records.display()))
     };
-    let entries = || archive.entries();
+    let entries = || archive.entries().filter(|(name, _)| *name != MANIFEST);
     let new =
         entries().map(|(name, it)| (name.to_owned(), (digest(it.kind, &it.content), it.mode)));
     let new = Manifest::from_iter(new);
@@ -88,19 +100,31 @@ fn merge(
     for missing in root.ancestors().take_while(|it| matches!(it.try_exists(), Ok(false))) {
         save(missing, &Manifest::new())?;
     }
-    let old: Manifest = match crate::disk::if_found(fs::read(record(root)))? {
-        Some(bytes) => serde_json::from_slice(&bytes)?,
-        None if matches!(crate::inventory::has_content(root), Ok(false)) => {
-            save(root, &Manifest::new())?;
-            Manifest::new()
+    let tree = Tree::at(root).with_context(|| format!("cannot create {}", root.display()))?;
+    let finish = || {
+        if archive.kind("") != Some(Kind::Directory) {
+            return save(root, &new);
         }
-        // It was moved or restored here, with what its tasks had made of these files.
-        None => return save(root, &new),
+        let entry = Entry { kind: Kind::File, mode: 0o644, content: serde_json::to_vec(&new)? };
+        tree.write(MANIFEST, &entry, owner)
+            .and_then(|()| crate::disk::if_found(fs::remove_file(record(root))).map(drop))
+            .with_context(|| format!("cannot write to {}", root.display()))
+    };
+    let old: Manifest = match tree.manifest() {
+        Some(own) => own,
+        None => match crate::disk::if_found(fs::read(record(root)))? {
+            Some(bytes) => serde_json::from_slice(&bytes)?,
+            None if matches!(inventory::has_content(root), Ok(false)) => {
+                save(root, &Manifest::new())?;
+                Manifest::new()
+            }
+            // It was put here by hand, so any file may be a task's.
+            None => return finish(),
+        },
     };
     if old == new {
         return Ok(());
     }
-    let tree = Tree::at(root).with_context(|| format!("cannot create {}", root.display()))?;
     let shown = |name: &str| root.join(name).components().as_path().display().to_string();
     let changed = Vec::from_iter(entries().filter(|(name, _)| old.get(*name) != new.get(*name)));
     let mut conflicts = Vec::new();
@@ -113,7 +137,8 @@ fn merge(
     if let Some(first) = conflicts.first() {
         bail!(
             "{first} has changed both in the project and on this node ({} in all); copy the node's \
-             into the project (swarmctl cp), or delete it there, or set `x-copy: false` on the mount",
+             version into the project (swarmctl cp), or delete it on the node, or set `x-copy: false` \
+             on the mount. If no task runs, roll back first",
             conflicts.len()
         );
     }
@@ -132,7 +157,7 @@ fn merge(
     for (name, entry) in changed {
         tree.write(name, entry, owner).with_context(|| format!("cannot write {}", shown(name)))?;
     }
-    save(root, &new)
+    finish()
 }
 
 fn digest(kind: Kind, content: &[u8]) -> String {
@@ -165,6 +190,15 @@ impl Tree {
             path = inside(&directory).join(part);
         }
         Ok((directory, path))
+    }
+
+    /// The directory's own. A container can write to it, so its paths are not trusted.
+    fn manifest(&self) -> Option<Manifest> {
+        let (_open, path) = self.find(MANIFEST, false).ok()?;
+        let file = open(&path, OFlags::NONBLOCK).ok()?.take(2 * MAX_BYTES as u64);
+        let mut manifest: Manifest = serde_json::from_reader(io::BufReader::new(file)).ok()?;
+        manifest.retain(|name, _| name.split('/').all(|it| !matches!(it, "." | "..")));
+        Some(manifest)
     }
 
     /// `None` if nothing is there.
@@ -313,7 +347,30 @@ mod tests {
     }
 
     #[test]
-    fn directory_that_was_moved_here_is_left_as_it_is() -> anyhow::Result<()> {
+    fn changes_reach_a_directory_that_was_moved_to_another_node() -> anyhow::Result<()> {
+        let (one, other) = (Host::new(), Host::new());
+        one.merge("conf", &[("a", "1"), ("b", "1")], Stage::Create)?;
+        fs::write(one.path("conf/b"), "task")?;
+        fs::rename(one.path("conf"), other.path("conf"))?;
+        other.merge("conf", &[("a", "2"), ("b", "1")], Stage::Start)?;
+        assert_eq!([other.read("conf/a"), other.read("conf/b")], ["2", "task"]);
+        Ok(())
+    }
+
+    #[test]
+    fn manifest_cannot_name_a_file_outside_of_its_directory() -> anyhow::Result<()> {
+        let host = Host::new();
+        host.merge("conf", &[("a", "1")], Stage::Create)?;
+        fs::write(host.path("outside"), "1")?;
+        let forged = host.read(&format!("conf/{MANIFEST}")).replace("\"a\"", "\"../outside\"");
+        fs::write(host.path("conf").join(MANIFEST), forged)?;
+        host.merge("conf", &[("a", "1")], Stage::Start)?;
+        assert_eq!(host.read("outside"), "1");
+        Ok(())
+    }
+
+    #[test]
+    fn directory_that_was_filled_by_hand_is_left_as_it_is() -> anyhow::Result<()> {
         let host = Host::new();
         fs::create_dir(host.path("conf"))?;
         fs::write(host.path("conf/a"), "task")?;

@@ -102,8 +102,6 @@ impl DryRun {
             .filter(|it| seeds.contains(&(it.spec.name.clone(), it.mount.target.clone())));
         let seeded = Vec::from_iter(seeded.map(|it| it.relative.clone()));
         for (relative, has_content) in displaced(&data, project, &mounts) {
-            // What this checkout has is brought to the recorded path.
-            let has_content = has_content && !seeded.contains(&relative);
             let Some(known) = data.directories.get_mut(&relative) else { continue };
             let new = project.absolute(&relative);
             let (stack, comparisons) = (&before.stack, &options.comparisons);

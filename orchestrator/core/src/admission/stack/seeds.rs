@@ -6,9 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use data_encoding::BASE64;
 use model::api::StackRequest;
-use model::archive::{Archive, Kind};
 use model::object::{Node, StackData, VolumeContent};
 use model::spec::{BindSource, CopyPolicy, Mount, Project, ServiceSpec};
 use model::storage::VolumeName;
@@ -114,16 +112,13 @@ impl DryRun {
         }
         let seeded = seeded.iter().map(|it| (it.spec.name.clone(), it.mount.target.clone()));
         let seeds = Seeds::from_iter(seeded);
-        for source in &request.bind_sources {
-            let is_seeded = |service: &String, target: &String| {
-                seeds.contains(&(service.clone(), target.clone())) && is_directory(source)
-            };
-            // From here on it is the stack's data, as a directory that starts empty is.
-            for used in source.mounts.iter().filter(|it| is_seeded(&it.service, &it.target)) {
-                if let Some(mount) = find_mount(&mut request.services, used) {
-                    let options = mount.bind_options.get_or_insert_default();
-                    (options.create_mountpoint, options.if_new) = (true, true);
-                }
+        // From here on it is the stack's data, as a directory that starts empty is.
+        for used in request.bind_sources.iter().flat_map(|it| &it.mounts) {
+            if seeds.contains(&(used.service.clone(), used.target.clone()))
+                && let Some(mount) = find_mount(&mut request.services, used)
+            {
+                let options = mount.bind_options.get_or_insert_default();
+                (options.create_mountpoint, options.if_new) = (true, true);
             }
         }
         seeds
@@ -138,10 +133,4 @@ fn may_appear(request: &StackRequest, it: &Candidate<'_>) -> bool {
             let is_parent = other.source != it.mount.source && !other.read_only;
             (is_parent || creates_source(other)) && contains(&other.source, &it.mount.source)
         })
-}
-
-fn is_directory(source: &BindSource) -> bool {
-    let archive =
-        BASE64.decode(source.data.as_bytes()).ok().and_then(|it| Archive::decode(&it).ok());
-    archive.is_some_and(|it| it.kind("") == Some(Kind::Directory))
 }
