@@ -357,6 +357,36 @@ fn restored_service_waits_for_host_to_join() {
 }
 
 #[test]
+fn empty_volume_follows_its_replicas_data_to_a_reinstalled_host() {
+    let found = [("w1", "data", Data), ("w1", "conf", Empty)];
+    let mut lost = database();
+    lost.update("db", |spec| {
+        let conf = json!({"Type": "volume", "Source": "conf", "Target": "/conf"});
+        let container = spec.task_template.container_spec.as_mut().expect("a container");
+        container.mounts.push(serde_json::from_value(conf).expect("a mount"));
+    });
+    for _ in 0..2 {
+        scan(&mut lost, &found);
+    }
+    let mut saved = backup::take(&lost.state);
+    saved.volumes.iter_mut().for_each(|it| it.engine_id = "another".to_owned());
+
+    let mut world = TestCluster::with_workers(0);
+    world.join("w2", 3);
+    world.join("w1", 2);
+    scan(&mut world, &found);
+    let context = Context::simulated(world.now);
+    let plan = restore(&world.state, &saved, RestoreMode::Refuse, Jobs::Leave, context);
+    for batch in plan.expect("a plan").batches {
+        assert!(world.entry(batch.into_batch()).responses.iter().all(Result::is_ok));
+    }
+    for _ in 0..2 {
+        scan(&mut world, &found);
+    }
+    assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
 fn vanished_volume_is_reported_until_service_is_removed() {
     let mut world = database();
     scan(&mut world, &[]);

@@ -172,6 +172,16 @@ impl State {
             it.content == VolumeContent::Data
                 && it.writers().all(|claim| old.claim(&claim.service, claim.slot).is_some())
         });
+        // So does a volume in which no file was ever seen, if its replica's data has been put back.
+        let mut others = old.writers().flat_map(|it| self.claims_of(&it.service, it.slot));
+        let has_data = has_data
+            || !level3::omits_generations(self)
+                && old.content == VolumeContent::Empty
+                && own.is_some_and(|it| it.content == VolumeContent::Empty)
+                && others.any(|(other, _)| {
+                    self.volume(&other.name, node.id)
+                        .is_some_and(|it| it.content == VolumeContent::Data)
+                });
         let was_beside = match former {
             Some(former) => node.meta.created_at < former.status.since,
             None => {
