@@ -40,7 +40,7 @@ pub(super) fn difference(volume: &Value, wanted: &BTreeMap<String, String>) -> O
     (!told.is_empty()).then(|| {
         format!(
             "volume {name} exists with other options and is used as it is ({}); to change them, stop its services, \
-             copy its data to the new place, and remove the volume there",
+             copy its data to the new place, and give it a new name",
             told.join("; ")
         )
     })

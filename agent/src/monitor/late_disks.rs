@@ -13,7 +13,7 @@ use super::ENGINE_TIMEOUT;
 use crate::data_disks::{guarded_data, mounted, note, place_of};
 use crate::engine::http::UnixEndpoint;
 use crate::inventory::Prober;
-use crate::mount_table::MountTable;
+use crate::mount_table::{MountEntry, MountTable};
 
 #[derive(Default)]
 pub(super) struct LateDiskCheck {
@@ -62,7 +62,10 @@ impl LateDiskCheck {
                     remedy: "Save what it has written with `swarmctl cp`, because the disk hides that. Then run `swarmctl restart SERVICE`.".to_owned(),
                 });
             } else {
-                used.extend_from_slice(disks);
+                // The engine itself mounts the device of a volume there, and only while that is in use.
+                let is_lasting =
+                    |it: &&MountEntry| mount.r#type != "volume" || it.point != Path::new(&path);
+                used.extend(disks.iter().filter(is_lasting).cloned());
             }
         }
         // It logs its own failure.

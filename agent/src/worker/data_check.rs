@@ -58,7 +58,17 @@ async fn check_disks(
     if !orders.cluster.records_anonymous_volumes {
         return Ok(());
     }
-    let Some(path) = inventory::directory_of(&tools.engine, name).await? else { return Ok(()) };
+    let path = match inventory::directory_of(&tools.engine, name).await? {
+        Some(path) => path,
+        // The spec of an external volume does not show its device.
+        None => {
+            let devices = inventory::bind_devices(&tools.engine).await.ok_or_else(|| {
+                StepError::Unknown("the engine does not list its volumes".to_owned())
+            })?;
+            let Some(device) = devices.get(&name.0) else { return Ok(()) };
+            device.into()
+        }
+    };
     let (list, cluster) = (tools.local_store.beside(data_disks::LIST), orders.cluster.id);
     // A reader of a wider tree, such as a backup agent, goes on with the disks that are there.
     let needs_inner = writes || orders.node.copies.contains_key(name);
@@ -99,6 +109,10 @@ async fn check(
     let (cluster, node) = (orders.cluster.id, orders.node.id);
     on_thread(name, move || {
         let mut obstacle = None;
+        // Its order is from before this node has reported that it is a file.
+        if path.is_file() {
+            return None;
+        }
         // Where there can be no generation, the managers know of none either.
         let _ = generations::update(&path, |found| {
             let stamp = found.before_start(&order, (cluster, node), writes);
@@ -131,7 +145,11 @@ pub(super) async fn note_mounts(tools: &WorkerTools, orders: &Orders, task: &Tas
         let list = tools.local_store.beside(inventory::files::LIST);
         let note = move || {
             if new.name.is_directory() {
-                drop(inventory::files::look(&list, &new.name.0, true));
+                drop(inventory::files::look(
+                    &list,
+                    &new.name.0,
+                    inventory::files::Access::Writable,
+                ));
             }
             journal::add(&file, new)
         };

@@ -124,22 +124,27 @@ pub(crate) fn find(
 }
 
 fn is_own_data(state: &State, service: &Service, mount: &Mount) -> bool {
-    mount.is_writable_data() || frozen_copies(state, service, mount).next().is_some()
+    mount.is_writable_data() || !frozen_copies(state, service, mount).is_empty()
 }
 
 /// The copies that were written to until the service made the mount read-only, with their slots.
-fn frozen_copies<'a>(
-    state: &'a State,
-    service: &'a Service,
+fn frozen_copies(
+    state: &State,
+    service: &Service,
     mount: &Mount,
-) -> impl Iterator<Item = (Slot, (VolumeName, NodeId))> + use<'a> {
-    let name = mount.read_only.then(|| VolumeName(mount.source.clone()));
-    let copies = Vec::from_iter(name.iter().flat_map(|it| state.volumes_named(it)));
-    copies.into_iter().filter_map(|copy| {
-        let claim = copy.claims.iter().find(|it| it.service == service.spec.name)?;
-        (copy.holds_data() && copy.last_written.is_some() && copy.writers().next().is_none())
-            .then(|| (Slot::Replica(claim.slot), (copy.name.clone(), copy.node)))
-    })
+) -> Vec<(Slot, (VolumeName, NodeId))> {
+    let template = service.templates.get(&service.template).filter(|_| mount.read_only);
+    let Some(mut own) = template.map(|it| Template::clone(it)) else { return Vec::new() };
+    own.task.container_spec.iter_mut().for_each(|it| it.mounts = vec![mount.clone()]);
+    let mut found = Vec::new();
+    for slot in volumes::slots::current(state, service) {
+        for (copy, _) in location::own_claims(state, service, &own, slot) {
+            if copy.holds_data() && copy.last_written.is_some() && copy.writers().next().is_none() {
+                found.push((slot, (copy.name.clone(), copy.node)));
+            }
+        }
+    }
+    found
 }
 
 /// Fills in the placeholders that are the same for all of the service's tasks.
@@ -321,6 +326,7 @@ fn how_to_accept(service: &str, names: &[&str]) -> String {
 /// Whether it is a directory that came with its files, and they have not changed since.
 fn is_as_given(copy: &Volume) -> bool {
     copy.name.is_directory()
+        && !copy.is_file
         && copy.writers().all(|it| !it.began_empty)
         && copy
             .generation
@@ -350,7 +356,7 @@ impl Loss {
         };
         if source.starts_with(DEVICE) {
             return format!(
-                "{service} has its data in {data}, and an existing volume does not change to {source}. To keep the data, leave the volume's options as they are. To move it, scale {service} to 0, copy the files, and remove the volume on its node"
+                "{service} has its data in {data}, and an existing volume does not change to {source}. To keep the data, leave the volume's options as they are. To move it, scale {service} to 0, copy the files, and give the volume a new name too"
             );
         }
         if *source != self.mount.source && self.is_covered() {
@@ -520,7 +526,7 @@ impl MountChange<'_> {
             Some(_) => &volumes::slots::current(state, old) | &[Slot::Replica(0)].into(),
             None => state.tasks_of(old.id).filter(|it| it.has_run()).map(|it| it.slot).collect(),
         };
-        let mut written = Vec::from_iter(frozen_copies(state, old, self.mount));
+        let mut written = frozen_copies(state, old, self.mount);
         for slot in slots {
             written.extend(
                 volumes::written_by(state, old, &own, slot).into_iter().map(|it| (slot, it)),

@@ -46,7 +46,8 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
         let Some(_) = spec.source else { continue };
         if reads && valid.is_some_and(|it| it.is_file) {
             found.push(format!(
-                "{name} is a single file that a task has written to, and only directories are moved; put it into a directory and mount that, or copy it yourself and run `swarmctl volume forget {name} --node {}`",
+                "{0} is a single file, and only directories are moved; put it into a directory and mount that, or copy it yourself and run `swarmctl volume forget {0} --node {1}`",
+                name.0,
                 hostname(state, from)
             ));
         }
