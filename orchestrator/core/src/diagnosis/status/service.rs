@@ -183,8 +183,9 @@ fn long_pause(state: &State, service: &Service, now: Timestamp) -> Option<Millis
     ran.sort_by_key(|(started_at, _)| *started_at);
     let (mut stopped_at, mut pause) = (None::<Timestamp>, Millis(0));
     for (started_at, task) in ran {
-        if let Some(stopped_at) = stopped_at.filter(|_| now.since(started_at) < LONG_PAUSE) {
-            pause.0 += started_at.since(stopped_at).0;
+        pause.0 += stopped_at.map_or(0, |it| started_at.since(it).0);
+        if task.status.since.since(started_at) >= LONG_PAUSE {
+            pause = Millis(0);
         }
         stopped_at = stopped_at.max(Some(task.status.since));
     }
