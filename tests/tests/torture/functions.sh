@@ -242,6 +242,8 @@ rehearse() { # host, service, snapshot, mount point, image, command...: serves a
   swarmctl volume restore "$2" --snapshot "$3" --into "rehearsal-$3" --node "$1" || return
   # If the snapshot has two volumes, the data is in that of the image.
   volume=$(engine "$1" volume ls --quiet | grep "^rehearsal-$3_.*\.anonymous\.") || volume=rehearsal-$3
+  # A power loss may have undone the removal of the last one.
+  engine "$1" rm --force rehearsal &>/dev/null
   engine "$1" run --detach --name rehearsal --network host --env POSTGRES_HOST_AUTH_METHOD=trust \
     --volume "$volume:$4" --volume "$SHARED/app.py:/app.py:ro" "${@:5}" >/dev/null
 }
