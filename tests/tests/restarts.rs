@@ -36,7 +36,7 @@ volumes:
 fn deploy(cluster: &TestCluster, text: &str) -> String {
     let text = text.replace("PROBE", PROBE);
     let script = format!(
-        "cat > /tmp/compose.yml <<'END'\n{text}\nEND\nHOSTNAME=m1 swarmctl deploy shop --resolve-image never -c /tmp/compose.yml 2>&1"
+        "cat > /tmp/compose.yml <<'END'\n{text}\nEND\nHOSTNAME=m1 swarmctl deploy shop --accept-data-loss --resolve-image never -c /tmp/compose.yml 2>&1"
     );
     cluster.exec("m1", &["sh", "-c", &script])
 }
