@@ -65,6 +65,7 @@ pub fn start_order(orders: &Orders, task: &TaskOrder, name: &VolumeName) -> Opti
             is_written: false,
             is_chosen: false,
             dropped_at: None,
+            replaces: Vec::new(),
         })
     })
 }
@@ -90,7 +91,7 @@ impl FoundCopy {
         host: Host,
         writes: bool,
     ) -> Result<Option<Stamp>, StartObstacle> {
-        let CopyOrder::Keep { owner, known, is_chosen, .. } = order else {
+        let CopyOrder::Keep { owner, known, is_chosen, replaces, .. } = order else {
             return Err(StartObstacle::Refused);
         };
         let is_expected = match (self.generation(), known) {
@@ -102,7 +103,8 @@ impl FoundCopy {
         if !is_expected {
             return Err(StartObstacle::Unreported);
         }
-        Ok(writes.then(|| self.written_by(owner, host)))
+        let stamp = writes.then(|| self.written_by(owner, host));
+        Ok(stamp.map(|it| Stamp { generation: it.generation.replacing(replaces), ..it }))
     }
 
     /// The stamp that the order asks for without any start, if it is not there yet.
@@ -126,6 +128,13 @@ impl FoundCopy {
                 // So that managers with an earlier record do not seem to know of it.
                 found.timeline.marks += u64::from(dropped_at.is_some());
                 Some(self.stamp_of(Generation { dropped_at: *dropped_at, ..found }))
+            }
+            (CopyOrder::Keep { known, replaces, .. }, Some(found))
+                if *known == Some(found.timeline) && !found.is_copied && !found.is_retired =>
+            {
+                let generation = found.clone().replacing(replaces);
+                let stamp = self.stamp.clone().filter(|_| generation != found)?;
+                Some(Stamp { generation, ..stamp })
             }
             // Any other timeline may be newer than what the managers remember.
             (CopyOrder::Retire { timeline }, found)
@@ -223,6 +232,7 @@ mod tests {
             is_written: true,
             is_chosen,
             dropped_at: None,
+            replaces: Vec::new(),
         }
     }
 
@@ -333,5 +343,22 @@ mod tests {
         }
         let chosen = start(&copy, &keep(Some(&live), true)).expect("chosen").generation;
         assert!(!chosen.is_retired && chosen.timeline.id == Id(3));
+    }
+
+    #[test]
+    fn restored_copy_records_what_it_replaces_with_or_without_a_start() {
+        let live = mark(&start(&found(None, "a", 1), &keep(None, false)).expect("new data"));
+        let generation = live.generation.clone().of_snapshot();
+        let saved = Stamp { generation, directory: String::new(), ..live.clone() };
+        let restored = found(Some(&saved), "b", 2).installed().expect("restored");
+        let (copy, mut order) = (found(Some(&restored), "b", 3), keep(Some(&restored), false));
+        if let CopyOrder::Keep { replaces, .. } = &mut order {
+            replaces.push(live.generation.timeline);
+        }
+        let noted = copy.ordered(&order, Host::default()).expect("a note");
+        assert_eq!(found(Some(&noted), "b", 4).ordered(&order, Host::default()), None);
+        for stamp in [noted, start(&copy, &order).expect("the known one")] {
+            assert!(start(&found(Some(&stamp), "b", 4), &keep(Some(&live), false)).is_ok());
+        }
     }
 }

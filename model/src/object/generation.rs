@@ -21,7 +21,8 @@ pub struct Generation {
     /// The same for all copies that descend from one first directory.
     pub data: Id,
     pub timeline: Timeline,
-    /// Each as it was when the next branched off, oldest first.
+    /// Each as it was when the next branched off, oldest first. Before them stand those that a user
+    /// has given up for this copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<Timeline>,
     /// The data was moved or restored elsewhere, so this copy is an old one.
@@ -115,6 +116,19 @@ impl Generation {
         Generation { is_retired: false, is_copied: false, dropped_at: None, ..self }
     }
 
+    /// Counts as descending from timelines that a user has given up for this copy, as after
+    /// `git merge -s ours`. On its own timeline that would hide a later step back.
+    #[must_use]
+    pub fn replacing(mut self, given_up: &[Timeline]) -> Generation {
+        let own = self.timeline.id;
+        for point in given_up.iter().rev().filter(|it| it.id != own) {
+            if !self.has_reached(*point) && self.ancestors.len() < MAX_ANCESTORS {
+                self.ancestors.insert(0, *point);
+            }
+        }
+        self
+    }
+
     /// That of a snapshot, which lacks what the current writer writes afterwards.
     #[must_use]
     pub fn of_snapshot(mut self) -> Generation {
@@ -147,6 +161,16 @@ mod tests {
         let snapshot = source.clone().of_snapshot();
         assert!(source.includes(&snapshot));
         assert!(!after_runs(snapshot.branched(Id(1)), 9).includes(&source));
+    }
+
+    #[test]
+    fn copy_includes_what_it_replaces_but_not_its_own_future() {
+        let source = after_runs(Generation::default(), 3);
+        let restored = source.clone().of_snapshot().branched(Id(1)).replacing(&[source.timeline]);
+        assert!(restored.includes(&source) && !restored.includes(&after_runs(source.clone(), 1)));
+        assert_eq!(restored.clone().replacing(&[source.timeline]), restored);
+        let older = source.clone().of_snapshot();
+        assert_eq!(older.clone().replacing(&[source.timeline]), older);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::generation::Generation;
+use super::generation::{Generation, Timeline};
 use super::{Replica, Revision};
 use crate::spec::ServiceSpec;
 use crate::storage::VolumeName;
@@ -51,6 +51,10 @@ pub struct Volume {
     /// The generation that should be there, while something else is. No task starts with it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks: Option<Generation>,
+    /// What a user has given up for this copy, by a restore or a choice. Its node records that too,
+    /// for managers whose state is from before.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaces: Vec<Timeline>,
     /// Its service was stopped until the latest scan, which may therefore find other data there.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub was_stopped: bool,

@@ -38,6 +38,9 @@ pub enum CopyOrder {
         /// What [`Generation::dropped_at`] should be.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         dropped_at: Option<Timestamp>,
+        /// For [`Generation::replacing`].
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        replaces: Vec<Timeline>,
     },
     /// Mark it as an old copy, if it is still on this timeline.
     Retire { timeline: Option<Id> },

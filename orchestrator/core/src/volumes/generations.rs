@@ -131,6 +131,7 @@ pub(crate) fn order(copy: &Volume) -> Option<CopyOrder> {
         is_written: owner.since.is_some(),
         is_chosen: generation.is_some_and(|it| it.is_retired),
         dropped_at: copy.dropped_at,
+        replaces: copy.replaces.clone(),
     })
 }
 

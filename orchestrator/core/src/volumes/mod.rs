@@ -260,6 +260,7 @@ pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
         global_claim: None,
         generation: None,
         lacks: None,
+        replaces: Vec::new(),
         was_stopped: false,
         dropped_at: None,
     }

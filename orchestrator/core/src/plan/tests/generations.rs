@@ -156,6 +156,54 @@ fn older_state_follows_a_move_back_to_what_it_takes_for_an_old_copy() {
 }
 
 #[test]
+fn older_state_follows_a_restore_that_it_does_not_know_of() {
+    for host in ["w1", "w2"] {
+        let [mut world, mut older] =
+            [(); 2].map(|()| database(|it| written_on(it, "w1", begun(1, 2))));
+        let live = written_on(&world, "w1", begun(1, 4));
+        list(&mut world, &[("w1", Some(live.clone()))]);
+        let targets = requests::targets(&world.state, "db").expect("a target");
+        let request = model::api::VolumeRestoreRequest { node: host.into(), ..Default::default() };
+        let spec = volumes::restores::to_restore(
+            &world.state,
+            targets.first(),
+            "vault",
+            &snapshot(),
+            &request,
+        );
+        world
+            .client(crate::command::VolumeChange::Begin(spec.expect("a restore")).into())
+            .expect("begun");
+        finish_operation(&mut world);
+        let Some(CopyOrder::Keep { replaces, .. }) = order(&world, host) else {
+            panic!("no order")
+        };
+
+        let restored = moved(written_on(&world, host, begun(1, 1)).of_snapshot());
+        let mut copies = vec![(host, Some(restored.replacing(&replaces)))];
+        copies.extend((host != "w1").then(|| ("w1", Some(retired(live)))));
+        list(&mut older, &copies);
+        crash(&mut older);
+        assert_eq!(older.running("db"), format!("1 running {host}"), "{}", why(&older));
+    }
+}
+
+#[test]
+fn chosen_copy_replaces_its_rival_unless_another_cluster_wrote_that() {
+    for is_ours in [true, false] {
+        let mut world = database(|it| written_on(it, "w1", begun(1, 3)));
+        let own = written_on(&world, "w1", begun(1, 3));
+        let rival = if is_ours { written_on(&world, "w2", begun(2, 1)) } else { begun(2, 1) };
+        list(&mut world, &[("w1", Some(own.clone())), ("w2", Some(rival.clone()))]);
+        choose(&mut world, "w1");
+        let Some(CopyOrder::Keep { replaces, .. }) = order(&world, "w1") else {
+            panic!("no order")
+        };
+        assert_eq!(own.replacing(&replaces).includes(&rival), is_ours);
+    }
+}
+
+#[test]
 fn recovery_takes_the_moved_copy_without_a_person() {
     let (saved, new) = (lost_cluster(), moved(begun(1, 2)));
     let world = recovered(&saved, &[("w1", Some(retired(begun(1, 2)))), ("w2", Some(new.clone()))]);

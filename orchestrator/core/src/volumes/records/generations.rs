@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::NodeId;
-use model::object::generation::Generation;
+use model::object::generation::{Generation, Timeline};
 use model::object::{NodeState, Service, Slot, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
@@ -252,6 +252,24 @@ impl State {
         newest.map(|(copy, _)| *copy)
     }
 
+    /// Records on a copy that a user has just chosen which data of the state `before` it displaces.
+    /// That of another cluster is left out, because this one may be a drill.
+    pub(super) fn note_replaced(&mut self, before: &State, name: &VolumeName, node: NodeId) {
+        let Some(copy) = self.volume(name, node) else { return };
+        let displaced = before.volumes_named(name).filter(|old| {
+            !old.superseded
+                && (old.node == node || self.volume(name, old.node).is_none_or(|it| it.superseded))
+        });
+        let given_up = displaced.filter_map(|it| it.expected());
+        let replaces = given_up.filter(|it| self.is_written_here(it)).flat_map(|it| {
+            // Its host may yet mark the last writes.
+            let last = Timeline { marks: it.timeline.marks + 1, ..it.timeline };
+            it.ancestors.iter().copied().chain([last])
+        });
+        let copy = Volume { replaces: replaces.collect(), ..Volume::clone(copy) };
+        self.put_volume(copy);
+    }
+
     /// Makes `new` the valid copy, in the place of the others.
     fn replace_copies(&mut self, mut new: Volume, others: &[&Volume]) {
         for old in others {
@@ -284,6 +302,7 @@ impl Transaction<'_> {
             self.forget_volume(name, other.node)?;
         }
         self.state.replace_copies(chosen, &old);
+        self.state.note_replaced(&before, name, node);
         self.state.gather_empty(name);
         self.state.request_scan();
         others.iter().for_each(|it| self.replan_node(it.node));

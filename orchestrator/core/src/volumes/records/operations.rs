@@ -18,6 +18,7 @@ impl State {
     /// nodes have only if it `is_chosen` by a user.
     pub(crate) fn relocate(&mut self, spec: &OperationSpec, is_chosen: bool) {
         let Some(node) = self.node(spec.node).cloned() else { return };
+        let before = self.clone();
         for name in &spec.volumes {
             let mut new = Volume {
                 // An inventory from before the operation must not make it look vanished.
@@ -52,6 +53,9 @@ impl State {
                 }
             }
             self.put_volume(new);
+            if is_chosen && !matches!(spec.kind, OperationKind::Move { .. }) {
+                self.note_replaced(&before, name, node.id);
+            }
         }
         self.request_scan();
     }
