@@ -3,13 +3,11 @@
 //! As for a package's configuration files, a manifest records what was last delivered. A file is
 //! replaced only while it still is that; one that has changed on both sides stays as it is. That
 //! fails the task if its predecessor can go on, and is a warning otherwise.
-//! A directory holds its own manifest, so that moves and backups keep the two together.
 
+mod manifest;
 mod tree;
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -22,32 +20,17 @@ use model::spec::{Mount, SecretReference};
 use model::storage::VolumeName;
 use model::wire::orders::{Orders, TaskOrder};
 use parking_lot::Mutex;
-use transport::disk::{self, Care};
 
 use super::WorkerTools;
 use super::data_check::on_thread;
 use super::steps::StepError;
 use crate::engine::user;
 use crate::inventory::{self, files::Access};
+use manifest::{Delivered, Manifest, Manifests};
 use tree::{Tree, digest, overwrite};
 
-/// In the agent's data directory: the manifests of single files, and of directories that are not
-/// filled yet.
+/// In the agent's data directory, for [`Manifests`].
 const RECORDS: &str = "seeds";
-const MANIFEST: &str = ".swarmctl-files";
-
-/// What was last delivered, by name.
-type Manifest = BTreeMap<String, Delivered>;
-
-#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-struct Delivered {
-    digest: String,
-    mode: u16,
-    /// The node had this content before the project, so a task may have written it.
-    was_found: bool,
-    /// The digest of the delivered content that a task has changed into this.
-    base: Option<String>,
-}
 
 /// How far a task has come.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,27 +56,13 @@ pub(super) async fn apply(
         let (records, root) = (tools.local_store.beside(RECORDS), PathBuf::from(&mount.source));
         let files = tools.local_store.beside(inventory::files::LIST);
         let (mounted, is_writable) = (Mounted::by(orders), !mount.read_only);
-        let user = format!("{} {}", task.service_name, mount.source);
-        let (applied, version) =
-            (records.join(digest(Kind::File, user.as_bytes())), reference.secret_id.clone());
+        let service = task.service_name.clone();
         let work = move || {
-            // A restart changes no file: another service may have brought newer ones since.
-            let is_there = root.is_file() || root.join(manifest_name(&root)).exists();
-            if is_there && read_record(&applied).as_ref() == Some(&Some(version.clone())) {
-                return Ok(Vec::new());
-            }
-            let conflicts = merge(&records, &root, &archive, owner, &mounted, stage)?;
+            let delivery = Delivery { service: &service, archive: &archive, owner, stage };
+            let conflicts = merge(&Manifests(records), &root, &delivery, &mounted)?;
             // Another node would start from the project's content, without what a task has written.
             if is_writable && archive.kind("") == Some(Kind::File) && root.is_file() {
                 inventory::files::look(&files, &root.to_string_lossy(), Access::Delivered)?;
-            }
-            if stage == Stage::Start {
-                crate::disk::make_dir(&records)?;
-                disk::write_json(
-                    &applied,
-                    &conflicts.is_empty().then_some(version),
-                    Care::Durable,
-                )?;
             }
             anyhow::Ok(conflicts)
         };
@@ -145,7 +114,7 @@ pub(super) async fn hand_over(
         let mut names =
             Vec::from_iter(archive_of(orders, seed)?.entries().map(|it| it.0.to_owned()));
         // An entrypoint's `chmod -R` would fail on it.
-        names.push(manifest_name(mount.source.as_ref()));
+        names.push(manifest::name_in(mount.source.as_ref()));
         trees.push((mount.source.clone(), Some(names)));
     }
     for (root, names) in trees {
@@ -219,37 +188,30 @@ enum Conflict {
     Found(PathBuf),
 }
 
+/// What one task brings to a path.
+struct Delivery<'a> {
+    service: &'a str,
+    archive: &'a Archive,
+    owner: (u32, u32),
+    stage: Stage,
+}
+
 /// Delivers the changes, and returns the conflicts. Beside one, no file is added or deleted.
 /// May be repeated after an interruption, which can leave a shared file as a conflict.
 fn merge(
-    records: &Path,
+    manifests: &Manifests,
     root: &Path,
-    archive: &Archive,
-    owner: (u32, u32),
+    &Delivery { service, archive, owner, stage }: &Delivery<'_>,
     mounted: &Mounted,
-    stage: Stage,
 ) -> anyhow::Result<Vec<Conflict>> {
     static WRITER: Mutex<()> = Mutex::new(());
     let _guard = WRITER.lock();
-    let record = |path: &Path| records.join(digest(Kind::File, path.as_os_str().as_bytes()));
-    let save = |path: &Path, manifest: &Manifest| {
-        crate::disk::make_dir(records)
-            .and_then(|()| disk::write_json(&record(path), manifest, Care::Durable))
-            .with_context(|| format!("cannot write to {}", records.display()))
+    let entries = || archive.entries().filter(|(name, _)| !name.contains(manifest::PREFIX));
+    let after = |old: &Manifest| {
+        let files =
+            entries().map(|(name, it)| (name.into(), Delivered::after(old.files.get(name), it)));
+        Manifest { files: files.collect(), services: old.services.clone() }
     };
-    let entries = || archive.entries().filter(|(name, _)| !name.contains(MANIFEST));
-    let new = entries().map(|(name, it)| {
-        (
-            name.to_owned(),
-            Delivered {
-                digest: digest(it.kind, &it.content),
-                mode: it.mode,
-                was_found: false,
-                base: None,
-            },
-        )
-    });
-    let mut new = Manifest::from_iter(new);
     let path = |name: &str| root.join(name).components().as_path().to_owned();
     let shown = |name: &str| path(name).display().to_string();
 
@@ -259,47 +221,40 @@ fn merge(
     }
     // A parent may get a seed of its own later.
     for missing in root.ancestors().take_while(|it| matches!(it.try_exists(), Ok(false))) {
-        save(missing, &Manifest::new())?;
+        manifests.save_outside(missing, &Manifest::default())?;
     }
     let tree = Tree::at(root).with_context(|| format!("cannot create {}", root.display()))?;
-    let finish = |new: &Manifest| {
-        if archive.kind("") != Some(Kind::Directory) {
-            return save(root, new);
+    let save = |new: &Manifest| match archive.kind("") {
+        Some(Kind::Directory) => manifests.save_inside(&tree, root, new, owner),
+        _ => manifests.save_outside(root, new),
+    };
+    let known = match tree.manifest(&manifest::name_in(root)).or_else(|| manifests.outside(root)) {
+        Some(known) => known,
+        None if matches!(inventory::has_content(root), Ok(false)) => {
+            manifests.save_outside(root, &Manifest::default())?;
+            Manifest::default()
         }
-        let entry = Entry { kind: Kind::File, mode: 0o644, content: serde_json::to_vec(new)? };
-        tree.write(&manifest_name(root), &entry, owner)
-            .and_then(|()| crate::disk::if_found(fs::remove_file(record(root))).map(drop))
-            .with_context(|| format!("cannot write to {}", root.display()))
+        None if let Some(part) = manifest::part_of_parent(root) => part,
+        None if let Some(former) = manifest::of_former_path(&tree, root) => former,
+        None if stage == Stage::Create => return Ok(Vec::new()),
+        // It was not filled from here, so any file may be a task's.
+        None => {
+            let mut found = after(&Manifest::default());
+            found.files.values_mut().for_each(Delivered::adopt);
+            save(&found)?;
+            found
+                .files
+                .retain(|name, it| tree.digest(name).ok().flatten().as_ref() != Some(&it.digest));
+            return Ok(found.files.keys().map(|name| Conflict::Found(path(name))).collect());
+        }
     };
-    let old: Manifest = match tree.manifest(&manifest_name(root)) {
-        Some(own) => own,
-        None => match crate::disk::if_found(fs::read(record(root)))? {
-            Some(bytes) => serde_json::from_slice(&bytes)?,
-            None if matches!(inventory::has_content(root), Ok(false)) => {
-                save(root, &Manifest::new())?;
-                Manifest::new()
-            }
-            None if let Some(part) = part_of_parent(root) => part,
-            None if let Some(former) = of_former_path(&tree, root) => former,
-            None if stage == Stage::Create => return Ok(Vec::new()),
-            // It was not filled from here, so any file may be a task's.
-            None => {
-                new.values_mut().for_each(|it| it.was_found = true);
-                finish(&new)?;
-                new.retain(|name, it| {
-                    tree.digest(name).ok().flatten().as_ref() != Some(&it.digest)
-                });
-                return Ok(new.keys().map(|name| Conflict::Found(path(name))).collect());
-            }
-        },
-    };
-    for (name, it) in &mut new {
-        let Some(old) = old.get(name) else { continue };
-        (it.was_found, it.base) = (old.was_found, old.base.clone());
-    }
-    if old == new {
+    let mut next = after(&known);
+    let version = next.version();
+    // A restart changes no file: another service may have brought newer ones since.
+    if known.services.get(service) == Some(&version) {
         return Ok(Vec::new());
     }
+    let (old, new) = (&known.files, &mut next.files);
     let (mut changed, mut conflicts, mut held) = (Vec::new(), Vec::new(), Vec::new());
     let mut kept = Vec::new();
     let has_own_files = |name: &str| {
@@ -315,8 +270,8 @@ fn merge(
     for (name, entry) in differing {
         let found = tree.digest(name).with_context(|| format!("cannot read {}", shown(name)))?;
         // It may have been delivered as a single file.
-        let single: Manifest = read_record(&record(&path(name))).unwrap_or_default();
-        let was = old.get(name).or(single.get("")).map(|it| &it.digest);
+        let single = manifests.outside(&path(name)).unwrap_or_default();
+        let was = old.get(name).or(single.files.get("")).map(|it| &it.digest);
         let Some(wanted) = new.get_mut(name) else { continue };
         let is_written = found.is_some() && found.as_ref() != was;
         let is_added = found.is_none() && !old.contains_key(name);
@@ -326,13 +281,11 @@ fn merge(
             // Its directory has been named.
         } else if is_written && [found.as_ref(), was].contains(&Some(&wanted.digest)) {
             // The project has no news about its content.
-            wanted.was_found = true;
-            wanted.base = was.filter(|it| **it != wanted.digest).cloned();
+            wanted.adopt();
             continue;
-        } else if found.is_some() && wanted.base.as_ref() == Some(&wanted.digest) {
+        } else if found.is_some() && wanted.is_outdated() {
             // A rollback or an older checkout must neither undo the task's change nor fail.
             kept.push(Conflict::Found(path(name)));
-            continue;
         } else if is_written || entry.kind != Kind::Directory && has_own_files(name) {
             conflicts.push(Conflict::Changed(path(name)));
         } else if is_of_database && !old.is_empty() {
@@ -371,6 +324,10 @@ fn merge(
     }
     for (name, entry) in changed {
         let is_shared = mounted.all.iter().filter(|it| path(name).starts_with(it)).count() > 1;
+        // A task may have changed the mode.
+        let is_same_mode = old.get(name).is_some_and(|it| it.mode == entry.mode);
+        let mode = tree.file_mode(name).filter(|_| is_same_mode).unwrap_or(entry.mode);
+        let entry = &Entry { mode, kind: entry.kind, content: entry.content.clone() };
         let written = match (is_shared || mounted.all.contains(&path(name)))
             .then(|| tree.writable(name))
             .flatten()
@@ -380,47 +337,20 @@ fn merge(
         };
         written.with_context(|| format!("cannot write {}", shown(name)))?;
     }
-    finish(&new)?;
+    next.services.remove(service);
+    next.services.extend(conflicts.is_empty().then(|| (service.to_owned(), version)));
+    if next != known {
+        save(&next)?;
+    }
     conflicts.extend(kept);
     Ok(conflicts)
-}
-
-/// It depends on the directory, because a task may copy it into another along with the files.
-fn manifest_name(root: &Path) -> String {
-    format!("{MANIFEST}-{:.8}", digest(Kind::Directory, root.as_os_str().as_bytes()))
-}
-
-fn read_record<T: serde::de::DeserializeOwned>(path: &Path) -> Option<T> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
-}
-
-/// What was delivered before the project was moved. A task may have copied it here instead, so none
-/// of that is deleted.
-fn of_former_path(tree: &Tree, root: &Path) -> Option<Manifest> {
-    let entries = fs::read_dir(root).ok()?.flatten();
-    let manifests = entries.filter(|it| it.file_name().as_bytes().starts_with(MANIFEST.as_bytes()));
-    let newest = manifests.max_by_key(|it| it.metadata().and_then(|it| it.modified()).ok())?;
-    let mut manifest = tree.manifest(newest.file_name().to_str()?)?;
-    manifest.values_mut().for_each(|it| it.was_found = true);
-    Some(manifest)
-}
-
-/// What was delivered at this path along with a directory above it.
-fn part_of_parent(root: &Path) -> Option<Manifest> {
-    root.ancestors().skip(1).find_map(|parent| {
-        let all = Tree::at(parent).ok()?.manifest(&manifest_name(parent))?.into_iter();
-        let part = all.filter_map(|(name, it)| {
-            Some((parent.join(name).strip_prefix(root).ok()?.to_str()?.to_owned(), it))
-        });
-        Some(Manifest::from_iter(part)).filter(|it| !it.is_empty())
-    })
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs::File;
     use std::io::Write as _;
-    use std::os::unix::fs::{MetadataExt as _, symlink};
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 
     use super::*;
 
@@ -441,18 +371,26 @@ mod tests {
             files: &[(&str, &str)],
             stage: Stage,
         ) -> anyhow::Result<Vec<Conflict>> {
+            self.merge_as("web", root, files, stage)
+        }
+
+        fn merge_as(
+            &self,
+            service: &str,
+            root: &str,
+            files: &[(&str, &str)],
+            stage: Stage,
+        ) -> anyhow::Result<Vec<Conflict>> {
             let mut archive = Archive::default();
             for (name, text) in files {
                 archive.add_with_parents(name, Kind::File, text.as_bytes().to_vec())?;
             }
             let me = self.0.path().metadata()?;
             merge(
-                &self.path(RECORDS),
+                &Manifests(self.path(RECORDS)),
                 &self.path(root),
-                &archive,
-                (me.uid(), me.gid()),
+                &Delivery { service, archive: &archive, owner: (me.uid(), me.gid()), stage },
                 &Mounted { all: vec![self.path(root)], databases: vec![self.path("db")] },
-                stage,
             )
         }
 
@@ -516,7 +454,7 @@ mod tests {
         let host = Host::new();
         host.merge("conf", &[("a", "1")], Stage::Create)?;
         fs::write(host.path("outside"), "1")?;
-        let manifest = format!("conf/{}", manifest_name(&host.path("conf")));
+        let manifest = format!("conf/{}", manifest::name_in(&host.path("conf")));
         let forged = host.read(&manifest).replace("\"a\"", "\"../outside\"");
         fs::write(host.path(&manifest), forged)?;
         host.merge("conf", &[("a", "1")], Stage::Start)?;
@@ -638,6 +576,60 @@ mod tests {
         let found = host.merge("db", &[("conf", "2"), ("wal/1", "local")], Stage::Start)?;
         assert_eq!(found, [Conflict::InDatabase(host.path("db/wal"))]);
         assert_eq!([host.read("db/conf"), host.read("db/wal/1")], ["2", "-"]);
+        Ok(())
+    }
+
+    #[test]
+    fn service_with_older_files_does_not_bring_them_back_after_a_move() -> anyhow::Result<()> {
+        // Only root can set the attribute of a single file.
+        let is_root = rustix::process::geteuid().is_root();
+        for (name, file) in
+            [("a", "conf/a"), ("", "conf")].into_iter().take(1 + usize::from(is_root))
+        {
+            let (one, other) = (Host::new(), Host::new());
+            one.merge_as("cron", "conf", &[(name, "1")], Stage::Start)?;
+            one.merge("conf", &[(name, "2")], Stage::Start)?;
+            fs::rename(one.path("conf"), other.path("conf"))?;
+            assert_eq!(other.merge("conf", &[(name, "2")], Stage::Start)?, []);
+            assert_eq!(other.merge_as("cron", "conf", &[(name, "1")], Stage::Start)?, []);
+            assert_eq!(other.read(file), "2");
+            other.merge("conf", &[(name, "1")], Stage::Start)?;
+            assert_eq!(other.read(file), "1", "a rollback");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn rollback_goes_back_to_a_tasks_change_and_no_further() -> anyhow::Result<()> {
+        let host = Host::new();
+        let deliver =
+            |text| host.merge("d", &[("f", text)], Stage::Start).map(|_| host.read("d/f"));
+        deliver("1")?;
+        deliver("2")?;
+        fs::write(host.path("d/f"), "task")?;
+        for (text, expected) in [
+            ("task", "task"),
+            ("3", "3"),
+            ("task", "task"),
+            ("1", "task"),
+            ("task", "task"),
+            ("3", "3"),
+        ] {
+            assert_eq!(deliver(text)?, expected, "{text}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn update_keeps_the_mode_that_a_task_has_set() -> anyhow::Result<()> {
+        let host = Host::new();
+        host.merge("d", &[("key", "1")], Stage::Create)?;
+        fs::set_permissions(host.path("d/key"), fs::Permissions::from_mode(0o600))?;
+        host.merge("d", &[("key", "2")], Stage::Start)?;
+        assert_eq!(
+            (&*host.read("d/key"), host.path("d/key").metadata()?.mode() & 0o777),
+            ("2", 0o600)
+        );
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use model::archive::{Entry, Kind, MAX_BYTES};
 use rustix::fs::{Mode, OFlags};
 use sha2::{Digest as _, Sha256};
 
-use super::Manifest;
+use super::manifest::Manifest;
 
 const TEMPORARY: &str = ".swarmctl-new";
 
@@ -63,7 +63,7 @@ impl Tree {
         let (_open, path) = self.find(name, false).ok()?;
         let file = open(&path, OFlags::NONBLOCK).ok()?.take(2 * MAX_BYTES as u64);
         let mut manifest: Manifest = serde_json::from_reader(io::BufReader::new(file)).ok()?;
-        manifest.retain(|name, _| name.split('/').all(|it| !matches!(it, "." | "..")));
+        manifest.files.retain(|name, _| name.split('/').all(|it| !matches!(it, "." | "..")));
         Some(manifest)
     }
 
@@ -112,6 +112,13 @@ impl Tree {
         ["-wal", "-shm", "-journal"].iter().any(|suffix| {
             name.strip_suffix(suffix).is_some_and(exists) || exists(&format!("{name}{suffix}"))
         })
+    }
+
+    /// The permissions of a regular file.
+    pub(super) fn file_mode(&self, name: &str) -> Option<u16> {
+        let (_open, path) = self.find(name, false).ok()?;
+        let metadata = path.symlink_metadata().ok().filter(fs::Metadata::is_file)?;
+        u16::try_from(metadata.mode() & 0o777).ok()
     }
 
     /// `None` unless it is a file, and no running program.
