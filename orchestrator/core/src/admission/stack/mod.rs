@@ -20,6 +20,7 @@ mod route_changes;
 mod seeds;
 mod sharing;
 mod source;
+mod split_data;
 mod tmpfs_volumes;
 mod unused;
 mod versions;
@@ -131,7 +132,8 @@ pub fn deploy(
     if run.problems.is_empty() {
         let routers = label_routes::of_stack(state, &run.state);
         let changes = route_changes::of_deploy(state, &run.state, name, &request);
-        run.problems = [routers.problems, changes.problems].concat();
+        let split = split_data::problems(state, &run.state, &request);
+        run.problems = [routers.problems, changes.problems, split].concat();
         run.warnings.extend([routers.warnings, changes.warnings].concat());
     }
     run.refuse_withdrawn(state, name, &deployed);

@@ -617,3 +617,26 @@ fn readers_of_two_new_volumes_land_with_their_one_writer() {
         assert!(a == c && b == c && c.contains("running"), "{a}, {b}, {c}");
     }
 }
+
+#[test]
+fn deploy_is_refused_if_no_node_has_all_volumes_of_a_new_service() {
+    for (host, is_refused) in [("w2", true), ("w1", false)] {
+        let mut world = database();
+        scan(&mut world, &[("w1", "data", Data), (host, "files", Data)]);
+        let mounts = [volume(true), json!({"Type": "volume", "Source": "files", "Target": "/f"})];
+        let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": mounts}});
+        let request = json!({"Services": [{"Name": "s_copy", "TaskTemplate": task}]});
+        let request = serde_json::from_value(request).expect("a stack");
+        let context = Context::simulated(world.now);
+        let plan = crate::admission::stack::deploy(
+            &world.state,
+            "s",
+            &request,
+            &Default::default(),
+            context,
+        );
+        let refusal = plan.err().map(|it| it.to_string()).unwrap_or_default();
+        assert_eq!(refusal.contains("`swarmctl volume move files w1`"), is_refused, "{refusal}");
+        assert_eq!(refusal.is_empty(), !is_refused, "{refusal}");
+    }
+}
