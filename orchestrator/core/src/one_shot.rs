@@ -53,21 +53,21 @@ pub(crate) fn awaiting<'a>(
     })
 }
 
-/// Whether it has never served, and a service of its stack that may end waits only for its start.
+/// Whether it has never served, and a service of its stack that may end does not wait for that.
 /// That one may be what makes it healthy, as by initiating a replica set. Peers have their own way.
 pub(crate) fn awaits_setup(state: &State, service: &Service) -> bool {
     let (name, stack) = (&service.spec.name, service.spec.stack());
     let sets_up = |other: &Service| {
         let mut all = other.spec.depends_on.iter();
-        other.spec.stack() == stack
+        other.id != service.id
+            && other.removed.is_none()
             && (other.job.is_some() || stays_complete(other))
-            && all.any(|it| it.service == *name && it.condition == DependencyCondition::Started)
+            && all.all(|it| it.service != *name || it.condition == DependencyCondition::Started)
     };
-    stack.is_some()
-        && !level3::hides_starting_tasks(state)
+    !level3::hides_starting_tasks(state)
         && !crate::stateful::has_not_ready_peers(service)
         && service.last_served_spec().is_none()
-        && state.dependents(name).filter_map(|id| state.live_service(id)).any(|it| sets_up(it))
+        && stack.is_some_and(|it| state.stack_services(it).any(|it| sets_up(it)))
 }
 
 /// Whether a removed migration of the same name is still stopping on a node that responds.

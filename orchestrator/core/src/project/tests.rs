@@ -256,7 +256,7 @@ fn service_is_updating_until_its_rollout_ends() {
 }
 
 #[test]
-fn starting_task_is_reachable_while_a_setup_container_depends_on_it() {
+fn starting_task_is_reachable_while_a_setup_container_does_not_wait_for_it() {
     use model::spec::{Dependency, DependencyCondition, STACK_LABEL};
 
     let mut world = TestCluster::with_workers(0);
@@ -271,6 +271,8 @@ fn starting_task_is_reachable_while_a_setup_container_depends_on_it() {
     });
     world.settle();
     world.say(&world.newest("db", 1), TaskState::Starting, None);
+    world.settle();
+    assert_eq!(world.told("m1").services[&db].reachable().count(), 1, "without depends_on");
     for (condition, count) in [(DependencyCondition::Started, 1), (DependencyCondition::Healthy, 0)]
     {
         let dependency =

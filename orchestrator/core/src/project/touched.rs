@@ -66,6 +66,11 @@ impl TouchedParts {
             if let ObjectRef::Service(id) = change.object {
                 let known = state.service(id).into_iter().chain(seen.services.get(&id));
                 stacks.extend(known.filter_map(|it| it.spec.stack().map(str::to_owned)));
+                // A new leader does not know the stack of a service that is gone.
+                if state.service(id).is_none() && !seen.services.contains_key(&id) {
+                    let awaiting = sent.values().filter(|it| it.order.awaits_setup);
+                    stacks.extend(awaiting.filter_map(|it| it.order.stack.clone()));
+                }
             }
             match change.object {
                 ObjectRef::Cluster => {

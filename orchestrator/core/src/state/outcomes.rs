@@ -284,13 +284,18 @@ impl Transaction<'_> {
         }
     }
 
-    /// Notes no change: it concerns no task, node or watcher, and makes no update stale.
+    /// Makes no update stale. It is a change only if nodes must stop leading to starting tasks.
     pub(super) fn record_served(&mut self, id: ServiceId, version: Version) {
         let service = self.state.service(id).filter(|service| service.meta.version == version);
         if let Some(service) = service {
+            let concerns_nodes = crate::one_shot::awaits_setup(self.state, service);
             let mut service = Service::clone(service);
             service.outcomes.has_served = true;
-            self.state.services.insert(id, Arc::new(service));
+            if concerns_nodes {
+                self.put_service(service);
+            } else {
+                self.state.services.insert(id, Arc::new(service));
+            }
         }
     }
 
