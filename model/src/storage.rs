@@ -73,10 +73,17 @@ pub fn directory(source: &str) -> Option<VolumeName> {
     (!is_system).then(|| VolumeName(path.to_string_lossy().into_owned()))
 }
 
-/// False for the entries that an empty directory may have: from a checkout, or from `mkfs`.
+/// What SQLite appends to a database's name for its journals.
+pub const SQLITE_JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
+
+/// Begins the name of the file in which a directory lists the project's files that it has got.
+pub const MANIFEST_PREFIX: &str = ".swarmctl-files";
+
+/// False for the entries that an empty directory may have: from a checkout, a deploy, or `mkfs`.
 #[must_use]
 pub fn is_content(name: &str) -> bool {
     !matches!(name, ".gitkeep" | ".keep" | ".gitignore" | ".DS_Store" | "lost+found")
+        && !name.starts_with(MANIFEST_PREFIX)
 }
 
 /// Whether a volume of this driver and `type` option keeps its data on the node's own disks.

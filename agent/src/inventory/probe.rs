@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use model::Timestamp;
 use model::object::VolumeContent;
-use model::storage::is_content;
+use model::storage::{MANIFEST_PREFIX, is_content};
 use model::wire::inventory::VolumeReport;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -94,7 +94,11 @@ fn look(mounts: &MountTable, path: &Path) -> io::Result<VolumeReport> {
     for entry in std::fs::read_dir(path)?.take(MAX_ENTRIES) {
         let entry = entry?;
         let time = entry.metadata().and_then(|metadata| metadata.modified()).ok();
-        let time = time.filter(|_| entry.file_name() != "lost+found");
+        // The managers take an emptied directory with the same time for one that never had files.
+        let name = entry.file_name();
+        let time = time.filter(|_| {
+            name != "lost+found" && !name.to_string_lossy().starts_with(MANIFEST_PREFIX)
+        });
         report.modified = report.modified.max(time.map(Timestamp::from));
     }
     Ok(report)
@@ -220,5 +224,13 @@ mod tests {
         let found = Prober::default().probe(paths.to_vec()).await;
         let contents = paths.map(|path| found.get(&path).map(|report| report.content));
         assert_eq!(contents, [Some(VolumeContent::Empty), Some(VolumeContent::Data), None, None]);
+    }
+
+    #[test]
+    fn list_of_delivered_files_gives_a_directory_neither_content_nor_a_time() -> io::Result<()> {
+        let home = tempfile::tempdir()?;
+        std::fs::write(home.path().join(".swarmctl-files-0a"), "{}")?;
+        assert_eq!(look(&MountTable::of("self"), home.path())?, VolumeContent::Empty.into());
+        Ok(())
     }
 }

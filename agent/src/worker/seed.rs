@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use data_encoding::BASE64;
-use model::TaskState;
 use model::archive::{self, Archive, Entry, Kind};
 use model::exclusive::exclusive_mounts;
 use model::lifecycle::Desired;
 use model::spec::{Mount, SecretReference};
-use model::storage::VolumeName;
+use model::storage::{MANIFEST_PREFIX, VolumeName};
 use model::wire::orders::{Orders, TaskOrder};
+use model::{ServiceId, TaskState};
 use parking_lot::Mutex;
 
 use super::WorkerTools;
@@ -26,11 +26,14 @@ use super::data_check::on_thread;
 use super::steps::StepError;
 use crate::engine::user;
 use crate::inventory::{self, files::Access};
-use manifest::{Delivered, Manifest, Manifests};
+use manifest::{Delivered, Deliverer, Manifest, Manifests};
 use tree::{Tree, digest, overwrite};
 
 /// In the agent's data directory, for [`Manifests`].
 const RECORDS: &str = "seeds";
+
+/// How the names of files end that are no part of a program's data.
+const SETTINGS: [&str; 6] = [".cnf", ".conf", ".md", ".toml", ".yaml", ".yml"];
 
 /// How far a task has come.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,9 +59,9 @@ pub(super) async fn apply(
         let (records, root) = (tools.local_store.beside(RECORDS), PathBuf::from(&mount.source));
         let files = tools.local_store.beside(inventory::files::LIST);
         let (mounted, is_writable) = (Mounted::by(orders), !mount.read_only);
-        let service = task.service_name.clone();
+        let (service, id) = (task.service_name.clone(), task.service);
         let work = move || {
-            let delivery = Delivery { service: &service, archive: &archive, owner, stage };
+            let delivery = Delivery { service: (&service, id), archive: &archive, owner, stage };
             let conflicts = merge(&Manifests(records), &root, &delivery, &mounted)?;
             // Another node would start from the project's content, without what a task has written.
             if is_writable && archive.kind("") == Some(Kind::File) && root.is_file() {
@@ -190,23 +193,23 @@ enum Conflict {
 
 /// What one task brings to a path.
 struct Delivery<'a> {
-    service: &'a str,
+    service: (&'a str, ServiceId),
     archive: &'a Archive,
     owner: (u32, u32),
     stage: Stage,
 }
 
-/// Delivers the changes, and returns the conflicts. Beside one, no file is added or deleted.
+/// Delivers the changes, and returns the conflicts. Beside one, only configuration files change.
 /// May be repeated after an interruption, which can leave a shared file as a conflict.
 fn merge(
     manifests: &Manifests,
     root: &Path,
-    &Delivery { service, archive, owner, stage }: &Delivery<'_>,
+    &Delivery { service: (service, id), archive, owner, stage }: &Delivery<'_>,
     mounted: &Mounted,
 ) -> anyhow::Result<Vec<Conflict>> {
     static WRITER: Mutex<()> = Mutex::new(());
     let _guard = WRITER.lock();
-    let entries = || archive.entries().filter(|(name, _)| !name.contains(manifest::PREFIX));
+    let entries = || archive.entries().filter(|(name, _)| !name.contains(MANIFEST_PREFIX));
     let after = |old: &Manifest| {
         let files =
             entries().map(|(name, it)| (name.into(), Delivered::after(old.files.get(name), it)));
@@ -228,6 +231,10 @@ fn merge(
         Some(Kind::Directory) => manifests.save_inside(&tree, root, new, owner),
         _ => manifests.save_outside(root, new),
     };
+    let is_setting = |name: &str| {
+        mounted.all.contains(&path(name)) || SETTINGS.iter().any(|it| name.ends_with(it))
+    };
+    let mut kept = Vec::new();
     let known = match tree.manifest(&manifest::name_in(root)).or_else(|| manifests.outside(root)) {
         Some(known) => known,
         None if matches!(inventory::has_content(root), Ok(false)) => {
@@ -241,22 +248,28 @@ fn merge(
         None => {
             let mut found = after(&Manifest::default());
             found.files.values_mut().for_each(Delivered::adopt);
-            save(&found)?;
+            let on_node = |name: &str| tree.digest(name).ok().flatten();
+            let differs = |name: &str, it: &Delivered| on_node(name).as_ref() != Some(&it.digest);
+            let is_other =
+                found.files.iter().any(|(name, it)| on_node(name).is_some() && differs(name, it));
+            // What is only missing, as after the restore of a dump, counts as added.
+            found.files.retain(|name, _| on_node(name).is_some() || is_other && !is_setting(name));
+            let differing = found.files.iter().filter(|(name, it)| differs(name, it));
+            kept.extend(differing.map(|it| Conflict::Found(path(it.0))));
             found
-                .files
-                .retain(|name, it| tree.digest(name).ok().flatten().as_ref() != Some(&it.digest));
-            return Ok(found.files.keys().map(|name| Conflict::Found(path(name))).collect());
         }
     };
     let mut next = after(&known);
     let version = next.version();
+    let before = known.services.get(service);
     // A restart changes no file: another service may have brought newer ones since.
-    if known.services.get(service) == Some(&version) {
-        return Ok(Vec::new());
+    if before.is_some_and(|it| it.version.as_ref() == Some(&version)) {
+        next.files.clone_from(&known.files);
     }
+    // Only of the same service do the managers know which files it has delivered.
+    let may_delete = before.is_some_and(|it| it.id == id);
     let (old, new) = (&known.files, &mut next.files);
     let (mut changed, mut conflicts, mut held) = (Vec::new(), Vec::new(), Vec::new());
-    let mut kept = Vec::new();
     let has_own_files = |name: &str| {
         let below = walkdir::WalkDir::new(path(name)).follow_root_links(false).min_depth(1);
         below.into_iter().flatten().any(|it| {
@@ -266,6 +279,8 @@ fn merge(
             })
         })
     };
+    let is_database_file =
+        |name: &str| mounted.databases.iter().any(|it| path(name).starts_with(it));
     let differing = Vec::from_iter(entries().filter(|(name, _)| old.get(*name) != new.get(*name)));
     for (name, entry) in differing {
         let found = tree.digest(name).with_context(|| format!("cannot read {}", shown(name)))?;
@@ -274,9 +289,8 @@ fn merge(
         let was = old.get(name).or(single.files.get("")).map(|it| &it.digest);
         let Some(wanted) = new.get_mut(name) else { continue };
         let is_written = found.is_some() && found.as_ref() != was;
-        let is_added = found.is_none() && !old.contains_key(name);
-        let is_of_database = tree.is_part_of_sqlite(name)
-            || is_added && mounted.databases.iter().any(|it| path(name).starts_with(it));
+        let is_of_database =
+            is_database_file(name) && !is_setting(name) || tree.is_part_of_sqlite(name);
         if held.iter().any(|above| Path::new(name).starts_with(above)) {
             // Its directory has been named.
         } else if is_written && [found.as_ref(), was].contains(&Some(&wanted.digest)) {
@@ -296,10 +310,10 @@ fn merge(
         }
         held.push(name);
     }
-    // Beside a conflict, new files may be the rest of the data of a local run. Deleted ones may
-    // have been renamed to them.
+    // Beside a conflict, other files may be the rest of the data of a local run, such as the key to
+    // its database. Deleted ones may have been renamed to them.
     if !conflicts.is_empty() {
-        held.extend(changed.extract_if(.., |it| !old.contains_key(it.0)).map(|it| it.0));
+        held.extend(changed.extract_if(.., |it| !is_setting(it.0)).map(|it| it.0));
         held.extend(old.keys().filter(|it| !new.contains_key(*it)).map(String::as_str));
     }
     if stage == Stage::Create && !(old.is_empty() && conflicts.is_empty()) {
@@ -312,7 +326,11 @@ fn merge(
     }
     let directory = digest(Kind::Directory, &[]);
     let is_own = |name: &str, it: &Delivered| {
-        !it.was_found && !mounted.all.contains(&path(name)) && !tree.is_part_of_sqlite(name)
+        may_delete
+            && !is_database_file(name)
+            && !it.was_found
+            && !mounted.all.contains(&path(name))
+            && !tree.is_part_of_sqlite(name)
     };
     for (name, Delivered { digest: was, .. }) in old.iter().rev().filter(|it| is_own(it.0, it.1)) {
         // A rename replaces neither a directory nor by one.
@@ -337,8 +355,8 @@ fn merge(
         };
         written.with_context(|| format!("cannot write {}", shown(name)))?;
     }
-    next.services.remove(service);
-    next.services.extend(conflicts.is_empty().then(|| (service.to_owned(), version)));
+    let version = conflicts.is_empty().then_some(version);
+    next.services.insert(service.to_owned(), Deliverer { id, version });
     if next != known {
         save(&next)?;
     }
@@ -371,12 +389,12 @@ mod tests {
             files: &[(&str, &str)],
             stage: Stage,
         ) -> anyhow::Result<Vec<Conflict>> {
-            self.merge_as("web", root, files, stage)
+            self.merge_as(("web", 1), root, files, stage)
         }
 
         fn merge_as(
             &self,
-            service: &str,
+            (name, id): (&str, u128),
             root: &str,
             files: &[(&str, &str)],
             stage: Stage,
@@ -389,7 +407,12 @@ mod tests {
             merge(
                 &Manifests(self.path(RECORDS)),
                 &self.path(root),
-                &Delivery { service, archive: &archive, owner: (me.uid(), me.gid()), stage },
+                &Delivery {
+                    service: (name, ServiceId(model::Id(id))),
+                    archive: &archive,
+                    owner: (me.uid(), me.gid()),
+                    stage,
+                },
                 &Mounted { all: vec![self.path(root)], databases: vec![self.path("db")] },
             )
         }
@@ -418,10 +441,12 @@ mod tests {
         host.merge("shop/conf", &second, Stage::Start)?;
         assert_eq!(all(), ["2", "task", "-", "-", "task", "2"]);
 
-        for (stage, a) in [(Stage::Create, "2"), (Stage::Start, "3"), (Stage::Start, "3")] {
-            let found = host.merge("shop/conf", &[("a", "3"), ("b", "3")], stage)?;
+        for (stage, setting) in [(Stage::Create, "-"), (Stage::Start, "3"), (Stage::Start, "3")] {
+            let found =
+                host.merge("shop/conf", &[("a", "3"), ("b", "3"), ("x.conf", "3")], stage)?;
             assert_eq!(found, [Conflict::Changed(host.path("shop/conf/b"))]);
-            assert_eq!(all()[..2], [a, "task"]);
+            assert_eq!(all()[..2], ["2", "task"]);
+            assert_eq!(host.read("shop/conf/x.conf"), setting);
         }
         host.merge("shop/conf", &[("a", "3"), ("b", "task")], Stage::Start)?;
         assert_eq!(all(), ["3", "task", "-", "-", "task", "-"]);
@@ -570,12 +595,17 @@ mod tests {
     }
 
     #[test]
-    fn local_data_is_not_added_to_a_database() -> anyhow::Result<()> {
+    fn local_data_does_not_reach_a_database() -> anyhow::Result<()> {
         let host = Host::new();
-        host.merge("db", &[("conf", "1")], Stage::Create)?;
-        let found = host.merge("db", &[("conf", "2"), ("wal/1", "local")], Stage::Start)?;
-        assert_eq!(found, [Conflict::InDatabase(host.path("db/wal"))]);
-        assert_eq!([host.read("db/conf"), host.read("db/wal/1")], ["2", "-"]);
+        host.merge("db", &[("db.conf", "1"), ("index", "1")], Stage::Create)?;
+        let found = host.merge(
+            "db",
+            &[("db.conf", "2"), ("index", "local"), ("wal/1", "local")],
+            Stage::Start,
+        )?;
+        assert_eq!(found, ["db/index", "db/wal"].map(|it| Conflict::InDatabase(host.path(it))));
+        assert_eq!(host.merge("db", &[("db.conf", "2")], Stage::Start)?, []);
+        assert_eq!(["db/db.conf", "db/index", "db/wal/1"].map(|it| host.read(it)), ["2", "1", "-"]);
         Ok(())
     }
 
@@ -587,11 +617,11 @@ mod tests {
             [("a", "conf/a"), ("", "conf")].into_iter().take(1 + usize::from(is_root))
         {
             let (one, other) = (Host::new(), Host::new());
-            one.merge_as("cron", "conf", &[(name, "1")], Stage::Start)?;
+            one.merge_as(("cron", 2), "conf", &[(name, "1")], Stage::Start)?;
             one.merge("conf", &[(name, "2")], Stage::Start)?;
             fs::rename(one.path("conf"), other.path("conf"))?;
             assert_eq!(other.merge("conf", &[(name, "2")], Stage::Start)?, []);
-            assert_eq!(other.merge_as("cron", "conf", &[(name, "1")], Stage::Start)?, []);
+            assert_eq!(other.merge_as(("cron", 2), "conf", &[(name, "1")], Stage::Start)?, []);
             assert_eq!(other.read(file), "2");
             other.merge("conf", &[(name, "1")], Stage::Start)?;
             assert_eq!(other.read(file), "1", "a rollback");
@@ -630,6 +660,43 @@ mod tests {
             (&*host.read("d/key"), host.path("d/key").metadata()?.mode() & 0o777),
             ("2", 0o600)
         );
+        Ok(())
+    }
+
+    #[test]
+    fn service_that_was_removed_meanwhile_deletes_nothing() -> anyhow::Result<()> {
+        let host = Host::new();
+        host.merge("d", &[("conf", "1"), ("users.db", "1")], Stage::Create)?;
+        for conf in ["1", "2"] {
+            host.merge_as(("web", 2), "d", &[("conf", conf)], Stage::Start)?;
+            assert_eq!([host.read("d/conf"), host.read("d/users.db")], [conf, "1"]);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn directory_that_was_restored_from_a_dump_gets_the_projects_files() -> anyhow::Result<()> {
+        let host = Host::new();
+        fs::create_dir(host.path("d"))?;
+        fs::write(host.path("d/app.db"), "restored")?;
+        assert_eq!(host.merge("d", &[("conf", "1")], Stage::Start)?, []);
+        assert_eq!([host.read("d/app.db"), host.read("d/conf")], ["restored", "1"]);
+
+        fs::create_dir(host.path("db"))?;
+        fs::write(host.path("db/dump.rdb"), "restored")?;
+        let found =
+            host.merge("db", &[("dump.rdb", "local"), ("redis.conf", "1")], Stage::Start)?;
+        assert_eq!(found, [Conflict::Found(host.path("db/dump.rdb"))]);
+        assert_eq!([host.read("db/dump.rdb"), host.read("db/redis.conf")], ["restored", "1"]);
+        Ok(())
+    }
+
+    #[test]
+    fn manifest_alone_is_no_content() -> anyhow::Result<()> {
+        let host = Host::new();
+        host.merge("db", &[("README.md", "1")], Stage::Create)?;
+        fs::remove_file(host.path("db/README.md"))?;
+        assert!(!inventory::has_content(&host.path("db"))?);
         Ok(())
     }
 }

@@ -42,6 +42,9 @@ pub struct DeployArgs {
     /// secrets and configs
     #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true, default_missing_value = "services")]
     prune: Option<Prune>,
+    /// Delete the files that earlier deploys have copied to a writable mount, and that this checkout lacks
+    #[arg(long)]
+    prune_files: bool,
     /// Fail if the content of a secret or config has changed
     #[arg(long)]
     no_new_versions: bool,
@@ -74,7 +77,8 @@ impl DeployArgs {
             Some(Prune::All) => "all",
         };
         let changed_files = if self.no_new_versions { "&changedFiles=refuse" } else { "" };
-        format!("prune={prune}{changed_files}{}", self.data_loss.query())
+        let files = if self.prune_files { "&pruneFiles=1" } else { "" };
+        format!("prune={prune}{files}{changed_files}{}", self.data_loss.query())
     }
 }
 

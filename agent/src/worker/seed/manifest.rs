@@ -9,14 +9,15 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use model::ServiceId;
 use model::archive::{Entry, Kind};
+use model::storage::MANIFEST_PREFIX;
 use rustix::fs::{XattrFlags, getxattr, removexattr, setxattr};
 use serde::{Deserialize, Serialize};
 use transport::disk::{self, Care};
 
 use super::tree::{Tree, digest};
 
-pub(super) const PREFIX: &str = ".swarmctl-files";
 const ATTRIBUTE: &str = "trusted.swarmctl.files";
 /// As many as a stack has revisions.
 const MAX_VERSIONS: usize = 20;
@@ -28,9 +29,16 @@ pub(super) struct Manifest {
     /// By name.
     #[serde(flatten)]
     pub(super) files: BTreeMap<String, Delivered>,
-    /// The version that each service has delivered without a conflict. No file has this name.
+    /// By their names. No file has this one.
     #[serde(rename = "/services", default)]
-    pub(super) services: BTreeMap<String, String>,
+    pub(super) services: BTreeMap<String, Deliverer>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Deliverer {
+    pub(super) id: ServiceId,
+    /// What it has last delivered, unless that had a conflict.
+    pub(super) version: Option<String>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +100,7 @@ impl Manifest {
 
 /// It depends on the directory, because a task may copy it into another along with the files.
 pub(super) fn name_in(root: &Path) -> String {
-    format!("{PREFIX}-{:.8}", digest(Kind::Directory, root.as_os_str().as_bytes()))
+    format!("{MANIFEST_PREFIX}-{:.8}", digest(Kind::Directory, root.as_os_str().as_bytes()))
 }
 
 /// The manifests of a node, given the agent's directory for them.
@@ -142,11 +150,12 @@ impl Manifests {
 /// of that is deleted.
 pub(super) fn of_former_path(tree: &Tree, root: &Path) -> Option<Manifest> {
     let entries = fs::read_dir(root).ok()?.flatten();
-    let manifests = entries.filter(|it| it.file_name().as_bytes().starts_with(PREFIX.as_bytes()));
+    let manifests =
+        entries.filter(|it| it.file_name().as_bytes().starts_with(MANIFEST_PREFIX.as_bytes()));
     let newest = manifests.max_by_key(|it| it.metadata().and_then(|it| it.modified()).ok())?;
-    let mut files = tree.manifest(newest.file_name().to_str()?)?.files;
-    files.values_mut().for_each(|it| it.was_found = true);
-    Some(Manifest { files, ..Manifest::default() })
+    let mut manifest = tree.manifest(newest.file_name().to_str()?)?;
+    manifest.files.values_mut().for_each(|it| it.was_found = true);
+    Some(manifest)
 }
 
 /// What was delivered at this path along with a directory above it.

@@ -109,7 +109,7 @@ impl Tree {
         let exists = |name: &str| {
             self.find(name, false).is_ok_and(|(_open, it)| it.symlink_metadata().is_ok())
         };
-        ["-wal", "-shm", "-journal"].iter().any(|suffix| {
+        model::storage::SQLITE_JOURNALS.iter().any(|suffix| {
             name.strip_suffix(suffix).is_some_and(exists) || exists(&format!("{name}{suffix}"))
         })
     }

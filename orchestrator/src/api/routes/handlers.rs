@@ -205,6 +205,7 @@ fn operation(name: RouteName) -> Option<Operation> {
             .query(&[
                 flag("dryRun"),
                 text("prune"),
+                flag("pruneFiles"),
                 one_of("changedFiles", &["version", "refuse"]),
                 RESOLVE_IMAGE,
                 number("verify", 0),

@@ -72,6 +72,7 @@ pub(super) async fn deploy(
     let options = DeployOptions {
         logins: logins(&headers),
         accepts_data_loss: params.flag("acceptDataLoss"),
+        prunes_files: params.flag("pruneFiles"),
         comparisons: compare_paths(&api, &name, &request).await?,
         prune: match params.text("prune") {
             "all" => Prune::All,

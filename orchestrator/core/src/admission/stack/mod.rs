@@ -11,6 +11,7 @@ mod directories;
 mod dry_run;
 mod files;
 mod kept_data;
+mod kept_files;
 mod networks;
 mod one_shots;
 mod ports;
@@ -66,6 +67,8 @@ pub struct DeployOptions {
     pub logins: Logins,
     pub comparisons: PathComparisons,
     pub accepts_data_loss: bool,
+    /// Delivered files that the request lacks are deleted from writable mounts.
+    pub prunes_files: bool,
 }
 
 /// What a request does to a stack.
@@ -125,6 +128,9 @@ pub fn deploy(
     let taken = run.claim_directories((&before, &mut data), &project, &written);
     run.claim_volumes(&mut data, &project, &request);
     data.spelled_out = sharing::spelled_out(&data, &project, &request);
+    if !options.prunes_files {
+        run.keep_files(name, &mut request.bind_sources, &seeds);
+    }
     let copies = run.copy_mounts(name, &project, &mut request, &seeds);
     let deployed = run.deploy(name, &request, options);
     run.note_copies(copies);

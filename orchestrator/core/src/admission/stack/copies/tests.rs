@@ -146,7 +146,7 @@ fn deploy_on(
     let container = request.services[0].task_template.container_spec.as_mut().expect("there");
     container.mounts[0].read_only = false;
     let directory = container.mounts[0].source.trim_end_matches("/conf").to_owned();
-    let relative_mounts = [("web".to_owned(), ["/conf".to_owned()].into())].into();
+    let relative_mounts = [("web".to_owned(), [container.mounts[0].target.clone()].into())].into();
     request.project = Some(Box::new(Project { directory, relative_mounts, ..Project::default() }));
     let answer = PathComparison { old, new, timeline: None, inode: Some(1) };
     let pairs = stack::paths_to_compare(&world.state, "shop", &request, world.now).into_iter();
@@ -307,4 +307,55 @@ fn absolute_directory_is_made_only_if_every_node_lacks_it() {
         assert_eq!(task.mounts().next().map(crate::specs::creates_source), is_made);
         assert!(plan(&world, &request).expect("valid").batch.is_none());
     }
+}
+
+#[test]
+fn delivered_files_that_a_checkout_lacks_stay_unless_they_have_never_served() {
+    let tree = |names: &[&str]| {
+        let mut archive = Archive::default();
+        for name in names {
+            archive.add_with_parents(name, Kind::File, Vec::new()).expect("valid");
+        }
+        BASE64.encode(&archive.encode())
+    };
+    let mut world = TestCluster::with_workers(1);
+    let deliver = |world: &mut TestCluster, names: &[&str], found| {
+        let request = request("/a", &tree(names), CopyPolicy::Written);
+        let (_, seed, said) =
+            deploy_on(world, request, (found, VolumeContent::Missing)).expect("valid");
+        (seed.expect("a seed"), said)
+    };
+    let all = ["conf", "uploads/photo"];
+    deliver(&mut world, &all, OldPath::Missing);
+    for _ in 0..2 {
+        let (seed, said) = deliver(&mut world, &all[..1], OldPath::Written);
+        assert!(seed == tree(&all) && said.contains("lacks uploads/photo;"), "{said}");
+    }
+    world.advance(model::Millis::from_secs(60));
+    deliver(&mut world, &["bad", "conf", "uploads/photo"], OldPath::Written);
+    assert_eq!(deliver(&mut world, &all, OldPath::Written), (tree(&all), String::new()));
+}
+
+#[test]
+fn lacked_file_is_kept_as_it_has_served_wherever_it_is_mounted() {
+    let tree = |files: &[(&str, &str)]| {
+        let mut archive = Archive::default();
+        for (name, text) in files {
+            archive.add_with_parents(name, Kind::File, (*text).into()).expect("valid");
+        }
+        request("/a", &BASE64.encode(&archive.encode()), CopyPolicy::Written)
+    };
+    let (mut world, first) = (TestCluster::with_workers(1), tree(&[("conf", ""), ("db", "1")]));
+    deploy_writable(&mut world, first.clone(), OldPath::Missing).expect("valid");
+    world.advance(model::Millis::from_secs(60));
+    deploy_writable(&mut world, tree(&[("conf", ""), ("db", "local")]), OldPath::Written)
+        .expect("valid");
+    let mut clone = tree(&[("conf", "")]);
+    let container = clone.services[0].task_template.container_spec.as_mut().expect("there");
+    container.env.push("WAS=/conf IS=/moved".into());
+    (container.mounts[0].target, clone.bind_sources[0].mounts[0].target) =
+        ("/moved".into(), "/moved".into());
+    let (_, seed, _) =
+        deploy_on(&mut world, clone, (OldPath::Written, VolumeContent::Missing)).expect("valid");
+    assert_eq!(seed.as_ref(), Some(&first.bind_sources[0].data));
 }
