@@ -70,6 +70,13 @@ pub fn start_order(orders: &Orders, task: &TaskOrder, name: &VolumeName) -> Opti
     })
 }
 
+/// Whether the directory has had the task's data. If it is missing, a new one would hide that.
+#[must_use]
+pub fn must_exist(orders: &Orders, task: &TaskOrder, name: &VolumeName) -> bool {
+    let order = orders.node.copies.get(name).filter(|_| name.is_directory() && task.keeps_volumes);
+    matches!(order, Some(CopyOrder::Keep { known: Some(_), is_written: true, .. }))
+}
+
 impl FoundCopy {
     /// That of the files, which is less than the stamp says if it was copied here with them.
     #[must_use]

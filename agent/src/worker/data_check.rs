@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent_core::generations::{StartObstacle, start_order};
+use agent_core::generations::{StartObstacle, must_exist, start_order};
 use model::storage::VolumeName;
 use model::wire::inventory::CopyOrder;
 use model::wire::orders::{Orders, TaskOrder};
@@ -23,6 +23,7 @@ pub(super) async fn run(
     orders: &Orders,
     task: &TaskOrder,
 ) -> Result<(), StepError> {
+    check_present(tools, orders, task).await?;
     for mount in task.spec.mounts() {
         if let Some(name) = data_disks::guarded_data(mount) {
             check_disks(tools, &name, orders, !mount.read_only).await?;
@@ -42,6 +43,25 @@ pub(super) async fn run(
                     "{name} on this node is not the service's current data (swarmctl status)"
                 )));
             }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses the task before anything makes a directory in the place of data that has vanished.
+pub(super) async fn check_present(
+    tools: &WorkerTools,
+    orders: &Orders,
+    task: &TaskOrder,
+) -> Result<(), StepError> {
+    let names = task.spec.mounts().map(|it| data_disks::name_of(&it.source));
+    for name in Vec::from_iter(names.filter(|it| must_exist(orders, task, it))) {
+        let path = PathBuf::from(&name.0);
+        if on_thread(&name, move || matches!(path.try_exists(), Ok(false))).await? {
+            tools.reports.rescan.notify_one();
+            return Err(StepError::Refused(format!(
+                "{name} has vanished from this node (swarmctl status)"
+            )));
         }
     }
     Ok(())

@@ -227,6 +227,7 @@ async fn make(
     let networks = wanted.iter().filter_map(|id| orders.networks.get(id).cloned()).collect();
     let networks = tools.net.ensure_networks(networks).await;
     let networks = networks.map_err(|error| StepError::new(error.to_string(), error.unanswered))?;
+    super::data_check::check_present(tools, orders, order).await?;
     seed::apply(tools, orders, order, Stage::Create).await?;
     let host = tools.files.host(order, &tools.engine).await?;
     let files = tools.files.ensure(order, orders, &host).map_err(StepError::refused)?;

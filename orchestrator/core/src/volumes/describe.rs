@@ -111,7 +111,7 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
         Some(it) if it.content == VolumeContent::Missing => generations::put_back(it),
         Some(it) if is_split && !is_ready(it.node) => {
             let other = copies.iter().find(|other| other.node != it.node).unwrap_or(it);
-            format!("Bring {} back and run {}", it.hostname, move_command(it, &other.hostname))
+            format!("Bring {} back and run {}", it.hostname, move_command(state, it, other.node))
         }
         Some(_) if is_split => "Copy the data to one node and forget the old copy".to_owned(),
         _ if state.node(*node).is_none() => "Let that host join with its data".to_owned(),
@@ -222,7 +222,8 @@ fn old_copy_advice(state: &State, lost: &Volume) -> String {
     String::from_iter(old.map(|it| {
         format!(
             " To go back to its old copy: `swarmctl volume move {} {} --use-old-copy`.",
-            it.name.0, it.hostname
+            it.name.0,
+            node_argument(state, it.node, &it.hostname)
         )
     }))
 }
@@ -246,8 +247,7 @@ pub(crate) fn left_waiting(state: &State, spec: &OperationSpec) -> Option<String
         } else if copy.content == VolumeContent::Missing {
             "Put that data back.".to_owned()
         } else {
-            let to = super::operations::hostname(state, spec.node);
-            format!("If {} returns: {}.", copy.hostname, move_command(copy, to))
+            format!("If {} returns: {}.", copy.hostname, move_command(state, copy, spec.node))
         };
         format!(
             "{replica} also needs {} of {}, which the snapshot lacks, and waits for it. {keep} To start with an empty one: {}",
@@ -260,17 +260,21 @@ pub(crate) fn left_waiting(state: &State, spec: &OperationSpec) -> Option<String
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-fn move_command(volume: &Volume, to: &str) -> String {
+fn move_command(state: &State, volume: &Volume, to: NodeId) -> String {
+    let to = node_argument(state, to, super::operations::hostname(state, to));
     format!("`swarmctl volume move {} {to}`", volume.name.0)
 }
 
-fn forget_command(state: &State, volume: &Volume) -> String {
-    // A reinstalled host is a second node of that name.
-    let is_ambiguous = state
-        .volumes_named(&volume.name)
-        .any(|it| it.node != volume.node && it.hostname == volume.hostname);
-    let node = if is_ambiguous { volume.node.to_string() } else { volume.hostname.clone() };
+pub(super) fn forget_command(state: &State, volume: &Volume) -> String {
+    let node = node_argument(state, volume.node, &volume.hostname);
     format!("`swarmctl volume forget {} --node {node}`", volume.name.0)
+}
+
+/// What names the node in a command. A reinstalled host is a second node of its name.
+pub(crate) fn node_argument(state: &State, node: NodeId, hostname: &str) -> String {
+    let is_ambiguous = state.nodes().any(|it| it.id != node && it.description.hostname == hostname)
+        || state.volumes_of_host(hostname).iter().any(|it| it.node != node);
+    if is_ambiguous { node.to_string() } else { hostname.to_owned() }
 }
 
 /// A summary and a remedy for each copy of the service's data that has vanished, or been replaced.

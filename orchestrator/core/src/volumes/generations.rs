@@ -144,7 +144,7 @@ pub(crate) fn doubt(state: &State, own: &Volume) -> Option<(String, String)> {
 pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)> {
     let lacks = copy.lacks.as_ref()?;
     let restore = restore_advice(state, copy).map(|it| format!(" {it}")).unwrap_or_default();
-    let go_on = format!("To go on with what is there now: {}.", use_command(copy));
+    let go_on = format!("To go on with what is there now: {}.", use_command(state, copy));
     let summary = |what: &str| format!("{} on {} {what}", copy.name, copy.hostname);
     let put_back = put_back(copy);
     let (what, first) = match &copy.generation {
@@ -156,7 +156,7 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
                 is_usable && it.claims.is_empty() && it.generation.as_ref().is_some_and(is_same)
             });
             if let Some(other) = others.find(|it| state.node(it.node).is_some()) {
-                let (host, command) = (&other.hostname, use_command(other));
+                let (host, command) = (&other.hostname, use_command(state, other));
                 let remedy = format!("To use the copy on {host}: {command}. {go_on}");
                 return Some((summary(what), remedy));
             }
@@ -219,8 +219,9 @@ fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
         }
         None => copy.hostname.clone(),
     };
-    let choice =
-        |copy: &&Volume| format!(" To use that on {}: {}.", copy.hostname, use_command(copy));
+    let choice = |copy: &&Volume| {
+        format!(" To use that on {}: {}.", copy.hostname, use_command(state, copy))
+    };
     let places = Vec::from_iter(all.iter().map(describe)).join(" and ");
     let choices = String::from_iter(all.iter().filter(|it| is_there(state, it)).map(choice));
     let mut remedy = format!("Compare them.{choices} No file is deleted.");
@@ -245,8 +246,9 @@ fn is_there(state: &State, copy: &Volume) -> bool {
         && matches!(copy.content, VolumeContent::Data | VolumeContent::Empty)
 }
 
-fn use_command(copy: &Volume) -> String {
-    format!("`swarmctl volume use {} --node {}`", copy.name.0, copy.hostname)
+fn use_command(state: &State, copy: &Volume) -> String {
+    let node = super::node_argument(state, copy.node, &copy.hostname);
+    format!("`swarmctl volume use {} --node {node}`", copy.name.0)
 }
 
 /// The copies among which the problem lets a user choose.
@@ -256,7 +258,7 @@ fn offered<'a>(state: &'a State, problem: &ClusterProblem) -> Vec<&'a Volume> {
     let names = BTreeSet::from_iter(names);
     let copies = names.iter().flat_map(|it| state.volumes_named(it)).map(AsRef::as_ref);
     Vec::from_iter(
-        copies.filter(|it| is_there(state, it) && problem.remedy.contains(&use_command(it))),
+        copies.filter(|it| is_there(state, it) && problem.remedy.contains(&use_command(state, it))),
     )
 }
 

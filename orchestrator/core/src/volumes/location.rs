@@ -200,14 +200,17 @@ impl<'a> Search<'a, '_> {
             return self.require_any(mount, shared, true);
         }
         if written.is_empty() && mount.name.is_directory() && !level3::lets_data_go(state) {
-            let nested = self.nested_in_stack(mount);
+            let nested = self.nested_in_stack(&mount.name);
             let around = select(&nested, |it| {
                 it.name.contains(&mount.name) && it.claims.iter().any(|it| it.writes)
             });
             if !mount.writes && !around.is_empty() {
                 return self.require(around, Vec::new());
             }
-            self.found.preferred.extend(nested.iter().map(|it| it.node));
+            // A service that mounts a directory around it expects all that is inside on one node.
+            let siblings = self.outermost(&mount.name).map(|it| self.nested_in_stack(&it));
+            let family = if nested.is_empty() { siblings.unwrap_or_default() } else { nested };
+            self.found.preferred.extend(family.iter().map(|it| it.node));
         }
         let claims = all.iter().flat_map(|it| &it.claims);
         let siblings = claims.filter(|it| it.service == service.spec.name && it.slot != slot);
@@ -263,15 +266,22 @@ impl<'a> Search<'a, '_> {
         }
     }
 
-    /// The directories inside or around the mount that the stack's other services use, on nodes where
+    /// The widest directory around this one that a service of the stack mounts.
+    fn outermost(&self, name: &VolumeName) -> Option<VolumeName> {
+        let services = self.state.stack_services(self.service.spec.stack()?);
+        let all = services.flat_map(|it| mounts::of_service(it).into_keys());
+        all.filter(|it| it != name && it.contains(name)).min()
+    }
+
+    /// The directories inside or around this one that the stack's other services use, on nodes where
     /// the task may run.
-    fn nested_in_stack(&self, mount: &DataMount) -> Vec<&'a Volume> {
+    fn nested_in_stack(&self, name: &VolumeName) -> Vec<&'a Volume> {
         let (state, stack) = (self.state, self.service.spec.stack());
         let is_of_stack = |claim: &VolumeClaim| {
             let other = state.service_named(&claim.service).filter(|it| it.id != self.service.id);
             stack.is_some() && other.is_some_and(|it| it.spec.stack() == stack)
         };
-        let nested = state.nested_volumes(&mount.name).filter(|it| {
+        let nested = state.nested_volumes(name).filter(|it| {
             !state.services_mounting(&it.name).is_empty()
                 && it.claims.iter().any(is_of_stack)
                 && state.node(it.node).is_some_and(|node| self.requirements.selects(node))

@@ -39,8 +39,8 @@ use model::spec::{ACCEPT_DATA_LOSS_LABEL, LOCAL_VOLUMES_LABEL, Labels, ServiceSp
 use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
-pub(crate) use describe::left_waiting;
 pub use describe::{conflicts, moved, remedy, unlisted_hosts, vanished, waiting_text, waits_for};
+pub(crate) use describe::{left_waiting, node_argument};
 pub use generations::{add_measurements, to_measure};
 pub use level2::has_records;
 

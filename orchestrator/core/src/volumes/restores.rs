@@ -276,12 +276,10 @@ pub(crate) fn to_restore_among(
         Some(_) => (saved_volumes(snapshot), BTreeMap::new()),
         None => replaced(state, target, snapshot, request).map_err(Refusal::Conflict)?,
     };
-    // What another service writes there is not this one's to replace.
-    if let Some(node) = target.node.filter(|_| request.rehearsal.is_none()) {
-        let inner = super::inner_copies(state, &volumes, node).into_iter();
-        let inner = inner.filter(|it| it.writers().next().is_none());
-        volumes.extend(inner.map(|it| it.name.clone()));
-    }
+    let node = target.node.filter(|_| request.rehearsal.is_none());
+    let inner = node.into_iter().flat_map(|it| super::inner_copies(state, &volumes, it));
+    let (read, written): (Vec<_>, Vec<_>) = inner.partition(|it| it.writers().next().is_none());
+    volumes.extend(read.iter().map(|it| it.name.clone()));
     let kind = OperationKind::Restore {
         repository: repository.to_owned(),
         replica: replica.clone(),
@@ -289,7 +287,17 @@ pub(crate) fn to_restore_among(
         rehearsal: request.rehearsal.clone(),
         saved_as,
     };
-    place(state, &kind, &volumes, target.node, &request.node, is_allowed)
+    let spec = place(state, &kind, &volumes, target.node, &request.node, is_allowed)?;
+    // What another service writes there is not this one's to replace.
+    let mut replaced = written.into_iter().filter(|it| it.node == spec.node && it.is_spare());
+    match replaced.find_map(|it| Some((it, &it.writers().next()?.service))) {
+        Some((copy, other)) => Err(Refusal::Conflict(format!(
+            "that would also replace {}, which {other} writes to. --into NAME restores the snapshot into new volumes. To set that back too, scale {other} to 0 and run {} first",
+            copy.name.0,
+            super::describe::forget_command(state, copy)
+        ))),
+        None => Ok(spec),
+    }
 }
 
 /// For a service that is gone, or has no `x-backup` now.

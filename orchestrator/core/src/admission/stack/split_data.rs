@@ -5,7 +5,7 @@ use model::object::Slot;
 
 use crate::State;
 use crate::released::level3;
-use crate::volumes::{Policy, location, mounts};
+use crate::volumes::{Policy, location, mounts, node_argument};
 
 /// `after` is `before` with the request's services.
 pub(super) fn problems(before: &State, after: &State, request: &StackRequest) -> Vec<String> {
@@ -31,7 +31,7 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
              `swarmctl volume move {} {}`",
             places.join(", "),
             other.name.0,
-            first.hostname
+            node_argument(after, first.node, &first.hostname)
         ))
     };
     let services = request.services.iter().filter(|_| !level3::lets_data_go(before));

@@ -758,3 +758,33 @@ fn writers_that_have_lost_their_common_directory_are_shown_a_way_out() {
     assert!(remedy.contains("that use it: `swarmctl volume forget /shop --node w1`"), "{remedy}");
     assert!(!remedy.contains("=shared"), "{remedy}");
 }
+
+#[test]
+fn vanished_copy_is_made_anew_only_for_a_service_that_leaves_its_data() {
+    for (policy, is_known) in [("stay", true), ("per-node", false)] {
+        let mut world = database(|_| begun(1, 2));
+        world.update("db", |spec| {
+            spec.labels = [("swarmctl.local-volumes".to_owned(), policy.to_owned())].into();
+            let placement = spec.task_template.placement.get_or_insert_default();
+            placement.constraints = vec!["node.hostname==w1".to_owned()];
+        });
+        list(&mut world, &[]);
+        crash(&mut world);
+        let found = order(&world, "w1");
+        assert!(
+            matches!(found, Some(CopyOrder::Keep { known, .. }) if known.is_some() == is_known)
+        );
+    }
+}
+
+#[test]
+fn empty_directory_does_not_replace_one_that_was_written_to() {
+    for (marks, content, waits) in [(1, Empty, true), (0, Empty, false), (1, Data, false)] {
+        let mut generation = begun(1, 1);
+        generation.timeline.marks = marks;
+        let mut world = database(|it| written_on(it, "w1", generation));
+        world.update("db", |spec| spec.labels.clear());
+        list_all(&mut world, &[("w1", "data", content, None)]);
+        assert_eq!(order(&world, "w1") == Some(CopyOrder::Refuse), waits);
+    }
+}

@@ -640,3 +640,35 @@ fn deploy_is_refused_if_no_node_has_all_volumes_of_a_new_service() {
         assert_eq!(refusal.is_empty(), !is_refused, "{refusal}");
     }
 }
+
+#[test]
+fn directories_inside_of_one_that_the_stack_mounts_start_on_one_node() {
+    let all = [("db", "/shop/pg"), ("queue", "/shop/queue"), ("app", "/shop")];
+    for (services, count) in [(&all[..], 1), (&all[..2], 2)] {
+        let mut world = cluster();
+        for (name, path) in services {
+            let mut mount = directory();
+            mount["Source"] = json!(path);
+            let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}});
+            let labels = json!({model::spec::STACK_LABEL: "s"});
+            world
+                .create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+        }
+        scan(&mut world, &[]);
+        let places =
+            std::collections::BTreeSet::from_iter(services.iter().map(|it| world.running(it.0)));
+        assert_eq!(places.len(), count, "{places:?}");
+    }
+}
+
+#[test]
+fn advice_names_a_node_by_its_id_if_another_has_its_name() {
+    let mut world = database();
+    let old = world.node("w1");
+    assert_eq!(volumes::node_argument(&world.state, old, "w1"), "w1");
+    world.silence("w1");
+    world.advance(Millis::from_secs(600));
+    world.join("w1", 7);
+    let remedy = volumes::remedy(&world.state, &world.newest("db", 1)).expect("it waits");
+    assert!(remedy.contains(&format!("volume forget data --node {old}")), "{remedy}");
+}

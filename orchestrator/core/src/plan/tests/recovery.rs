@@ -505,6 +505,21 @@ fn inner_directory_follows_the_outer_one_and_does_not_pass_with_its_older_snapsh
     worker["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["Source"] = json!("/shop/part");
     lost.create(&worker.to_string());
     scan(&mut lost, &found);
+    for (node, is_refused) in [("", true), ("w2", false)] {
+        let targets = requests::targets(&lost.state, "db").expect("a target");
+        let request = model::api::VolumeRestoreRequest { node: node.into(), ..Default::default() };
+        let spec = crate::volumes::restores::to_restore(
+            &lost.state,
+            targets.first(),
+            "vault",
+            &snapshot(),
+            &request,
+        );
+        assert_eq!(
+            spec.is_err_and(|it| it.to_string().contains("also replace /shop/part")),
+            is_refused
+        );
+    }
     let inner = |world: &TestCluster, saved: &Backup, time| {
         let own = BackupSnapshot {
             id: "inner".into(),

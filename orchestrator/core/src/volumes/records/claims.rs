@@ -113,6 +113,12 @@ impl State {
             ..known
         });
         volume.forgotten = false;
+        // Its node makes no directory in the place of a known generation.
+        if volume.content == VolumeContent::Missing
+            && Policy::of(&service.spec.labels).is_some_and(Policy::leaves_data)
+        {
+            (volume.generation, volume.lacks) = (None, None);
+        }
         self.put_volume(volume);
     }
 

@@ -77,6 +77,8 @@ impl State {
         }
         let expected = known.expected()?;
         let is_precious = mounts::is_exclusive(self, known) || self.can_come_back(known);
+        // No pipeline replaces what a task has written by nothing, but a fresh clone does.
+        let is_wiped = known.content == VolumeContent::Empty && expected.timeline.marks > 0;
         let is_accepted = match found {
             _ if leaves_data(self, known) => true,
             Some(found) if found.continues(expected) => {
@@ -90,7 +92,7 @@ impl State {
                 let mut services = known.writers().filter_map(|it| self.service_named(&it.service));
                 let was_stopped = known.was_stopped || services.all(|it| is_stopped(it));
                 (was_stopped && self.may_be_swapped(known))
-                    || (!is_precious && known.lacks.is_none() && found.is_none_or(|it| self.is_written_here(it)))
+                    || (!is_precious && known.lacks.is_none() && found.map_or(!is_wiped, |it| self.is_written_here(it)))
                     // Its node has dropped a former cluster's stamp. Had it been emptied, it would be missing.
                     || (known.content == VolumeContent::Empty && !self.is_written_here(expected))
             }
