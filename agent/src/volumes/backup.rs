@@ -14,7 +14,7 @@ use model::Timestamp;
 use model::api::{BackupSnapshot, Moment};
 use model::automation::Retention;
 use model::object::{OperationOutcome, SnapshotState};
-use model::storage::VolumeName;
+use model::storage::{MANIFEST_PREFIX, VolumeName};
 use model::wire::volumes::{
     CLUSTER_SUBJECT, Comparison, DumpCommand, FilePass, SnapshotContent, SnapshotSeries,
 };
@@ -128,6 +128,16 @@ pub(super) async fn whole_snapshots(restic: &Restic) -> Result<Vec<BackupSnapsho
     Ok(describe_whole(&list(restic, &["--tag", OURS]).await?))
 }
 
+/// A repository is sound without any snapshot too, as after `restic forget` or a new `init`.
+pub(super) async fn check_present(restic: &Restic, mut subjects: Vec<String>) -> Result<()> {
+    let all = whole_snapshots(restic).await?;
+    subjects.retain(|subject| !all.iter().any(|it| it.subject == *subject && it.state.is_good()));
+    if subjects.is_empty() {
+        return Ok(());
+    }
+    Err(permanent(format!("its backups of {} are gone, so make new ones", subjects.join(", "))))
+}
+
 /// A retirement concerns every cluster that has not saved itself there since: the one that has
 /// noted it may have been recovered from any of them.
 fn describe_whole(all: &[Listed]) -> Vec<BackupSnapshot> {
@@ -208,7 +218,7 @@ pub(super) async fn snapshot(
     if let SnapshotContent::Dump(dump) = &content {
         save_dump(context, dump).await?;
     }
-    let mut file_pass = None;
+    let (mut file_pass, mut own_bytes) = (None, 0);
     match content {
         SnapshotContent::Files { volumes, pass } => {
             file_pass = Some(pass);
@@ -220,6 +230,8 @@ pub(super) async fn snapshot(
                 if pass == FilePass::Preliminary {
                     context.engine.check_only_tasks_use(&name).await?;
                 }
+                let root = PathBuf::from(&path);
+                own_bytes += blocking(move || Ok(manifest_bytes(&root))).await?;
                 paths.push(path);
                 unused.extend((pass == FilePass::Stopped).then_some(name));
             }
@@ -284,11 +296,23 @@ pub(super) async fn snapshot(
         (exit, _) => restic.judge(&exit)?,
     }
     check_unused().await?;
+    outcome.bytes = outcome.bytes.saturating_sub(own_bytes);
     if outcome.snapshot.is_empty() {
         Err(permanent("restic named no snapshot"))
     } else {
         Ok(outcome)
     }
+}
+
+/// A directory that has nothing but its list of delivered files is empty.
+fn manifest_bytes(root: &Path) -> u64 {
+    let entries = std::fs::read_dir(root).into_iter().flatten().flatten();
+    let manifests = entries.filter(|it| is_manifest(&it.path()));
+    manifests.filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum()
+}
+
+fn is_manifest(path: &Path) -> bool {
+    path.file_name().is_some_and(|it| it.to_string_lossy().starts_with(MANIFEST_PREFIX))
 }
 
 async fn stalled(context: &Context) -> VolumeError {
@@ -395,7 +419,8 @@ async fn measure(restic: &Restic, snapshot: &BackupSnapshot) -> Result<BTreeMap<
     let mut sizes = BTreeMap::from_iter(snapshot.volumes.keys().map(|it| (it.clone(), 0)));
     let listing = restic.program(&["ls", "--json", "--no-lock", &snapshot.id])?.spawn()?;
     let exit = listing.finish(|line| {
-        let Ok(file) = serde_json::from_str::<Entry>(line) else { return };
+        let file = serde_json::from_str::<Entry>(line).ok();
+        let Some(file) = file.filter(|it| !is_manifest(&it.path)) else { return };
         let mut volumes = snapshot.volumes.values().zip(sizes.values_mut());
         if let Some((_, size)) = volumes.find(|(root, _)| file.path.starts_with(root)) {
             *size += file.size;
@@ -490,5 +515,15 @@ mod tests {
         });
         let found = Vec::from_iter(describe_whole(&all).into_iter().map(|it| it.successors));
         assert_eq!(found, [Some(vec!["s3:new".to_owned()]), None, None]);
+    }
+
+    #[test]
+    fn list_of_delivered_files_adds_no_bytes() -> std::io::Result<()> {
+        let root = tempfile::tempdir()?;
+        for (name, text) in [(".swarmctl-files-0a", "{}"), ("dump.rdb", "REDIS")] {
+            std::fs::write(root.path().join(name), text)?;
+        }
+        assert_eq!(manifest_bytes(root.path()), 2);
+        Ok(())
     }
 }

@@ -230,7 +230,11 @@ impl Context {
             VolumeJob::Pull(job) => pull::run(&self, &job).await?,
             VolumeJob::Fetch(job) => restore::fetch(&self, &job).await?,
             VolumeJob::Probe { access } => self.restic(&access)?.probe().await?,
-            VolumeJob::Check { access } => self.restic(&access)?.check().await?,
+            VolumeJob::Check { access, round, subjects } => {
+                let restic = self.restic(&access)?;
+                restic.check(round).await?;
+                backup::check_present(&restic, subjects).await?;
+            }
             VolumeJob::CleanUp { volumes } => {
                 commands::remove_container(&self).await?;
                 staging::remove(&self, &volumes).await?;

@@ -119,10 +119,11 @@ impl Restic {
     }
 
     /// Only a sound repository is pruned.
-    pub(super) async fn check(&self) -> Result<()> {
+    pub(super) async fn check(&self, round: Option<u64>) -> Result<()> {
         self.probe().await?;
         // Less than all of it in a month, beyond which some providers bill downloads.
-        self.run(&["check", "--read-data-subset=2%"], Priority::Low).await?;
+        let part = round.map_or("2%".to_owned(), |it| format!("{}/50", it % 50 + 1));
+        self.run(&["check", &format!("--read-data-subset={part}")], Priority::Low).await?;
         self.run(&["prune", "--cleanup-cache"], Priority::Low).await
     }
 }

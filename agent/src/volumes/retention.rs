@@ -11,8 +11,8 @@ use model::object::SnapshotState;
 use model::wire::volumes::Comparison;
 
 /// Smaller losses are usual, as in a directory of settings.
-const MIN_LOSS: u64 = 32 << 10;
-/// How long a snapshot that was asked for stays, whatever follows it.
+pub(super) const MIN_LOSS: u64 = 32 << 10;
+/// How long a snapshot stays that was asked for, or is the last of a timeline, whatever follows it.
 const MANUAL_LIFETIME: Millis = Millis::from_secs(7 * 86_400);
 
 /// Why `new` may lack what the last good snapshot has. `all` are the repository's, oldest first.
@@ -106,7 +106,13 @@ pub(super) fn expired<'a>(
         }
     }
     kept.extend(latest.into_iter().map(|it| it.id.as_str()));
-    let recent = counted().filter(|it| it.manual && new.time.0.since(it.time.0) < MANUAL_LIFETIME);
+    // The last one before a restore has the writes that this has given up.
+    let mut timelines = BTreeSet::new();
+    let recent = counted().filter(|it| {
+        let ids = Vec::from_iter(it.generations.values().map(|it| it.timeline.id));
+        let is_last = it.state.is_good() && timelines.insert(ids);
+        (it.manual || is_last) && new.time.0.since(it.time.0) < MANUAL_LIFETIME
+    });
     let verified = counted().find(|it| it.state == SnapshotState::Verified);
     kept.extend(recent.chain(verified).map(|it| it.id.as_str()));
     counted().map(|it| it.id.as_str()).filter(|it| !kept.contains(it)).collect()
@@ -313,6 +319,18 @@ mod tests {
         ] {
             let found = suspicion(&of("own", &[("db", data, 9)]), &all, comparison);
             assert_eq!(found.is_some(), is_suspect, "{data}");
+        }
+    }
+
+    #[test]
+    fn last_snapshot_before_a_restore_stays_for_a_week() {
+        let keep = Retention { last: 1, daily: 0, weekly: 0, monthly: 0 };
+        for (words, forgotten) in [("1 2 3 4", "3 1"), ("1 2 3 200", "3 2 1")] {
+            let mut all = series(words);
+            for (it, timeline) in all.iter_mut().zip([1, 1, 2, 2]) {
+                it.generations.insert("v".into(), Generation::default().branched(Id(timeline)));
+            }
+            assert_eq!(expired(&all, &all[3], keep, &TimeZone::UTC).join(" "), forgotten);
         }
     }
 }

@@ -96,6 +96,16 @@ const SERVERS: &[&str] = &[
     "redis-server",
     "valkey-server",
 ];
+/// Images and servers that keep their data in memory.
+const IN_MEMORY: &[&str] = &[
+    "keydb",
+    "redis",
+    "redis-server",
+    "redis-stack",
+    "redis-stack-server",
+    "valkey",
+    "valkey-server",
+];
 /// Programs for which a database's image is used without its server, as are the [`CLIENTS`].
 const TOOLS: &[&str] = &[
     "mariadb",
@@ -211,6 +221,20 @@ pub fn known_directories(container: &ContainerSpec) -> Vec<PathBuf> {
     }
 }
 
+/// Where the image keeps its data by default, if it is a database's official one.
+pub(super) fn official_directory(container: &ContainerSpec) -> Option<PathBuf> {
+    let image = container.image.trim_start_matches("docker.io/").trim_start_matches("library/");
+    let directory = match image.split([':', '@']).next()? {
+        "postgres" => "/var/lib/postgresql/data",
+        "mariadb" | "mysql" => "/var/lib/mysql",
+        "mongo" => "/data/db",
+        "rabbitmq" => "/var/lib/rabbitmq",
+        "redis" | "valkey/valkey" => "/data",
+        _ => return None,
+    };
+    Some(known_directories(container).pop().unwrap_or_else(|| directory.into()))
+}
+
 /// Whether the server is set up to leave the mount empty, although its image declares a `VOLUME`.
 pub(super) fn is_unused(container: &ContainerSpec, mount: &Mount) -> bool {
     let target = Path::new(&mount.target);
@@ -237,6 +261,15 @@ pub fn may_start_server(container: &ContainerSpec) -> bool {
     // The entry points of databases pass options on to their server.
     let first = container.command.iter().chain(&container.args).next();
     first.is_none_or(|it| it.starts_with('-')) || programs(container).into_iter().any(may_be_server)
+}
+
+/// Whether it is Redis or a fork, and may save the last writes only as it shuts down.
+#[must_use]
+pub fn saves_on_exit(container: &ContainerSpec) -> bool {
+    let command = words(container.command.iter().chain(&container.args));
+    let mut names = programs(container).into_iter().chain([image_name(container)]);
+    names.any(|it| IN_MEMORY.contains(&it))
+        && !command.windows(2).any(|it| it == ["--appendonly", "yes"])
 }
 
 fn may_be_server(program: &str) -> bool {

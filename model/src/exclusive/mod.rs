@@ -11,7 +11,7 @@ mod unnamed;
 
 use std::path::{Path, PathBuf};
 
-pub use databases::{image_name, known_directories, may_start_server, outline};
+pub use databases::{image_name, known_directories, may_start_server, outline, saves_on_exit};
 pub(crate) use unnamed::lacks_database_mount;
 pub use unnamed::{is_database, with_volume};
 
@@ -127,7 +127,14 @@ pub fn database_directories(
     }
     let own = before.iter().find(|it| innermost_mount(old, it) == Some(mount));
     let directory = own.cloned().unwrap_or_else(|| PathBuf::from(&mount.target));
-    if own.is_none() && (after.is_empty() || !before.is_empty()) {
+    // Bitnami's directories mean nothing to the official image that follows its own.
+    let is_left = directory.starts_with("/bitnami")
+        && databases::official_directory(was).is_none()
+        && new.mounts().any(|it| it.target == mount.target)
+        && databases::configured_directories(is).is_empty();
+    if let Some(official) = databases::official_directory(is).filter(|_| is_left) {
+        after = vec![official];
+    } else if own.is_none() && (after.is_empty() || !before.is_empty()) {
         after = vec![directory.clone()];
     } else if after.is_empty() {
         after.extend(

@@ -122,6 +122,12 @@ pub enum VolumeJob {
     Fetch(FetchJob),
     Check {
         access: RepositoryAccess,
+        /// Chooses the part of the data that is read. Older managers leave that to chance.
+        #[serde(default)]
+        round: Option<u64>,
+        /// Those of which the managers report a good snapshot.
+        #[serde(default)]
+        subjects: Vec<String>,
     },
     CleanUp {
         volumes: Vec<VolumeName>,
@@ -178,6 +184,9 @@ pub struct VerifyJob {
     pub outcome: OperationOutcome,
     pub loader: Option<DumpLoader>,
     pub check: Option<ContainerCommand>,
+    /// The volume whose files a dump has to bring back, if they are older than the time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original: Option<(VolumeName, crate::Timestamp)>,
     /// The backup fails if this node cannot try it.
     pub is_required: bool,
     pub timeout: Millis,

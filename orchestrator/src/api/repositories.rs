@@ -59,13 +59,18 @@ pub(super) async fn list(api: Api) -> ApiResult {
 /// Responds with whether the repository was created.
 pub(super) async fn set(api: Api, JsonBody(spec): JsonBody<RepositorySpec>) -> ApiResult {
     let former = access(&*api.read().await?, &spec.name).ok();
-    let former = former.filter(|it| it.url != spec.access.url);
+    let is_known = former.as_ref().is_some_and(|it| it.url == spec.access.url);
+    let (former, forget) =
+        (former.filter(|_| !is_known), VolumeChange::ForgetBackups(spec.name.clone()));
     let (access, password, change) =
         (spec.access.clone(), spec.access.password.clone(), VolumeChange::SetRepository(spec));
     requests::check(&*api.read().await?, &change)?;
     let derived = spawn_blocking(move || sealed::derived_password(&password)).await;
     let node_password = derived.map_err(|error| ApiError::conflict(error.to_string()))?;
     let is_new: bool = ask(&api, VolumeCall::Initialize { access, node_password }).await?;
+    if is_new && is_known && requests::check(&*api.read().await?, &forget).is_ok() {
+        api.propose(forget.into()).await?;
+    }
     api.propose(change.into()).await?;
     if let Some(former) = former {
         retire(&api, former).await;

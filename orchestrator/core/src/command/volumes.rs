@@ -12,6 +12,8 @@ use super::Command;
 pub enum VolumeChange {
     SetRepository(RepositorySpec),
     RemoveRepository(String),
+    /// The repository of this name was created anew at its address.
+    ForgetBackups(String),
     /// A recovery has found good snapshots of these times.
     InheritBackups(Vec<(Replica, Timestamp)>),
     /// Queues an operation, unless an equal one is under way. The response's id is its number.

@@ -79,6 +79,15 @@ impl Transaction<'_> {
         match change {
             VolumeChange::SetRepository(spec) => self.set_repository(spec),
             VolumeChange::RemoveRepository(name) => drop(self.state.repositories.remove(name)),
+            VolumeChange::ForgetBackups(name) => {
+                if let Some(spec) = self.state.repository(name).map(|it| it.spec.clone()) {
+                    self.put_repository(Repository {
+                        spec,
+                        created_at: self.now,
+                        records: Vec::new(),
+                    });
+                }
+            }
             VolumeChange::InheritBackups(all) => {
                 for (replica, at) in all {
                     self.change_record(replica, |it| it.inherited = Some(*at));

@@ -56,7 +56,7 @@ features! {
     Operations(V4, "drains and recoveries as operations", Command::Volumes(it) if begins_composite(it));
     StackData(V4, "the record of a stack's directories and volumes", Command::RecordStackData { .. });
     StaticAddresses(V4, "static addresses");
-    VerifiedBackups(V4, "verified backups, and restores under another name");
+    VerifiedBackups(V4, "verified backups, and restores under another name", Command::Volumes(it) if matches!(**it, VolumeChange::ForgetBackups(_)));
 }
 
 fn begins_composite(change: &VolumeChange) -> bool {

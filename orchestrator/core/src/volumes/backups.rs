@@ -8,7 +8,7 @@ use model::automation::{BackupMode, BackupPolicy};
 use model::exclusive::exclusive_mounts;
 use model::object::{
     BackupOptions, BackupRecord, BackupSubject, OperationKind, OperationPhase, OperationSpec,
-    Replica, Service, Slot, SnapshotState, Template, Volume, VolumeContent,
+    Replica, Service, Slot, Template, Volume, VolumeContent,
 };
 use model::spec::Mount;
 use model::storage::VolumeName;
@@ -108,7 +108,12 @@ impl BackupTarget<'_> {
 
     fn is_verification_due(&self, state: &State, now: Timestamp) -> bool {
         let Some(interval) = self.policy.verify_every else { return false };
-        let record = self.record(state).filter(|it| it.state != SnapshotState::Broken);
+        // A new snapshot shares its data with the old ones, and so any damage.
+        let check = state
+            .repository(&self.policy.repository)
+            .and_then(|it| it.record(&BackupSubject::Check));
+        let is_sound = check.is_none_or(|it| it.error.is_none());
+        let record = self.record(state).filter(|it| is_sound && it.state.is_good());
         record.and_then(|it| it.last_verified).is_none_or(|at| {
             // Whether a dump restores depends on the service's commands and image.
             now.since(at) >= interval || (self.dumps() && at < self.service.meta.updated_at)

@@ -379,7 +379,9 @@ impl Loss {
         } else {
             format!("it would have {source} at {path} instead")
         };
-        let way = if *source == self.mount.source && self.is_database {
+        let way = if self.is_mounted && target.starts_with("/bitnami/") {
+            format!("stay with Bitnami's image, or mount the database's files at {path}")
+        } else if *source == self.mount.source && self.is_database {
             format!(
                 "leave the mount at {target}, the data directory and the image's major version as \
                  they are; a new major version needs the database's own upgrade, or a dump"

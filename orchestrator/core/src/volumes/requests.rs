@@ -56,6 +56,7 @@ pub fn check(state: &State, change: &VolumeChange) -> Result<(), Refusal> {
         VolumeChange::Step { .. }
         | VolumeChange::BeginChild { .. }
         | VolumeChange::InheritBackups(_) => {}
+        VolumeChange::ForgetBackups(_) => state.require(Feature::VerifiedBackups)?,
     }
     if problems.is_empty() { Ok(()) } else { Err(Refusal::Conflict(problems.join("\n"))) }
 }

@@ -141,6 +141,12 @@ fn update_and_deploy_refuse_other_data_without_consent() {
         ("postgres a:PG/data", "postgres a:PG/data PGDATA=PG/data/pgdata", "volume a"),
         ("postgres a:/pg PGDATA=/pg/one", "postgres a:/pg PGDATA=/pg/two", "volume a"),
         ("postgres a:/pg PGDATA=/pg", "postgres a:/pg", "volume a"),
+        ("bitnami/redis a:/bitnami/redis/data", "redis a:/bitnami/redis/data", "volume a"),
+        (
+            "bitnami/postgresql a:/bitnami/postgresql",
+            "postgres:17 a:/bitnami/postgresql",
+            "volume a",
+        ),
         ("redis", "redis a:/data", ANONYMOUS),
         ("redis", "redis tmpfs:/data", ANONYMOUS),
     ] {
@@ -178,6 +184,7 @@ fn ordinary_changes_pass() {
         ("postgres:17 a:PG/data", "postgres:18 a:PG/data PGDATA=PG/data"),
         ("postgres:17 a:PG/data", "postgres:17 a:/pg PGDATA=/pg"),
         ("postgres a:/pg PGDATA=/pg", "postgres a:PG/data"),
+        ("bitnami/redis a:/bitnami/redis/data", "bitnamilegacy/redis a:/bitnami/redis/data"),
         ("redis:7", "redis:8 a:/other"),
         ("redis", "redis db.1.anonymous.data:/data"),
     ] {

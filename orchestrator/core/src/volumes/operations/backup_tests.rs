@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::tests::{HOUR, backup, begin, cluster, last, restore, run_until};
 use super::{describe, jobs, schedule};
-use crate::command::{StepResult, VolumeChange};
+use crate::command::{Command, ServiceStep, StepAction, StepResult, VolumeChange};
 use crate::operations::{Answer, Facts, Pending, transfer};
 use crate::test_kit::{SECOND, TestCluster};
 use crate::volumes::{requests, restores};
@@ -66,8 +66,10 @@ fn backups_are_verified_until_one_passes_and_then_monthly() {
     assert!(verifies(&world, 0), "there was no room");
     back_up(&mut world, SnapshotState::Verified);
     assert_eq!([0, 29, 30].map(|days| verifies(&world, days)), [false, false, true]);
-    back_up(&mut world, SnapshotState::Broken);
-    assert!(verifies(&world, 0));
+    for state in [SnapshotState::Broken, SnapshotState::Suspect] {
+        back_up(&mut world, state);
+        assert!(verifies(&world, 0));
+    }
     world.update("db", |spec| {
         drop(spec.labels.insert("swarmctl.backup.verify_every".into(), "0".into()))
     });
@@ -608,4 +610,127 @@ fn short_pauses_of_a_published_port_add_up() {
         assert_eq!(found, Some(severity), "{status:?}");
         run_until(&mut world, Done);
     }
+}
+
+#[test]
+fn stop_backup_is_suspect_if_it_has_killed_a_server_that_saves_on_exit() {
+    for (command, code, is_good) in [
+        ("redis-server | tee log", 137, false),
+        ("redis-server | tee log", 143, false),
+        ("redis-server", 0, true),
+        ("redis-server --appendonly yes | tee log", 137, true),
+        ("app", 137, true),
+    ] {
+        let mut world = cluster();
+        world.update("db", |spec| {
+            let container = spec.task_template.container_spec.as_mut().expect("a container");
+            container.args = ["sh", "-c", command].map(str::to_owned).into();
+        });
+        world.advance(Millis::from_secs(30));
+        begin(&mut world, backup);
+        run_until(&mut world, OperationPhase::Copying);
+        let task = world.newest("db", 1);
+        world.frozen = true;
+        run_until(&mut world, OperationPhase::Stopping);
+        world.advance(Millis::from_secs(15));
+        world.say(&task, model::TaskState::Shutdown, Some(code));
+        world.frozen = false;
+        world.advance(Millis::from_secs(15));
+        let number = last(&world).number;
+        assert!((0..9).any(|_| finish(&mut world, number, 1) == Completing));
+        let keys = jobs::Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) };
+        let job = jobs::build(&world.state, &last(&world), keys).expect("a job");
+        let VolumeJob::Complete { outcome, .. } = job else { panic!("another job") };
+        assert_eq!(outcome.state.is_good(), is_good, "{command}");
+    }
+}
+
+#[test]
+fn sleeping_service_is_backed_up_once_more() {
+    for sleeps in [true, false] {
+        let mut world = cluster();
+        world.remove("reader");
+        world.advance(Millis::from_secs(30));
+        back_up(&mut world, SnapshotState::Verified);
+        world.advance(Millis::from_secs(30));
+        world.update("db", |spec| {
+            let labels = [
+                ("autoscale.min", "0"),
+                ("autoscale.max", "1"),
+                ("autoscale.requests", "9"),
+                ("route.host", "a.test"),
+                ("route.port", "80"),
+            ];
+            let labels = labels.map(|(key, value)| (format!("swarmctl.{key}"), value.to_owned()));
+            spec.labels.extend(labels.into_iter().filter(|_| sleeps));
+            spec.task_template.container_spec.iter_mut().for_each(|it| {
+                it.engine.get_or_insert_default().network_mode = "host".into();
+            });
+        });
+        world.advance(Millis::from_secs(30));
+        let db = world.state.service_named("db").expect("db");
+        let step = ServiceStep {
+            service: db.id,
+            version: db.meta.version,
+            action: StepAction::Scale { replicas: 0 },
+            at: world.now,
+            message: String::new(),
+        };
+        world.propose(Command::StepService(Box::new(step))).expect("scaled");
+        world.advance(Millis::from_secs(30));
+        let is_due = |world: &TestCluster| {
+            requests::targets(&world.state, "db").expect("a target")[0]
+                .due_at(&world.state)
+                .is_some()
+        };
+        assert_eq!(is_due(&world), sleeps);
+        back_up(&mut world, SnapshotState::Uploaded);
+        assert!(!is_due(&world));
+    }
+}
+
+#[test]
+fn failed_check_reads_the_same_data_again_and_has_backups_verified() {
+    let mut world = cluster();
+    back_up(&mut world, SnapshotState::Verified);
+    let mut check = |result: StepResult| {
+        world.now = world.now + Millis(DAY);
+        let kind = OperationKind::Check { repository: "vault".into() };
+        begin(&mut world, |it| schedule::on_manager(kind, it.node("m1")));
+        let (number, keys) = (
+            last(&world).number,
+            jobs::Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) },
+        );
+        finish_step(&mut world, number, SnapshotState::Uploaded);
+        let job = jobs::build(&world.state, &last(&world), keys).expect("a job");
+        let VolumeJob::Check { round, subjects, .. } = job else { panic!("another job") };
+        assert_eq!(subjects, ["db.1"]);
+        while !last(&world).is_cleaned_up {
+            let step = last(&world).step;
+            let result = if step.phase.is_final() {
+                StepResult::Done(Default::default())
+            } else {
+                result.clone()
+            };
+            world.propose(VolumeChange::Step { number, step, result }.into()).expect("applied");
+        }
+        (round, verifies(&world, 0))
+    };
+    let (passes, fails) =
+        (StepResult::Done(Default::default()), StepResult::Failed("damage".into()));
+    let [first, failed, again, next] =
+        [&passes, &fails, &passes, &passes].map(|it| check(it.clone()));
+    assert!(first.0 != failed.0 && failed.0 == again.0 && again.0 != next.0);
+    assert_eq!([first.1, failed.1, again.1], [false, true, false]);
+}
+
+#[test]
+fn repository_that_was_created_anew_has_no_backups() {
+    let mut world = cluster();
+    back_up(&mut world, SnapshotState::Verified);
+    world.client(VolumeChange::ForgetBackups("vault".into()).into()).expect("forgotten");
+    let target = &requests::targets(&world.state, "db").expect("a target")[0];
+    assert_eq!(target.last_success(&world.state), None);
+    let due = schedule::due(&world.state, world.node("m1"), world.now + HOUR + HOUR);
+    assert!(due.iter().any(|it| !it.volumes.is_empty()));
 }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use model::automation::{BackupMode, BackupPolicy, Retention};
-use model::exclusive::database_subdirectory;
+use model::exclusive::{database_subdirectory, saves_on_exit};
 use model::object::OperationPhase::{
     Checking, Completing, Dumping, Installing, Syncing, Verifying,
 };
 use model::object::{
-    Operation, OperationKind, OperationSpec, Replica, RepositoryAccess, Service, Slot,
-    SnapshotState, VolumeContent,
+    BackupSubject, Operation, OperationKind, OperationOutcome, OperationSpec, Replica,
+    RepositoryAccess, Service, Slot, SnapshotState, VolumeContent,
 };
 use model::storage::VolumeName;
 use model::wire::volumes::{
@@ -20,10 +20,14 @@ use model::wire::volumes::{
 use model::{Millis, NodeId, TaskState};
 
 use super::{is_ready, obstacles};
+use crate::released::level3;
 use crate::volumes::{backups, mounts};
 use crate::{State, placeholders};
 
 const CHANGED: &str = "its x-backup was changed meanwhile";
+const KILLED: &str = "the server was killed before it had saved its memory; let it get the stop \
+    signal (`exec` it in a shell), raise `stop_grace_period`, or use `mode: dump`";
+const DAY: Millis = Millis::from_secs(86_400);
 /// A backup's own limit may be short, to bound its service's pause. A verification reads all data.
 const MIN_VERIFY_TIMEOUT: Millis = Millis::from_secs(12 * 3_600);
 
@@ -94,6 +98,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
         })
     };
     let options = spec.kind.backup_options();
+    let checks_loss = options.is_some_and(|it| !it.accepts_loss);
     let outcome = operation.outcome.clone();
     let record = spec.kind.subject().and_then(|it| state.repository(repository)?.record(&it));
     Ok(match (&spec.kind, phase) {
@@ -131,7 +136,12 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
             rate: rate.filter(|_| phase != Syncing),
             is_final: phase == Syncing,
         }),
-        (OperationKind::Check { .. }, _) => VolumeJob::Check { access: access()? },
+        (OperationKind::Check { .. }, _) => VolumeJob::Check {
+            access: access()?,
+            // It stays the same until a check has passed, so that damage is not forgotten.
+            round: Some(record.and_then(|it| it.last_success).map_or(0, |it| it.0 / DAY.0)),
+            subjects: saved_subjects(state, repository),
+        },
         (_, Checking) => VolumeJob::Probe { access: access()? },
         (OperationKind::Backup { replica, .. }, Dumping) => match content(state, replica, volumes)?
         {
@@ -145,7 +155,18 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
             let check =
                 policy.verify.as_ref().and_then(|it| command(state, replica, spec.node, it));
             let directory = service.task().container_spec.iter().map(|it| &*it.dir).collect();
+            // A database's own tools know which of its files matter.
+            let is_compared = checks_loss
+                && policy.max_shrink < 100
+                && policy.mounts.iter().all(|it| {
+                    model::exclusive::database_directories(service.task(), it, service.task())
+                        .is_none()
+                });
             VolumeJob::Verify(VerifyJob {
+                original: volumes
+                    .into_iter()
+                    .next()
+                    .zip(is_compared.then_some(operation.created_at)),
                 access: access()?,
                 outcome,
                 loader: loader(state, replica, spec.node),
@@ -154,14 +175,24 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                 timeout: policy.timeout.max(MIN_VERIFY_TIMEOUT),
             })
         }
-        (OperationKind::Backup { replica, .. }, Completing) => {
-            let policy = policy(state, replica)?.1;
+        (OperationKind::Backup { replica, stops, .. }, Completing) => {
+            let (service, policy) = policy(state, replica)?;
+            let is_judged = *stops && checks_loss && outcome.state.is_good();
+            let outcome = if is_judged && was_killed_unsaved(state, service, replica) {
+                OperationOutcome {
+                    state: SnapshotState::Suspect,
+                    reason: KILLED.to_owned(),
+                    ..outcome
+                }
+            } else {
+                outcome
+            };
             VolumeJob::Complete {
                 series: series(replica.to_string())?,
                 outcome,
                 retention: policy.retention,
                 is_manual: options.is_some_and(|it| it.is_manual),
-                comparison: options.filter(|it| !it.accepts_loss).map(|_| {
+                comparison: checks_loss.then(|| {
                     let record =
                         target(state, &spec.kind).and_then(|it| it.data_record(state)).or(record);
                     let restored = record.and_then(|it| Some(it.restored.as_ref()?.id.clone()));
@@ -215,6 +246,34 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
             })
         }
     })
+}
+
+/// The cluster and its current replicas, if they have made a good backup in the repository.
+fn saved_subjects(state: &State, repository: &str) -> Vec<String> {
+    let records = state.repository(repository).into_iter().flat_map(|it| &it.records);
+    let subjects =
+        records.filter(|it| it.last_success.is_some()).filter_map(|it| match &it.subject {
+            BackupSubject::Cluster => Some(CLUSTER_SUBJECT.to_owned()),
+            BackupSubject::Replica(of) => {
+                let own = backups::targets(state, state.service_named(&of.service)?);
+                let mut own = own.iter().filter(|it| !it.has_successor(state));
+                own.any(|it| it.replica == *of && it.policy.repository == repository)
+                    .then(|| of.to_string())
+            }
+            BackupSubject::Check => None,
+        });
+    subjects.collect()
+}
+
+/// Whether the task that was stopped for the backup has lost the writes since its last save.
+fn was_killed_unsaved(state: &State, service: &Service, of: &Replica) -> bool {
+    let tasks = state.tasks_in(service.id, Slot::Replica(of.slot));
+    let ended =
+        tasks.filter(|it| it.status.state.is_terminal() && it.status.running_since.is_some());
+    let container = ended.last().and_then(|it| it.status.container.as_ref());
+    !level3::has_loose_backups(state)
+        && service.task().container_spec.as_ref().is_some_and(saves_on_exit)
+        && container.and_then(|it| it.exit_code).is_some_and(|code| code != 0)
 }
 
 /// The names under which a restore must find no content. A recovery replaces only old copies.

@@ -22,7 +22,13 @@ impl BackupTarget<'_> {
         let added = state.repository(&self.policy.repository)?.created_at;
         let (record, since) = (self.record(state), self.service.meta.updated_at.max(added));
         let next = self.policy.timetable.next_after(record.map_or(since, |it| it.last_attempt));
-        or_retry(next, record).filter(|_| mounts::replicas(self.service) > Some(0))
+        // A service that sleeps between requests may have written since. A dump needs a task.
+        let mut copies = self.volumes.iter().filter_map(|it| state.volume(it, self.node?));
+        let has_unsaved_writes = self.service.settings.autoscale.is_some()
+            && !self.dumps()
+            && copies.any(|it| it.last_written > record.and_then(|it| it.last_success));
+        or_retry(next, record)
+            .filter(|_| mounts::replicas(self.service) > Some(0) || has_unsaved_writes)
     }
 }
 
