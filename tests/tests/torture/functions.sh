@@ -35,10 +35,16 @@ deploy_with_file() { # stack, the content of a project file to which a task appe
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
-create_saved() { # service, volume
+deploy_with_directory() { # stack, flags...
+  echo "{services: {app: {image: 'swarm-demo/python:1', init: true, volumes: ['./$1.d:/data'], command: [sleep, '1000'],
+    deploy: {placement: {constraints: [node.hostname==m1]}}}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:2}"
+}
+
+create_saved() { # service, volume or options of a mount, flags...
   swarmctl service create --no-resolve-image --name "$1" --mount "src=$2,dst=/data" --constraint node.hostname==m1 \
     --label swarmctl.backup.repository=offsite --label swarmctl.backup.mode=live --label 'swarmctl.backup.schedule=@every 87600h' \
-    --init swarm-demo/python:1 sh -c 'date >>/data/starts; exec sleep 1000'
+    "${@:3}" --init swarm-demo/python:1 sh -c 'date >>/data/starts; exec sleep 1000'
 }
 
 deploy_without_volume() { # stack: its file drops the service of deploy_on_volume
@@ -136,6 +142,10 @@ create_writer() { # service, host, volume
 add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }
 newest_snapshot() { # `cluster`, or a replica
   restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag "of=$1,complete" | jq -r 'last.id'
+}
+forget_snapshots() { # replica
+  local restic=(restic --no-cache -r "$REPOSITORY" -p ../password)
+  "${restic[@]}" snapshots --no-lock --json --tag "of=$1" | jq -r '.[].id' | xargs -r "${restic[@]}" forget
 }
 # Steps call it after they have changed a node's identity, which an older disk would not know.
 back_up_disk() { at m1 backup --force --disk ../m1.tar.gz; }
