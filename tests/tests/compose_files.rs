@@ -191,7 +191,7 @@ mod on_real_hosts {
         for name in ["conf", "late", "own"] {
             std::fs::create_dir(path(name))?;
         }
-        for name in ["conf/state", "conf/other", "app.ini", "key"] {
+        for name in ["conf/state", "conf/other.conf", "conf/index", "app.ini", "key"] {
             write(name, "1")?;
         }
         std::fs::set_permissions(path("key"), Permissions::from_mode(0o600))?;
@@ -201,12 +201,15 @@ mod on_real_hosts {
         deploy(true, "")?;
         assert_eq!(run(": >>/app.ini; : >/conf/new; echo own >/own/rows; cat /key"), "1");
 
-        for name in ["conf/state", "conf/other", "late/plugin", "own/rows"] {
+        for name in ["conf/state", "conf/other.conf", "conf/index", "late/plugin", "own/rows"] {
             write(name, "2")?;
         }
         deploy(true, "conf/state is not updated")?;
         deploy(true, "what ./own has here is not copied")?;
-        assert_eq!(run("cat /conf/state /conf/other /late/plugin /own/rows"), "saved22own");
+        assert_eq!(
+            run("cat /conf/state /conf/other.conf /conf/index /late/plugin /own/rows"),
+            "saved212own"
+        );
 
         // The open conflict stops no later task. The file moves both unwritten and written.
         let (_, home, _) = task(&cluster, "x_app")?;

@@ -78,7 +78,13 @@ pub(super) async fn apply(
                 "{text}; `x-copy: false` on the mount ends the updates"
             )));
         }
-        warnings.push(text);
+        let holds_others = !matches!(first, Conflict::Found(_));
+        let others = if holds_others {
+            "; until then only configuration files there are updated"
+        } else {
+            ""
+        };
+        warnings.push(text + others);
     }
     if stage == Stage::Start && !warnings.is_empty() {
         tools.files.warn(task.id, &warnings.join("; ")).map_err(StepError::refused)?;

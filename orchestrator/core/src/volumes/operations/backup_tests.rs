@@ -619,7 +619,7 @@ fn stop_backup_is_suspect_if_it_has_killed_a_server_that_saves_on_exit() {
         ("redis-server | tee log", 143, false),
         ("redis-server", 0, true),
         ("redis-server --appendonly yes | tee log", 137, true),
-        ("app", 137, true),
+        ("wait-for redis 6379; app", 137, true),
     ] {
         let mut world = cluster();
         world.update("db", |spec| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use model::automation::{BackupMode, BackupPolicy, Retention};
-use model::exclusive::{database_subdirectory, saves_on_exit};
+use model::exclusive::{database_subdirectory, exclusive_mounts, saves_on_exit};
 use model::object::OperationPhase::{
     Checking, Completing, Dumping, Installing, Syncing, Verifying,
 };
@@ -272,6 +272,7 @@ fn was_killed_unsaved(state: &State, service: &Service, of: &Replica) -> bool {
         tasks.filter(|it| it.status.state.is_terminal() && it.status.running_since.is_some());
     let container = ended.last().and_then(|it| it.status.container.as_ref());
     !level3::has_loose_backups(state)
+        && exclusive_mounts(service.task()).next().is_some()
         && service.task().container_spec.as_ref().is_some_and(saves_on_exit)
         && container.and_then(|it| it.exit_code).is_some_and(|code| code != 0)
 }
