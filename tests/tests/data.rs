@@ -251,7 +251,7 @@ fn only_sound_and_whole_backups_count(cluster: &TestCluster) {
     refused(cluster, "volume backup shop_files", "as suspect: shop_files has 6 bytes");
     refused(cluster, "status", "--accept-data-loss");
     refused(cluster, "volume restore shop_files", "is suspect, so choose one");
-    assert!(back_up("--accept-data-loss").ends_with(", uploaded"));
+    assert!(back_up("--accept-data-loss").ends_with(", verified"));
 
     write("echo corrupt");
     refused(
@@ -260,7 +260,7 @@ fn only_sound_and_whole_backups_count(cluster: &TestCluster) {
         "broken: the verify command exited with 1",
     );
     let states = run(cluster, "m1", "swarmctl volume snapshots shop_files --format '{{.State}}'");
-    assert_eq!(states, "verified\nsuspect\nuploaded\nbroken");
+    assert_eq!(states, "verified\nsuspect\nverified\nbroken");
     let id = &first.split_once("snapshot ").expect("its id").1[..8];
     run(cluster, "m1", &format!("swarmctl volume restore shop_files --snapshot {id}"));
     assert!(back_up("").ends_with(", verified"));
