@@ -1,4 +1,4 @@
-//! Refuses mounts that would make a service wait for ever, because their data is on different nodes.
+//! Refuses mounts that would make a service wait forever, because their data is on different nodes.
 
 use model::api::StackRequest;
 use model::object::Slot;
