@@ -11,7 +11,7 @@ use http::{HeaderValue, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use model::routing::{IngressSettings, Resolution, Route, RouteTable};
+use model::routing::{IngressSettings, Resolution, Route, RouteTable, Tls};
 use model::spec::Labels;
 use model::wire::traffic::ServiceTraffic;
 use model::{ServiceId, TaskId};
@@ -274,6 +274,8 @@ impl Router {
             timeout: route.timeout,
             sticky: self.pinned(route, exchange),
             passes_host: route.passes_host,
+            // Traefik's labels put TLS on a second router.
+            lacks_tls: !exchange.is_secure && route.tls == Tls::Off && !route.is_traefik,
         };
         let (mut response, in_flight) =
             service.send(&exchange.head, body, options, Some(route.summary.as_str())).await?;

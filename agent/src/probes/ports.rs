@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use agent_core::probes::ProbeOutcome;
 use agent_core::probes::ports::{PortChecker, PortScan, listener};
-use model::object::PortStatus;
+use model::object::{ANY_PORT, PortStatus};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Reporter;
@@ -23,7 +23,7 @@ pub(super) async fn run(
     target: Target,
     reporter: Reporter<Option<PortStatus>>,
 ) {
-    while !checker.pending().is_empty() {
+    while !checker.is_over() {
         let began = Instant::now();
         let ports = checker.pending();
         let attempt = if is_passive {
@@ -68,7 +68,8 @@ async fn read_sockets(target: &Target, ports: &BTreeSet<u16>) -> Result<PortScan
         .await
         .map_err(|error| format!("cannot list its sockets: {error}"))?;
     let is_open = |port: &u16| {
-        listening.iter().any(|it| it.port() == *port && !it.ip().to_canonical().is_loopback())
+        let mut reachable = listening.iter().filter(|it| !it.ip().to_canonical().is_loopback());
+        reachable.any(|it| [it.port(), ANY_PORT].contains(port))
     };
     let closed: BTreeSet<u16> = ports.iter().copied().filter(|port| !is_open(port)).collect();
     Ok(if closed.is_empty() { PortScan::default() } else { PortScan { closed, listening } })

@@ -68,8 +68,9 @@ fn explained(error: CallError) -> anyhow::Error {
     }
     anyhow::anyhow!(
         "{error}\nRunning containers are not affected, but failed ones are not replaced.\n\
-         Start the other managers; `swarmctl doctor` shows which ones this host reaches.\n\
-         If they are lost for good: swarmctl init --force-new-cluster"
+         Ask another manager, in case only this one is cut off, or start the others; \
+         `swarmctl doctor` shows which ones this host reaches.\n\
+         Only if they are lost for good: swarmctl init --force-new-cluster"
     )
 }
 

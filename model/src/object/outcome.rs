@@ -162,7 +162,11 @@ impl fmt::Display for RouteAnswers {
         let of = self.rule.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
         write!(f, "{errors} of {requests} requests{of} failed after the deploy")?;
         if self.dead_ends > 0 {
-            write!(f, " ({} with status 400, 403 or 404, or in a redirect loop)", self.dead_ends)?;
+            write!(
+                f,
+                " ({} with status 400, 403 or 404, in a redirect loop, or sent to HTTPS without `tls`)",
+                self.dead_ends
+            )?;
         }
         if old_requests > 0 && self.rule.is_none() {
             write!(f, ", and {old_errors} of {old_requests} before")?;

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::Millis;
 use crate::spec::is_zero;
 
+/// In a check, it is open once the container listens on any TCP port.
+pub const ANY_PORT: u16 = 0;
+
 /// The result of a port check. It holds no counters, because each change is an entry in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -32,7 +35,7 @@ impl PortStatus {
     /// What is wrong with the first closed port.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
-        self.closed.first().map(|port| self.problem_of(*port))
+        self.closed.iter().find(|it| **it != ANY_PORT).map(|port| self.problem_of(*port))
     }
 
     /// Says that `port` is closed, and the likely cause.

@@ -118,6 +118,7 @@ pub(crate) fn unmet_at_start<'a>(
 ) -> Option<&'a Dependency> {
     let mut unmet = service.spec.depends_on.iter().filter(|dependency| {
         match state.service_named(&dependency.service) {
+            Some(other) if is_waived(state, dependency, other) => false,
             Some(other) => !has_reached(state, other, dependency.condition, |_| true),
             None => !dependency.optional,
         }
@@ -132,7 +133,10 @@ pub(crate) fn unmet_at_start<'a>(
     unmet.next().or_else(|| {
         transitive(state, service).into_iter().find(|dependency| {
             let other = state.service_named(&dependency.service);
-            other.is_some_and(|other| !is_rolled_out(state, other, dependency.condition))
+            other.is_some_and(|other| {
+                !is_rolled_out(state, other, dependency.condition)
+                    && !is_waived(state, dependency, other)
+            })
         })
     })
 }
@@ -181,13 +185,20 @@ fn obstacle(state: &State, service: &Service, dependency: &Dependency) -> Option
     } else if has_crashed && theirs >= own {
         // Its tasks may have met `service_started` before they failed.
         Some(BlockedBy::Failure)
-    } else if is_rolled_out(state, other, dependency.condition) {
+    } else if is_rolled_out(state, other, dependency.condition)
+        || is_waived(state, dependency, other)
+    {
         None
     } else if has_failed(state, other) {
         Some(BlockedBy::Failure)
     } else {
         Some(BlockedBy::Condition(dependency.condition))
     }
+}
+
+/// An optional dependency holds nothing back while it is down with its node.
+fn is_waived(state: &State, dependency: &Dependency, other: &Service) -> bool {
+    dependency.optional && state.is_lost(other)
 }
 
 /// Whether the service's current version has reached the condition.
@@ -273,7 +284,7 @@ fn has_reached(
 
 /// The old template with the best claim to be the one that serves. History counts only while the
 /// service has nothing else.
-fn stable_template(state: &State, service: &Service) -> Option<TemplateVersion> {
+pub(crate) fn stable_template(state: &State, service: &Service) -> Option<TemplateVersion> {
     let is_empty = state.wanted_tasks(service.id).next().is_none();
     let last = if is_empty { Desired::Shutdown } else { Desired::Running };
     let old = state

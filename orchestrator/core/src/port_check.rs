@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::object::{PortStatus, RolloutKind, RolloutState, Service, Task, Trial};
+use model::object::{ANY_PORT, PortStatus, RolloutKind, RolloutState, Service, Task, Trial};
 use model::routing::{Route, Upstream};
 use model::spec::{Protocol, ServiceSpec};
 use model::wire::orders::{OnListenTimeout, PortCheck};
@@ -10,7 +10,7 @@ use model::{Millis, ServiceId, TaskState};
 
 use crate::State;
 use crate::one_shot::stays_complete;
-use crate::released::level2;
+use crate::released::{level2, level3};
 
 /// What is known about the routed ports of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,33 @@ pub(crate) fn of(state: &State, service: &Service) -> Option<PortCheck> {
     })
 }
 
-/// The check that the nodes make. Only the service's own spec counts, so no other can change it.
+/// The check that the nodes make. An app behind its own proxy names no port, so any counts there.
+/// That only [paces](pacing) its updates, which one task that stops first does not need.
+pub(crate) fn for_nodes(state: &State, service: &Service) -> Option<PortCheck> {
+    ordered(state, service).or_else(|| {
+        let spec = &service.spec;
+        let check = PortCheck { ports: [ANY_PORT].into(), ..of_published_ports(service) };
+        let has_others =
+            crate::specs::replicas(spec) != Some(1) || spec.effective_update().starts_first();
+        let is_server = spec.stack().is_some() && service.job.is_none() && !stays_complete(service);
+        (is_server && has_others && check.timeout > Millis(0))
+            .then_some(check)
+            .filter(|_| !level3::judges_by_convergence(state))
+    })
+}
+
+/// The check that a new task has to pass before the rollout stops a further one, if no node holds
+/// it back for that. Its predecessors have passed it.
+pub(crate) fn pacing(state: &State, service: &Service) -> Option<PortCheck> {
+    let rollout = service.rollout.as_ref().filter(|it| it.state != RolloutState::Completed)?;
+    for_nodes(state, service).filter(|check| {
+        check.is_passive
+            && check.ports.is_subset(&rollout.open_ports)
+            && !level3::judges_by_convergence(state)
+    })
+}
+
+/// The check of the ports that the spec names. Only that counts, so no other service can change it.
 pub(crate) fn ordered(state: &State, service: &Service) -> Option<PortCheck> {
     if level2::ignores_safeguards(state) || service.job.is_some() || service.settings.is_scheduled {
         return None;

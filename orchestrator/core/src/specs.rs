@@ -1,5 +1,6 @@
 //! Small questions about specs that many modules ask.
 
+use model::object::{RolloutKind, RolloutState, Service};
 use model::spec::{ModeKind, Mount, ServiceSpec, TaskSpec};
 use model::{ConfigId, SecretId};
 
@@ -63,6 +64,28 @@ pub(crate) fn unscaled(old: &ServiceSpec, new: &ServiceSpec) -> ServiceSpec {
 /// Whether `new` at most scales or restarts `old`.
 pub(crate) fn is_same_version(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     with_defaults(&unscaled(old, new)) == with_defaults(old)
+}
+
+/// Whether its update is paused, and not by an operator. From level 4 on, what an entry does depends on this.
+pub(crate) fn has_failed_update(service: &Service) -> bool {
+    service.rollout.as_ref().is_some_and(|it| {
+        (it.kind, it.state) == (RolloutKind::Update, RolloutState::Paused)
+            && (it.failures > 0 || service.answers().is_some_and(|it| it.are_worse()))
+    })
+}
+
+/// Whether `new` differs, but only in what cannot have repaired a failed update: the number of
+/// replicas, or labels that have no effect on tasks. From level 4 on, what an entry does depends on this.
+pub(crate) fn is_incidental(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let essence = |spec: &ServiceSpec| {
+        let mut spec = with_defaults(&unscaled(old, spec));
+        spec.labels.retain(|key, _| {
+            key.starts_with("traefik.")
+                || key.starts_with("swarmctl.") && !key.starts_with("swarmctl.autoscale.")
+        });
+        spec
+    };
+    with_defaults(old) != with_defaults(new) && !is_stopped(new) && essence(old) == essence(new)
 }
 
 /// Whether `new` at most restarts the tasks of `old`, whatever else it changes.

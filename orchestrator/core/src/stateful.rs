@@ -27,14 +27,22 @@ pub fn holds_data_or_identity(service: &Service, task: &Task) -> bool {
         || has_not_ready_peers(service)
 }
 
-/// The replicas are databases, know each other, or are several with data. They may need a majority.
+/// The replicas are databases, know each other, or are several with data and no web app. They may
+/// need a majority.
 #[must_use]
-pub fn may_need_quorum(service: &Service) -> bool {
+pub fn may_need_quorum(state: &State, service: &Service) -> bool {
     has_not_ready_peers(service)
         || (crate::specs::replicas(&service.spec) > Some(2)
-            && service.task().mounts().any(Mount::is_writable_data))
+            && service.task().mounts().any(Mount::is_writable_data)
+            && !is_web_app(state, service))
         || model::exclusive::exclusive_mounts(service.task()).next().is_some()
         || service.task().container_spec.iter().any(names_slot)
+}
+
+/// It has a route, or is what a service with one depends on.
+fn is_web_app(state: &State, service: &Service) -> bool {
+    let mut fronts = state.dependents(&service.spec.name).filter_map(|id| state.service(id));
+    state.is_routed(&service.spec) || fronts.any(|it| state.is_routed(&it.spec))
 }
 
 pub(crate) fn is_single_replica(service: &Service) -> bool {

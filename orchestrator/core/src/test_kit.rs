@@ -47,6 +47,8 @@ pub(crate) struct TestCluster {
     names: BTreeMap<String, NodeId>,
     /// Agents act only when stepped by hand.
     pub(crate) frozen: bool,
+    /// Containers open their ports as they start.
+    pub(crate) listens: bool,
     revision: u64,
     automation: Option<(Schedules, Rebalancer)>,
 }
@@ -69,6 +71,7 @@ impl TestCluster {
             agents: BTreeMap::new(),
             names: BTreeMap::new(),
             frozen: false,
+            listens: true,
             revision: 0,
             automation: None,
         };
@@ -296,10 +299,11 @@ impl TestCluster {
         let known = self.state.task(task.id).and_then(|task| task.status.container.clone());
         let mut known = known.unwrap_or_default();
         let service = self.state.service(task.service);
-        let check = service.and_then(|service| crate::port_check::ordered(&self.state, service));
+        let check = service.and_then(|service| crate::port_check::for_nodes(&self.state, service));
         known.port_status = check.map(|check| {
             let (ports, timeout) = (check.ports, check.timeout);
-            Box::new(model::object::PortStatus { ports, timeout, ..Default::default() })
+            let closed = if self.listens { BTreeSet::new() } else { ports.clone() };
+            Box::new(model::object::PortStatus { ports, timeout, closed, ..Default::default() })
         });
         change(&mut known);
         let report = TaskReport {

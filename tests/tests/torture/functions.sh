@@ -83,7 +83,7 @@ x-python: &python
           http.server.ThreadingHTTPServer(("", 8000), Handler).serve_forever()
 services:
   store: {<<: *python, command: [store, "200"], deploy: {placement: {constraints: ["node.hostname!=${WORKER_ON:-none}"]}}}
-  worker: {<<: *python, command: [store, "0"], deploy: {placement: {constraints: [${WORKER_ON:+node.hostname==$WORKER_ON}]}}}
+  worker: {<<: *python, command: [store, "${WORKER_VERSION:-0}"], deploy: {placement: {constraints: [${WORKER_ON:+node.hostname==$WORKER_ON}]}}}
   migrate:
     <<: *python
     command: [migrate, "${STATUS:-$3}"]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use model::Millis;
-use model::object::PortStatus;
+use model::object::{ANY_PORT, PortStatus};
 use serde::{Deserialize, Serialize};
 
 /// Pauses are short, because requests for a single replica wait through them.
@@ -58,7 +58,13 @@ impl PortChecker {
         PortChecker { status, time_left: query.time_left, waited: Millis(0), faults: 0 }
     }
 
-    /// The ports to try next; none when the check is over.
+    /// A program that has listened on no port in time, such as a worker, never will.
+    #[must_use]
+    pub fn is_over(&self) -> bool {
+        self.status.closed.iter().all(|port| *port == ANY_PORT && self.status.timed_out)
+    }
+
+    /// The ports to try next.
     #[must_use]
     pub fn pending(&self) -> &BTreeSet<u16> {
         &self.status.closed

@@ -136,10 +136,15 @@ impl TaskProgress {
 
     /// Adds the check's result to a report. Like that of probes, it is not in the stored message.
     pub(super) fn with_ports(&self, mut report: TaskReport) -> TaskReport {
+        let status = self.kept.port_check.as_ref().and_then(|record| record.status.as_ref());
         if !matches!(report.state, TaskState::Starting | TaskState::Running) {
+            // That it has ended before it listened fails its update.
+            if let Some(container) = &mut report.container {
+                container.port_status =
+                    status.filter(|it| !it.closed.is_empty()).cloned().map(Box::new);
+            }
             return report;
         }
-        let status = self.kept.port_check.as_ref().and_then(|record| record.status.as_ref());
         if let Some(container) = &mut report.container {
             container.checks_ports = true;
             container.port_status = status.cloned().map(Box::new);

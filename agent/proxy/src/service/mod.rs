@@ -90,11 +90,20 @@ pub(crate) struct SendOptions {
     pub sticky: Option<TaskId>,
     /// Otherwise `Host` is the address of the task, or of its node.
     pub passes_host: bool,
+    /// The request came over plain HTTP, by a route without TLS.
+    pub lacks_tls: bool,
 }
 
 impl SendOptions {
     pub fn to(port: u16) -> SendOptions {
-        SendOptions { port, h2c: false, timeout: None, sticky: None, passes_host: true }
+        SendOptions {
+            port,
+            h2c: false,
+            timeout: None,
+            sticky: None,
+            passes_host: true,
+            lacks_tls: false,
+        }
     }
 }
 
@@ -130,6 +139,7 @@ impl<'a> Wait<'a> {
 struct PendingRequest<'a> {
     service: &'a Service,
     rule: Option<&'a str>,
+    lacks_tls: bool,
     wait: Option<Wait<'a>>,
     /// The client has left a task that serves others.
     is_cancelled: AtomicBool,
@@ -151,8 +161,8 @@ impl PendingRequest<'_> {
                 state.outcomes.served += u64::from(!in_flight.is_undecided);
                 state.uncounted += u64::from(in_flight.is_undecided);
                 if let Some(Wait { head, began, .. }) = wait {
-                    let is_dead_end =
-                        state.routes.count_answer(self.rule, pages::Answer::of(head, response));
+                    let answer = pages::Answer::of(head, response, self.lacks_tls);
+                    let is_dead_end = state.routes.count_answer(self.rule, answer);
                     state.dead_ends += u64::from(is_dead_end);
                     state.long_polls.learn(head, began.elapsed(), self.service.shared.now());
                 }
@@ -345,6 +355,7 @@ impl Service {
         let pending = PendingRequest {
             rule,
             service: self,
+            lacks_tls: options.lacks_tls,
             wait: Some(Wait::begin(head, &body)),
             is_cancelled: AtomicBool::new(false),
             was_held: AtomicBool::new(false),

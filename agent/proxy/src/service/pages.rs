@@ -24,7 +24,8 @@ pub(super) enum Answer {
 }
 
 impl Answer {
-    pub(super) fn of<B>(request: &Parts, response: &Response<B>) -> Answer {
+    /// `lacks_tls` says that the route has no certificate, so a redirect to HTTPS leads nowhere.
+    pub(super) fn of<B>(request: &Parts, response: &Response<B>, lacks_tls: bool) -> Answer {
         let hash = |path: &str| BuildHasherDefault::<DefaultHasher>::default().hash_one(path);
         // As the visitor has asked for it.
         let prefix = request.headers.get("x-forwarded-prefix").and_then(|it| it.to_str().ok());
@@ -33,6 +34,7 @@ impl Answer {
         let from = hash(own);
         match (response.status().as_u16(), redirected_path(request, response)) {
             (400 | 403 | 404, _) => Answer::Refusal(from),
+            _ if lacks_tls && leads_to_https(request, response) => Answer::Refusal(from),
             (_, Some(path)) => {
                 // A loop that puts a prefix before every path never repeats one.
                 let grows = path.strip_suffix(own).is_some_and(|prefix| own.starts_with(prefix));
@@ -41,6 +43,15 @@ impl Answer {
             (_, None) => Answer::Page(from),
         }
     }
+}
+
+fn leads_to_https<B>(request: &Parts, response: &Response<B>) -> bool {
+    let hosts = response.headers().get(LOCATION).zip(request.headers.get(HOST));
+    response.status().is_redirection()
+        && hosts.is_some_and(|(location, own)| {
+            let rest = location.as_bytes().strip_prefix(b"https://");
+            rest.and_then(|it| it.split(|it| *it == b'/').next()) == Some(own.as_bytes())
+        })
 }
 
 /// Where a redirect leads, if that has the request's host and is no step from HTTP to HTTPS.
@@ -116,8 +127,19 @@ mod tests {
                 http::Request::get(path).header(HOST, "a.org").header("x-forwarded-proto", "http");
             let (request, ()) = request.body(()).expect("valid").into_parts();
             let response = Response::builder().status(status).header(LOCATION, location).body(());
-            let answer = Answer::of(&request, &response.expect("valid"));
+            let answer = Answer::of(&request, &response.expect("valid"), false);
             assert_eq!(paths.is_dead_end(answer), is_dead_end, "{path} {status} {location}");
+        }
+    }
+
+    #[test]
+    fn redirect_to_https_is_a_refusal_on_a_route_without_tls() {
+        let request = http::Request::get("/").header(HOST, "a.org").body(()).expect("valid");
+        let (request, ()) = request.into_parts();
+        for (location, is_refusal) in [("https://a.org/", true), ("https://a.org.uk/", false)] {
+            let response = Response::builder().status(301).header(LOCATION, location).body(());
+            let answer = Answer::of(&request, &response.expect("valid"), true);
+            assert_eq!(matches!(answer, Answer::Refusal(_)), is_refusal, "{location}");
         }
     }
 }

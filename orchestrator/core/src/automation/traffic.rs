@@ -14,6 +14,8 @@ use crate::State;
 pub(super) const DEAD_ROUTE: u64 = 10;
 /// Fewer requests say nothing about whether a site has its pages.
 pub(super) const PAGES: u64 = 10;
+/// So many dead ends without a page are no restart, even if the visitors then leave.
+pub(super) const LOST_PAGES: u64 = 20;
 
 /// Which nodes to ask about which services.
 #[derive(Clone, Debug, Default)]

@@ -19,7 +19,11 @@ pub(super) fn problem(state: &State, service: &Service) -> Option<ClusterProblem
         return Some(ClusterProblem { severity, summary, remedy, ..ClusterProblem::default() });
     };
     let (name, other) = (&service.spec.name, &blocked.service);
+    let is_lost = state.service_named(other).is_some_and(|it| state.is_lost(it));
     let remedy = match blocked.cause {
+        BlockedBy::Condition(_) if is_lost => format!(
+            "If {name} works without {other}, give that dependency `required: false` and deploy again."
+        ),
         BlockedBy::Condition(_) => format!("Details: `swarmctl explain {other}`."),
         BlockedBy::Migration => {
             format!("If it hangs: `swarmctl service rm {other}`, then deploy again.")

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{Service, Task};
+use model::object::{ANY_PORT, RolloutState, Service, Task};
 use model::wire::orders::{OnListenTimeout, PortCheck};
 use model::{Millis, TaskState, Timestamp};
 
@@ -40,6 +40,15 @@ pub(super) fn unused(state: &State, service: &Service) -> Option<String> {
         port_check::ordered(state, service).filter(|_| port_check::of(state, service).is_none())?;
     let why = live(state, service).find_map(|task| all_closed(&check, task))?;
     Some(format!("{why}. To wait for a slow start, add a health check"))
+}
+
+/// What an update waits for while a running task does not listen yet, and no other text says so.
+pub(super) fn awaited(state: &State, service: &Service) -> Option<String> {
+    service.rollout.as_ref().filter(|it| it.state == RolloutState::Running)?;
+    let check = port_check::pacing(state, service).filter(|it| it.ports.contains(&ANY_PORT))?;
+    let mut new = live(state, service).filter(|it| service.is_current(it.template));
+    new.any(|it| matches!(evidence(Some(&check), it), PortEvidence::Pending(Some(_))))
+        .then(|| "waiting for a new task to listen, as the old ones did".to_owned())
 }
 
 fn all_closed(check: &PortCheck, task: &Task) -> Option<String> {

@@ -84,10 +84,13 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         answers: answers(state, service),
         update: own_rollout(service).map(describe::update_status),
         canary: canary(service, notes),
-        blocked: blocked.map(|blocked| blocked.to_string()).or_else(|| {
-            let (why, remedy) = super::dependencies::quorum(state, service)?;
-            Some(format!("{why}. {remedy}"))
-        }),
+        blocked: blocked
+            .map(|blocked| blocked.to_string())
+            .or_else(|| {
+                let (why, remedy) = super::dependencies::quorum(state, service)?;
+                Some(format!("{why}. {remedy}"))
+            })
+            .or_else(|| ports::awaited(state, service)),
         waiting: judged.waiting.iter().copied().map(with_port).collect(),
         failures: failed.map(|task| failure(state, task)).collect(),
         warnings: [
@@ -96,6 +99,9 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
             tunnels::between_tasks(state, service),
             ports::unchecked(state, service),
             Vec::from_iter(surplus),
+            Vec::from_iter((service.has_open_rollout() && state.is_lost(service)).then(|| {
+                "its new version is untried, and starts when its node returns".to_owned()
+            })),
             Vec::from_iter(ports::unused(state, service)),
             Vec::from_iter(route_warning(state, service, now)),
             Vec::from_iter(has_timed_out.then(|| "the last run timed out".to_owned())),

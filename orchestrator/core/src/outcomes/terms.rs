@@ -92,13 +92,12 @@ pub(crate) fn has_route_failed(route: &RouteAnswers) -> bool {
         || (route.is_retried && route.answers.verdict == AnswerVerdict::Doubtful)
 }
 
-/// The answers for which its stack's last deploy has failed, if they are no errors that an incident
+/// The bad answers since its stack's last deploy, if they are no errors that an incident
 /// would report, and its pages have not come back.
 pub(crate) fn lost_pages<'a>(state: &'a State, service: &Service) -> Option<&'a RouteAnswers> {
-    let revision =
-        state.stack(service.spec.stack()?)?.newest().filter(|it| !it.may_have_served())?;
+    let revision = state.stack(service.spec.stack()?)?.newest()?;
     revision.terms.routes.get(&service.spec.name).filter(|it| {
-        has_route_failed(it)
+        (it.answers.are_worse() || has_route_failed(it) && !revision.may_have_served())
             && !it.has_recovered
             && it.dead_ends * 2 > it.answers.errors
             && state.is_routed(&service.spec)
@@ -199,10 +198,23 @@ pub(super) fn excuses(
             && (service.meta.updated_at < revision.at || tasks().any(|it| state.serves(it)))
     };
     let found = revision.terms.degraded.get(&service.spec.name);
-    is_established(state, service)
-        && (found.is_some_and(|it| sound_slots(state, service, now) >= *it)
-            || is_short_of_nodes(state, service)
-            || lacks_only_nodes())
+    is_postponed(state, revision, service)
+        || is_established(state, service)
+            && (found.is_some_and(|it| sound_slots(state, service, now) >= *it)
+                || is_short_of_nodes(state, service)
+                || lacks_only_nodes())
+}
+
+/// Whether the service is down with its node, and changes when that returns, as
+/// a worker with the app's image does. The deploy must have another change to show.
+fn is_postponed(state: &State, revision: &StackRevision, service: &Service) -> bool {
+    let mut changed = revision.terms.changed.iter().filter_map(|it| state.service_named(it));
+    state.is_lost(service)
+        && service.meta.created_at < revision.at
+        && !is_one_shot(state, service)
+        && !state.is_routed(&service.spec)
+        && service.endpoint.ports.is_empty()
+        && changed.any(|it| !state.is_lost(it) && !is_one_shot(state, it))
 }
 
 /// Whether all replicas serve, but for those that only nodes that are down have room for.

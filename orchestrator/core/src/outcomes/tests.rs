@@ -519,3 +519,28 @@ fn unconfirmed_update_has_served_if_another_spec_follows_its_monitor_time() {
         assert_eq!(image(&world, "web"), target);
     }
 }
+
+#[test]
+fn deploy_does_not_wait_for_a_worker_that_was_lost_before_unless_that_is_all_it_changes() {
+    let services = |app: &str, worker: &str| {
+        let mount = json!({"Type": "volume", "Source": "data", "Target": "/d"});
+        let mut worker = json!({"Name": "worker", "TaskTemplate": {"ContainerSpec": {"Image": worker, "Mounts": [mount]}}});
+        worker["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.hostname==w1"]});
+        [web(app), worker]
+    };
+    for (app, has_served) in [("app:2", true), ("app:1", false)] {
+        let mut world = TestCluster::with_workers(1);
+        deploy(&mut world, &services("app:1", "app:1"));
+        record_outcomes(&mut world);
+        world.silence("w1");
+        world.advance(Millis::from_secs(60));
+        deploy(&mut world, &services(app, "app:2"));
+        record_outcomes(&mut world);
+        assert_eq!(outcomes(&world)[1] == Served, has_served);
+        world.hear("w1");
+        wait(&mut world);
+        let worker = service(&world, "worker");
+        let task = world.newest("worker", 1);
+        assert!(world.state.serves(&task) && worker.is_current(task.template));
+    }
+}

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::NodeId;
-use model::object::{Slot, TemplateVersion};
+use model::object::{Slot, Task, TemplateVersion};
 
 use super::rollout;
 use super::service::remove;
 use super::service_plan::{ServicePlan, TaskStart};
 use super::slots::SlotView;
+use crate::specs::has_failed_update;
 use crate::volumes;
 
 /// Returns the slots that remain, without the settled ones. With `stable` the update is held, and new slots get that template.
@@ -53,7 +54,7 @@ pub(super) fn plan<'a>(
     &taken | &free
 }
 
-/// The slots to remove. Those without local data go first: the ones that do not serve, then from the
+/// The slots to remove. Those without local data go first: the ones that do not serve or have a failed version, then from the
 /// nodes with most of them; newer numbers before older. The oldest data goes last, serving or not.
 fn surplus(work: &ServicePlan<'_, '_>, held: &[&SlotView<'_>], number: usize) -> BTreeSet<Slot> {
     if number == 0 {
@@ -67,7 +68,9 @@ fn surplus(work: &ServicePlan<'_, '_>, held: &[&SlotView<'_>], number: usize) ->
             with_data.push((since, view.slot));
             continue;
         }
-        let serving = view.live().find(|t| work.state.serves(t));
+        let is_bad =
+            |it: &Task| has_failed_update(work.service) && work.service.is_current(it.template);
+        let serving = view.live().find(|t| work.state.serves(t) && !is_bad(t));
         // The nth of its node, by slot number: taking the highest first evens the nodes out.
         let nth = serving.and_then(|t| t.node).map_or(0, |node| {
             let count = on_node.entry(node).or_default();

@@ -267,7 +267,7 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
         canary,
         updating: service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running)
             || state.is_service_held(service),
-        port_check: crate::port_check::ordered(state, service),
+        port_check: crate::port_check::for_nodes(state, service),
     }))
 }
 

@@ -260,7 +260,12 @@ impl Transaction<'_> {
         routes: &BTreeMap<String, RouteAnswers>,
     ) {
         let revision = self.state.stack(stack).and_then(|it| it.revision(number));
-        if revision.is_some_and(|it| !it.may_have_served()) {
+        // The verdicts of a served revision stand, but for those that later visitors complete.
+        let is_open = |(name, old): (&String, &RouteAnswers)| {
+            matches!(old.answers.verdict, AnswerVerdict::Unobserved | AnswerVerdict::Worse)
+                || routes.get(name) == Some(old)
+        };
+        if revision.is_some_and(|it| !it.may_have_served() || it.terms.routes.iter().all(is_open)) {
             self.edit_revision(stack, number, |it| it.terms.routes.clone_from(routes));
         }
     }

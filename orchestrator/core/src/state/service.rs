@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use model::automation::{AUTOSCALE, AutomationSettings};
 use model::object::{
-    AutomationState, AutomationStatus, DeployOutcome, JobStatus, MANUAL_ROLLBACK, RollbackCause,
-    Rollout, RolloutKind, RolloutState, RunRecord, Service, ServiceEndpoint, SpecOutcomes,
-    SupersededSpec, Template, TemplateVersion, Trial, Version,
+    ANY_PORT, AutomationState, AutomationStatus, DeployOutcome, JobStatus, MANUAL_ROLLBACK,
+    RollbackCause, Rollout, RolloutKind, RolloutState, RunRecord, Service, ServiceEndpoint,
+    SpecOutcomes, SupersededSpec, Template, TemplateVersion, Trial, Version,
 };
 use model::spec::{PortConfig, ServiceSpec};
 use model::{NetworkId, ServiceId, Timestamp};
@@ -20,7 +20,7 @@ use crate::command::{
     CommandError, CommandResult, ObjectKind, RegistryAuth, Response, ServiceChange, ServiceStep,
 };
 use crate::released::{level2, level3};
-use crate::specs::{is_job, is_same_task_version, replicas};
+use crate::specs::{has_failed_update, is_incidental, is_job, is_same_task_version, replicas};
 
 /// The range of automatically assigned published ports, as in Docker.
 const AUTO_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
@@ -262,6 +262,13 @@ impl Transaction<'_> {
                 || (it.state == RolloutState::Paused && keeps_template && bad_answers.is_some());
             goes_on && is_open && !level3::omits_watched_changes(self)
         });
+        // Resuming would give the replicas that still serve the version that has failed.
+        let halted = service.rollout.clone().filter(|_| {
+            has_failed_update(&service)
+                && (outdated && keeps_template && rollback.is_none() && !was_on_trial)
+                && is_incidental(&old_spec, &service.spec)
+                && !level3::omits_watched_changes(self)
+        });
         let undoes_itself = is_undone
             && matches!(rollback, None | Some((RollbackCause::Failure, _)))
             && !level3::omits_incidents(self);
@@ -288,6 +295,7 @@ impl Transaction<'_> {
             self.retry_updates(stack);
         }
         service.rollout = match (begun, watched) {
+            _ if halted.is_some() => halted,
             (Some(new), Some(old)) if !was_on_trial && is_same() => {
                 Some(Rollout { open_ports: new.open_ports, ..old })
             }
@@ -311,7 +319,12 @@ impl Transaction<'_> {
         });
         let first = found.next().flatten();
         let of_all = first.filter(|_| found.all(|other| other == first));
-        of_all.or(service.rollout.as_ref().map(|it| &it.open_ports)).cloned().unwrap_or_default()
+        // A version that has served without listening is a worker now.
+        let last = service
+            .rollout
+            .as_ref()
+            .filter(|it| it.state != RolloutState::Completed || !it.open_ports.contains(&ANY_PORT));
+        of_all.or(last.map(|it| &it.open_ports)).cloned().unwrap_or_default()
     }
 
     /// Allocates the addresses and ports of a spec, keeping those of the old endpoint. May fail midway.

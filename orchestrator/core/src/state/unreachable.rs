@@ -138,6 +138,21 @@ impl State {
         if stranded < replicas && (limit == 0 || up > 0) { stranded } else { 0 }
     }
 
+    /// Whether all its replicas are on nodes that are down, or were, and have found no other.
+    pub(crate) fn is_lost(&self, service: &Service) -> bool {
+        let mut tasks = self.wanted_tasks(service.id).peekable();
+        tasks.peek().is_some()
+            && tasks.all(|task| {
+                let node = match task.waiting {
+                    Some(Reason::NoSuitableNode { volumes_on, .. }) => {
+                        volumes_on.or_else(|| self.last_placed(service.id, task.slot)?.node)
+                    }
+                    _ => task.node.filter(|_| self.is_unreachable(task)),
+                };
+                node.and_then(|it| self.node(it)).is_some_and(|it| is_down(it.status.state))
+            })
+    }
+
     /// The service of each unreachable task.
     pub(crate) fn unreachable_services(&self) -> impl Iterator<Item = ServiceId> {
         self.index.unreachable.iter().map(|(service, _)| *service)

@@ -74,7 +74,7 @@ pub(super) fn stranded(
     };
     if state.level() < FeatureLevel::V4
         || (service.has_open_rollout()
-            && may_need_quorum(service)
+            && may_need_quorum(state, service)
             && state.disruption_budget(service).is_none())
     {
         return BTreeSet::new();

@@ -39,7 +39,7 @@ pub struct Incidents {
     meter: Meter,
     errors: BTreeMap<ServiceId, ServiceErrors>,
     recurrences: Recurrences,
-    recoveries: pages::Recoveries,
+    pages: pages::Pages,
     not_before: Timestamp,
     /// The last round came too early, and has left changes unseen.
     has_skipped: bool,
@@ -100,7 +100,7 @@ impl Controller for Incidents {
             self.errors.insert(service.id, history);
         }
         let mut commands = changes(state, observed, now);
-        commands.extend(self.recoveries.observe(state, &traffic));
+        commands.extend(self.pages.observe(state, &traffic));
         Vec::from_iter((!commands.is_empty()).then_some(Batch { commands, base: None }))
     }
 }

@@ -1,44 +1,82 @@
-//! Notices that a service has its pages again, after a deploy has failed for their loss.
+//! Follows the pages of a service after its deploy: whether they are back if that has failed for
+//! their loss, and whether they are there if it has ended without a page being requested.
 
 use std::collections::BTreeMap;
 
 use model::ServiceId;
-use model::object::Service;
+use model::object::{AnswerVerdict, RouteAnswers, Service};
 
-use crate::automation::traffic::{PAGES, Traffic};
+use crate::automation::traffic::{LOST_PAGES, PAGES, Traffic};
 use crate::outcomes::lost_pages;
 use crate::{Command, State};
 
-/// Each such service's last pages. A dead end outweighs many, which may be the checks of a monitor.
+/// The last answers of each such service, with the revision that they belong to.
 #[derive(Debug, Default)]
-pub(super) struct Recoveries(BTreeMap<ServiceId, u64>);
+pub(super) struct Pages(BTreeMap<(ServiceId, u64), Tally>);
 
-impl Recoveries {
+#[derive(Debug, Default)]
+struct Tally {
+    /// A dead end outweighs many pages, which may be the checks of a monitor.
+    lead: u64,
+    pages: u64,
+    dead_ends: u64,
+}
+
+impl Pages {
     /// At most one in a round, because its record replaces those of all routes of the stack.
     pub(super) fn observe(&mut self, state: &State, traffic: &Traffic) -> Option<Command> {
-        let before = std::mem::take(&mut self.0);
+        let (mut before, mut command) = (std::mem::take(&mut self.0), None);
         for (id, counted) in &traffic.services {
-            let lost = state.service(*id).and_then(|it| lost_pages(state, it));
-            let Some(lost) = lost.filter(|it| it.answers.are_worse()) else { continue };
-            let routes =
-                counted.routes.iter().filter(|it| lost.rule.as_ref().is_none_or(|own| own == it.0));
-            let lead = before.get(id).copied().unwrap_or(0);
-            self.0.insert(
-                *id,
-                routes.fold(lead, |sum, (_, it)| {
-                    (sum + it.pages).saturating_sub(it.dead_ends * PAGES)
-                }),
-            );
+            let Some(service) = state.service(*id) else { continue };
+            let Some((number, route)) = followed(state, service) else { continue };
+            let mut tally = before.remove(&(*id, number)).unwrap_or_default();
+            let is_meant = |rule: &String| route.rule.as_ref().is_none_or(|own| own == rule);
+            for (_, it) in counted.routes.iter().filter(|it| is_meant(it.0)) {
+                tally.lead = (tally.lead + it.pages).saturating_sub(it.dead_ends * PAGES);
+                (tally.pages, tally.dead_ends) =
+                    (tally.pages + it.pages, tally.dead_ends + it.dead_ends);
+            }
+            command = command.or_else(|| record(state, service, tally.verdict(route)?));
+            self.0.insert((*id, number), tally);
         }
-        let (id, _) = self.0.iter().find(|(_, lead)| **lead >= PAGES)?;
-        record(state, state.service(*id)?)
+        command
     }
 }
 
-fn record(state: &State, service: &Service) -> Option<Command> {
+impl Tally {
+    fn verdict(&self, route: &RouteAnswers) -> Option<RouteAnswers> {
+        let (mut next, is_lost) = (route.clone(), route.answers.are_worse());
+        if self.lead >= PAGES || !is_lost && self.pages > 0 {
+            next.has_recovered = true;
+        } else if !is_lost && self.dead_ends >= LOST_PAGES {
+            next.answers.verdict = AnswerVerdict::Worse;
+            (next.answers.requests, next.answers.errors) = (self.dead_ends, self.dead_ends);
+            next.dead_ends = self.dead_ends;
+        } else {
+            return None;
+        }
+        Some(next)
+    }
+}
+
+/// The service's newest revision and its answers, while their pages are lost or unseen.
+fn followed<'a>(state: &'a State, service: &Service) -> Option<(u64, &'a RouteAnswers)> {
+    let revision = state.stack(service.spec.stack()?)?.newest()?;
+    let unseen = revision.terms.routes.get(&service.spec.name).filter(|it| {
+        revision.may_have_served()
+            && it.answers.verdict == AnswerVerdict::Unobserved
+            && it.usage.is_some_and(|it| it.has_pages)
+            && !it.has_recovered
+            && service.spec.effective_update().failure_action != "continue"
+    });
+    let lost = lost_pages(state, service).filter(|it| it.answers.are_worse());
+    Some((revision.number, lost.or(unseen)?))
+}
+
+fn record(state: &State, service: &Service, route: RouteAnswers) -> Option<Command> {
     let stack = service.spec.stack()?;
     let revision = state.stack(stack)?.newest()?;
     let mut routes = revision.terms.routes.clone();
-    routes.get_mut(&service.spec.name)?.has_recovered = true;
+    routes.insert(service.spec.name.clone(), route);
     Some(Command::RecordRoutes { stack: stack.to_owned(), number: revision.number, routes })
 }

@@ -1,7 +1,7 @@
 //! Tests of how the checks of routed ports decide deploys and trials.
 
 use model::api::Verdict;
-use model::object::ContainerStatus;
+use model::object::{ContainerStatus, RolloutState};
 
 use super::rollouts::{routing, run};
 use super::*;
@@ -114,4 +114,65 @@ fn published_port_that_stays_closed_is_a_problem() {
     assert!(is_named(&world));
     find(&mut world, |_| {});
     assert!(!is_named(&world));
+}
+
+fn behind_proxy(order: &str) -> TestCluster {
+    let mut world = TestCluster::with_workers(0);
+    let spec = serde_json::json!({
+        "Name": "web", "Labels": {model::spec::STACK_LABEL: "shop"},
+        "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
+        "Mode": {"Replicated": {"Replicas": 3}}, "UpdateConfig": {"Order": order, "Parallelism": 1},
+    });
+    world.create(&spec.to_string());
+    world.settle();
+    world
+}
+
+#[test]
+fn app_without_a_route_is_replaced_no_faster_than_it_listens() {
+    for (listened, order, replaced) in
+        [(true, "stop-first", 1), (true, "start-first", 1), (false, "stop-first", 3)]
+    {
+        let mut world = behind_proxy(order);
+        if !listened {
+            assert_eq!(find(&mut world, close), Verdict::Converged);
+        }
+        world.listens = false;
+        edit(&mut world, new_image);
+        pass(&mut world, 30);
+        let current = |world: &TestCluster| {
+            let service = service(world);
+            let tasks = world.state.wanted_tasks(service.id);
+            tasks.filter(|it| service.is_current(it.template)).count()
+        };
+        assert_eq!(current(&world), replaced, "{order}");
+        world.listens = true;
+        find(&mut world, |_| {});
+        pass(&mut world, 30);
+        assert_eq!(current(&world), 3);
+    }
+}
+
+#[test]
+fn new_task_that_never_listens_costs_no_further_replica() {
+    for has_crashed in [true, false] {
+        let mut world = behind_proxy("stop-first");
+        let first = service(&world).template;
+        world.listens = false;
+        edit(&mut world, new_image);
+        pass(&mut world, 30);
+        if has_crashed {
+            world.kill("web", 1, 1);
+        } else {
+            find(&mut world, close);
+        }
+        pass(&mut world, 60);
+        let old = world.state.tasks().filter(|it| it.template == first && world.state.serves(it));
+        assert_eq!(old.count(), 2);
+        assert_eq!(service(&world).rollout.as_ref().map(|it| it.state), Some(RolloutState::Paused));
+        edit(&mut world, |it| it.mode = model::spec::ServiceMode::replicated(1));
+        pass(&mut world, 60);
+        let left = world.state.tasks().filter(|it| world.state.serves(it));
+        assert_eq!(Vec::from_iter(left.map(|it| it.template)), [first]);
+    }
 }

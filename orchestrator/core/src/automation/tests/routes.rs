@@ -16,6 +16,8 @@ type Round = (u64, u64, u64);
 const GOOD: Round = (4, 1, 0);
 const ERRORS: Round = (0, 0, 4);
 const MISSING: Round = (4, 4, 0);
+/// As the past, it is all that the site has served.
+const ONE_PAGE: Round = (1, 0, 0);
 const SILENT: Round = (0, 0, 0);
 
 /// Only the app's replicas change, so no update can be blamed.
@@ -74,12 +76,15 @@ fn visit(world: &mut TestCluster, before: Round, rounds: &[Round]) -> DeployOutc
             own.outcomes
                 .get_or_insert_default()
                 .add(RequestOutcomes { served, errors, timeouts: 0 }, None);
-            let (requests, dead_ends, errors) = (25 * (old.0 + old.2), 25 * old.1, 25 * old.2);
+            let times = if old == ONE_PAGE { 1 } else { 25 };
+            let [requests, dead_ends, errors] = [old.0 + old.2, old.1, old.2].map(|it| it * times);
             let past = RequestStats { requests, errors, dead_ends, ..RequestStats::default() };
             findings.past_traffic.insert(id, vec![(node, TrafficSteps::from([(step, past)]))]);
         }
         findings.traffic.push((node, counted.clone()));
-        if crate::outcomes::lost_pages(&world.state, &service(world)).is_some() {
+        if crate::outcomes::lost_pages(&world.state, &service(world)).is_some()
+            || newest(world).outcome == Some(Served)
+        {
             control(
                 world,
                 &mut incidents,
@@ -99,11 +104,13 @@ fn deploy_fails_exactly_if_a_route_stays_worse() {
         (GOOD, vec![ERRORS; 36], Failed),
         (GOOD, vec![(2, 0, 2); 45], Failed),
         (GOOD, vec![MISSING; 36], Failed),
+        (ONE_PAGE, vec![MISSING; 45], Failed),
         // A monitor's URL still works, and then only one much requested page is gone.
         (GOOD, [vec![(1, 0, 0); 2], vec![MISSING; 14]].concat().repeat(3), Failed),
         (GOOD, vec![(21, 20, 0); 36], Served),
         (GOOD, [vec![ERRORS; 20], vec![GOOD; 12]].concat(), Served),
         (GOOD, [vec![MISSING; 3], vec![SILENT; 20]].concat(), Served),
+        (GOOD, [vec![MISSING; 12], vec![SILENT; 20]].concat(), Failed),
         (GOOD, [vec![ERRORS; 15], vec![SILENT; 20]].concat(), Served),
         (ERRORS, vec![ERRORS; 14], Served),
         (MISSING, vec![MISSING; 14], Served),
@@ -419,4 +426,41 @@ fn site_is_held_to_its_pages_if_their_history_was_lost_with_a_node() {
     pass(&mut world, 30);
     deploy_with(&mut world, 0, place);
     assert_eq!(visit(&mut world, SILENT, &[MISSING; 45]), Failed);
+}
+
+#[test]
+fn errors_fail_a_deploy_although_a_service_that_is_no_dependency_is_lost_meanwhile() {
+    let mut world = with_lost_app(place);
+    deploy_with(&mut world, 1, |it| {
+        place(it);
+        it[1]["Labels"]["release"] = json!("2");
+    });
+    assert_eq!(visit(&mut world, GOOD, &[ERRORS; 45]), Failed);
+}
+
+#[test]
+fn pages_that_nobody_requested_during_the_deploy_are_missed_later() {
+    for (first, is_lost) in [(SILENT, true), (GOOD, false)] {
+        let mut world = without_app();
+        assert_eq!(visit(&mut world, GOOD, &[SILENT; 25]), Served);
+        let (stack, number) = ("shop".to_owned(), newest(&world).number);
+        let record = crate::Command::RecordOutcome { stack, number, outcome: Served };
+        world.propose(record).expect("recorded");
+        visit(&mut world, GOOD, &[[first; 3].as_slice(), &[MISSING; 20]].concat());
+        let lost =
+            |it: &TestCluster| crate::outcomes::lost_pages(&it.state, &service(it)).is_some();
+        assert_eq!(lost(&world), is_lost);
+        visit(&mut world, GOOD, &[(4, 0, 0); 20]);
+        assert!(!lost(&world));
+    }
+}
+
+#[test]
+fn release_that_lost_the_pages_does_not_excuse_one_after_its_fix() {
+    let mut world = without_app();
+    assert_eq!(visit(&mut world, GOOD, &[MISSING; 36]), Failed);
+    deploy(&mut world, 1);
+    assert_eq!(visit(&mut world, MISSING, &[GOOD; 14]), Served);
+    deploy(&mut world, 0);
+    assert_eq!(visit(&mut world, MISSING, &[MISSING; 36]), Failed);
 }

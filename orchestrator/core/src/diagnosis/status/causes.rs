@@ -236,14 +236,13 @@ pub(super) fn mark_outage(of_node: &mut [ClusterProblem]) {
     }
 }
 
-/// Whether the service's last change began `after` that time, and has failed for its answers.
+/// Whether the service's update has failed for its answers, or a deploy that began `after` that time.
 fn has_bad_release(state: &State, service: &Service, after: Timestamp) -> bool {
     let revision = service.spec.stack().and_then(|it| state.stack(it)?.newest());
     let deploy =
         revision.filter(|it| it.at > after).and_then(|it| it.terms.routes.get(&service.spec.name));
-    let update = service.rollout.as_ref().filter(|it| it.started_at > after);
     deploy.is_some_and(|it| it.answers.are_worse())
-        || update.and(service.answers()).is_some_and(|it| it.are_worse())
+        || service.answers().is_some_and(|it| it.are_worse())
 }
 
 impl NodeCause<'_> {

@@ -24,9 +24,10 @@ use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion, Trial};
 use model::reason::Reason;
 use model::spec::{Availability, UpdateConfig};
+use model::wire::orders::PortCheck;
 use model::{Millis, TaskId, TaskState};
 
-use super::restart::was_interrupted;
+use super::restart::{RestartDecision, was_interrupted};
 use super::service_plan::ServicePlan;
 use super::slot_cache::Settled;
 use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost, is_released};
@@ -34,6 +35,8 @@ use crate::State;
 use crate::dependencies::migration_using;
 use crate::node_filter::TaskRequirements;
 use crate::one_shot::is_under_way;
+use crate::port_check::{self, PortEvidence};
+use crate::released::level3;
 use crate::stateful::may_need_quorum;
 use outcome::RolloutDecision;
 
@@ -168,7 +171,7 @@ fn risks_quorum(state: &State, service: &Service) -> bool {
             !service.is_current(task.template) || !requirements.still_suits(node)
         })
     };
-    may_need_quorum(service)
+    may_need_quorum(state, service)
         && state.disruption_budget(service).is_none()
         && state.wanted_tasks(service.id).any(must_stop)
 }
@@ -202,6 +205,11 @@ struct RolloutEngine {
     is_migrating: bool,
     config: UpdateConfig,
     monitor: Millis,
+    pacing: Option<PortCheck>,
+    /// The first failure ends the update, so no further slot goes while one is failing.
+    is_strict: bool,
+    /// A new task has not listened in time, although the old ones did.
+    has_closed_ports: bool,
     current: TemplateVersion,
     /// Templates whose tasks are as the current one wants them.
     good: BTreeSet<TemplateVersion>,
@@ -262,6 +270,12 @@ impl RolloutEngine {
             is_migrating: migration_using(state, service).is_some(),
             parallel: limit(config.parallelism),
             monitor: state.monitor_time(service, &config),
+            pacing: port_check::pacing(state, service),
+            is_strict: rollout.is_some_and(|it| it.kind == RolloutKind::Update)
+                && config.failure_action != "continue"
+                && config.max_failure_ratio == 0.0
+                && !level3::judges_by_convergence(state),
+            has_closed_ports: false,
             config,
             current: service.template,
             good,
@@ -445,6 +459,11 @@ impl RolloutEngine {
             if self.runs && replaced && case.ended.is_some_and(lost) {
                 self.watched += 1;
                 self.in_flight += 1;
+            } else if self.runs && self.is_strict && is_new {
+                // Between two attempts it is failing as well.
+                let failed = case.ended.filter(|it| it.status.state != TaskState::Complete);
+                let next = failed.map(|it| work.verdict(it, self.current));
+                self.in_flight += u64::from(matches!(next, Some(RestartDecision::Again { .. })));
             }
             return;
         };
@@ -459,12 +478,29 @@ impl RolloutEngine {
         if first_try && is_replacement && on_its_way {
             self.away += 1;
         }
-        if !self.runs || !self.is_good(newest) || !first_try {
+        if !self.runs || !self.is_good(newest) {
+            return;
+        }
+        let is_closed = port_check::evidence(self.pacing.as_ref(), newest).closed().is_some();
+        self.has_closed_ports |= is_closed && self.is_strict;
+        if !first_try {
+            // Its failures were too late to count, or came before the update was resumed.
+            let last = case.view.tasks.iter().rfind(|it| it.status.state.is_terminal());
+            let is_failing = self.is_strict
+                && last.is_none_or(|it| it.status.state != TaskState::Complete)
+                && newest.template == self.current
+                && !work.state.is_unreachable(newest)
+                && !matches!(newest.waiting, Some(Reason::NoSuitableNode { .. }))
+                && (!self.is_up(work, newest) || self.is_watched(work, newest));
+            if is_failing {
+                self.in_flight += 1;
+                self.await_monitor(work, newest);
+            }
             return;
         }
         let replaced = case.view.is_replaced(self.current);
         let since = newest.status.running_since;
-        let running = work.state.serves(newest);
+        let running = self.is_up(work, newest) || is_closed && case.new.is_none();
         let now = work.now;
         match since.filter(|_| running) {
             None => {
@@ -485,14 +521,28 @@ impl RolloutEngine {
                     && began.is_some_and(|it| newest.meta.created_at >= it)
                 {
                     self.watched += 1;
-                    let safe_at = since + self.monitor;
-                    if safe_at > now {
-                        work.wake_at(safe_at);
-                    } else {
-                        work.plan_builder.unconfirmed.extend(newest.node);
-                    }
+                    self.await_monitor(work, newest);
                 }
             }
+        }
+    }
+
+    /// Whether a new task serves, and listens if the old ones did.
+    fn is_up(&self, work: &ServicePlan<'_, '_>, task: &Task) -> bool {
+        work.state.serves(task)
+            && match port_check::evidence(self.pacing.as_ref(), task) {
+                PortEvidence::Pending(_) => false,
+                PortEvidence::Closed(_) => !self.is_strict,
+                PortEvidence::Open | PortEvidence::Unchecked => true,
+            }
+    }
+
+    /// Plans again when the task's monitor time ends, and then when its node confirms that.
+    fn await_monitor(&self, work: &mut ServicePlan<'_, '_>, task: &Task) {
+        match task.status.running_since.map(|it| it + self.monitor) {
+            Some(safe_at) if safe_at > work.now => work.wake_at(safe_at),
+            Some(_) => work.plan_builder.unconfirmed.extend(task.node),
+            None => {}
         }
     }
 

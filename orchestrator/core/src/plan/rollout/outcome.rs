@@ -20,6 +20,9 @@ const MAX_REPORT_DELAY: Millis = Millis::from_secs(30);
 /// How long a new leader needs for two readings of the traffic, if its predecessor's node is silent.
 const MEASURING_TIME: Millis = Millis::from_secs(15);
 
+const CLOSED: &str = "because a new task does not listen as the old ones did (if that is meant, \
+    deploy once with `failure_action: continue`)";
+
 /// The rollout's progress.
 pub(super) enum RolloutDecision {
     On,
@@ -30,16 +33,18 @@ pub(super) enum RolloutDecision {
 }
 
 impl RolloutEngine {
-    /// Counts a new task that failed within its monitor time.
+    /// Counts a new task that failed within its monitor time, or before it listened.
     pub(super) fn note_failure(&mut self, work: &ServicePlan<'_, '_>, task: &Task) {
         let Some(rollout) = &work.service.rollout else { return };
         let safe_at = task.status.running_since.map(|it| it + self.monitor);
         let has_ended_early =
             safe_at.is_some_and(|it| task.status.since <= it && work.now <= it + MAX_REPORT_DELAY);
+        let ports = task.status.container.as_ref().and_then(|it| it.port_status.as_ref());
+        let never_listened = self.pacing.is_some() && ports.is_some_and(|it| !it.closed.is_empty());
         // A migration that rolled back would complete as its old version. Its restarts decide.
         let counted = self.runs
             && !work.is_migration
-            && (self.is_watched(work, task) || has_ended_early)
+            && (self.is_watched(work, task) || has_ended_early || never_listened)
             && task.template == self.current
             && task.meta.created_at >= rollout.started_at
             && task.status.state != TaskState::Orphaned
@@ -64,6 +69,8 @@ impl RolloutEngine {
         let word = if rollout.kind == RolloutKind::Update { "update" } else { "rollback" };
         let mut next = rollout.clone();
         next.failures += u32::try_from(self.failed.len()).unwrap_or(u32::MAX);
+        let is_closed = self.has_closed_ports && self.left + self.watched > 0;
+        next.failures = next.failures.max(u32::from(is_closed));
         next.undid_itself |= rollout.cause == Some(RollbackCause::Failure);
         level1::limit_rollout_step(work.state, rollout, &mut next);
         let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
@@ -71,6 +78,7 @@ impl RolloutEngine {
         let answers = work.service.answers().filter(|_| work.state.judges_answers(work.service));
         let why = failed
             .map(|task| format!("due to failure or early termination of task {task}"))
+            .or_else(|| is_closed.then(|| CLOSED.to_owned()))
             .or_else(|| {
                 answers
                     .filter(|it| it.are_worse())

@@ -154,7 +154,7 @@ impl RolloutEngine {
                 work.stop_within_budget(old);
             }
             (Some(old), Some(new)) => {
-                if work.state.serves(new) {
+                if self.is_up(work, new) {
                     work.stop_within_budget(old);
                 } else {
                     work.tend(case.view, new);

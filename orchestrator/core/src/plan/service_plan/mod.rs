@@ -6,7 +6,7 @@ mod placement;
 use std::collections::BTreeMap;
 
 use model::lifecycle::Desired;
-use model::object::{Restarts, Rollout, Service, Slot, Task, TemplateVersion};
+use model::object::{Restarts, Rollout, RolloutKind, Service, Slot, Task, TemplateVersion};
 use model::reason::Reason;
 use model::{TaskId, TaskState, Timestamp};
 
@@ -19,6 +19,8 @@ use super::slot_cache::{Settled, SlotCache};
 use super::slots::{SlotView, is_lost, wanted};
 use crate::command::Command;
 use crate::node_filter::TaskRequirements;
+use crate::released::level3;
+use crate::specs::has_failed_update;
 use crate::{State, dependencies, one_shot};
 pub(super) use disruption::clear_budget_waits;
 
@@ -154,7 +156,10 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             let template = self.service.templates.get(version);
             template.is_some_and(|template| self.state.has_files_of(template))
         };
-        self.stable.filter(can_start).unwrap_or(self.service.template)
+        let serving = || dependencies::stable_template(self.state, self.service);
+        let stable =
+            self.stable.or_else(|| has_failed_update(self.service).then(serving).flatten());
+        stable.filter(can_start).unwrap_or(self.service.template)
     }
 
     /// Requests a wake-up at this time.
@@ -271,7 +276,18 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             });
             return;
         }
+        let is_undone =
+            self.service.rollout.as_ref().is_some_and(|it| it.kind == RolloutKind::Rollback)
+                && template == self.service.template
+                && !self.service.is_current(ended.template)
+                && !level3::judges_by_convergence(self.state);
         match self.verdict(ended, template) {
+            // The version that returns does not answer for the crashes of the other.
+            RestartDecision::Again { .. } if is_undone => {
+                let restarts =
+                    Restarts { has_run: view.has_run_before(ended), ..Restarts::default() };
+                self.start(TaskStart { restarts, ..next() });
+            }
             RestartDecision::Again { restarts, not_before, prepare } => {
                 let restarts = Restarts { has_run: view.has_run_before(ended), ..restarts };
                 self.start(TaskStart { restarts, not_before, prepare, ..next() });

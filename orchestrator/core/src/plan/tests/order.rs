@@ -229,3 +229,28 @@ fn rolled_back_migration_releases_nothing() {
         );
     }
 }
+
+#[test]
+fn only_a_required_dependency_holds_an_update_while_its_node_is_down() {
+    for (is_optional, image) in [(true, "web:2"), (false, "web:1")] {
+        let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
+        let services = |image: &str| {
+            let task = |image: &str, host: &str| {
+                let constraints = [format!("node.hostname=={host}")];
+                json!({"ContainerSpec": {"Image": image}, "Placement": {"Constraints": constraints}})
+            };
+            let on = json!({"Service": "cache", "Condition": "service_healthy", "Optional": is_optional});
+            let mut cache = json!({"Name": "cache", "TaskTemplate": task("cache:1", "w1")});
+            cache["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+                json!([{"Type": "volume", "Source": "data", "Target": "/d"}]);
+            [cache, json!({"Name": "web", "TaskTemplate": task(image, "m1"), "DependsOn": [on]})]
+        };
+        shop.submit(&services("web:1"));
+        shop.world.advance(A_WHILE);
+        shop.world.silence("w1");
+        shop.world.advance(Millis::from_secs(60));
+        shop.submit(&services("web:2"));
+        shop.world.advance(A_WHILE);
+        assert_eq!(shop.running(), image);
+    }
+}

@@ -96,3 +96,37 @@ fn scaling_down_removes_an_unready_task_first() {
     world.settle();
     assert_eq!(backends(&world).len(), 1);
 }
+
+#[test]
+fn scaling_or_a_label_leaves_a_failed_update_paused_and_the_good_replicas_running() {
+    for (replicas, good) in [(Some(3), 2), (Some(1), 1), (None, 1)] {
+        let mut world = two_replicas();
+        let first = world.newest("web", 2).template;
+        world.break_image("web:2", 1);
+        world.update("web", image("web:2"));
+        world.advance(model::Millis::from_secs(20));
+        assert_eq!(state_of(&world, "web"), RolloutState::Paused);
+        match replicas {
+            Some(replicas) => scale(&mut world, replicas),
+            None => world.update("web", |it| it.labels.extend([("owner".into(), "ann".into())])),
+        }
+        world.advance(model::Millis::from_secs(60));
+        let serving = world.state.tasks().filter(|it| world.state.serves(it));
+        assert_eq!(serving.filter(|it| it.template == first).count(), good, "{replicas:?}");
+        assert_eq!(state_of(&world, "web"), RolloutState::Paused);
+    }
+}
+
+#[test]
+fn resumed_update_stops_no_good_replica_while_the_new_version_still_crashes() {
+    let mut world = two_replicas();
+    let good = world.newest("web", 2);
+    world.break_image("web:2", 1);
+    world.update("web", image("web:2"));
+    world.advance(model::Millis::from_secs(20));
+    world.update("web", |it| with_update(it, |it| it.delay = 1));
+    assert_eq!(state_of(&world, "web"), RolloutState::Running);
+    world.advance(model::Millis::from_secs(120));
+    assert!(world.state.task(good.id).is_some_and(|it| world.state.serves(it)));
+    assert_eq!(state_of(&world, "web"), RolloutState::Paused);
+}

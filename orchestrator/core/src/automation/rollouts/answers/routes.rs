@@ -16,7 +16,7 @@ use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::{GAP, QUIET, Window, has_found_outage, last_requests, overdue, retried};
 use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
-use crate::automation::traffic::{DEAD_ROUTE, PAGES, Traffic};
+use crate::automation::traffic::{DEAD_ROUTE, LOST_PAGES, PAGES, Traffic};
 use crate::command::{Batch, Command};
 use crate::dependencies::transitive;
 use crate::{State, outcomes};
@@ -217,8 +217,15 @@ impl Deploy<'_> {
         let all = self.state.proxying_nodes([service.id].into_iter());
         let is_partial = nodes.len()
             < all.filter(|it| it.status.takes_orders() || it.status.since + GAP > at).count();
-        let least = if is_partial { 0 } else { PAGES };
-        let has_pages = requests.saturating_sub(errors + dead_ends) >= least.max(dead_ends);
+        let least = u64::from(!is_partial);
+        // The dead ends of a release that has lost the pages must not excuse the next.
+        let revisions = self.state.stack(self.stack).into_iter().flat_map(|it| &it.revisions);
+        let mut lately = revisions.filter(|it| at.since(it.at) < outcomes::ANSWERS_EXPIRE);
+        let has_pages = requests.saturating_sub(errors + dead_ends) >= least.max(dead_ends)
+            || lately.any(|it| {
+                let route = it.terms.routes.get(&service.spec.name);
+                route.is_some_and(|it| it.answers.are_worse() && it.dead_ends > 0)
+            });
         let recent = last(RECENT).requests;
         route.usage = Some(RouteUsage {
             has_visitors: recent > 0,
@@ -245,17 +252,11 @@ impl Deploy<'_> {
         let (state, terms) = (self.state, &self.revision.terms);
         let accepts = |it: &Service| it.spec.effective_update().failure_action == "continue";
         let changed = || terms.changed.iter().filter_map(|it| state.service_named(it));
-        let at = self.revision.at;
-        let is_just_lost = |it: &Service| {
-            !terms.degraded.contains_key(&it.spec.name) && is_lost(state, it, at, now)
-        };
         let has_failed = route.is_retried || route.answers.baseline == AnswerBaseline::Inherited;
         accepts(service)
             || (changed().next().is_some() && changed().all(|it| accepts(it)))
             || is_down(state, service, now)
-            || (!has_failed
-                && (has_lost_dependency(state, service, at, now)
-                    || state.siblings(service).any(is_just_lost)))
+            || (!has_failed && has_lost_dependency(state, service, self.revision.at, now))
     }
 }
 
@@ -278,7 +279,7 @@ pub(super) fn has_lost_dependency(
     began: Timestamp,
     now: Timestamp,
 ) -> bool {
-    let all = transitive(state, service).into_iter();
+    let all = transitive(state, service).into_iter().filter(|it| !it.optional);
     all.filter_map(|it| state.service_named(&it.service))
         .any(|it| is_lost(state, it, began - BASELINE_LAG, now))
 }
@@ -447,7 +448,7 @@ impl Watch {
         // The visitors have left during what may have been a restart.
         let is_bad = verdict == AnswerVerdict::Worse
             || (verdict == AnswerVerdict::Poor && !self.has_served && allowed(&old) < 1.0);
-        if is_bad && !self.has_warm_requests {
+        if is_bad && !self.has_warm_requests && self.dead_ends < LOST_PAGES {
             verdict = AnswerVerdict::Unobserved;
         }
         if route.is_retried {
