@@ -31,6 +31,9 @@ const SYSTEM_PATHS: [&str; 9] = [
 /// Begins the names of the volumes in which agents assemble data. The cluster does not track them.
 pub const STAGING_PREFIX: &str = "swarmctl-staging-";
 
+/// Where services mount the empty volume that keeps them on one node.
+pub const SAME_NODE_TARGET: &str = "/.swarmctl-same-node";
+
 /// Identifies data on a node. Written as the volume's name or the directory's absolute path.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize, Display,
@@ -132,5 +135,37 @@ impl TaskSpec {
     /// The mounts of its container.
     pub fn mounts(&self) -> impl Iterator<Item = &Mount> {
         self.container_spec.iter().flat_map(|container| &container.mounts)
+    }
+
+    /// The paths of the devices without which its container cannot start. A privileged one has all
+    /// of the host's under their own names anyway.
+    pub fn required_devices(&self) -> impl Iterator<Item = &str> {
+        let options = self.container_spec.iter().flat_map(|it| &it.engine);
+        let devices = options.flat_map(|options| {
+            options
+                .devices
+                .iter()
+                .filter(|it| !options.privileged || it.path_on_host != it.path_in_container)
+        });
+        devices.map(|it| it.path_on_host.as_str()).filter(|it| it.starts_with('/'))
+    }
+
+    /// The paths of all devices that it names, also in its mounts.
+    pub fn devices(&self) -> impl Iterator<Item = &str> {
+        let options = self.container_spec.iter().flat_map(|it| &it.engine);
+        let mapped = options.flat_map(|it| &it.devices).map(|it| it.path_on_host.as_str());
+        let mounted =
+            self.mounts().map(|it| it.source.as_str()).filter(|it| it.starts_with("/dev/"));
+        mapped.filter(|it| it.starts_with('/')).chain(mounted)
+    }
+
+    /// The paths that it expects on its host, and that no move takes along: its devices, and the
+    /// files and directories that it only reads.
+    pub fn expected_paths(&self) -> impl Iterator<Item = &str> {
+        let read = self.mounts().filter(|it| {
+            let is_made = it.bind_options.as_ref().is_some_and(|it| it.create_mountpoint);
+            it.read_only && !is_made && !it.source.contains("{{") && directory(&it.source).is_some()
+        });
+        self.devices().chain(read.map(|it| it.source.as_str()))
     }
 }

@@ -10,7 +10,7 @@ mod privileges;
 use std::collections::BTreeMap;
 
 use agent_core::net::local::parse_mac;
-use model::spec::{ContainerSpec, EngineOptions, Labels, Mount, PortConfig};
+use model::spec::{ContainerSpec, EXPOSE_LABEL, EngineOptions, Labels, Mount, PortConfig};
 use model::wire::orders::TaskOrder;
 use model::{Millis, NetworkId, TaskId};
 use serde::Serialize;
@@ -86,7 +86,9 @@ pub fn container(order: &TaskOrder, given: &CreateInputs) -> Result<CreateReques
         return Err(CreateError::Wrong(format!("{:?} is not a MAC address", options.mac_address)));
     }
     let bindings = port_bindings(&order.host_ports);
-    let exposed = Map::from_iter(bindings.keys().map(|port| (port.clone(), json!({}))));
+    let listed = spec.labels.get(EXPOSE_LABEL).into_iter().flat_map(|it| it.split(','));
+    let exposed = bindings.keys().map(String::as_str).chain(listed);
+    let exposed = Map::from_iter(exposed.map(|port| (port.to_owned(), json!({}))));
     put(&mut body, "ExposedPorts", &exposed);
     put(&mut host, "PortBindings", &bindings);
     body.insert("HostConfig".into(), Value::Object(host));
@@ -116,6 +118,10 @@ fn config(order: &TaskOrder, spec: &ContainerSpec, options: &EngineOptions) -> M
     put(&mut body, "WorkingDir", &spec.dir);
     put(&mut body, "StopSignal", &spec.stop_signal);
     put(&mut body, "Entrypoint", &spec.command);
+    // With `[""]` the engine would drop the image's command too, and have nothing to run.
+    if spec.command == [""] && spec.args.is_empty() {
+        body.insert("Entrypoint".into(), json!([]));
+    }
     put(&mut body, "Cmd", &spec.args);
     put(&mut body, "Env", &spec.env);
     put(&mut body, "Tty", &spec.tty);

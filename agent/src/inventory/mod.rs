@@ -244,7 +244,8 @@ async fn scan(
     {
         volumes.entry(VolumeName(path)).and_modify(|it| it.digest = digest.flatten());
     }
-    (Inventory { scan: order.scan, engine_id, volumes, files, generations }, empty)
+    let missing_paths = prober.missing(&order.expected_paths).await;
+    (Inventory { scan: order.scan, engine_id, volumes, files, missing_paths, generations }, empty)
 }
 
 /// Reports those of the paths that are regular files.

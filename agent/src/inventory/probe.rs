@@ -1,6 +1,6 @@
 //! Looks into directories without ever waiting long for a file system.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -40,6 +40,13 @@ impl Prober {
         let found =
             self.visit(paths, |mounts, path| look(mounts, Path::new(path))).await.into_iter();
         found.map(|(path, it)| (path, it.unwrap_or(VolumeContent::Unknown.into()))).collect()
+    }
+
+    /// Those that do not exist. One that cannot be reached may.
+    pub(crate) async fn missing(&mut self, paths: &BTreeSet<String>) -> BTreeSet<String> {
+        let exists = |_: &MountTable, path: &str| std::fs::metadata(path).map(drop);
+        let found = self.visit(Vec::from_iter(paths.clone()), exists).await;
+        paths.iter().filter(|it| !found.contains_key(*it)).cloned().collect()
     }
 
     /// Omits paths that are not directories. `None` for one that times out or cannot be read.
@@ -232,5 +239,12 @@ mod tests {
         std::fs::write(home.path().join(".swarmctl-files-0a"), "{}")?;
         assert_eq!(look(&MountTable::of("self"), home.path())?, VolumeContent::Empty.into());
         Ok(())
+    }
+
+    #[tokio::test]
+    async fn only_absent_paths_are_missing() {
+        let paths = ["/dev", "/dev/null", "/dev/absent"].map(str::to_owned);
+        let missing = Prober::default().missing(&paths.into()).await;
+        assert_eq!(Vec::from_iter(missing), ["/dev/absent"]);
     }
 }

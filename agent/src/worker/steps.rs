@@ -1,6 +1,7 @@
 //! Takes one step for one task, through the engine, the data plane and the host's files.
 
 use std::borrow::Cow;
+use std::path::Path;
 
 use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, TaskStep};
 use model::NetworkId;
@@ -227,6 +228,10 @@ async fn make(
     let networks = wanted.iter().filter_map(|id| orders.networks.get(id).cloned()).collect();
     let networks = tools.net.ensure_networks(networks).await;
     let networks = networks.map_err(|error| StepError::new(error.to_string(), error.unanswered))?;
+    // The engine would notice only at the start, when the task's new volumes bind it to this node.
+    if let Some(device) = order.spec.required_devices().find(|it| !Path::new(it).exists()) {
+        return Err(StepError::Refused(format!("the device {device} does not exist")));
+    }
     super::data_check::check_present(tools, orders, order).await?;
     seed::apply(tools, orders, order, Stage::Create).await?;
     let host = tools.files.host(order, &tools.engine).await?;

@@ -8,6 +8,7 @@ use super::cron::Timetable;
 use super::labels::{Errors, LabelGroup, valid};
 use crate::Millis;
 use crate::spec::{LOCAL_VOLUMES_LABEL, ModeKind, Mount, ServiceSpec};
+use crate::storage::SAME_NODE_TARGET;
 
 /// The labels of a backup policy.
 pub const BACKUP: LabelGroup = LabelGroup("swarmctl.backup.");
@@ -156,9 +157,8 @@ fn mode(spec: &ServiceSpec) -> Result<BackupMode, &'static str> {
 
 fn mounts(spec: &ServiceSpec) -> Result<Vec<Mount>, String> {
     let is_local = |it: &Mount| it.is_local_volume() || matches!(it.r#type.as_str(), "" | "bind");
-    let mut all = Vec::from_iter(
-        spec.task_template.mounts().filter(|it| it.is_writable_data() && is_local(it)).cloned(),
-    );
+    let own = spec.task_template.mounts().filter(|it| it.target != SAME_NODE_TARGET);
+    let mut all = Vec::from_iter(own.filter(|it| it.is_writable_data() && is_local(it)).cloned());
     // `cover` adds a database's anonymous volume once its node has reported it.
     let task = &spec.task_template;
     let mut awaits_volume = crate::exclusive::lacks_database_mount(task);

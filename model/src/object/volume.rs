@@ -233,4 +233,7 @@ pub struct InventoryStatus {
     /// The single files that services mount writable, and that are no data yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub files: BTreeSet<VolumeName>,
+    /// The devices and read-only paths that services expect, and that the host lacks.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub missing_paths: BTreeSet<String>,
 }

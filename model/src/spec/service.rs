@@ -309,6 +309,13 @@ impl ServiceSpec {
     }
 }
 
+/// On the services that were created from a file for `docker compose`. It lacks the prefix of
+/// settings, which managers of 0.2.0 refuse from deployers unless they know them.
+pub const DIALECT_LABEL: &str = "org.swarmctl.dialect";
+
+/// The container label with the ports that its engine lists as exposed, such as `80/tcp,53/udp`.
+pub const EXPOSE_LABEL: &str = "org.swarmctl.expose";
+
 /// The service label that says what becomes of tasks whose local volumes are on a node that cannot run
 /// them: `stay` (the default), `move`, `per-node` or `shared`.
 pub const LOCAL_VOLUMES_LABEL: &str = "swarmctl.local-volumes";

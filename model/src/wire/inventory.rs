@@ -20,6 +20,9 @@ pub struct InventoryOrder {
     /// Those that turn out to be single files are listed too, once a task has written to them.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub lists_files: bool,
+    /// The [paths that services expect](crate::spec::TaskSpec::expected_paths).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub expected_paths: BTreeSet<String>,
 }
 
 /// What a node is to do with one of its copies.
@@ -59,6 +62,9 @@ pub struct Inventory {
     /// The ordered paths that are single files to which no task has written.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub files: BTreeSet<VolumeName>,
+    /// The expected paths that the host lacks.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub missing_paths: BTreeSet<String>,
     /// `None` for a directory that has none. Those that cannot be read are left out.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub generations: BTreeMap<VolumeName, Option<Generation>>,

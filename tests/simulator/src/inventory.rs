@@ -62,6 +62,7 @@ impl SimCluster {
         let generation = |name: &String| known.found_copy(name, Id(0)).generation();
         let listed = known.engine.volumes.iter().filter(|_| known.engine_up);
         let inventory = Inventory {
+            missing_paths: Default::default(),
             files: BTreeSet::new(),
             scan: order.scan,
             engine_id: known.engine_up.then(|| format!("engine-{host}")),

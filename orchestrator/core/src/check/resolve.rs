@@ -37,7 +37,7 @@ pub(super) fn network(
     if let Some(subnet) = config.and_then(|config| config.subnet.parse::<Subnet>().ok()) {
         for other in state.live_networks().filter(|n| n.subnet.overlaps(subnet)) {
             found.problem(format!(
-                "subnet {subnet} overlaps with {} of network {}",
+                "subnet {subnet} overlaps with {} of network {}; choose another, such as one in 172.28.0.0/16",
                 other.subnet, other.spec.name
             ));
         }

@@ -167,6 +167,7 @@ fn last_inventory_wins() {
     let report = |session: &mut Session, is_a: bool| {
         let names = ["data", "more"].into_iter().take(if is_a { 1 } else { 2 });
         let inventory = Inventory {
+            missing_paths: Default::default(),
             files: Default::default(),
             generations: Default::default(),
             scan: session.world.state.inventory_order().expect("an order").scan,

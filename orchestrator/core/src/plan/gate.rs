@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use model::Timestamp;
-use model::object::{Restarts, Service, TemplateVersion};
+use model::object::{Restarts, Service, Slot, TemplateVersion};
 use model::reason::Reason;
 use model::spec::{Dependency, DependencyCondition};
 
 use super::builder::PlanBuilder;
+use crate::volumes::{self, mounts};
 use crate::{State, dependencies, one_shot};
 
 /// The start conditions of one service, during one plan.
@@ -54,6 +55,31 @@ impl<'a> Gate<'a> {
         }
         let find = || dependencies::unmet_at_start(state, service, template).map(reason);
         self.unmet.entry(template).or_insert_with(find).clone()
+    }
+
+    /// The unmet dependency for which a slot's first task gets no node yet. Creating its container
+    /// would fill a shared volume from the wrong image, or make a directory in place of a file
+    /// that the dependency is going to write.
+    pub(super) fn delays_creation(
+        &mut self,
+        version: TemplateVersion,
+        slot: Slot,
+    ) -> Option<Reason> {
+        let (state, service) = (self.state, self.service);
+        if service.spec.depends_on.is_empty()
+            || state.tasks_in(service.id, slot).any(|it| it.has_run())
+        {
+            return None;
+        }
+        let closed = self.closed(version, None, Restarts::default(), false);
+        let reason = closed.filter(|it| matches!(it, Reason::Dependency { .. }))?;
+        let own = volumes::names(service, service.templates.get(&version)?, slot, None);
+        let others = dependencies::transitive(state, service).into_iter();
+        let others = others.filter_map(|it| state.service_named(&it.service));
+        let mut theirs = others.flat_map(|it| mounts::of_service(it).into_keys());
+        theirs
+            .any(|it| own.iter().any(|own| own.contains(&it) || it.contains(own)))
+            .then_some(reason)
     }
 }
 

@@ -38,7 +38,7 @@ mod service_plan;
 mod slot_cache;
 mod slots;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod trial;
 mod trust;
 mod work_queue;

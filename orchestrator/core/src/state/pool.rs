@@ -81,7 +81,13 @@ impl AddressPool {
             return false;
         }
         self.resting.remove(&offset);
-        self.outside += usize::from(!(self.first..=self.last).contains(&offset));
+        if (self.first..=self.last).contains(&offset) {
+            // The next service in a file usually gets the next address, so tasks go far from it.
+            let size = self.last + 1 - self.first;
+            self.cursor = self.first + (offset - self.first + size / 2) % size;
+        } else {
+            self.outside += 1;
+        }
         true
     }
 
@@ -198,5 +204,12 @@ mod tests {
         let given: Vec<u8> =
             std::iter::from_fn(|| pool.take(Timestamp(0))).map(|a| a.octets()[3]).collect();
         assert_eq!(given, [128, 130, 131]);
+    }
+
+    #[test]
+    fn addresses_beside_a_static_one_stay_free() {
+        let mut pool = pool("10.1.0.0/24");
+        assert!(pool.take_exact(Ipv4Addr::new(10, 1, 0, 2)));
+        assert_eq!(pool.take(Timestamp(0)), Some(Ipv4Addr::new(10, 1, 0, 129)));
     }
 }

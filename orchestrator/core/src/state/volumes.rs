@@ -36,6 +36,8 @@ pub(super) struct VolumeIndex {
     services: Map<(VolumeName, ServiceId), bool>,
     /// The directories that nodes look for.
     scanned: OrdSet<(VolumeName, ServiceId)>,
+    /// The paths of which they only tell whether they exist.
+    expected: OrdSet<(String, ServiceId)>,
 }
 
 impl VolumeIndex {
@@ -61,6 +63,9 @@ impl VolumeIndex {
                 mark(&mut self.scanned, (name.clone(), service.id), up);
             }
             keep(&mut self.services, (name, service.id), mount.writes, up);
+        }
+        for path in mounts::expected(service) {
+            mark(&mut self.expected, (path.to_owned(), service.id), up);
         }
     }
 }
@@ -155,16 +160,24 @@ impl State {
 
     /// What every node is asked about its volumes.
     pub(crate) fn inventory_order(&self) -> Option<InventoryOrder> {
+        let expected = self.index.volumes.expected.iter().map(|key| key.0.clone());
         level2::has_records(self).then(|| InventoryOrder {
             scan: self.volume_scan().number,
             directories: self.index.volumes.scanned.iter().map(|key| key.0.clone()).collect(),
             lists_files: !level3::lets_data_go(self),
+            expected_paths: expected.filter(|_| !level3::lets_data_go(self)).collect(),
         })
     }
 
     /// The nodes that can answer the latest scan, and have not yet.
     pub(crate) fn unlisted_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes().filter(|node| self.owes_scan(node) && node.status.takes_orders())
+    }
+
+    /// Whether the node has looked for the path in vain.
+    pub(crate) fn lacks_path(&self, node: NodeId, path: &str) -> bool {
+        let inventory = self.node(node).and_then(|it| it.inventory.as_ref());
+        inventory.is_some_and(|it| it.missing_paths.contains(path))
     }
 
     /// Whether the node, which may be down, has yet to answer the latest scan.

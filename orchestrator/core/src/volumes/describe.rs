@@ -308,6 +308,7 @@ pub fn moved(state: &State, task: &Task) -> Option<String> {
     let service = state.service(task.service)?;
     let from = task_volumes::moved_from(state, service, task)?;
     let mut names = task_volumes::names(state, task);
+    names.retain(|it| Some(it) != super::mounts::tie(service.task()).as_ref());
     if let (true, Slot::Replica(slot), Some(node)) =
         (level2::has_records(state), task.slot, task.node)
     {

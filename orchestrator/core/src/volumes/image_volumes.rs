@@ -2,6 +2,7 @@
 //!
 //! Only the task's node knows what is in them, so the shell asks it.
 
+use model::NodeId;
 use model::anonymous::{AnonymousVolume, is_database};
 use model::object::{Service, Slot, Task, Template};
 
@@ -106,4 +107,10 @@ pub fn describe(task_name: &str, paths: &[String]) -> String {
 pub fn devices(state: &State, task: &Task) -> Vec<(String, String)> {
     let all = mounts::of_task(state, task).into_iter().filter(|it| it.writes);
     all.filter_map(|it| Some((it.name.0, it.device?.0))).collect()
+}
+
+/// The node of a running task of the service that has anonymous volumes.
+pub(crate) fn node(state: &State, service: &Service) -> Option<NodeId> {
+    let mut running = state.wanted_tasks(service.id).filter(|it| state.serves(it));
+    running.find(|it| !paths(service, it).is_empty())?.node
 }

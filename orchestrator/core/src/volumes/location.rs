@@ -6,7 +6,10 @@
 use std::collections::BTreeSet;
 
 use model::NodeId;
-use model::object::{Node, Replica, Service, Slot, Template, Volume, VolumeClaim, VolumeContent};
+use model::object::{
+    Node, NodeState, Replica, Service, Slot, Template, Volume, VolumeClaim, VolumeContent,
+};
+use model::spec::{Availability, DIALECT_LABEL};
 use model::storage::VolumeName;
 
 use super::mounts::{self, DataMount};
@@ -65,7 +68,7 @@ pub(crate) fn of<'a>(
     let requirements = TaskRequirements::of(state, template);
     let found = Location::default();
     let mut search = Search { state, service, template, slot: number, requirements, found };
-    let mut own = own_claims(state, service, template, slot);
+    let mut own = data_claims(state, service, template, slot);
     // A reader follows the writers.
     own.retain(|(_, claim)| claim.writes);
     let mut wanted = mounts::of(service, template, slot, None);
@@ -101,6 +104,22 @@ pub(crate) fn of<'a>(
     search.found
 }
 
+/// The services that will have to run with this one, because they share new volumes with it or with
+/// each other, and what each requires.
+pub(crate) fn of_partners<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> Vec<(&'a Service, Vec<Requirement<'a>>)> {
+    let (mut seen, mut open, mut all) = (BTreeSet::from([service.id]), vec![service], Vec::new());
+    while let Some(next) = open.pop() {
+        let Some(template) = next.templates.get(&next.template) else { continue };
+        let found = of(state, next, template, Slot::Replica(u64::from(next.job.is_none())));
+        all.extend((next.id != service.id).then_some((next, found.required)));
+        open.extend(found.followers.into_iter().filter(|it| seen.insert(it.id)));
+    }
+    all
+}
+
 /// The slot's copy that has the mount's data under another name: the directory behind a volume, or
 /// one inside or around a directory, which the slot has mounted in its place since.
 fn stand_in<'a>(
@@ -132,6 +151,33 @@ pub(crate) fn newer_copy<'a>(state: &'a State, own: &Volume) -> Option<&'a Volum
             && other.copied_at.is_none()
             && other.modified > other.last_used.max(Some(found))
     })
+}
+
+/// [`own_claims`] without the [tie](mounts::tie), with which a slot follows the other services.
+pub(crate) fn data_claims<'a>(
+    state: &'a State,
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+) -> Vec<(&'a Volume, &'a VolumeClaim)> {
+    let (mut claims, tie) =
+        (own_claims(state, service, template, slot), mounts::tie(&template.task));
+    claims.retain(|(volume, _)| Some(&volume.name) != tie.as_ref());
+    claims
+}
+
+/// Whether the copy of a tie is on a lost or drained node, where none of its services has data to wait for.
+fn is_abandoned(state: &State, tie: &Volume) -> bool {
+    let has_data = |service: &Service| {
+        let template = service.templates.get(&service.template);
+        let claims = template.map(|it| data_claims(state, service, it, Slot::Replica(1)));
+        claims.iter().flatten().any(|(it, claim)| it.node == tie.node && claim.writes)
+    };
+    let is_left = |it: &Node| {
+        it.status.state == NodeState::Down || it.spec.availability == Availability::Drain
+    };
+    state.node(tie.node).is_none_or(|it| is_left(it))
+        && !state.services_mounting(&tie.name).into_iter().any(|it| has_data(it.0))
 }
 
 /// The slot's newest claim on each name that the template mounts.
@@ -166,6 +212,29 @@ pub(crate) fn own_claims<'a>(
     claims
 }
 
+/// The directories that any service writes to, and that contain this one.
+pub(crate) fn written_around<'a>(
+    state: &'a State,
+    name: &VolumeName,
+) -> impl Iterator<Item = &'a Volume> {
+    state.nested_volumes(name).filter(move |it| {
+        it.name.contains(name)
+            && it.is_intact()
+            && it.writers().next().is_some()
+            && !state.services_mounting(&it.name).is_empty()
+    })
+}
+
+/// Those that services write to in the same parent. A file for one host expects them in one tree,
+/// which a later service may mount whole.
+fn written_beside<'a>(state: &'a State, name: &VolumeName) -> impl Iterator<Item = &'a Volume> {
+    let parent = name.0.rsplit_once('/').and_then(|it| mounts::directory(it.0));
+    let inside = parent.into_iter().flat_map(move |parent| {
+        Vec::from_iter(state.nested_volumes(&parent).filter(|it| parent.contains(&it.name)))
+    });
+    inside.filter(|it| it.claims.iter().any(|it| it.writes) && state.is_mounted_writable(&it.name))
+}
+
 /// Whether the volume is only a name for a directory on a file server.
 pub(crate) fn has_shared_device(state: &State, mount: &DataMount) -> bool {
     let is_shared = |device: &VolumeName| {
@@ -192,8 +261,11 @@ impl<'a> Search<'a, '_> {
     /// Locates a name of which the slot has no copy of its own.
     fn by_name(&mut self, mount: &DataMount) {
         let (state, service, slot) = (self.state, self.service, self.slot);
-        let all: Vec<&'a Volume> =
+        let mut all: Vec<&'a Volume> =
             state.volumes_named(&mount.name).map(|it| &**it).filter(|it| !it.forgotten).collect();
+        if mounts::tie(&self.template.task).as_ref() == Some(&mount.name) {
+            all.retain(|it| !is_abandoned(state, it));
+        }
         let written = select(&all, |it| it.writers().next().is_some());
         let shared = select(&all, |it| it.content == VolumeContent::Shared);
         if written.is_empty() && !shared.is_empty() {
@@ -211,6 +283,10 @@ impl<'a> Search<'a, '_> {
             let siblings = self.outermost(&mount.name).map(|it| self.nested_in_stack(&it));
             let family = if nested.is_empty() { siblings.unwrap_or_default() } else { nested };
             self.found.preferred.extend(family.iter().map(|it| it.node));
+            self.found.preferred.extend(written_around(state, &mount.name).map(|it| it.node));
+            if self.found.preferred.is_empty() && service.spec.labels.contains_key(DIALECT_LABEL) {
+                self.found.preferred.extend(written_beside(state, &mount.name).map(|it| it.node));
+            }
         }
         let claims = all.iter().flat_map(|it| &it.claims);
         let siblings = claims.filter(|it| it.service == service.spec.name && it.slot != slot);

@@ -150,7 +150,7 @@ pub(crate) fn written_by(
 ) -> Vec<(VolumeName, NodeId)> {
     let node = match slot {
         Slot::Replica(_) if level2::has_records(state) => {
-            let mut claims = location::own_claims(state, service, template, slot);
+            let mut claims = location::data_claims(state, service, template, slot);
             claims.retain(|(volume, claim)| claim.writes && !claim.released && volume.holds_data());
             return claims.iter().map(|(volume, _)| (volume.name.clone(), volume.node)).collect();
         }
@@ -219,7 +219,7 @@ pub fn data_since(state: &State, service: &Service, slot: Slot) -> Option<Timest
     if !level2::has_records(state) {
         return task_volumes::data_since(state, service, template, slot);
     }
-    let claims = location::own_claims(state, service, template, slot).into_iter();
+    let claims = location::data_claims(state, service, template, slot).into_iter();
     claims.filter(|(_, claim)| claim.writes).filter_map(|(_, claim)| claim.since).min()
 }
 

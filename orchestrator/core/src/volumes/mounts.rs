@@ -1,6 +1,6 @@
 //! The mounts of a task that may hold local data, by their expanded names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use model::exclusive::{
@@ -8,8 +8,8 @@ use model::exclusive::{
 };
 use model::object::{Node, Service, Slot, Task, Template, Volume};
 use model::spec::{ModeKind, Mount, TaskSpec};
-use model::storage::VolumeName;
 pub(crate) use model::storage::directory;
+use model::storage::{SAME_NODE_TARGET, VolumeName};
 
 use super::Policy;
 use crate::{State, placeholders};
@@ -33,6 +33,11 @@ impl DataMount {
     pub(crate) fn is_scanned(&self) -> bool {
         self.writes || self.creates
     }
+}
+
+/// The empty volume that only keeps the task with other services.
+pub(crate) fn tie(task: &TaskSpec) -> Option<VolumeName> {
+    task.mounts().find(|it| it.target == SAME_NODE_TARGET).map(|it| VolumeName(it.source.clone()))
 }
 
 /// Those of a slot's task, each name once.
@@ -125,6 +130,11 @@ pub(crate) fn of_service(service: &Service) -> BTreeMap<VolumeName, DataMount> {
     let first = u64::from(service.job.is_none());
     let mounts = (first..first + count).flat_map(|n| of(service, template, Slot::Replica(n), None));
     mounts.map(|mount| (mount.name.clone(), mount)).collect()
+}
+
+/// The paths whose absence nodes report for the service.
+pub(crate) fn expected(service: &Service) -> BTreeSet<&str> {
+    service.task().expected_paths().filter(|_| service.removed.is_none()).collect()
 }
 
 /// The number of its slots; `None` in the global modes.

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::NodeId;
-use model::object::{Service, Slot, Template, TemplateVersion};
+use model::object::{Node, Service, Slot, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
 
 use crate::State;
+use crate::node_filter::devices;
 use crate::released::{level2, level3, task_volumes};
 use crate::volumes::location::{self, Location};
-use crate::volumes::{Policy, mounts};
+use crate::volumes::{Policy, image_volumes, mounts};
 
 /// What one plan knows of volumes beyond the state.
 #[derive(Default)]
@@ -64,7 +65,9 @@ impl DataPlacement<'_> {
     /// it may go to any node.
     pub(crate) fn find(&mut self, planned: &mut PlannedVolumes) -> Option<Result<NodeId, Reason>> {
         let DataPlacement { state, service, template, slot, .. } = *self;
-        template.task.mounts().next()?;
+        if template.task.mounts().next().is_none() && template.task.devices().next().is_none() {
+            return None;
+        }
         if !level2::has_records(state) {
             return self.go_home(task_volumes::node_of(state, service, template, slot)?);
         }
@@ -74,7 +77,7 @@ impl DataPlacement<'_> {
         let state = planned.claimed.as_ref().unwrap_or(state);
         let location = location::of(state, service, template, slot);
         let home = location.home(state);
-        let nodes = self.candidates(&location);
+        let nodes = self.candidates(state, &location);
         if let Some(node) = nodes.iter().find_map(|node| self.room.on(*node).ok()) {
             return Some(Ok(node));
         }
@@ -92,24 +95,29 @@ impl DataPlacement<'_> {
         let (state, service, slot) = (self.state, self.service, self.slot);
         let mut open = mounts::of(service, self.template, slot, None);
         open.retain(|mount| mount.is_scanned());
+        let mut devices =
+            self.template.task.devices().next().filter(|_| !level3::lets_data_go(state));
         // The slot was placed with these before, so its failover does not wait.
         for task in state.tasks_in(service.id, slot).filter(|task| task.node.is_some()) {
             let had = mounts::of_task(state, task);
             open.retain(|mount| !had.contains(mount));
+            devices.take_if(|_| task.template == service.template);
         }
-        !open.is_empty()
+        (!open.is_empty() || devices.is_some())
             && Policy::of(&service.spec.labels) != Some(Policy::PerNode)
             && *is_scanning.get_or_insert_with(|| state.unlisted_nodes().next().is_some())
     }
 
-    /// The nodes to try, best first.
-    fn candidates(&self, location: &Location<'_>) -> Vec<NodeId> {
-        let (state, service, refused) = (self.state, self.service, self.room.refusals());
+    /// The nodes to try, best first. `state` has the claims of the plan.
+    fn candidates(&self, state: &State, location: &Location<'_>) -> Vec<NodeId> {
+        let (service, refused) = (self.service, self.room.refusals());
         let mut nodes: BTreeSet<NodeId> = location.nodes().collect();
         if location.required.is_empty() {
+            let mut partners = Vec::new();
             if location.followers.is_empty() {
                 nodes.clone_from(&location.preferred);
             } else {
+                partners = location::of_partners(state, service);
                 let followers = location.followers.iter();
                 let followers: Vec<_> =
                     followers.filter_map(|it| location::requirements_of(state, it)).collect();
@@ -117,12 +125,29 @@ impl DataPlacement<'_> {
                     state.nodes().filter(|node| followers.iter().all(|it| it.selects(node)));
                 let common = Vec::from_iter(common.map(|node| node.id));
                 let all = location.followers.iter().copied().chain([service]);
-                let paths = Vec::from_iter(all.flat_map(|it| nodes_with_paths(state, it)));
+                let mut paths = Vec::from_iter(all.flat_map(|it| nodes_with_paths(state, it)));
+                let required = partners.iter().flat_map(|it| &it.1);
+                paths.extend(required.map(|it| it.nodes.clone()).filter(|it| !it.is_empty()));
                 let has_paths = |node: &&NodeId| paths.iter().all(|it| it.contains(node));
                 nodes.extend(common.iter().filter(has_paths));
                 if nodes.is_empty() {
                     nodes.extend(common);
                 }
+            }
+            let all = partners.iter().map(|it| it.0).chain([service]);
+            let lacks = |node, path: &str| state.lacks_path(node, path);
+            for (_, suitable) in all.clone().flat_map(|it| nodes_with_devices(state, it, lacks)) {
+                let common = &nodes & &suitable;
+                if !common.is_empty() {
+                    nodes = common;
+                } else if partners.is_empty() {
+                    nodes = suitable;
+                }
+            }
+            // Only its present node can pass a service's anonymous volumes on.
+            let mut present = all.filter_map(|it| image_volumes::node(state, it));
+            if let Some(node) = present.find(|it| !partners.is_empty() && nodes.contains(it)) {
+                nodes = BTreeSet::from([node]);
             }
             nodes.retain(|node| !refused.contains(node));
         }
@@ -184,4 +209,21 @@ fn nodes_with_paths(state: &State, service: &Service) -> Vec<BTreeSet<NodeId>> {
         BTreeSet::from_iter(has_it.map(|node| node.id))
     });
     found.filter(|it| !it.is_empty()).collect()
+}
+
+/// For each GPU or expected path of it that only some nodes have, its name and those nodes.
+pub(crate) fn nodes_with_devices<'a>(
+    state: &State,
+    service: &'a Service,
+    lacks: impl Fn(NodeId, &str) -> bool,
+) -> Vec<(&'a str, BTreeSet<NodeId>)> {
+    let having =
+        |has: &dyn Fn(&Node) -> bool| state.nodes().filter(|it| has(it)).map(|it| it.id).collect();
+    let paths =
+        service.task().expected_paths().map(|path| (path, having(&|it| !lacks(it.id, path))));
+    let requests =
+        service.templates.get(&service.template).into_iter().flat_map(|it| devices::requests(it));
+    let gpus = requests.map(|gpu| ("a GPU", having(&|it| devices::can_give(&it.description, gpu))));
+    let is_rare = |it: &(_, BTreeSet<NodeId>)| (1..state.nodes().count()).contains(&it.1.len());
+    paths.chain(gpus).filter(is_rare).collect()
 }

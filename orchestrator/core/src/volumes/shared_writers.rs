@@ -3,6 +3,7 @@
 use model::automation::{Autoscale, Canary};
 use model::exclusive::{Exclusivity, WriteClaim, claims, declarations, exclusive_mounts};
 use model::spec::{LOCAL_VOLUMES_LABEL, ModeKind, Mount, ServiceSpec};
+use model::storage::SAME_NODE_TARGET;
 
 use crate::State;
 use crate::specs::creates_source;
@@ -22,7 +23,7 @@ pub(crate) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         let is_data = mount.is_local_volume() || creates_source(mount);
         let matters =
             claim.exclusivity != Exclusivity::Shared || (is_data && is_local(spec, mount));
-        if matters && !is_intended && !is_per_task {
+        if matters && !is_intended && !is_per_task && mount.target != SAME_NODE_TARGET {
             warnings.extend(of_updates(spec, &claim));
             warnings.extend(of_replicas(state, spec, mount, &claim));
         }

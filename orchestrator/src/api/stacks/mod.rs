@@ -30,6 +30,8 @@ use crate::log::MAX_ENTRY;
 
 /// How often a deploy is replanned after concurrent writes.
 const MAX_ATTEMPTS: usize = 5;
+/// A node lists a volume within this time, which a script may have created just before its deploy.
+const LISTING_TIME: Millis = Millis::from_secs(3);
 
 pub(super) async fn list(api: Api) -> ApiResult {
     let state = api.read().await?;
@@ -104,6 +106,9 @@ async fn compare_paths(
     request: &StackRequest,
 ) -> ApiResult<PathComparisons> {
     let state = api.read().await?;
+    if !stack::absent_volumes(&state, request).is_empty() {
+        tokio::time::sleep(LISTING_TIME.into()).await;
+    }
     let pairs = stack::paths_to_compare(&state, name, request, context().now);
     if !pairs.is_empty() {
         caller::current().authorizer(&state).deploy(name, request)?;

@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use model::api::StackRequest;
-use model::object::{Service, Task};
+use model::object::{Service, Task, VolumeContent};
 use model::spec::{
     BindSource, BindUse, CopyPolicy, Driver, Mount, Project, STACK_LABEL, SecretSpec, ServiceSpec,
 };
+use model::storage::VolumeName;
 use model::{TaskState, archive};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -22,6 +23,7 @@ use super::seeds::Seeds;
 use super::stack_of;
 use crate::State;
 use crate::command::ObjectKind;
+use crate::released::level3;
 use crate::specs::creates_source;
 use crate::upgrade::Feature;
 
@@ -235,6 +237,7 @@ fn reason_for_host_path(
     let in_project = source.path.strip_prefix("./").unwrap_or_default();
     let is_same = |old: &Mount| {
         old.r#type == "bind"
+            && !is_placeholder(state, old)
             && (old.source == mount.source
                 || old.target == mount.target && Path::new(&old.source).ends_with(in_project))
     };
@@ -253,6 +256,16 @@ fn reason_for_host_path(
     }
     let old = state.old_nodes().next()?;
     Some(format!("{} runs an older swarmctl and would get no task", old.description.hostname))
+}
+
+/// Whether nodes have only made an empty directory, because the project had nothing there.
+fn is_placeholder(state: &State, mount: &Mount) -> bool {
+    let name = VolumeName(mount.source.clone());
+    let found = || state.volumes_named(&name).map(|it| it.content);
+    !level3::lets_data_go(state)
+        && creates_source(mount)
+        && found().next().is_some()
+        && !found().any(|it| matches!(it, VolumeContent::Data | VolumeContent::Shared))
 }
 
 /// Whether the service has such a mount, unless nodes have only ever rejected it.

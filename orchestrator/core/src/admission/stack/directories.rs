@@ -60,13 +60,18 @@ pub fn paths_to_compare(
             new: fixed_part(&project.absolute(relative)).to_owned(),
             age: known.since.map(|since| now.since(since)),
         };
-        for node in or_all(state, holders(state, stack, &known.path)) {
+        // Relocated data may have been put on any node.
+        let holders =
+            Some(holders(state, stack, &known.path)).filter(|_| project.relocated.is_empty());
+        for node in or_all(state, holders.unwrap_or_default()) {
             pairs.entry(node).or_default().push(pair.clone());
         }
     }
     let new = seeds::candidates(state, &data, &project, request).into_iter();
     let new = new.filter(|it| it.history != History::Seeded).map(|it| it.path);
-    let devices = seeds::new_devices(state, request).into_iter().map(|it| it.1.to_owned());
+    let of_volumes = seeds::new_devices(state, request).into_iter().map(|it| it.1);
+    let of_hosts = seeds::new_host_devices(state, request).into_iter().map(|it| it.1);
+    let devices = of_volumes.chain(of_hosts).map(str::to_owned);
     for path in BTreeSet::from_iter(new.chain(devices)) {
         for node in seeds::asked_nodes(state) {
             let own = pairs.entry(node.id).or_default();
@@ -100,7 +105,7 @@ impl DryRun {
         options: &DeployOptions,
     ) -> StackData {
         let (mut data, mounts) = (before.clone(), relative_mounts(project, request));
-        self.relocate(&mut data, project, &mounts);
+        self.relocate(&mut data, project, &mounts, &options.comparisons);
         let seeded = mounts
             .iter()
             .filter(|it| seeds.contains(&(it.spec.name.clone(), it.mount.target.clone())));
@@ -184,7 +189,13 @@ impl DryRun {
         }
     }
 
-    fn relocate(&mut self, data: &mut StackData, project: &Project, mounts: &[RelativeMount<'_>]) {
+    fn relocate(
+        &mut self,
+        data: &mut StackData,
+        project: &Project,
+        mounts: &[RelativeMount<'_>],
+        comparisons: &PathComparisons,
+    ) {
         for top in project.relocated.iter().map(|it| project.relative(it)) {
             let below = Vec::from_iter(mounts.iter().filter(|it| contains(&top, &it.relative)));
             if below.is_empty() {
@@ -197,6 +208,16 @@ impl DryRun {
                 let Some((_, old)) = place_of(data, relative).filter(|it| it.1 != path) else {
                     continue;
                 };
+                let is_missing = self.state.nodes().all(|node| {
+                    let answer = comparisons.get(&(node.id, old.clone()));
+                    answer.is_some_and(|it| it.new == VolumeContent::Missing)
+                });
+                if is_missing && !creates_source(mount) {
+                    self.problems.push(format!(
+                        "--relocate: no node has {path}, and nothing is copied there. To bring a \
+                         file into {old}, use `swarmctl cp`"
+                    ));
+                }
                 let known = data.directories.entry(relative.clone()).or_default();
                 known.former.insert(old);
                 known.former.remove(&path);

@@ -22,7 +22,7 @@ mod seeds;
 mod sharing;
 mod source;
 mod split_data;
-mod tmpfs_volumes;
+mod unmet_needs;
 mod unused;
 mod versions;
 
@@ -39,6 +39,7 @@ pub use super::versions::stack_of;
 pub(crate) use directories::may_be_replaced;
 pub use directories::{PathComparisons, paths_to_compare};
 pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
+pub use unmet_needs::absent_volumes;
 pub use versions::ChangedFiles;
 
 use super::{Admitted, Context, Logins, Refusal, Source, label_routes};
@@ -122,7 +123,6 @@ pub fn deploy(
     run.limit_source(&mut request);
     run.fill_kept(name, &mut request);
     refuse_any(&run.problems)?;
-    run.problems.extend(tmpfs_volumes::problems(state, &request));
     let seeds = run.choose_seeds(&before, &project, &mut request, &options.comparisons);
     let mut data = run.place_directories(&before, &project, &mut request, &seeds, options);
     let taken = run.claim_directories((&before, &mut data), &project, &written);
@@ -138,13 +138,18 @@ pub fn deploy(
     if run.problems.is_empty() {
         let routers = label_routes::of_stack(state, &run.state);
         let changes = route_changes::of_deploy(state, &run.state, name, &request);
-        let split = split_data::problems(state, &run.state, &request);
-        run.problems = [routers.problems, changes.problems, split].concat();
+        let split = split_data::problems((state, &run.state), &request, &options.comparisons);
+        // Data that has to move first is also why a service finds no room.
+        let unmet = split
+            .is_empty()
+            .then(|| unmet_needs::problems(state, &run.state, &request, context.now));
+        run.problems = [routers.problems, changes.problems, unmet.unwrap_or(split)].concat();
         run.warnings.extend([routers.warnings, changes.warnings].concat());
     }
     run.refuse_withdrawn(state, name, &deployed);
     if !options.accepts_data_loss {
         run.keep_data(state, name, &deployed, &project);
+        run.problems.extend(split_data::left_behind(state, &run.state, name, context.now));
     }
     run.record_data(data, taken);
     run.record(name, &deployed, None);

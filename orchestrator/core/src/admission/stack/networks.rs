@@ -17,7 +17,10 @@ impl DryRun {
             return;
         };
         if self.is_foreign(&old.spec.labels, &spec.labels) {
-            self.problems.push(format!("network {} exists and is not of this stack", spec.name));
+            self.problems.push(format!(
+                "network {} exists and is not of this stack; to join it, give it `external: true`",
+                spec.name
+            ));
             return;
         }
         // What is stored has the driver and scope filled in.

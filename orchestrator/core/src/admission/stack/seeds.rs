@@ -103,6 +103,21 @@ pub(super) fn new_devices<'a>(
     new.collect()
 }
 
+/// The devices of the host that a service has not had before, each after that service.
+pub(super) fn new_host_devices<'a>(
+    state: &State,
+    request: &'a StackRequest,
+) -> Vec<(&'a ServiceSpec, &'a str)> {
+    let services = request.services.iter().filter(|it| {
+        !level3::lets_data_go(state) && it.mode.global.is_none() && !awaits_node(state, it)
+    });
+    let all = services.flat_map(|it| it.task_template.devices().map(move |path| (it, path)));
+    let new = all.filter(|(spec, path)| {
+        state.service_named(&spec.name).is_none_or(|it| it.task().devices().all(|it| it != *path))
+    });
+    new.collect()
+}
+
 fn is_used(state: &State, source: &str) -> bool {
     state.volumes_named(&VolumeName(source.to_owned())).any(|it| it.holds_data())
         || state.live_services().any(|it| runs_with(state, it, &|it| it.source == source))
@@ -112,13 +127,14 @@ fn is_used(state: &State, source: &str) -> bool {
 /// runs without that is left as it is, and so is one for which an absolute path was made.
 fn create_empty(state: &State, project: &Project, request: &mut StackRequest) {
     let uses = request.bind_sources.iter().flat_map(|it| &it.mounts);
-    for used in uses.filter(|it| it.is_empty && !level3::lets_data_go(state)) {
+    for used in uses.filter(|_| !level3::lets_data_go(state)) {
         let is_required = |it: &Mount| it.target == used.target && !creates_source(it);
         let old = state.service_named(&used.service);
         let is_made = if is_relative(project, used) {
-            old.is_none_or(|it| !runs_with(state, it, &is_required))
+            used.is_empty && old.is_none_or(|it| !runs_with(state, it, &is_required))
         } else {
-            let new = find_mount(&mut request.services, used).map(|it| &it.source);
+            let new = find_mount(&mut request.services, used);
+            let new = new.filter(|it| used.is_empty || it.read_only).map(|it| &it.source);
             old.iter()
                 .flat_map(|it| it.task().mounts())
                 .any(|it| Some(&it.source) == new && creates_source(it))
@@ -208,6 +224,9 @@ impl DryRun {
                 let path = &it.source.path;
                 self.problems
                     .push(format!("service {name}: {path} cannot be copied: {why}; {OPT_OUT}"));
+            } else if it.mount.read_only && is_empty_on_some(&answers(it)) {
+                // Nodes report the content of a path that they may make, and placement follows it.
+                made.push(it.used.clone());
             } else if !is_absent(&it.path, false) {
                 let is_compared = it.source.inode.is_some() && !answers(it).contains(&None);
                 self.warnings
@@ -227,7 +246,7 @@ impl DryRun {
                 ));
             }
         }
-        self.warnings.extend((!made.is_empty()).then(|| {
+        self.warnings.extend((!new_paths.is_empty()).then(|| {
             let paths = Vec::from_iter(new_paths).join(", ");
             format!(
                 "no node has {paths}: an empty directory is made on the node that gets the task"
@@ -241,6 +260,16 @@ impl DryRun {
             self.problems.push(format!(
                 "volume {name}: no node has its device {path}. Create that on a node, or mount the \
                  directory itself, which is then copied if it is part of the project"
+            ));
+        }
+        let devices = new_host_devices(state, request).into_iter();
+        let required =
+            devices.filter(|(it, path)| it.task_template.required_devices().any(|it| it == *path));
+        for (ServiceSpec { name, .. }, path) in
+            required.filter(|it| have_all_answered && is_absent(it.1, false))
+        {
+            self.problems.push(format!(
+                "service {name}: no node has the device {path}. Attach it, or remove it from `devices`"
             ));
         }
         let seeded = seeded.iter().map(|it| (it.spec.name.clone(), it.mount.target.clone()));
@@ -278,10 +307,16 @@ fn emptied(state: &State, request: &StackRequest) -> Vec<String> {
     warnings
 }
 
+/// Whether one node has content and another an empty directory, as with an unused mount point.
+fn is_empty_on_some(answers: &[Option<&PathComparison>]) -> bool {
+    let is_found = |content| answers.iter().flatten().any(|it| it.new == content);
+    is_found(VolumeContent::Data) && is_found(VolumeContent::Empty)
+}
+
 /// A database's directory that looks empty may only lack its disk.
 fn has_database(request: &StackRequest, it: &Candidate<'_>) -> bool {
     let mut all = request.services.iter().flat_map(|it| exclusive_mounts(&it.task_template));
-    all.any(|other| are_nested(&other.source, &it.mount.source))
+    all.any(|other| other.r#type == "bind" && are_nested(&other.source, &it.mount.source))
 }
 
 /// `answers` has one for each node that may have the path.
@@ -336,7 +371,8 @@ fn awaits_node(state: &State, spec: &ServiceSpec) -> bool {
 
 /// Whether another service may create the path.
 fn may_be_made(request: &StackRequest, path: &str) -> bool {
-    request.services.iter().flat_map(|it| it.task_template.mounts()).any(|other| {
+    let mounts = request.services.iter().flat_map(|it| it.task_template.mounts());
+    mounts.filter(|it| it.r#type == "bind").any(|other| {
         let is_parent = other.source != path && !other.read_only;
         (is_parent || creates_source(other)) && contains(&other.source, path)
     })

@@ -1,34 +1,77 @@
-//! Refuses mounts that would make a service wait forever, because their data is on different nodes.
+//! Refuses mounts whose data is on different nodes: the service would wait forever, or see a part.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::StackRequest;
-use model::object::Slot;
+use model::object::{Service, Slot, Volume};
+use model::spec::{DIALECT_LABEL, EngineOptions};
+use model::storage::VolumeName;
+use model::wire::agent_call::OldPath;
+use model::{NodeId, Timestamp};
 
+use super::PathComparisons;
 use crate::State;
+use crate::plan::forecast;
 use crate::released::level3;
-use crate::volumes::{Policy, location, mounts, node_argument};
+use crate::volumes::operations::{hostname, is_ready};
+use crate::volumes::placement::nodes_with_devices;
+use crate::volumes::{Policy, image_volumes, location, mounts, node_argument};
+
+const TIED: &str = ". It has to run with the stack's other services that count on one host, as through \
+    the host's network, or the Docker socket and `labels`";
 
 /// `after` is `before` with the request's services.
-pub(super) fn problems(before: &State, after: &State, request: &StackRequest) -> Vec<String> {
+pub(super) fn problems(
+    (before, after): (&State, &State),
+    request: &StackRequest,
+    comparisons: &PathComparisons,
+) -> Vec<String> {
     let problem = |name: &String| {
         let new = after.service_named(name).filter(|it| mounts::replicas(it) > Some(0))?;
-        let is_unchanged =
-            before.service_named(name).is_some_and(|it| it.task().mounts().eq(new.task().mounts()));
+        let is_unchanged = before.service_named(name).is_some_and(|old| {
+            old.task().mounts().eq(new.task().mounts()) && engine(old) == engine(new)
+        });
         if is_unchanged || Policy::of(&new.spec.labels).is_some_and(Policy::leaves_data) {
             return None;
         }
         let slot = Slot::Replica(u64::from(new.job.is_none()));
         let found = location::of(after, new, new.templates.get(&new.template)?, slot);
         // Data that is gone or in doubt has its own ways out, which need the service.
-        if found.nodes().next().is_some() || found.required.iter().any(|it| it.nodes.is_empty()) {
+        if found.required.iter().any(|it| it.nodes.is_empty()) {
             return None;
         }
-        let copies = found.required.iter().filter_map(|it| it.copies.first());
-        let first = copies.clone().next()?;
+        let mut parts = Vec::from_iter(found.required.into_iter().map(|it| (it.copies, it.nodes)));
+        // With constraints, the service means whatever its own node has.
+        if new.task().placement.as_ref().is_none_or(|it| it.constraints.is_empty()) {
+            let partners = location::of_partners(after, new).into_iter().flat_map(|it| it.1);
+            parts.extend(partners.map(|it| (it.copies, it.nodes)).filter(|it| !it.1.is_empty()));
+            parts.extend(nested_directories(after, new));
+        }
+        let has_all = |node: &NodeId| parts.iter().all(|(_, nodes)| nodes.contains(node));
+        let copies = parts.iter().filter_map(|(copies, _)| copies.first());
+        let with_data = BTreeSet::from_iter(parts.first()?.1.iter().copied().filter(has_all));
+        if !with_data.is_empty() {
+            let (device, node) = device_elsewhere((before, after), new, &with_data, comparisons)?;
+            let (copy, host) = (copies.clone().next()?, hostname(after, node));
+            return Some(format!(
+                "service {name}: it has to run with {} on {}, which lacks {device}. Move that \
+                 first: `swarmctl volume move {} {}`",
+                copy.name,
+                copy.hostname,
+                copy.name.0,
+                node_argument(after, node, &host)
+            ));
+        }
+        // What most services share stays, so that the advice for one does not undo that for another.
+        let users = |it: &&&Volume| (after.services_mounting(&it.name).len(), Reverse(it.node));
+        let first = copies.clone().max_by_key(users)?;
         let other = copies.clone().find(|it| it.node != first.node)?;
         let places = Vec::from_iter(copies.map(|it| format!("{} is on {}", it.name, it.hostname)));
+        let why = mounts::tie(new.task()).map_or("", |_| TIED);
         Some(format!(
             "service {name}: no node has all of its data: {}. Bring it together first, as with \
-             `swarmctl volume move {} {}`",
+             `swarmctl volume move {} {}`{why}",
             places.join(", "),
             other.name.0,
             node_argument(after, first.node, &first.hostname)
@@ -36,4 +79,87 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
     };
     let services = request.services.iter().filter(|_| !level3::lets_data_go(before));
     services.filter_map(|it| problem(&it.name)).collect()
+}
+
+fn engine(service: &Service) -> Option<&EngineOptions> {
+    service.task().container_spec.as_ref()?.engine.as_deref()
+}
+
+/// A new device or read-only path of a plain file's service that none of these nodes has, and
+/// another node that has it.
+fn device_elsewhere<'a>(
+    (before, after): (&State, &State),
+    service: &'a Service,
+    nodes: &BTreeSet<NodeId>,
+    comparisons: &PathComparisons,
+) -> Option<(&'a str, NodeId)> {
+    service.spec.labels.get(DIALECT_LABEL)?;
+    let lacks = |node, path: &str| {
+        let answer = comparisons.get(&(node, path.to_owned()));
+        answer.map_or(after.lacks_path(node, path), |it| it.old == OldPath::Missing)
+    };
+    let old = before.service_named(&service.spec.name);
+    let known = old.map(|it| nodes_with_devices(before, it, lacks)).unwrap_or_default();
+    let mut all = nodes_with_devices(after, service, lacks).into_iter();
+    let (device, with_it) = all.find(|it| it.1.is_disjoint(nodes) && !known.contains(it))?;
+    Some((device, with_it.into_iter().find(|it| is_ready(after, *it))?))
+}
+
+/// Refuses to move a service to its new partners if its anonymous volumes would stay behind.
+pub(super) fn left_behind(
+    before: &State,
+    after: &State,
+    stack: &str,
+    now: Timestamp,
+) -> Vec<String> {
+    let tied = after.stack_services(stack).filter(|it| mounts::tie(it.task()).is_some());
+    let tied = BTreeSet::from_iter(tied.map(|it| it.id));
+    let joining = tied.iter().filter_map(|id| before.service(*id));
+    let joining = joining.filter(|it| mounts::tie(it.task()).is_none());
+    let at_risk =
+        Vec::from_iter(joining.filter_map(|it| Some((it, image_volumes::node(before, it)?))));
+    if at_risk.is_empty() {
+        return Vec::new();
+    }
+    let next = forecast(after.clone(), &tied, now).state;
+    let moved = at_risk
+        .into_iter()
+        .filter(|(service, node)| next.wanted_tasks(service.id).any(|it| it.node != Some(*node)));
+    Vec::from_iter(moved.map(|(service, _)| {
+        format!(
+            "service {}: on another node it would lose its anonymous volumes{TIED}. Copy their \
+             files into a named volume, or pass --accept-data-loss",
+            service.spec.name
+        )
+    }))
+}
+
+/// The copies and nodes of each written directory inside of the service's mounts, or around a new
+/// one. In a file for Swarm, only its own stack's count as inside.
+fn nested_directories<'a>(
+    state: &'a State,
+    service: &Service,
+) -> impl Iterator<Item = (Vec<&'a Volume>, BTreeSet<NodeId>)> {
+    let is_meant = |name: &VolumeName| {
+        let mut users = state.services_mounting(name).into_iter();
+        let is_plain = service.spec.labels.contains_key(DIALECT_LABEL);
+        users.any(|(it, writes)| writes && (is_plain || it.spec.stack() == service.spec.stack()))
+    };
+    let mut found: BTreeMap<&VolumeName, Vec<&Volume>> = BTreeMap::new();
+    for own in mounts::of_service(service).into_keys() {
+        let inner = state.nested_volumes(&own).filter(|it| {
+            own.contains(&it.name)
+                && it.is_intact()
+                && it.writers().next().is_some()
+                && is_meant(&it.name)
+        });
+        let is_new = state.volumes_named(&own).next().is_none();
+        for copy in inner.chain(location::written_around(state, &own).filter(|_| is_new)) {
+            found.entry(&copy.name).or_default().push(copy);
+        }
+    }
+    found.into_values().map(|copies| {
+        let nodes = copies.iter().map(|it| it.node).collect();
+        (copies, nodes)
+    })
 }

@@ -91,7 +91,9 @@ fn find(state: &State, node: NodeId) -> Vec<(&str, String)> {
             let mut required = location::of(state, service, template, slot).required;
             required
                 .retain(|it| it.copies.iter().all(|copy| copy.node == node && copy.holds_data()));
-            required.iter().flat_map(|it| &it.copies).map(|copy| copy.name.to_string()).collect()
+            let names = required.iter().flat_map(|it| &it.copies).map(|copy| &copy.name);
+            let tie = mounts::tie(&template.task);
+            names.filter(|it| Some(*it) != tie.as_ref()).map(ToString::to_string).collect()
         } else {
             let written = volumes::written_by(view.state, view.service, template, slot).into_iter();
             written.filter(|(_, on)| *on == node).map(|(name, _)| name.to_string()).collect()

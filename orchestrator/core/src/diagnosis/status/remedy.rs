@@ -32,6 +32,8 @@ pub(super) fn for_failure(service: &Service, failed: Option<&Task>) -> String {
         )
     } else if mentions(&["bind source path"]) {
         "Create that path on the hosts, or use a volume.".to_owned()
+    } else if state == TaskState::Rejected && mentions(&["the device /"]) {
+        "Attach that device, or move the service's data to the host that has it.".to_owned()
     } else if mentions(&["executable file not found"]) {
         "Correct its command: the image has no such program.".to_owned()
     } else if was_stopped && is_probe_to_blame(service, task) {

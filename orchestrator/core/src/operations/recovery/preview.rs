@@ -114,6 +114,7 @@ impl Trial<'_> {
         for (node, copies) in self.found.iter().chain(self.found) {
             let status = self.state.node(*node).and_then(|it| it.inventory.as_ref());
             let inventory = Inventory {
+                missing_paths: Default::default(),
                 files: BTreeSet::new(),
                 scan: self.state.volume_scan().number,
                 // A node that has just joined may answer before its first inventory is written.

@@ -140,7 +140,8 @@ impl<'a> ServicePlan<'_, 'a> {
         let service = self.service;
         let template: &'a Template = service.templates.get(&version)?;
         let state = self.state;
-        if let Some(reason) = state.slot_hold(service, template, slot) {
+        let hold = state.slot_hold(service, template, slot);
+        if let Some(reason) = hold.or_else(|| self.gate.delays_creation(version, slot)) {
             return Some(Err(reason));
         }
         let mut refused = self.refusals(slot, version);

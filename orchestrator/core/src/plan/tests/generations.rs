@@ -64,6 +64,7 @@ fn list_all(world: &mut TestCluster, copies: &[Listed]) {
     for (node, host) in nodes.iter().chain(&nodes) {
         let own = || copies.iter().filter(|it| it.0 == host);
         let inventory = Inventory {
+            missing_paths: Default::default(),
             files: Default::default(),
             scan: world.state.volume_scan().number,
             engine_id: Some(host.clone()),
@@ -587,6 +588,7 @@ fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
         found.writer.since = saved.created_at.0 + Millis(later);
         let other = VolumeName("other".to_owned());
         let inventory = Inventory {
+            missing_paths: Default::default(),
             files: Default::default(),
             scan: world.state.volume_scan().number,
             engine_id: Some("w2".to_owned()),

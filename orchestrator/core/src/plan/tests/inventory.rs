@@ -18,7 +18,7 @@ const HOSTS: [&str; 3] = ["m1", "w1", "w2"];
 const ON_W1: &[Found] = &[("w1", "data", Data)];
 
 /// A host, and the name and content of something on it.
-pub(super) type Found = (&'static str, &'static str, VolumeContent);
+pub(crate) type Found = (&'static str, &'static str, VolumeContent);
 
 pub(super) fn cluster() -> TestCluster {
     let mut world = TestCluster::with_workers(2);
@@ -27,7 +27,7 @@ pub(super) fn cluster() -> TestCluster {
 }
 
 /// The host's agent sends its inventory.
-pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
+pub(crate) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     let node = world.node(host);
     let mut description = Box::new(world.state.node(node).expect("a node").description.clone());
     description.capabilities = vec![INVENTORY_CAPABILITY.to_owned()];
@@ -41,6 +41,7 @@ pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
         ..VolumeReport::from(content)
     };
     let inventory = Inventory {
+        missing_paths: Default::default(),
         files: Default::default(),
         scan: world.state.inventory_order().expect("an order").scan,
         engine_id: Some(host.to_owned()),
@@ -489,6 +490,7 @@ fn cluster_with_newer_files_on_w2() -> TestCluster {
         let modified = Some(world.state.clock() + Millis::from_secs(600 - age));
         let copy = VolumeReport { modified, ..Data.into() };
         let changes = Box::new(Inventory {
+            missing_paths: Default::default(),
             files: Default::default(),
             scan: 0,
             engine_id: Some(host.to_owned()),

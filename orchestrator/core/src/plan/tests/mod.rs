@@ -7,7 +7,7 @@ mod exclusive;
 mod failover;
 mod generations;
 mod incremental;
-mod inventory;
+pub(crate) mod inventory;
 mod lease;
 mod nodes;
 mod one_off;
@@ -20,6 +20,7 @@ mod recovery;
 mod refused;
 mod second_recovery;
 mod slots;
+mod together;
 mod trust;
 mod volumes;
 

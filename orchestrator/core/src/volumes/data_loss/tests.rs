@@ -54,6 +54,7 @@ fn send(world: &mut TestCluster, request: Value, options: &DeployOptions) -> Res
 
 fn report(world: &mut TestCluster, name: &str, content: VolumeContent) {
     let changes = Box::new(Inventory {
+        missing_paths: Default::default(),
         files: Default::default(),
         scan: world.state.volume_scan().number,
         engine_id: None,
@@ -438,6 +439,7 @@ fn directory_whose_files_have_changed_or_moved_is_no_configuration() {
     for (generation, passes) in [(Generation::default(), true), (written, false), (moved, false)] {
         let mut world = running(FeatureLevel::LATEST, "app /given:/d");
         let changes = Box::new(Inventory {
+            missing_paths: Default::default(),
             files: Default::default(),
             scan: world.state.volume_scan().number,
             engine_id: None,

@@ -265,7 +265,7 @@ pub(crate) fn cluster_problems(state: &State, now: Timestamp) -> Vec<(String, St
         let (record, due) = (it.record(&BackupSubject::Check), schedule::check_due_at(it));
         let check = trouble(&format!("check of repository {name}"), record, due, now);
         found
-            .extend(check.map(|summary| (summary, format!("`restic check` has the details and says how to repair it. Then: `swarmctl repository check {name}`."))));
+            .extend(check.map(|summary| (summary, format!("If the repository is damaged, `restic check` says how to repair it. Then: `swarmctl repository check {name}`."))));
     }
     let active = state.active_operations();
     for it in active.filter(|it| it.spec.kind.relocates() || it.spec.kind.is_composite()) {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use model::ServiceId;
 use model::object::{Node, OperationKind, OperationSpec, Service, Slot, VolumeContent};
 use model::reason::Objection;
+use model::storage::VolumeName;
 
 use super::{hostname, is_interruptible, is_ready};
 use crate::State;
@@ -141,6 +142,11 @@ fn unplaceable(state: &State, spec: &OperationSpec, node: &Node) -> Vec<String> 
         }
         if matches!(slot, Slot::Node(_)) || Policy::of(&service.spec.labels) == Some(Policy::PerNode) || names(source) != names(Some(node)) {
             return has_source.then(|| format!("{name} uses each node's own data, so it would not follow"));
+        }
+        let is_lost = |it: &&str| state.lacks_path(node.id, it) && source.is_some_and(|from| has_source && !state.lacks_path(from.id, it));
+        let is_moved = |it: &&str| spec.volumes.iter().any(|moved| moved.contains(&VolumeName((*it).to_owned())));
+        if let Some(path) = template.task.expected_paths().filter(|it| !is_moved(it)).find(is_lost) {
+            return Some(format!("{name} uses {path}, which {host} does not have; put it there, and allow a minute"));
         }
         let requirements = TaskRequirements::of(state, template);
         let mut objection = requirements.unsuited(node);

@@ -81,6 +81,7 @@ impl State {
                 it.scan == inventory.scan
                     && it.engine_id == *engine_id
                     && it.files == inventory.files
+                    && it.missing_paths == inventory.missing_paths
             });
         let is_complete = volumes.len().max(generations.len()) < MAX_CHANGES;
         let (scan, engine_id) = (inventory.scan, inventory.engine_id.clone());
@@ -89,6 +90,7 @@ impl State {
             engine_id,
             volumes,
             files: inventory.files.clone(),
+            missing_paths: inventory.missing_paths.clone(),
             generations,
         });
         (!is_known).then_some(Command::ReportVolumes { node, changes, is_complete })
@@ -282,7 +284,8 @@ impl State {
                         || (is_stopped(old) && !is_stopped(new))
                 })
         };
-        if needs_scan {
+        let expects_others = old.map(mounts::expected).unwrap_or_default() != mounts::expected(new);
+        if needs_scan || expects_others && !level3::lets_data_go(self) {
             self.request_scan();
         }
         if before != after && new.removed.is_none() {
@@ -352,6 +355,7 @@ impl Transaction<'_> {
                 scan: changes.scan,
                 revision,
                 files: changes.files.clone(),
+                missing_paths: changes.missing_paths.clone(),
             });
             self.put_inventory_status(&node);
             self.state.relabel_volumes(&node);

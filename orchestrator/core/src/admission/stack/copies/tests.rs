@@ -6,11 +6,13 @@ use model::api::StackRequest;
 use model::archive::{Archive, Kind};
 use model::object::VolumeContent;
 use model::spec::{CopyPolicy, Mount, Project};
+use model::storage::VolumeName;
 use model::wire::agent_call::{OldPath, PathComparison};
 use serde_json::json;
 
 use crate::admission::stack::{self, DeployOptions, StackPlan};
 use crate::admission::{Context, Refusal};
+use crate::plan::tests::inventory::report;
 use crate::test_kit::TestCluster;
 
 fn packed(content: &str) -> String {
@@ -358,4 +360,73 @@ fn lacked_file_is_kept_as_it_has_served_wherever_it_is_mounted() {
     let (_, seed, _) =
         deploy_on(&mut world, clone, (OldPath::Written, VolumeContent::Missing)).expect("valid");
     assert_eq!(seed.as_ref(), Some(&first.bind_sources[0].data));
+}
+
+fn without_content(copy: CopyPolicy) -> StackRequest {
+    let mut request = request("/srv", "", copy);
+    "why not".clone_into(&mut request.bind_sources[0].problem);
+    request
+}
+
+#[test]
+fn mount_without_a_source_makes_no_missing_path() {
+    let mut request = without_content(CopyPolicy::Written);
+    let container = request.services[0].task_template.container_spec.as_mut().expect("there");
+    let (kind, target) = ("volume".to_owned(), "/cache".to_owned());
+    container.mounts.push(Mount { r#type: kind, target, ..Mount::default() });
+    let found = deploy_writable(&mut TestCluster::with_workers(1), request, OldPath::Missing);
+    assert!(found.is_err_and(|it| it.to_string().contains("no node has /srv/conf")));
+}
+
+#[test]
+fn device_that_no_node_has_is_refused() {
+    let mut request = auto("1");
+    let container = request.services[0].task_template.container_spec.as_mut().expect("there");
+    container.engine = serde_json::from_value(json!({"Devices": [{"PathOnHost": "/dev/ttyUSB0"}]}))
+        .expect("well-formed");
+    request.bind_sources.clear();
+    let mut world = TestCluster::with_workers(1);
+    let found = deploy_writable(&mut world, request.clone(), OldPath::Missing);
+    assert!(found.is_err_and(|it| it.to_string().contains("the device /dev/ttyUSB0")));
+    deploy_writable(&mut world, request, OldPath::Same).expect("a node has it");
+}
+
+#[test]
+fn reader_goes_to_the_content_of_a_directory_that_is_empty_elsewhere() {
+    let mut request = without_content(CopyPolicy::Written);
+    request.project = Some(Box::default());
+    "/srv/conf".clone_into(&mut request.bind_sources[0].path);
+    for (full, empty) in [("m1", "w1"), ("w1", "m1")] {
+        let mut world = TestCluster::with_workers(1);
+        let found =
+            [(full, "/srv/conf", VolumeContent::Data), (empty, "/srv/conf", VolumeContent::Empty)];
+        let comparisons = found.map(|(host, path, new)| {
+            let answer = PathComparison { old: OldPath::Same, new, timeline: None, inode: None };
+            ((world.node(host), path.to_owned()), answer)
+        });
+        let options = DeployOptions { comparisons: comparisons.into(), ..DeployOptions::default() };
+        let first =
+            stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now));
+        let applied = world.entry(first.expect("valid").batch.expect("a change").into_batch());
+        assert!(applied.responses.iter().all(Result::is_ok));
+        assert!(world.state.is_scanned(&VolumeName("/srv/conf".to_owned())));
+        for host in [full, empty] {
+            report(&mut world, host, &found);
+        }
+        world.settle();
+        assert_eq!(world.running("web"), format!("1 running {full}"));
+        assert!(plan(&world, &request).expect("valid").batch.is_none());
+    }
+}
+
+#[test]
+fn files_replace_an_empty_directory_that_was_made_for_them() {
+    for (content, is_copied) in [(VolumeContent::Empty, true), (VolumeContent::Data, false)] {
+        let mut world = TestCluster::with_workers(0);
+        deploy(&mut world, &from_old_client());
+        world.settle();
+        report(&mut world, "m1", &[("m1", "/a/conf", content)]);
+        deploy(&mut world, &auto("1"));
+        assert_eq!(copy(&world).is_some(), is_copied);
+    }
 }

@@ -230,6 +230,7 @@ fn moved_data_does_not_pass_for_configuration() {
     let mut world = deployed(&["./data"]);
     deploy(&mut world, &shop("/b/two", &["./data+"]), MOVED);
     let changes = Box::new(model::wire::inventory::Inventory {
+        missing_paths: Default::default(),
         files: Default::default(),
         scan: world.state.volume_scan().number,
         engine_id: None,
@@ -286,6 +287,7 @@ fn vanished_data_is_replaced_only_by_a_directory_with_its_generation() {
     let timeline = Timeline { id: model::Id(7), runs: 3, marks: 0 };
     let generation = Generation { timeline, ..Default::default() };
     let changes = Box::new(model::wire::inventory::Inventory {
+        missing_paths: Default::default(),
         files: Default::default(),
         scan: world.state.volume_scan().number,
         engine_id: None,
@@ -474,4 +476,12 @@ fn database_in_a_temporary_checkout_gets_a_warning() {
         let plan = plan(&TestCluster::with_workers(0), &request, None).expect("a plan");
         assert_eq!(plan.warnings.iter().filter(|it| it.contains("may empty /tmp")).count(), count);
     }
+}
+
+#[test]
+fn relocation_to_content_that_no_node_has_is_refused() {
+    let world = deployed(&["./data"]);
+    let other = relocating(shop("/b/two", &["./data+"]), "./data");
+    refused(&world, &other, KEPT, "no node has /b/two/data");
+    plan(&world, &other, COPIED).expect("a node has it");
 }

@@ -469,6 +469,7 @@ fn service_waits_while_a_host_has_data_that_it_got_after_the_backup() {
     later.writer.since = disaster.saved.created_at.0 + model::Millis(1);
     let (other, node) = (model::storage::VolumeName("other".into()), world.node("w2"));
     let inventory = model::wire::inventory::Inventory {
+        missing_paths: Default::default(),
         files: Default::default(),
         scan: world.state.volume_scan().number,
         engine_id: Some("w2".to_owned()),

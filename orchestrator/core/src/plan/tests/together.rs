@@ -1,0 +1,282 @@
+//! Services that must run on one node, because their mounts overlap.
+
+use model::Millis;
+use model::object::VolumeContent::{Data, Empty};
+use model::object::{OperationKind, OperationSpec};
+use model::spec::{DIALECT_LABEL, STACK_LABEL};
+use model::storage::{SAME_NODE_TARGET, VolumeName};
+use model::wire::inventory::Inventory;
+use serde_json::{Value, json};
+
+use super::inventory::{cluster, directory, scan};
+use crate::admission::Context;
+use crate::admission::stack::{self, DeployOptions};
+use crate::test_kit::TestCluster;
+use crate::volumes::operations::obstacles;
+
+/// Its stack is the first letter of its name. A source with a slash is a directory.
+fn spec(name: &str, sources: &[&str], host: Option<&str>) -> Value {
+    let mounts = sources.iter().enumerate().map(|(index, source)| {
+        let mut mount =
+            if source.starts_with('/') { directory() } else { json!({"Type": "volume"}) };
+        (mount["Source"], mount["Target"]) = (json!(source), json!(format!("/{index}")));
+        mount
+    });
+    let constraints = Vec::from_iter(host.map(|it| format!("node.hostname=={it}")));
+    json!({"Name": name, "Labels": {STACK_LABEL: &name[..1]}, "TaskTemplate": {
+        "ContainerSpec": {"Image": "app:1", "Mounts": Vec::from_iter(mounts)},
+        "Placement": {"Constraints": constraints},
+    }})
+}
+
+/// Returns the refusal, or nothing.
+fn deploy(world: &mut TestCluster, services: &[Value]) -> String {
+    let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
+    let name = &services[0]["Name"].as_str().expect("a name")[..1];
+    let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
+    match stack::deploy(&world.state, name, &request, &options, context) {
+        Ok(plan) => {
+            let applied = world.entry(plan.batch.expect("a change").into_batch());
+            assert!(applied.responses.iter().all(Result::is_ok));
+            String::new()
+        }
+        Err(refusal) => refusal.to_string(),
+    }
+}
+
+#[test]
+fn deploy_is_refused_if_a_new_service_would_see_only_a_part_of_its_directory() {
+    for (host, pinned, is_refused) in
+        [("w2", None, true), ("w1", None, false), ("w2", Some("w1"), false)]
+    {
+        let mut world = cluster();
+        let db = spec("s_db", &["/shop/pg"], Some("w1"));
+        deploy(&mut world, &[db, spec("s_app", &["/shop/uploads"], Some(host))]);
+        scan(&mut world, &[]);
+        scan(&mut world, &[("w1", "/shop/pg", Data), (host, "/shop/uploads", Data)]);
+        let refusal = deploy(&mut world, &[spec("s_backup", &["/shop"], pinned)]);
+        assert_eq!(refusal.contains("volume move /shop/uploads w1`"), is_refused, "{refusal}");
+        assert_eq!(refusal.is_empty(), !is_refused, "{refusal}");
+    }
+}
+
+#[test]
+fn new_directory_is_made_where_another_stack_writes_to_its_parent() {
+    let found = [("w1", "/media", Data), ("w2", "old", Data)];
+    let mut world = cluster();
+    scan(&mut world, &found);
+    deploy(&mut world, &[spec("a_fetch", &["/media"], None)]);
+    scan(&mut world, &found);
+    assert_eq!(deploy(&mut world, &[spec("b_play", &["new", "/media/films"], None)]), "");
+    scan(&mut world, &found);
+    assert_eq!(world.running("b_play"), "1 running w1");
+    let refusal = deploy(&mut world, &[spec("c_play", &["old", "/media/music"], None)]);
+    assert!(refusal.contains("no node has all of its data"), "{refusal}");
+}
+
+#[test]
+fn services_that_share_new_volumes_go_to_the_data_of_any_of_them() {
+    for (host, first) in ["m1", "w1", "w2"].into_iter().flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
+        let mut world = cluster();
+        let found = [(host, "data", Data)];
+        scan(&mut world, &found);
+        let mut all = [
+            spec("s_a", &["one"], None),
+            spec("s_b", &["one", "two"], None),
+            spec("s_c", &["two", "data"], None),
+        ];
+        all.rotate_left(first);
+        assert_eq!(deploy(&mut world, &all), "");
+        scan(&mut world, &found);
+        for name in ["s_a", "s_b", "s_c"] {
+            assert_eq!(world.running(name), format!("1 running {host}"), "{name}");
+        }
+    }
+}
+
+#[test]
+fn services_whose_data_is_apart_cannot_share_a_new_volume() {
+    let mut world = cluster();
+    scan(&mut world, &[("w1", "a", Data), ("w2", "b", Data)]);
+    let all = [spec("s_a", &["a", "new"], None), spec("s_b", &["b", "new"], None)];
+    let refusal = deploy(&mut world, &all);
+    assert!(refusal.contains("volume a is on w1, volume b is on w2"), "{refusal}");
+}
+
+#[test]
+fn container_is_created_only_after_a_dependency_whose_data_it_mounts() {
+    for (source, is_early) in [("/shop/app.yml", false), ("/other", true)] {
+        let mut world = cluster();
+        let (mut init, mut app) =
+            (spec("s_init", &["/shop"], None), spec("s_app", &[source], None));
+        init["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "on-failure"});
+        app["DependsOn"] =
+            json!([{"Service": "s_init", "Condition": "service_completed_successfully"}]);
+        deploy(&mut world, &[init, app]);
+        scan(&mut world, &[]);
+        assert_eq!(world.newest("s_app", 1).node.is_some(), is_early);
+        let node = world.newest("s_init", 1).node;
+        world.kill("s_init", 1, 0);
+        world.settle();
+        assert!(world.running("s_app").starts_with("1 running"));
+        assert!(is_early || world.newest("s_app", 1).node == node);
+    }
+}
+
+fn find_devices_on(world: &mut TestCluster, host: &str) {
+    world.settle();
+    let order = world.state.inventory_order().expect("an order");
+    for name in ["m1", "w1", "w2"] {
+        let missing_paths = order.expected_paths.iter().filter(|_| name != host).cloned().collect();
+        let inventory = Inventory { scan: order.scan, missing_paths, ..Inventory::default() };
+        let command = world.state.inventory_changes(world.node(name), &inventory);
+        world.propose(command.expect("news")).expect("written");
+    }
+    world.settle();
+}
+
+#[test]
+fn device_is_refused_if_it_is_added_to_a_service_whose_data_is_elsewhere() {
+    let with_device = |name: &str, sources: &[&str]| {
+        let mut app = spec(name, sources, None);
+        app["Labels"][DIALECT_LABEL] = json!("compose");
+        app["TaskTemplate"]["ContainerSpec"]["Engine"] =
+            json!({"Devices": [{"PathOnHost": "/dev/dri"}]});
+        app
+    };
+    for (host, is_refused) in [("w1", false), ("w2", true)] {
+        let mut world = cluster();
+        scan(&mut world, &[("w1", "data", Data)]);
+        deploy(&mut world, &[spec("s_app", &["data"], None), with_device("s_other", &[])]);
+        find_devices_on(&mut world, host);
+        let refusal = deploy(&mut world, &[with_device("s_app", &["data"])]);
+        assert_eq!(refusal.contains("`swarmctl volume move data w2`"), is_refused, "{refusal}");
+    }
+}
+
+#[test]
+fn tied_services_without_data_leave_a_drained_node_together() {
+    let mut world = cluster();
+    deploy(&mut world, &[tied("s_proxy", &[]), tied("s_app", &[])]);
+    scan(&mut world, &[]);
+    let before = world.running("s_app");
+    world.drain(before.rsplit(' ').next().expect("a host"));
+    world.advance(Millis::from_secs(60));
+    assert!(world.running("s_app").contains("running") && world.running("s_app") != before);
+    assert_eq!(world.running("s_proxy"), world.running("s_app"));
+}
+
+#[test]
+fn service_and_its_partners_start_on_the_node_with_its_device() {
+    for (host, sources) in
+        ["m1", "w1", "w2"].into_iter().flat_map(|it| [(it, &["new"][..]), (it, &[])])
+    {
+        let mut world = cluster();
+        let mut reader = spec("s_zigbee", sources, None);
+        reader["TaskTemplate"]["ContainerSpec"]["Engine"] =
+            json!({"Devices": [{"PathOnHost": "/dev/ttyUSB0"}]});
+        assert_eq!(deploy(&mut world, &[spec("s_hub", sources, None), reader]), "");
+        find_devices_on(&mut world, host);
+        assert_eq!(world.running("s_zigbee"), format!("1 running {host}"));
+        assert!(sources.is_empty() || world.running("s_hub") == world.running("s_zigbee"));
+    }
+}
+
+fn tied(name: &str, sources: &[&str]) -> Value {
+    let mut spec = spec(name, &[sources, &["s_same-node"]].concat(), None);
+    spec["TaskTemplate"]["ContainerSpec"]["Mounts"][sources.len()]["Target"] =
+        json!(SAME_NODE_TARGET);
+    spec
+}
+
+#[test]
+fn tied_services_leave_a_lost_node_together_unless_one_has_data_there() {
+    for sources in [&[][..], &["data"]] {
+        let mut world = cluster();
+        world.drain("m1");
+        deploy(&mut world, &[tied("s_proxy", &[]), tied("s_app", sources)]);
+        scan(&mut world, &[]);
+        let before = world.running("s_app");
+        assert_eq!(world.running("s_proxy"), before);
+        let lost = before.rsplit(' ').next().expect("a host");
+        world.silence(lost);
+        world.advance(Millis::from_secs(600));
+        let node = |world: &TestCluster, name| {
+            let id = world.state.service_named(name).expect("there").id;
+            world.state.wanted_tasks(id).find(|it| world.state.serves(it)).and_then(|it| it.node)
+        };
+        assert_eq!(node(&world, "s_proxy").is_some(), sources.is_empty());
+        assert_eq!(node(&world, "s_proxy"), node(&world, "s_app"));
+        world.hear(lost);
+        world.advance(Millis::from_secs(60));
+        assert!(node(&world, "s_app").is_some_and(|it| node(&world, "s_proxy") == Some(it)));
+    }
+}
+
+#[test]
+fn new_service_of_a_plain_file_needs_its_external_volume_and_its_reservation() {
+    for (source, memory, is_plain, refusal) in [
+        ("absent", 0_u64, true, "volume absent is external"),
+        ("data", 1 << 50, true, "has room for"),
+        ("data", 1 << 24, true, ""),
+        ("empty", 0, true, ""),
+        ("absent", 1 << 50, false, ""),
+    ] {
+        let mut world = cluster();
+        scan(&mut world, &[("w1", "data", Data), ("w1", "empty", Empty)]);
+        let mut app = spec("s_app", &[source], None);
+        app["TaskTemplate"]["Resources"] = json!({"Reservations": {"MemoryBytes": memory}});
+        app["Labels"][if is_plain { DIALECT_LABEL } else { "other" }] = json!("compose");
+        let found = deploy(&mut world, &[app]);
+        assert!(found.contains(refusal) && found.is_empty() == refusal.is_empty(), "{found}");
+    }
+}
+
+#[test]
+fn directories_beside_each_other_are_made_on_one_node_for_a_plain_file() {
+    for is_plain in [true, false] {
+        let mut world = cluster();
+        for (name, path) in [("a_films", "/media/films"), ("b_series", "/media/series")] {
+            let mut app = spec(name, &[path], None);
+            app["Labels"][if is_plain { DIALECT_LABEL } else { "other" }] = json!("compose");
+            deploy(&mut world, &[app]);
+            scan(&mut world, &[]);
+        }
+        assert_eq!(world.running("a_films") == world.running("b_series"), is_plain);
+    }
+}
+
+#[test]
+fn service_with_anonymous_volumes_draws_its_new_partners_or_is_refused() {
+    for sources in [&[][..], &["acme"]] {
+        let mut world = cluster();
+        deploy(&mut world, &[spec("s_proxy", sources, None), spec("s_app", &[], None)]);
+        scan(&mut world, &[]);
+        let (task, before) = (world.newest("s_app", 1), world.running("s_app"));
+        assert_ne!(world.running("s_proxy"), before);
+        world.describe(&task, |it| {
+            (it.has_writable_volume, it.anonymous_volumes) = (true, vec!["/data".to_owned()]);
+        });
+        let refusal = deploy(&mut world, &[tied("s_proxy", sources), tied("s_app", &[])]);
+        assert_eq!(refusal.contains("anonymous volumes"), !sources.is_empty(), "{refusal}");
+        scan(&mut world, &[]);
+        assert_eq!(world.running("s_app"), before);
+        assert_eq!(world.running("s_proxy") == before, sources.is_empty());
+    }
+}
+
+#[test]
+fn data_is_not_moved_away_from_a_path_that_its_service_reads() {
+    let mut world = cluster();
+    let mut app = spec("s_app", &["data", "/media"], None);
+    app["TaskTemplate"]["ContainerSpec"]["Mounts"][1] =
+        json!({"Type": "bind", "Source": "/media", "Target": "/m", "ReadOnly": true});
+    deploy(&mut world, &[app]);
+    find_devices_on(&mut world, "w1");
+    let source = world.newest("s_app", 1).node;
+    assert_eq!(source, Some(world.node("w1")));
+    let (kind, volumes) = (OperationKind::Move { rate: None }, vec![VolumeName("data".to_owned())]);
+    let spec = OperationSpec { kind, node: world.node("w2"), source, volumes };
+    let found = obstacles::find(&world.state, &spec).concat();
+    assert!(found.contains("s_app uses /media, which w2 does not have"), "{found}");
+}
