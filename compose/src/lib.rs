@@ -43,7 +43,8 @@ pub mod input;
 pub mod interpolate;
 mod invisible;
 mod load;
-pub mod merge;
+pub mod locations;
+mod merge;
 pub mod nearest;
 pub mod path;
 pub mod pin;
@@ -58,6 +59,7 @@ pub mod yaml;
 pub use document::Document;
 pub use input::{Deployed, FileReader, Input, InputFile, MemoryReader, ReadError};
 pub use load::{load, load_recorded, normalise};
+pub use locations::Locations;
 pub use problem::render::{self, Colour};
 pub use problem::{Problem, Problems, Severity};
 pub use spec::Specs;
@@ -83,6 +85,7 @@ pub struct Loaded {
     pub source: Option<model::spec::StackSource>,
     /// What has no content in the specs, because the deployed one stays.
     pub kept: model::spec::KeptContent,
+    pub locations: Locations,
 }
 
 /// The result of [`normalise`].

@@ -25,6 +25,7 @@ use crate::document;
 use crate::env_file::{self, Form};
 use crate::input::{Deployed, FileReader, Input, ReadError};
 use crate::interpolate::interpolate;
+use crate::locations::Locations;
 use crate::merge::merge;
 use crate::path::{KeyPath, absolute, parent};
 use crate::problem::{Problem, Problems, Report, Severity};
@@ -73,9 +74,13 @@ pub fn load_recorded(
 
 fn loaded((made, report): (Option<MergedFile>, Problems)) -> Result<Loaded, Problems> {
     match made {
-        Some(made) if !report.has_errors() => {
-            Ok(Loaded { stack: made.stack, warnings: report, source: made.source, kept: made.kept })
-        }
+        Some(made) if !report.has_errors() => Ok(Loaded {
+            stack: made.stack,
+            warnings: report,
+            source: made.source,
+            kept: made.kept,
+            locations: made.locations,
+        }),
         _ => Err(report),
     }
 }
@@ -155,6 +160,7 @@ struct MergedFile {
     stack: Stack,
     source: Option<StackSource>,
     kept: KeptContent,
+    locations: Locations,
     /// No error was found before the checks across keys.
     readable: bool,
     lacks_project_name: bool,
@@ -286,12 +292,13 @@ impl Loader<'_> {
         };
         let kept = std::mem::take(&mut self.record.kept);
         whole.then(|| {
+            let locations = Locations::of(&name, &file, &self.sources);
             let document = match purpose {
                 Purpose::Deploy | Purpose::Record => document::document(file, &name),
                 Purpose::Show => document::shown(file, &name),
             };
             let stack = Stack { document, name, specs };
-            MergedFile { stack, source, kept, readable, lacks_project_name }
+            MergedFile { stack, source, kept, locations, readable, lacks_project_name }
         })
     }
 

@@ -406,6 +406,77 @@ fn plain_file_gets_the_values_of_compose_and_running_services_keep_theirs() {
     assert_eq!(container(&kept, "a").env, container(&plain, "a").env);
 }
 
+fn tied(loaded: &Loaded) -> String {
+    let services = loaded.stack.specs.services.iter();
+    let tied = services.filter(|it| it.task_template.mounts().any(|it| it.source == "s_same-node"));
+    tied.map(|it| it.name.trim_start_matches("s_")).collect()
+}
+
+fn port_counts(loaded: &Loaded) -> Vec<usize> {
+    let services = loaded.stack.specs.services.iter();
+    services.map(|it| it.endpoint_spec.iter().flat_map(|it| &it.ports).count()).collect()
+}
+
+fn three_services(a: &str, b: &str) -> Loaded {
+    stack(&format!(
+        "services: {{a: {{image: x, {a}}}, b: {{image: x, {b}}}, c: {{image: x}}}}\n\
+         volumes: {{t: {{driver_opts: {{type: tmpfs, device: tmpfs}}}}}}"
+    ))
+}
+
+#[test]
+fn services_that_count_on_one_host_share_a_volume() {
+    let (host, socket) = ("network_mode: host", "volumes: ['/var/run/docker.sock:/s']");
+    for (a, b, expected) in [
+        (host, host, "ab"),
+        (host, "extra_hosts: ['h:host-gateway']", "ab"),
+        (host, "init: true", ""),
+        (host, "network_mode: host, deploy: {replicas: 1}", ""),
+        (socket, "labels: [traefik.enable=true]", "ab"),
+        (socket, "environment: [VIRTUAL_HOST=a.org]", "ab"),
+        (socket, "labels: [traefik.enable=false]", ""),
+        (socket, socket, ""),
+        ("labels: [a=b]", "labels: [a=b]", ""),
+        ("volumes: ['t:/t']", "volumes: ['t:/t:ro']", "ab"),
+        ("volumes: ['/var/log/nginx:/l']", "volumes: ['/var/log:/l:ro']", "ab"),
+        ("volumes: ['/run/dbus:/d:ro']", "volumes: ['/run/dbus:/d:ro']", ""),
+        ("volumes: ['/etc/localtime:/l']", "volumes: ['/etc/localtime:/l']", ""),
+    ] {
+        assert_eq!(tied(&three_services(a, b)), expected, "{a} and {b}");
+    }
+}
+
+#[test]
+fn running_services_get_that_volume_only_when_another_joins_them() {
+    let (host, swarm) = ("network_mode: host", "network_mode: host, deploy: {replicas: 1}");
+    for (before, expected) in [(swarm, ""), ("init: true", "ab"), (host, "ab")] {
+        let (kept, notes) = redeployed(&three_services(host, before), three_services(host, host));
+        assert_eq!((&*tied(&kept), notes.len()), (expected, usize::from(expected.is_empty())));
+    }
+    assert_eq!(tied(&redeployed(&three_services(host, host), three_services(host, swarm)).0), "ab");
+}
+
+#[test]
+fn empty_entry_point_and_internal_ports_are_as_under_compose_for_new_services() {
+    let read = |more: &str| {
+        stack(&format!(
+            "services: {{a: {{image: x, entrypoint: [], ports: ['80:80'], networks: [n]{more}}}}}\n\
+             networks: {{n: {{internal: true}}}}"
+        ))
+    };
+    let found = |it: &Loaded| (container(it, "a").command.len(), port_counts(it)[0]);
+    let (plain, swarm) = (read(""), read(", deploy: {replicas: 1}"));
+    assert_eq!((found(&plain), found(&swarm)), ((1, 0), (0, 1)));
+    let first = redeployed(&stack("services: {b: {image: x}}"), plain.clone()).0;
+    for (next, count) in [(&plain, 0), (&swarm, 2)] {
+        let (kept, notes) = redeployed(&first, next.clone());
+        assert_eq!((found(&kept), notes.len()), ((1, 0), count));
+    }
+    let (kept, notes) = redeployed(&swarm, plain);
+    assert_eq!((found(&kept), notes.len()), ((0, 1), 2));
+    assert!(container(&stack("services: {a: {image: x, entrypoint: }}"), "a").command.is_empty());
+}
+
 #[test]
 fn project_name_is_the_stacks_unless_it_runs_without() {
     let text = "services: {a: {image: x, volumes: ['/srv/db${COMPOSE_PROJECT_NAME}:/d']}}";
@@ -438,4 +509,38 @@ fn only_a_client_of_the_database_runs_beside_it() {
     }
     let (kept, _) = redeployed(&file("command: id"), file("command: id, depends_on: [db]"));
     assert!(!shares(&kept));
+}
+
+#[test]
+fn service_on_the_hosts_network_publishes_nothing() {
+    let loaded = three_services("network_mode: host, ports: ['80:80']", "ports: ['80:80']");
+    assert_eq!(port_counts(&loaded), [0, 1, 0]);
+}
+
+#[test]
+fn proxy_finds_its_services_and_their_ports_unless_the_file_places_them() {
+    let read = |more: &str| {
+        stack(&format!(
+            "version: '3'\nservices: {{a: {{image: x, volumes: ['/var/run/docker.sock:/s']{more}}}, \
+             b: {{image: x, labels: [caddy=a.org], expose: [8000, 1-9], ports: ['53:53/udp']}}}}"
+        ))
+    };
+    let bare = read("");
+    assert_eq!(tied(&bare), "ab");
+    assert_eq!(container(&bare, "b").labels[model::spec::EXPOSE_LABEL], "53/udp,8000/tcp");
+    let placed = "deploy: {placement: {constraints: [node.role==manager]}}";
+    for (more, is_warned) in [("deploy: {replicas: 1}", true), (placed, false)] {
+        let loaded = read(&format!(", {more}"));
+        assert_eq!(tied(&loaded), "");
+        assert_eq!(container(&loaded, "b").labels[model::spec::EXPOSE_LABEL], "53/udp,8000/tcp");
+        assert_eq!(loaded.warnings.lines().concat().contains("count on one host"), is_warned);
+    }
+}
+
+#[test]
+fn refusal_of_the_managers_gets_the_lines_of_what_it_names() {
+    let loaded = stack("services:\n  a.b: {image: x}\nvolumes:\n  data: {external: true}\n");
+    let told = loaded.locations.add_to("service s_a-b: no\nvolume data is gone\nservice s_c: no");
+    let ends = Vec::from_iter(told.lines().map(|it| &it[it.len() - 3..]));
+    assert_eq!(ends, [":2)", ":4)", " no"]);
 }

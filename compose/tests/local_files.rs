@@ -280,10 +280,6 @@ fn what_counts_on_a_single_host_is_named() {
         stack(&named("vector")).warnings.lines().concat().contains("through the Docker socket")
     );
     assert!(read(&named("nextcloud/all-in-one"), &MemoryReader::default()).is_err());
-    let loaded = stack(
-        "services: {a: {image: x, extra_hosts: ['h:host-gateway']}, b: {image: x, network_mode: host}}",
-    );
-    assert!(loaded.warnings.lines().concat().contains("`b` may run on another"));
 }
 
 #[test]

@@ -132,8 +132,15 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     let mut request: model::api::StackRequest = specs.into();
     request.source = loaded.source.map(Box::new);
     super::old_leader::keep_open(client, &mut request.services).await?;
+    let located = |mut error: anyhow::Error| {
+        if let Some(CallError::Refused { message, .. }) = error.downcast_mut() {
+            *message = loaded.locations.add_to(message);
+        }
+        error
+    };
     if args.plan {
-        let plan = plan::plan(client, stack, request, &args.query(), &logins).await?;
+        let plan =
+            plan::plan(client, stack, request, &args.query(), &logins).await.map_err(located)?;
         let changes = plan.show(args.format)?;
         if args.detailed_exitcode && !changes {
             unchecked.check(&[])?;
@@ -143,7 +150,8 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     }
     let path = format!("/stacks/{}?{}{}", encoded(stack), args.query(), args.wait.query());
     super::old_leader::check(client, &request.services, None).await?;
-    let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
+    let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await;
+    let planned = planned.map_err(|error| located(error.into()))?;
     unchecked.check(&planned.changes)?;
     if args.prune == Some(Prune::Services) {
         prunes_only_services(&planned.changes)?;

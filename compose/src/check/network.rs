@@ -197,6 +197,9 @@ impl Check<'_> {
                 if service.get("networks").is_some_and(|n| !n.is_empty()) {
                     let message = format!("`network_mode: {text}` cannot be used with `networks`");
                     self.error(mode.span, path, message);
+                } else if !service.list("ports").is_empty() {
+                    let message = format!("with `network_mode: {text}`, `ports` publishes nothing");
+                    self.note(mode.span, path, message);
                 }
             }
             "" => {}

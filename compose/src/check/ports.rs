@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use super::{Check, mappings};
 use crate::path::KeyPath;
 use crate::problem::Report;
+use crate::spec::network::own_mode;
+use crate::spec::{has_closed_ports, is_plain};
 use crate::yaml::{Map, Node};
 
 /// A published port of the stack: number and protocol.
@@ -18,8 +20,14 @@ impl Check<'_> {
         for (name, entry) in all {
             let service_path = services.key(name);
             let path = service_path.key("ports");
+            if has_closed_ports(self.file, &entry.node) && is_plain(self.file) {
+                let span = entry.node.get("ports").unwrap_or(&entry.node).span;
+                self.note(span, path, "as under Compose, internal networks publish no port")
+                    .help("to open them, add a network that is not `internal`");
+            }
             let endpoint_mode = entry.node.get("deploy").and_then(|d| d.located("endpoint_mode"));
-            for (index, port) in mappings(&entry.node, "ports") {
+            let ports = mappings(&entry.node, "ports").filter(|_| own_mode(&entry.node).is_none());
+            for (index, port) in ports {
                 let path = path.index(index);
                 if let Some(target) = port.get("target").filter(|t| t.as_int() == Some(0)) {
                     let message = "0 is out of range: a container listens on no such port";

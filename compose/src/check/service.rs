@@ -8,7 +8,7 @@ use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
 use crate::problem::{Missing, Report, Severity};
 use crate::quantity::{duration, image, size, split_optional};
-use crate::spec::is_anothers;
+use crate::spec::{is_anothers, is_plain};
 use crate::yaml::Node;
 
 impl Check<'_> {
@@ -188,7 +188,9 @@ impl Check<'_> {
     }
 
     fn values(&mut self, service: &Node, path: &KeyPath<'_>) {
-        if let Some(node) = service.get("entrypoint").filter(|node| node.is_empty()) {
+        if let Some(node) = service.get("entrypoint").filter(|node| node.is_empty())
+            && !is_plain(self.file)
+        {
             let message = "an empty entry point is that of the image";
             self.warn(node.span, path.key("entrypoint"), message)
                 .help("write [\"\"] for none at all");

@@ -57,6 +57,7 @@ const FIELDS: &[Field] = &[
     field("domainname", &TEXT).to("TaskTemplate.ContainerSpec.Engine.Domainname"),
     field("entrypoint", &ValueKind::Command)
         .to("TaskTemplate.ContainerSpec.Command")
+        .keep_empty()
         .merge(Merge::Replace),
     field("env_file", &ValueKind::OneOrMore(&ENV_FILE)).used("its variables join `environment`"),
     field("environment", &VARIABLES).to("TaskTemplate.ContainerSpec.Env"),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::spec::{ContainerSpec, ServiceSpec};
 use serde_json::Value;
 
-use super::Specs;
+use super::{Specs, plain, same_node};
 
 /// What else the files could mean. Services have their full names.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,6 +14,8 @@ pub struct Alternatives {
     pub(crate) variables: BTreeMap<String, BTreeMap<String, String>>,
     /// By service: the labels that let it run beside a database, which its file does not have.
     pub(crate) shared_mounts: BTreeMap<String, BTreeSet<String>>,
+    pub(crate) readings: BTreeMap<String, plain::Readings>,
+    pub(crate) is_plain: bool,
     /// The stack with `COMPOSE_PROJECT_NAME` unset, if its files use that.
     pub(crate) unnamed: Option<Box<Specs>>,
 }
@@ -37,7 +39,11 @@ impl Specs {
                     .to_owned(),
             );
         }
+        notes.extend(same_node::keep_deployed(&mut self.services, &deployed));
         for spec in &mut self.services {
+            let (old, readings) =
+                (deployed(&spec.name), self.alternatives.readings.get(&spec.name));
+            notes.extend(plain::keep_deployed(spec, old, readings, self.alternatives.is_plain));
             let (name, task) = (&spec.name, &mut spec.task_template);
             let Some(old) = deployed(name).map(|it| &it.task_template) else { continue };
             if old.restart_policy.is_none() && self.assumed_one_shots.contains(name) {

@@ -14,10 +14,12 @@ pub(crate) mod lease;
 mod mounts;
 pub(crate) mod names;
 pub(crate) mod network;
+mod plain;
 mod policy;
 mod ports;
 pub(crate) mod probes;
 mod resources;
+mod same_node;
 mod schedule;
 mod service;
 mod set_up;
@@ -109,6 +111,14 @@ pub fn specs(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
     files::secrets(source, &mut out, problems);
     files::configs(source, &mut out, problems);
     services(source, &mut out, |_| true, problems);
+    out.alternatives.readings = plain::readings(source, &out);
+    out.alternatives.is_plain = is_plain(source.file);
+    if out.alternatives.is_plain {
+        for spec in &mut out.services {
+            out.alternatives.readings.get(&spec.name).inspect(|it| it.apply(spec, true));
+        }
+    }
+    same_node::apply(source, &mut out.services, problems);
     out
 }
 
@@ -145,6 +155,7 @@ fn services(
 
 pub(crate) use engine::{is_anothers, seccomp_file};
 pub(crate) use mounts::is_implied;
+pub(crate) use plain::has_closed_ports;
 pub(crate) use policy::is_plain;
 
 /// Builds only the specs with content from files, to check that these are readable.

@@ -48,7 +48,7 @@ pub(super) fn keys_of(service: &Node) -> impl Iterator<Item = &str> {
 }
 
 /// The `network_mode`, if it takes the place of networks.
-pub(super) fn own_mode(service: &Node) -> Option<&str> {
+pub(crate) fn own_mode(service: &Node) -> Option<&str> {
     service.str("network_mode").filter(|mode| matches!(*mode, "host" | "none"))
 }
 

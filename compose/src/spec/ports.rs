@@ -4,12 +4,14 @@ use std::net::IpAddr;
 
 use model::spec::{EndpointSpec, PortConfig, Protocol, PublishMode};
 
-use super::string;
+use super::{network, string};
 use crate::yaml::Node;
 
 /// How the service is reached from outside.
 pub(super) fn endpoint(node: &Node) -> EndpointSpec {
     let mut ports: Vec<PortConfig> = node.mappings("ports").map(port).collect();
+    // The ingress could not reach the task, and would take the port from it.
+    ports.retain(|it| it.publish_mode.is_host() || network::own_mode(node).is_none());
     ports.sort_by_key(|p| p.published_port);
     EndpointSpec {
         mode: node.get("deploy").map(|d| string(d, "endpoint_mode")).unwrap_or_default(),

@@ -72,6 +72,15 @@ fn level(ours: &mut Value, theirs: &mut Value) -> Explained {
         if remove(service, "/TaskTemplate/ContainerSpec", "Engine") {
             decisions.insert("engine-options");
         }
+        let mounts = service.pointer_mut("/TaskTemplate/ContainerSpec/Mounts");
+        if let Some(mounts) = mounts.and_then(Value::as_array_mut)
+            && mounts.pop_if(|it| it["Target"] == model::storage::SAME_NODE_TARGET).is_some()
+        {
+            if mounts.is_empty() {
+                remove(service, "/TaskTemplate/ContainerSpec", "Mounts");
+            }
+            decisions.insert("same-node");
+        }
         if remove(service, "", "DependsOn") {
             decisions.insert("depends-on");
         }
@@ -173,6 +182,11 @@ fn of_request(difference: &Difference<'_>, text: &str) -> Option<&'static str> {
         }
         () if text.contains("COMPOSE_PROJECT_NAME") && mine.contains("demo") => "project-name",
         () if path.contains("/Labels/swarmctl.exclusive.") && mine == "false" => "set-up",
+        () if path.ends_with("/Command") && ours.is_some_and(|it| it[0] == "") => "no-entrypoint",
+        () if path.ends_with("/Ports") && ours.is_none() && text.contains("internal") => {
+            "internal-ports"
+        }
+        () if path.ends_with("/Labels/org.swarmctl.expose") => "same-node",
         () if path.ends_with("/Labels/") => "no-name",
         () if path.ends_with("/Env") || path.ends_with("/Sysctls") => "no-name",
         () if path.ends_with("/Protocol") && mine == cli.to_lowercase() => "protocol-case",
@@ -284,6 +298,7 @@ fn of_document(difference: &Difference<'_>) -> Option<&'static str> {
         (Some(_), None) if path.contains("/build/") || last == "bind" || last == "build" => {
             "kept-keys"
         }
+        (Some(_), None) if last == "entrypoint" => "no-entrypoint",
         (Some(_), None) if last == "host_ip" => "host-address",
         (Some(_), None) if last.starts_with("x-") => "extensions",
         _ if path.contains("/x-cluster-spec/") => "extensions",

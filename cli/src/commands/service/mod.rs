@@ -191,6 +191,13 @@ pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> 
         spec.task_template.force_update += 1;
         update(client, &service, &spec, None, DataLossArgs::default()).await?;
         println!("{name} is restarting");
+        let mut secrets = spec.task_template.container_spec.iter().flat_map(|it| &it.secrets);
+        let prefix = format!("{}_files", spec.stack().unwrap_or_default());
+        if secrets.any(|it| it.secret_name.starts_with(&prefix)) {
+            println!(
+                "{name} keeps the project files of its last deploy; `swarmctl deploy` brings changes"
+            );
+        }
         ids.push((service.id, Goal::Spec));
     }
     wait::converged(client, &ids, &args.wait).await

@@ -1,0 +1,39 @@
+//! Where the files define what a refusal of the managers names.
+
+use std::collections::BTreeMap;
+
+use crate::source::Sources;
+use crate::spec::{full_name, network, service_name};
+use crate::yaml::Node;
+
+/// The file and line of each service, volume and network, by words such as `service shop_web`.
+#[derive(Clone, Debug, Default)]
+pub struct Locations(BTreeMap<String, String>);
+
+impl Locations {
+    pub(crate) fn of(stack: &str, file: &Node, sources: &Sources) -> Locations {
+        let mut found = BTreeMap::new();
+        for section in ["services", "volumes", "networks"] {
+            for (key, entry) in file.entries(section) {
+                let subject = match section {
+                    "services" => format!("service {}", service_name(stack, key)),
+                    "volumes" => format!("volume {}", full_name(stack, key, Some(&entry.node))),
+                    _ => format!("network {}", network::name_of(stack, key, Some(&entry.node))),
+                };
+                let at = sources.locate(entry.key);
+                found.insert(subject, format!("{}:{}", at.file, at.line));
+            }
+        }
+        Locations(found)
+    }
+
+    /// Adds its location to each line that begins with one of those subjects.
+    #[must_use]
+    pub fn add_to(&self, refusal: &str) -> String {
+        let lines = refusal.lines().map(|line| {
+            let subject = Vec::from_iter(line.split([' ', ':']).take(2)).join(" ");
+            self.0.get(&subject).map_or_else(|| line.to_owned(), |at| format!("{line} ({at})"))
+        });
+        Vec::from_iter(lines).join("\n")
+    }
+}
