@@ -181,7 +181,7 @@ impl Transaction<'_> {
         let address: Ipv4Addr = spec.static_address(&network.spec.name)?.parse().ok()?;
         let is_host = network.subnet.has_host(address);
         let pool = self.state.pools.get_mut(&id)?;
-        (is_host && Arc::make_mut(pool).take_exact(address)).then_some(address)
+        (is_host && Arc::make_mut(pool).take_static(address)).then_some(address)
     }
 
     /// Takes an address back; it rests before it is given again.

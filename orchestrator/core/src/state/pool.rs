@@ -81,14 +81,20 @@ impl AddressPool {
             return false;
         }
         self.resting.remove(&offset);
-        if (self.first..=self.last).contains(&offset) {
-            // The next service in a file usually gets the next address, so tasks go far from it.
+        self.outside += usize::from(!(self.first..=self.last).contains(&offset));
+        true
+    }
+
+    /// [`Self::take_exact`] for a service. The next one in its file usually asks for the next address,
+    /// so tasks go far from it.
+    pub fn take_static(&mut self, address: Ipv4Addr) -> bool {
+        let offset = u32::from(address).wrapping_sub(u32::from(self.subnet.address));
+        let is_taken = self.take_exact(address);
+        if is_taken && (self.first..=self.last).contains(&offset) {
             let size = self.last + 1 - self.first;
             self.cursor = self.first + (offset - self.first + size / 2) % size;
-        } else {
-            self.outside += 1;
         }
-        true
+        is_taken
     }
 
     /// Releases an address that may have come from [`Self::take_exact`].
@@ -209,7 +215,15 @@ mod tests {
     #[test]
     fn addresses_beside_a_static_one_stay_free() {
         let mut pool = pool("10.1.0.0/24");
-        assert!(pool.take_exact(Ipv4Addr::new(10, 1, 0, 2)));
+        assert!(pool.take_static(Ipv4Addr::new(10, 1, 0, 2)));
         assert_eq!(pool.take(Timestamp(0)), Some(Ipv4Addr::new(10, 1, 0, 129)));
+    }
+
+    /// Entries of released logs depend on this.
+    #[test]
+    fn address_of_an_attached_container_does_not_change_the_next_one() {
+        let mut pool = pool("10.1.0.0/24");
+        assert!(pool.take_exact(Ipv4Addr::new(10, 1, 0, 9)));
+        assert_eq!(pool.take(Timestamp(0)), Some(Ipv4Addr::new(10, 1, 0, 2)));
     }
 }

@@ -60,7 +60,7 @@ pub(super) fn problems(
                 copy.name,
                 copy.hostname,
                 copy.name.0,
-                node_argument(after, node, &host)
+                node_argument(after, node, host)
             ));
         }
         // What most services share stays, so that the advice for one does not undo that for another.
