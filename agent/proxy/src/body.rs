@@ -2,8 +2,8 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use http::{Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::runtime::Handle;
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 use transport::client::{BoxError, HttpBody, response};
 
 use crate::continuation::{Continuation, Decision, SILENCE, is_expected};
@@ -49,9 +49,15 @@ pub(crate) struct Upload {
     has_begun: AtomicBool,
     waits_for_client: AtomicBool,
     is_broken: AtomicBool,
+    ended_at: OnceLock<Instant>,
 }
 
 impl Upload {
+    /// When the last of it was passed on.
+    pub fn ended_at(&self) -> Option<Instant> {
+        self.ended_at.get().copied()
+    }
+
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
     }
@@ -147,10 +153,13 @@ impl Body for RequestBody {
             *silence = None;
         }
         upload.has_begun.store(true, Relaxed);
-        let polled = Pin::new(body).poll_frame(context);
+        let polled = Pin::new(&mut *body).poll_frame(context);
         upload.waits_for_client.store(polled.is_pending(), Relaxed);
         let frame = ready!(polled);
         *has_ended = !matches!(frame, Some(Ok(_)));
+        if *has_ended || body.is_end_stream() {
+            upload.ended_at.get_or_init(Instant::now);
+        }
         Poll::Ready(frame.map(|frame| {
             let frame = frame.inspect_err(|_| upload.is_broken.store(true, Relaxed))?;
             upload.bytes.fetch_add(frame.data_ref().map_or(0, Bytes::len) as u64, Relaxed);

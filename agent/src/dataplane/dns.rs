@@ -313,6 +313,8 @@ async fn serve_udp(
                 // Another opcode: each container's gate sends one to check that DNS is ready.
                 if code != ResponseCode::NotImp {
                     QUESTIONS.add(&["refused"], 1);
+                } else if !who.load().netns_client.may_start() {
+                    continue;
                 }
                 let _ = socket.send_to(&message::refuse(id, code), client).await;
                 continue;

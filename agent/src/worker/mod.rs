@@ -219,6 +219,9 @@ impl Shell {
                     self.list();
                 }
             }
+            WorkerEvent::Happened(happened) if happened.action == "oom" => {
+                self.core.ran_out_of_memory(happened.task, now());
+            }
             WorkerEvent::Happened(happened) => self.reinspect(&happened),
             WorkerEvent::Inspected { mark, task, result } => match result {
                 Ok(seen) => {

@@ -165,6 +165,19 @@ async fn an_update_that_is_rolled_back_is_a_failure_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restart_does_not_finish_a_paused_update() {
+    let world = TestCluster::start(1);
+    world.ok("service create --name web --replicas 2 --verify 0s demo/web:1").await;
+    assert_eq!(world.run("service update --image demo/web:fails --verify 0s web").await.code, 1);
+    let before = world.get("/services/web").await["Spec"].clone();
+    let done = world.run("restart --detach web").await;
+    assert!(done.code == 1 && done.err.contains("service rollback web"), "{done:?}");
+    assert_eq!(world.get("/services/web").await["Spec"], before);
+    world.ok("service rollback --detach web").await;
+    world.ok("restart --detach web").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_task_must_stay_up_to_count() {
     let world = TestCluster::stopped(1);
     world.ok("service create --detach --name web demo/web:1").await;

@@ -134,6 +134,9 @@ pub struct ContainerStatus {
     pub exit_code: Option<i64>,
     /// Its last health check failed, or none has passed since its container was started.
     pub failing: bool,
+    /// How often the kernel has killed one of its processes for lack of memory. A server outlives its workers.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub oom_kills: u32,
     /// It can write to a volume, which may come from its image's `VOLUME` and not from its spec.
     pub has_writable_volume: bool,
     /// The paths of its [anonymous volumes](crate::anonymous), also of those that have a name by now.

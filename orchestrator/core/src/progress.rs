@@ -14,8 +14,8 @@ use model::api::Verdict;
 use model::lifecycle::Desired;
 use model::object::{ClosedPort, RolloutKind, RolloutState, Service, Slot, Task, Trial};
 use model::reason::Reason;
-use model::spec::ModeKind;
-use model::{Millis, TaskState, Timestamp};
+use model::spec::{DIALECT_LABEL, ModeKind, PortConfig};
+use model::{Millis, TaskId, TaskState, Timestamp};
 
 use crate::State;
 use crate::node_filter::TaskRequirements;
@@ -91,7 +91,9 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         Some(RolloutState::Paused) => Verdict::Paused,
         Some(RolloutState::Running) => Verdict::Waiting,
         Some(RolloutState::Completed) | None => {
-            if done >= wanted && outdated == 0 {
+            if wanted > 0 && unopened_port(state, service).is_some() {
+                Verdict::GaveUp
+            } else if done >= wanted && outdated == 0 {
                 Verdict::Converged
             } else if stuck {
                 Verdict::GaveUp
@@ -142,18 +144,41 @@ pub fn outdated_tasks<'a>(
     })
 }
 
+/// The running tasks of the current version that have lost processes for lack of memory, and how often.
+pub(crate) fn oom_kills<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = (TaskId, u32)> {
+    let running = state
+        .wanted_tasks(service.id)
+        .filter(|it| it.status.state == TaskState::Running && service.is_current(it.template));
+    let counted = running.filter_map(|it| Some((it.id, it.status.container.as_ref()?.oom_kills)));
+    counted.filter(|it| it.1 > 0)
+}
+
+/// A port of a plain file's service that no node could open. `docker compose up` fails for that too.
+pub(crate) fn unopened_port(state: &State, service: &Service) -> Option<u16> {
+    service.spec.labels.get(DIALECT_LABEL)?;
+    state.ready_nodes().next()?;
+    let unopened = service.endpoint.ports.iter().find(|port| {
+        let mut nodes = state.ready_nodes();
+        nodes.all(|node| node.description.closed_ports.iter().any(|it| is_port(it, port)))
+    });
+    unopened.map(|it| it.published_port)
+}
+
+fn is_port(closed: &ClosedPort, port: &PortConfig) -> bool {
+    !port.publish_mode.is_host()
+        && port.published_port == closed.port
+        && port.protocol.effective() == closed.protocol.effective()
+}
+
 /// Warnings about a running service: published ports that a ready node could not open, and
 /// containers that deviate from their spec.
 #[must_use]
 pub fn warnings(state: &State, service: &Service) -> Vec<String> {
     let ports = &service.endpoint.ports;
-    let publishes = |closed: &&ClosedPort| {
-        ports.iter().any(|port| {
-            !port.publish_mode.is_host()
-                && port.published_port == closed.port
-                && port.protocol.effective() == closed.protocol.effective()
-        })
-    };
+    let publishes = |closed: &&ClosedPort| ports.iter().any(|port| is_port(closed, port));
     let mut told = Vec::new();
     for node in state.ready_nodes() {
         let closed = node.description.closed_ports.iter().filter(publishes);
@@ -326,19 +351,25 @@ mod tests {
         let port = r#"{"TargetPort":80,"PublishedPort":8090,"Protocol":"tcp"}"#;
         world.create(&format!(
             r#"{{"Name":"web","TaskTemplate":{{"ContainerSpec":{{"Image":"web:1"}}}},
-                "EndpointSpec":{{"Ports":[{port}]}}}}"#
+                "Labels":{{"{DIALECT_LABEL}":"compose"}},"EndpointSpec":{{"Ports":[{port}]}}}}"#
         ));
         world.create(&web(1).replace("\"web\"", "\"other\""));
         world.settle();
-        let node = world.node("w1");
-        let known = world.state.node(node).expect("it is there").description.clone();
-        let why = "Address in use".to_owned();
-        let closed_ports = vec![ClosedPort { protocol: Protocol::Tcp, port: 8090, why }];
-        let description = Box::new(model::object::NodeDescription { closed_ports, ..known });
-        world.client(Command::DescribeNode { node, description }).expect("written");
+        let take_port = |world: &mut TestCluster, host: &str| {
+            let node = world.node(host);
+            let known = world.state.node(node).expect("it is there").description.clone();
+            let why = "Address in use".to_owned();
+            let closed_ports = vec![ClosedPort { protocol: Protocol::Tcp, port: 8090, why }];
+            let description = Box::new(model::object::NodeDescription { closed_ports, ..known });
+            world.client(Command::DescribeNode { node, description }).expect("written");
+        };
+        take_port(&mut world, "w1");
         let told = |name| warnings_of(&world, name);
         assert!(told("web")[0].starts_with("published port 8090/tcp cannot be opened on w1"));
         assert_eq!(told("other"), Vec::<String>::new());
+        assert_eq!(judged(&world, "web").0, Verdict::Converged);
+        take_port(&mut world, "m1");
+        assert_eq!(judged(&world, "web").0, Verdict::GaveUp, "no node is left");
     }
 
     #[test]

@@ -39,6 +39,15 @@ pub struct NetnsClient {
     pub is_standalone: bool,
 }
 
+impl NetnsClient {
+    /// Whether its gate may open. A task gives up its addresses when it ends, and a `docker start`
+    /// would run it beside its successor.
+    #[must_use]
+    pub fn may_start(&self) -> bool {
+        self.task.is_some() || self.is_standalone
+    }
+}
+
 /// An interface that a container should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ContainerEndpoint {

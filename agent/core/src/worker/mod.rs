@@ -110,6 +110,11 @@ impl Worker {
         self.confirmed = true;
     }
 
+    /// The kernel has killed a process of the task's container for lack of memory.
+    pub fn ran_out_of_memory(&mut self, task: TaskId, now: Timestamp) {
+        self.tasks.entry(task).and_modify(|it| it.count_oom_kill(now));
+    }
+
     /// The state that must survive a restart of the agent, so that a task that has ended is not run again.
     #[must_use]
     pub fn keep(&self) -> BTreeMap<TaskId, TaskRecord> {

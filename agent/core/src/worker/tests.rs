@@ -574,3 +574,23 @@ mod engine_away;
 mod one_writer;
 mod port_check;
 mod probes;
+
+#[test]
+fn container_of_an_ended_task_is_killed_if_someone_starts_it() {
+    let mut one = One::started(running(ContainerHealth::Unchecked));
+    one.see(exit(0));
+    assert_eq!(one.state(), TaskState::Complete);
+    one.see(running(ContainerHealth::Unchecked));
+    one.take("kill", seen(exit(137)));
+    assert_eq!(one.state(), TaskState::Complete);
+}
+
+#[test]
+fn oom_kills_that_the_container_survives_are_reported_sparingly() {
+    let mut one = One::started(running(ContainerHealth::Unchecked));
+    for seconds in [0, 1, 2, 30] {
+        one.worker.ran_out_of_memory(task(1), one.now + Millis::from_secs(seconds));
+        assert_eq!(one.state(), TaskState::Running);
+    }
+    assert_eq!(one.report().container.map(|it| it.oom_kills), Some(2));
+}

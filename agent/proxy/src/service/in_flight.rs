@@ -37,6 +37,7 @@ pub(crate) struct InFlight {
     /// Without a length, a body may be a stream that has nothing to say. HTML or JSON rarely is.
     has_length: bool,
     is_document: bool,
+    is_html: bool,
     has_flowed: bool,
     /// Its number among the unanswered, during a stall.
     number: Option<u64>,
@@ -61,6 +62,7 @@ impl InFlight {
             sent_at,
             has_length: response.body().size_hint().lower() > 0,
             is_document: matches!(media_type(response), "text/html" | "application/json"),
+            is_html: media_type(response) == "text/html",
             has_flowed: false,
             number: None,
         }
@@ -86,7 +88,7 @@ impl InFlight {
         match event {
             BodyEvent::Stalled if (self.has_length || self.is_document) && self.is_up_to_task() => {
                 let grace = if self.has_flowed { LONG_PAUSE } else { Duration::ZERO };
-                self.number = Some(service.note_wait(task, grace));
+                self.number = Some(service.note_wait(task, grace, None));
             }
             BodyEvent::Stalled => self.count(AttemptOutcome::Success),
             BodyEvent::Flowing { stall } => {
@@ -112,9 +114,10 @@ impl InFlight {
         }
     }
 
-    /// Whether a long silence is a failure.
+    /// Whether a long silence is a failure. JSON that comes in parts may be a feed, but such a page
+    /// is being rendered.
     fn owes_bytes(&self) -> bool {
-        let may_pause = self.has_flowed
+        let may_pause = (self.has_flowed && !self.is_html)
             || self.slot.0.state.lock().resumed_at.is_some_and(|it| it.elapsed() < MEMORY);
         self.has_length || (self.is_document && !may_pause)
     }

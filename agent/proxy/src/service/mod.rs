@@ -66,8 +66,8 @@ struct ServiceState {
     routes: RouteCounters,
     outcomes: RequestOutcomes,
     long_polls: LongPolls,
-    /// The waits for a response or its next bytes, by their number, and when each is overdue.
-    unanswered: BTreeMap<u64, (TaskId, Instant)>,
+    /// The waits for a response or its next bytes, by their number.
+    unanswered: BTreeMap<u64, Unanswered>,
     /// Requests without a response so far.
     pending: u32,
     /// Responses that their tasks' figures lack so far.
@@ -79,6 +79,22 @@ struct ServiceState {
     waiting: u32,
     /// For a port that a route has left: where it leads now, and since when.
     moved_ports: BTreeMap<u16, (u16, Instant)>,
+}
+
+/// A wait for a task.
+struct Unanswered {
+    task: TaskId,
+    since: Instant,
+    grace: Duration,
+    /// The task owes no answer until it has all of this.
+    upload: Option<Arc<Upload>>,
+}
+
+impl Unanswered {
+    fn is_overdue(&self, now: Instant) -> bool {
+        let since = self.upload.as_ref().map_or(Some(self.since), |it| it.ended_at());
+        since.is_some_and(|it| it + self.grace <= now)
+    }
 }
 
 /// How a request is sent.
@@ -201,15 +217,13 @@ struct Attempt<'a> {
     is_cancelled: &'a AtomicBool,
     was_held: bool,
     outcome: AttemptOutcome,
-    number: Option<u64>,
+    number: u64,
 }
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let Attempt { service, task, mut outcome, .. } = *self;
-        if let Some(number) = self.number {
-            service.state.lock().unanswered.remove(&number);
-        }
+        service.state.lock().unanswered.remove(&self.number);
         // Held requests dial again and again, all at once, and their clients have waited already.
         if self.was_held && matches!(outcome, AttemptOutcome::Unreached | AttemptOutcome::Abandoned)
         {
@@ -314,10 +328,10 @@ impl Service {
         self.state.lock().balancer.place(task).is_some()
     }
 
-    fn note_wait(&self, task: TaskId, grace: Duration) -> u64 {
+    fn note_wait(&self, task: TaskId, grace: Duration, upload: Option<Arc<Upload>>) -> u64 {
         let mut state = self.state.lock();
         let number = state.unanswered.last_key_value().map_or(0, |(last, _)| last + 1);
-        state.unanswered.insert(number, (task, Instant::now() + grace));
+        state.unanswered.insert(number, Unanswered { task, since: Instant::now(), grace, upload });
         number
     }
 
@@ -325,8 +339,8 @@ impl Service {
     pub fn traffic(&self, is_routed: impl Fn(&str) -> bool) -> ServiceTraffic {
         let mut state = self.state.lock();
         let (mut overdue, now) = (BTreeMap::<TaskId, u64>::new(), Instant::now());
-        for (task, _) in state.unanswered.values().filter(|(_, due)| *due <= now) {
-            *overdue.entry(*task).or_default() += 1;
+        for wait in state.unanswered.values().filter(|it| it.is_overdue(now)) {
+            *overdue.entry(wait.task).or_default() += 1;
         }
         ServiceTraffic {
             overdue,
@@ -492,7 +506,7 @@ impl Service {
     ) -> Result<(Response<Incoming>, Lease), AttemptError> {
         let (task, upload) = (pool.backend.task, body.upload());
         let mut attempt = Attempt {
-            number: body.upload().is_none().then(|| self.note_wait(task, STALL_TIMEOUT)),
+            number: self.note_wait(task, STALL_TIMEOUT, body.upload()),
             service: self,
             task,
             wait: Wait::begin(head, body),

@@ -26,7 +26,6 @@ pub(super) enum Answer {
 impl Answer {
     /// `lacks_tls` says that the route has no certificate, so a redirect to HTTPS leads nowhere.
     pub(super) fn of<B>(request: &Parts, response: &Response<B>, lacks_tls: bool) -> Answer {
-        let hash = |path: &str| BuildHasherDefault::<DefaultHasher>::default().hash_one(path);
         // As the visitor has asked for it.
         let prefix = request.headers.get("x-forwarded-prefix").and_then(|it| it.to_str().ok());
         let whole = prefix.map(|it| [it.trim_end_matches('/'), request.uri.path()].concat());
@@ -43,6 +42,10 @@ impl Answer {
             (_, None) => Answer::Page(from),
         }
     }
+}
+
+fn hash(path: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(path)
 }
 
 fn leads_to_https<B>(request: &Parts, response: &Response<B>) -> bool {
@@ -76,12 +79,12 @@ fn redirected_path<'a, B>(request: &Parts, response: &'a Response<B>) -> Option<
 pub(super) struct KnownPaths(Vec<(u64, Option<u64>)>);
 
 impl KnownPaths {
-    /// Notes the answer. Any path may be lost if none is known, as after a move to another service,
-    /// or if there are too many to know.
+    /// Notes the answer. Only a known path can be lost, because scanners ask for all others. While
+    /// none is known, as after a move to another service, the home page stands in.
     pub(super) fn is_dead_end(&mut self, answer: Answer) -> bool {
         let (from, to) = match answer {
             Answer::Refusal(path) => {
-                return matches!(self.0.len(), 0 | SLOTS)
+                return (self.0.is_empty() && path == hash("/"))
                     || self.0.iter().any(|it| it.0 == path || it.1 == Some(path));
             }
             Answer::Page(path) => (path, None),
@@ -129,6 +132,16 @@ mod tests {
             let response = Response::builder().status(status).header(LOCATION, location).body(());
             let answer = Answer::of(&request, &response.expect("valid"), false);
             assert_eq!(paths.is_dead_end(answer), is_dead_end, "{path} {status} {location}");
+        }
+    }
+
+    #[test]
+    fn scanner_finds_no_dead_end_however_many_paths_are_known() {
+        let mut paths = KnownPaths::default();
+        for page in 0..2 * SLOTS as u64 {
+            assert!(!paths.is_dead_end(Answer::Refusal(hash("/wp-admin"))));
+            assert_eq!(paths.is_dead_end(Answer::Refusal(hash("/"))), page == 0);
+            paths.is_dead_end(Answer::Page(page));
         }
     }
 

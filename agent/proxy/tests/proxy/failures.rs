@@ -15,12 +15,12 @@ async fn a_request_that_reached_no_task_goes_to_another_with_its_body() {
 }
 
 #[tokio::test]
-async fn missing_page_is_counted_and_is_no_error() {
+async fn page_that_never_was_is_neither_lost_nor_an_error() {
     let harness = Harness::new(&[], &[1]);
     harness.expect("GET /no-such-page", 404, &[]).await;
     harness.expect("GET /", 200, &[]).await;
     let traffic = &harness.proxy.traffic().services[&SERVICE];
-    assert_eq!((traffic.dead_ends, traffic.outcomes.map(|it| it.failed())), (1, Some(0)));
+    assert_eq!((traffic.dead_ends, traffic.outcomes.map(|it| it.failed())), (0, Some(0)));
 }
 
 #[tokio::test]
@@ -295,4 +295,12 @@ async fn a_chunked_body_that_is_cut_after_a_pause_is_one_error() {
     until_figures(&harness, [1, 0, 0, 1]).await;
     harness.tasks.release.notify_waiters();
     until_figures(&harness, [2, 2, 0, 0]).await;
+}
+
+#[tokio::test]
+async fn request_with_a_body_is_overdue_only_once_the_task_has_all_of_it() {
+    let harness = Harness::new(&[], &[1]);
+    let _clients = [9, 4]
+        .map(|it| tokio::spawn(harness.send(&format!("POST /wait\nContent-Length: {it}\n\nhalf"))));
+    until_figures(&harness, [0, 0, 0, 1]).await;
 }

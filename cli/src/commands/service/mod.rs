@@ -10,7 +10,7 @@ mod values;
 pub(super) use values::nanoseconds;
 
 use clap::Subcommand;
-use model::api::{ProposedChange, Service};
+use model::api::{ProposedChange, Service, Task};
 use model::object::Goal;
 use model::spec::{ModeKind, PortConfig, ServiceSpec};
 use model::takeover::{count, set_count};
@@ -181,11 +181,15 @@ pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
 /// Replaces all tasks of services, keeping their image.
 ///
 /// # Errors
-/// When an API call fails or a service does not converge.
+/// When a service is between two versions, an API call fails or a service does not converge.
 pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> {
-    let mut ids = Vec::new();
+    let (mut names, mut ids) = (Vec::new(), Vec::new());
     for name in &args.services {
         let name = service_name::resolve(client, name).await?;
+        refuse_paused_update(client, &find_exact(client, &name).await?).await?;
+        names.push(name);
+    }
+    for name in names {
         let service = find_exact(client, &name).await?;
         let mut spec = (*service.spec).clone();
         spec.task_template.force_update += 1;
@@ -201,6 +205,24 @@ pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> 
         ids.push((service.id, Goal::Spec));
     }
     wait::converged(client, &ids, &args.wait).await
+}
+
+/// A restart would give the replicas that a paused update has spared the version that it stopped for.
+async fn refuse_paused_update(client: &Client, service: &Service) -> anyhow::Result<()> {
+    if service.update_status.as_ref().is_none_or(|it| it.state != "paused") {
+        return Ok(());
+    }
+    let filters = [("service", service.id.as_str()), ("desired-state", "running")];
+    let tasks: Vec<Task> = client.list("/tasks", &filters).await?;
+    let (name, wanted) = (&service.spec.name, &service.spec.task_template.container_spec);
+    let is_old = |task: &Task| task.spec.container_spec != *wanted;
+    anyhow::ensure!(
+        !tasks.iter().any(is_old),
+        "the update of {name} is paused, so a restart would replace its old replicas with the new \
+         version. Go back with `swarmctl service rollback {name}`, or go on with \
+         `swarmctl rollout resume {name}`"
+    );
+    Ok(())
 }
 
 /// Resolves a user's reference to a service.

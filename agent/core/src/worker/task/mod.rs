@@ -26,6 +26,9 @@ const STOPS_BEFORE_KILL: u32 = 2;
 const FIRST_GATE_POLL: Millis = Millis(20);
 const MAX_GATE_POLL: Millis = Millis::from_secs(1);
 
+/// OOM kills within this time count as one, because each is an entry in the managers' log.
+const SAME_OOM_KILL: Millis = Millis::from_secs(10);
+
 /// The worker's state for one task.
 #[derive(Debug, Default)]
 pub(super) struct TaskProgress {
@@ -44,6 +47,9 @@ pub(super) struct TaskProgress {
     drained: bool,
     has_kept_data: bool,
     abandoned: bool,
+    /// Its container was seen to have ended.
+    has_exited: bool,
+    oom_killed_at: Option<Timestamp>,
     /// Steps in a row that got no answer, or a refusal that cannot last.
     tries: u32,
     /// Stops after which the container still ran.
@@ -195,6 +201,10 @@ impl TaskProgress {
                 }
                 None => self.clear(desired, Some(id), now),
             },
+            // Started by someone else. An orderly stop would write over its successor's data.
+            ContainerPhase::Running { .. } if ended && self.has_exited => {
+                NextAction::Step(TaskStep::Kill { container: id })
+            }
             ContainerPhase::Running { health, .. } => {
                 let health =
                     if self.has_passed_early() { &ContainerHealth::Healthy } else { &health };
@@ -220,15 +230,26 @@ impl TaskProgress {
                 if !ended && !self.has_kept_data && database.is_some() {
                     return NextAction::Step(TaskStep::KeepData { container: id });
                 }
+                self.has_exited = true;
                 self.with_ended(order, &exit, now);
                 self.clear(desired, Some(id), now)
             }
         }
     }
 
+    pub fn count_oom_kill(&mut self, now: Timestamp) {
+        let is_new = self.oom_killed_at.is_none_or(|last| now.since(last) >= SAME_OOM_KILL);
+        if let Some(container) = self.kept.container.as_mut().filter(|_| is_new) {
+            container.oom_kills = container.oom_kills.saturating_add(1);
+            (self.oom_killed_at, self.dirty) = (Some(now), true);
+        }
+    }
+
     /// Copies the container's observed state into the report.
     fn note_container(&mut self, container: &ObservedContainer, orders: &Orders) {
-        let mut status = ContainerStatus { failing: self.is_failing(), ..container.status() };
+        let oom_kills = self.kept.container.as_ref().map_or(0, |it| it.oom_kills);
+        let mut status =
+            ContainerStatus { failing: self.is_failing(), oom_kills, ..container.status() };
         // So the report changes, and is sent again, when the managers begin to record them.
         if orders.cluster.records_anonymous_volumes {
             status.anonymous_volumes.clone_from(&container.anonymous_volumes);

@@ -26,6 +26,8 @@ const AVOIDED_FAILURES: f64 = 4.0;
 const STRAY_SHARE: f64 = 0.1;
 /// An incident also ends below this part of the limit, so that a rate at the limit is one incident.
 const HYSTERESIS: f64 = 0.7;
+/// Bursts of failures that are too short by themselves add up over this time.
+const RELAPSE: Millis = Millis::from_secs(300);
 /// How often the figures are recorded, and the time that they cover on a busy service.
 const REFRESH: Millis = Millis::from_secs(60);
 
@@ -111,6 +113,10 @@ pub(super) struct ErrorHistory {
     samples: VecDeque<Sample>,
     /// Since when requests have been waiting behind one that timed out.
     stalled_since: Option<Timestamp>,
+    /// The samples of recent bursts that were no problem, and those since. Newest first.
+    earlier: VecDeque<Sample>,
+    /// The longest calm between the bursts of the present problem.
+    pause: Millis,
 }
 
 /// The requests that ended in one round.
@@ -170,22 +176,67 @@ impl ErrorHistory {
         let end = if open.is_some() && !is_gone { newest } else { now };
         self.samples.retain(|it| it.at + error_duration + WINDOW > end);
         if self.has_recovered(service, limit) {
-            self.samples.clear();
+            let ended = std::mem::take(&mut self.samples);
+            self.pause = Millis(0);
+            if open.is_none() {
+                self.remember(ended, limit, now);
+            }
             return None;
         }
         let Some((open, recorded)) = open.zip(recorded) else {
             let hangs = self.stalled_since.is_some_and(|it| now.since(it) >= error_duration);
-            let since = self.failing_since(limit, error_duration).or(hangs.then_some(newest))?;
+            let since = self.failing_since(limit, error_duration).or(hangs.then_some(newest));
+            let since = since.or_else(|| self.relapsed_since(service, limit, error_duration))?;
+            self.earlier.clear();
             return Some((since, self.figures(since, limit)?));
         };
         if sum(self.samples.iter().filter(|it| it.at >= open.since)).failure_rate() < limit {
-            self.samples.clear();
+            *self = ErrorHistory::default();
             return None;
         }
         let fresh = self.figures(open.since, limit).filter(|it| {
             now.since(recorded.at) >= REFRESH || (it.is_outage() && !open.evidence.is_outage())
         });
         Some((open.since, fresh.unwrap_or_else(|| open.evidence.clone())))
+    }
+
+    fn remember(&mut self, ended: VecDeque<Sample>, limit: f64, now: Timestamp) {
+        ended.into_iter().rev().for_each(|it| self.earlier.push_front(it));
+        let is_spent =
+            |it: &Sample| it.outcomes.failure_rate() < limit || now.since(it.at) > RELAPSE;
+        while self.earlier.back().is_some_and(is_spent) {
+            self.earlier.pop_back();
+        }
+    }
+
+    /// The start of bursts of one version that have lasted long enough together. They become one problem.
+    fn relapsed_since(
+        &mut self,
+        service: &Service,
+        limit: f64,
+        duration: Millis,
+    ) -> Option<Timestamp> {
+        let mut last = self.samples.front().filter(|it| it.outcomes.failure_rate() >= limit)?.at;
+        let (mut all, mut failing, mut pause) = (RequestOutcomes::default(), Millis(0), Millis(0));
+        let samples = self.samples.iter().chain(&self.earlier);
+        let mut recent = samples.take_while(|it| !is_replaced(service, it.at)).enumerate();
+        let (_, first) = recent.find(|(index, sample)| {
+            all.add(sample.outcomes, None);
+            if sample.outcomes.failure_rate() < limit {
+                return false;
+            }
+            (failing, pause) =
+                (Millis(failing.0 + sample.span.0), pause.max(last.since(sample.at)));
+            last = sample.at;
+            *index >= self.samples.len()
+                && failing > duration
+                && all.failed() >= ENOUGH_FAILURES
+                && all.failure_rate() >= limit
+        })?;
+        let since = first.at;
+        self.pause = pause;
+        self.samples.append(&mut self.earlier);
+        Some(since)
     }
 
     fn has_recovered(&self, service: &Service, limit: f64) -> bool {
@@ -198,7 +249,7 @@ impl ErrorHistory {
             let is_calm = good.failure_rate() < limit.min(bad.failure_rate() * STRAY_SHARE);
             (end == last || (last > 0 && is_calm))
                 && (is_replaced(service, failed_at)
-                    || self.samples[0].at.since(failed_at) >= RECOVERY)
+                    || self.samples[0].at >= failed_at + self.pause + RECOVERY)
                 && good.served as f64 * bad.failure_rate().max(limit) >= AVOIDED_FAILURES
         })
     }

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::automation::AlertLimits;
 use model::object::{IncidentEvidence, IncidentKey, IncidentKind, Node, NodeState, Service};
 use model::spec::Availability;
-use model::{Millis, NodeId, ServiceId, TaskState, Timestamp};
+use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
 use super::{Observation, changed_at};
 use crate::State;
+use crate::progress::oom_kills;
 
 /// Failures within this time count once, such as those of all replicas when their database restarts.
 const SAME_FAILURE: Millis = Millis::from_secs(20);
@@ -27,6 +28,8 @@ pub(super) struct Recurrences {
     /// As of the last round: the links that were cut, and since when each ready node was ready.
     cut_links: BTreeSet<IncidentKey>,
     ready_since: BTreeMap<NodeId, Timestamp>,
+    /// Those of each task that has had any. `None` before the first round.
+    oom_kills: Option<BTreeMap<TaskId, u32>>,
 }
 
 impl Recurrences {
@@ -46,6 +49,7 @@ impl Recurrences {
                 self.note((service.id.0, IncidentKind::Crashes), at);
             }
         }
+        self.note_oom_kills(state, now);
         self.note_nodes(state);
         self.note_links(state, now);
         let mut observed = BTreeMap::new();
@@ -65,6 +69,20 @@ impl Recurrences {
         if times.last().is_none_or(|last| at >= *last + SAME_FAILURE) {
             times.push(at);
         }
+    }
+
+    /// A worker process that is killed counts as a crash, although its task goes on.
+    fn note_oom_kills(&mut self, state: &State, now: Timestamp) {
+        let (before, mut counts) = (self.oom_kills.take(), BTreeMap::new());
+        for service in state.live_services().filter(|it| it.job.is_none()) {
+            for (task, count) in oom_kills(state, service) {
+                counts.insert(task, count);
+                if before.as_ref().is_some_and(|it| it.get(&task) < Some(&count)) {
+                    self.note((service.id.0, IncidentKind::Crashes), now);
+                }
+            }
+        }
+        self.oom_kills = Some(counts);
     }
 
     fn note_nodes(&mut self, state: &State) {

@@ -300,7 +300,8 @@ impl Window {
             history.requests >= SAMPLE.min(stored.old_requests) || history.errors >= OUTAGE_ERRORS;
         let (percent, past) = if !is_telling || stored.baseline == AnswerBaseline::Inherited {
             (stored.old_overdue_percent, figures(stored.old_requests, stored.old_errors))
-        } else if history.exceeded_by(history.requests / 100) >= LONG_POLL {
+        } else if history.overdue == 0 && history.exceeded_by(history.requests / 100) >= LONG_POLL {
+            // Older agents do not count the requests that wait.
             (100, history)
         } else {
             (100 * history.overdue / (history.requests + history.overdue + 1), history)

@@ -154,7 +154,7 @@ fn rare_brief_and_tolerated_errors_raise_no_alarm() {
         ("", |round| (0, u64::from(round % 48 == 1))),
         ("", |_| (98, 2)),
         ("", |round| if round % 40 < 2 { (0, 1) } else { (1, 0) }),
-        ("", |round| if round % 20 < 4 { (0, 50) } else { (50, 0) }),
+        ("", |round| if round % 70 < 4 { (0, 50) } else { (50, 0) }),
         ("error_rate=30%", |_| (40, 10)),
         ("error_duration=15m", BROKEN),
         ("error_rate=off", BROKEN),
@@ -186,6 +186,36 @@ fn third_crash_is_announced_and_a_new_version_ends_it() {
     site.expect_notice("web has crashed 3 times");
     edit(&mut site.world, new_image);
     site.run(60, IDLE);
+    site.expect_notice("RESOLVED");
+}
+
+#[test]
+fn outages_that_are_short_but_return_are_one_problem() {
+    let mut site = Site::new("");
+    let each_minute: Load = |round| if round <= 5 { (0, 50) } else { (50, 0) };
+    site.run(60, each_minute);
+    assert_eq!(site.messages, Vec::<String>::new());
+    site.run(60, each_minute);
+    site.expect_notice("requests");
+    for _ in 0..5 {
+        site.run(60, each_minute);
+        assert_ne!(site.status().health, ClusterHealth::Healthy);
+    }
+    site.run(120, GOOD);
+    site.expect_notice("RESOLVED");
+}
+
+#[test]
+fn third_oom_kill_of_a_worker_process_is_announced() {
+    let mut site = Site::new("");
+    for kills in 1..=4 {
+        let task = site.world.newest("web", 1);
+        site.world.describe(&task, |container| container.oom_kills = kills);
+        site.run(80, IDLE);
+        assert_eq!(site.status().health == ClusterHealth::Warning, kills >= 3);
+    }
+    site.expect_notice("for lack of memory 3 times");
+    site.run(300, IDLE);
     site.expect_notice("RESOLVED");
 }
 

@@ -25,6 +25,10 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<ClusterProblem
             let severity = if incident.is_stopped { Warning } else { found.severity };
             return ClusterProblem { topic: ProblemTopic::Requests, severity, ..found };
         }
+        if crate::progress::oom_kills(state, service).next().is_some() {
+            let what = format!("{name} has crashed or lost a process for lack of memory {figures}");
+            return worded(kind, incident, &what, remedy::for_memory(name));
+        }
         let failed = state.last_exit(service.id).map(|it| &**it);
         let why = failed.map(|it| format!(", last with {}", describe::failure(it)));
         let what = format!("{name} has crashed {figures}{}", why.unwrap_or_default());

@@ -12,6 +12,12 @@ use crate::diagnosis::describe::own_exit;
 /// The exit code after SIGKILL, which the kernel sends at the memory limit.
 const KILLED: i64 = 137;
 
+pub(super) fn for_memory(name: &str) -> String {
+    format!(
+        "If it ran out of memory, raise its limit: `swarmctl service update --limit-memory SIZE {name}`."
+    )
+}
+
 pub(super) fn for_failure(service: &Service, failed: Option<&Task>) -> String {
     let name = &service.spec.name;
     let read_log = format!("Read its log: `swarmctl logs {name}`.");
@@ -23,13 +29,16 @@ pub(super) fn for_failure(service: &Service, failed: Option<&Task>) -> String {
     if mentions(&["no space left"]) {
         "Free disk space on that host.".to_owned()
     } else if exit_code == Some(KILLED) && !was_stopped {
-        format!(
-            "If it ran out of memory, raise its limit: `swarmctl service update --limit-memory SIZE {name}`."
-        )
+        for_memory(name)
     } else if mentions(&["unhealthy container"]) {
         format!(
-            "Check the command and the start period of its health check, and its log: `swarmctl logs {name}`."
+            "Check the command and the start period of its health check, and its log: `swarmctl logs {name}`. \
+             If the check needs peers that are not healthy yet, set `x-not-ready-peers`."
         )
+    } else if mentions(&["overlapping ipv4", "pool overlaps"]) {
+        "A Docker network of that host has the same addresses. Remove it, or run `swarmctl stack rm` \
+         and deploy with another `subnet`."
+            .to_owned()
     } else if mentions(&["bind source path"]) {
         "Create that path on the hosts, or use a volume.".to_owned()
     } else if state == TaskState::Rejected && mentions(&["the device /"]) {

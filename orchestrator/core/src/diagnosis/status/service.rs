@@ -13,7 +13,7 @@ use super::{causes, problem, remedy, with_log};
 use crate::diagnosis::{describe, disruption, exclusive, explain, ports};
 use crate::english::{capital, counted, duration, few};
 use crate::one_shot::is_one_shot;
-use crate::progress::{Convergence, judge, warnings};
+use crate::progress::{Convergence, judge, unopened_port, warnings};
 use crate::released::level3;
 use crate::state::State;
 use crate::stateful::holds_data_or_identity;
@@ -87,6 +87,9 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
             cause: lost.map(|id| causes::key("node", id, causes::OUTAGE)).unwrap_or_default(),
             ..with_log(problem(severity, summary, remedy), failed)
         });
+    } else if let Some(port) = unopened_port(state, service).filter(|_| progress.wanted > 0) {
+        let remedy = "End the program that uses it, or publish another port.";
+        found.push(problem(Critical, format!("{name}: no node can open port {port}."), remedy));
     } else if let Some(why) = ports::closed(state, service).into_values().next() {
         let severity = if ports::reaches_nothing(state, service) { Critical } else { Warning };
         found.push(ClusterProblem {
