@@ -6,19 +6,25 @@ use crate::source::Sources;
 use crate::spec::{full_name, network, service_name};
 use crate::yaml::Node;
 
-/// The file and line of each service, volume and network, by words such as `service shop_web`.
+/// The file and line of each service, volume, network, secret and config, by words such as `service shop_web`.
 #[derive(Clone, Debug, Default)]
 pub struct Locations(BTreeMap<String, String>);
 
 impl Locations {
     pub(crate) fn of(stack: &str, file: &Node, sources: &Sources) -> Locations {
         let mut found = BTreeMap::new();
-        for section in ["services", "volumes", "networks"] {
+        for section in ["services", "volumes", "networks", "secrets", "configs"] {
             for (key, entry) in file.entries(section) {
                 let subject = match section {
                     "services" => format!("service {}", service_name(stack, key)),
-                    "volumes" => format!("volume {}", full_name(stack, key, Some(&entry.node))),
-                    _ => format!("network {}", network::name_of(stack, key, Some(&entry.node))),
+                    "networks" => {
+                        format!("network {}", network::name_of(stack, key, Some(&entry.node)))
+                    }
+                    _ => format!(
+                        "{} {}",
+                        section.trim_end_matches('s'),
+                        full_name(stack, key, Some(&entry.node))
+                    ),
                 };
                 let at = sources.locate(entry.key);
                 found.insert(subject, format!("{}:{}", at.file, at.line));

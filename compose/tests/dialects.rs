@@ -544,3 +544,41 @@ fn refusal_of_the_managers_gets_the_lines_of_what_it_names() {
     let ends = Vec::from_iter(told.lines().map(|it| &it[it.len() - 3..]));
     assert_eq!(ends, [":2)", ":4)", " no"]);
 }
+
+#[test]
+fn ports_without_an_address_get_the_host_binding_of_their_network() {
+    for (binding, expected) in [("127.0.0.1", "127.0.0.1"), ("0.0.0.0", "")] {
+        let loaded = stack(&format!(
+            "services: {{a: {{image: x, ports: ['80:80', '10.0.0.5:81:80']}}}}\nnetworks: {{default: \
+             {{driver_opts: {{com.docker.network.bridge.host_binding_ipv4: {binding}}}}}}}"
+        ));
+        let ports = loaded.stack.specs.services[0].endpoint_spec.iter().flat_map(|it| &it.ports);
+        assert_eq!(Vec::from_iter(ports.map(|it| &*it.host_ip)), [expected, "10.0.0.5"]);
+    }
+}
+
+#[test]
+fn config_that_is_a_script_can_be_run_in_a_plain_file() {
+    for (content, more, mode) in [
+        ("#!/bin/sh", "", 0o555),
+        ("# text", "", 0o444),
+        ("#!/bin/sh", ", deploy: {replicas: 1}", 0o444),
+    ] {
+        let loaded = stack(&format!(
+            "services: {{a: {{image: x, configs: [e]{more}}}}}\nconfigs: {{e: {{content: '{content}'}}}}"
+        ));
+        assert_eq!(container(&loaded, "a").configs[0].file.as_ref().map(|it| it.mode), Some(mode));
+    }
+}
+
+#[test]
+fn database_without_a_restart_policy_is_a_server_unless_it_runs_a_tool() {
+    for (command, ends) in
+        [("", false), ("--fsync=off", false), ("postgres -c a=b", false), ("psql", true)]
+    {
+        let command =
+            if command.is_empty() { String::new() } else { format!("command: {command}") };
+        let loaded = stack(&format!("services: {{db: {{image: 'postgres:14', {command}}}}}"));
+        assert_eq!(loaded.stack.specs.services[0].task_template.restart_policy.is_some(), ends);
+    }
+}

@@ -2,8 +2,9 @@
 //!
 //! A database gets a named volume when its container is created. Any other volume belongs to one
 //! container and is deleted with it, but its directory is first renamed into the volume of the
-//! successor. So no two containers share one, and none is left over. The same rename brings the
-//! database of a container from an older agent into its named volume.
+//! successor. So no two containers share one. The same rename brings the
+//! database of a container from an older agent into its named volume, and sets aside what a service
+//! of a plain Compose file has written if no successor has taken it.
 //!
 //! A volume that has given its data away is empty, so every step may be repeated.
 
@@ -15,8 +16,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use jiff::Timestamp;
 use model::Desired;
 use model::anonymous::{AnonymousVolume, of_container, with_volume};
-use model::spec::{Labels, STACK_LABEL};
-use model::storage::VolumeName;
+use model::spec::{DIALECT_LABEL, Labels, STACK_LABEL};
+use model::storage::{VolumeName, directory};
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::JobError;
 use serde_json::{Value, json};
@@ -24,7 +25,7 @@ use transport::client::encoded;
 
 use super::engine::Engine;
 use super::error::{Result, VolumeError, blocking, permanent, transient};
-use super::image_volumes::{first_use, first_use_file};
+use super::image_volumes::{first_use, first_use_file, written_by};
 use super::staging::remove_tree;
 use crate::engine::{Docker, labels};
 use crate::generations;
@@ -206,6 +207,33 @@ impl<'a> SlotVolumes<'a> {
         }
         Ok(())
     }
+}
+
+/// Moves what would be deleted with a container into named volumes. `docker compose` deletes none.
+pub(crate) async fn set_aside(
+    engine: &Arc<Docker>,
+    container: &str,
+) -> std::result::Result<(), JobError> {
+    let engine = Engine(engine.clone());
+    let own = engine.inspect(container).await.map_err(|it| it.0)?;
+    let label = |key: &str| own["Config"]["Labels"][key].as_str().map(str::to_owned);
+    let (Some(task), Some(_)) = (label(labels::NAME), label(DIALECT_LABEL)) else { return Ok(()) };
+    let volumes = of_container(&own);
+    let work = async {
+        let written = blocking(move || written_by(&own)).await?;
+        for volume in volumes.into_iter().filter(|it| written.contains(&it.path)) {
+            if volume.is_named() || directory(&volume.path).is_none() {
+                continue;
+            }
+            let path = volume.path.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+            let name = VolumeName(format!("{task}-left{path}"));
+            let to = engine.ensure(&name, &Labels::new()).await?;
+            tracing::info!(task, path = volume.path, volume = name.0, "anonymous volume set aside");
+            blocking(move || fill(volume.directory.as_ref(), &to)).await?;
+        }
+        Ok(())
+    };
+    work.await.map_err(|it: VolumeError| it.0)
 }
 
 fn is_running(container: &Value) -> bool {

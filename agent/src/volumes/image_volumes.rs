@@ -36,7 +36,7 @@ pub(super) fn first_use(container: &Value, directory: &str) -> Value {
 
 /// The engine copies the image's files with their times before it starts the container. The next
 /// container gets those again, so they do not count.
-fn written_by(container: &Value) -> io::Result<Vec<String>> {
+pub(super) fn written_by(container: &Value) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     for volume in of_container(container) {
         let times = first_use(container, &volume.directory);
@@ -47,7 +47,10 @@ fn written_by(container: &Value) -> io::Result<Vec<String>> {
             at(file.mtime(), file.mtime_nsec()) >= created
                 || at(file.ctime(), file.ctime_nsec()) > started
         };
-        if has_file(volume.directory.as_ref(), is_written)? {
+        let root = Path::new(&volume.directory);
+        // A crash may have left a volume without its directory.
+        let is_gone = !root.try_exists()? && root.parent().is_some_and(Path::is_dir);
+        if !is_gone && has_file(root, is_written)? {
             found.push(volume.path);
         }
     }

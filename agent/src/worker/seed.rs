@@ -78,7 +78,7 @@ pub(super) async fn apply(
                 "{text}; `x-copy: false` on the mount ends the updates"
             )));
         }
-        let holds_others = !matches!(first, Conflict::Found(_));
+        let holds_others = !matches!(first, Conflict::Found(_) | Conflict::Placeholder(_));
         let others = if holds_others {
             "; until then only configuration files there are updated"
         } else {
@@ -195,6 +195,10 @@ enum Conflict {
     InDatabase(PathBuf),
     #[error("{0} is not as in the project, and stays as this node has it")]
     Found(PathBuf),
+    #[error(
+        "{0} is empty in the project, and stays as this node has it; a line break would replace it"
+    )]
+    Placeholder(PathBuf),
 }
 
 /// What one task brings to a path.
@@ -306,6 +310,12 @@ fn merge(
         } else if found.is_some() && wanted.is_outdated() {
             // A rollback or an older checkout must neither undo the task's change nor fail.
             kept.push(Conflict::Found(path(name)));
+        } else if entry.kind == Kind::File
+            && entry.content.is_empty()
+            && found.as_ref().is_some_and(|it| *it != wanted.digest)
+        {
+            // Many guides say `touch acme.json`, which each checkout then has.
+            kept.push(Conflict::Placeholder(path(name)));
         } else if is_written || entry.kind != Kind::Directory && has_own_files(name) {
             conflicts.push(Conflict::Changed(path(name)));
         } else if is_of_database && !old.is_empty() {
@@ -426,6 +436,16 @@ mod tests {
         fn read(&self, name: &str) -> String {
             fs::read_to_string(self.path(name)).unwrap_or_else(|_| "-".to_owned())
         }
+    }
+
+    #[test]
+    fn empty_file_of_another_checkout_replaces_no_content() -> anyhow::Result<()> {
+        let host = Host::new();
+        host.merge("tls", &[("acme.json", "keys"), ("a", "1")], Stage::Start)?;
+        let found = host.merge("tls", &[("acme.json", ""), ("a", "2")], Stage::Start)?;
+        assert_eq!(found, [Conflict::Placeholder(host.path("tls/acme.json"))]);
+        assert_eq!([host.read("tls/acme.json"), host.read("tls/a")], ["keys", "2"]);
+        Ok(())
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, TaskStep};
 use model::NetworkId;
+use model::spec::DIALECT_LABEL;
 use model::spec::{Hook, NetworkAttachmentConfig};
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::JobError;
@@ -17,7 +18,7 @@ use super::{WorkerTools, observed};
 use crate::engine::create::{self, CreateInputs};
 use crate::engine::resources::{self, KnownTasks};
 use crate::engine::{ContainerState, Docker, EngineError, ImageRequest};
-use crate::volumes::anonymous::SlotVolumes;
+use crate::volumes::anonymous::{SlotVolumes, set_aside};
 use crate::volumes::data_directory;
 
 /// Why a step did not succeed.
@@ -158,6 +159,9 @@ async fn act(
         TaskStep::Remove { container } => {
             if let Some(container) = container {
                 tools.logs.finish(task).await;
+                if order().ok().is_none_or(|it| it.labels.contains_key(DIALECT_LABEL)) {
+                    set_aside(&tools.engine, container).await?;
+                }
                 engine.remove(container).await?;
             }
             tools.files.remove(task).map_err(|e| StepError::Unknown(error_chain(&e)))?;

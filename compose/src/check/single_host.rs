@@ -20,7 +20,7 @@ impl Check<'_> {
                     self.error(span, key, "this image runs only in a container of this name, which a task cannot have")
                         .help("deploy the `manual-install` file of Nextcloud AIO, or run this one with `docker compose`");
                 } else {
-                    self.warn(span, key, "through the Docker socket, no container has its `container_name`")
+                    self.warn(span, key, "through the Docker socket, no container has its `container_name`, so a log collector or other tool that selects by name finds nothing")
                         .help("select containers by the label `com.docker.swarm.service.name`; each node lists only its own");
                 }
             }

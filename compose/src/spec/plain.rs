@@ -2,9 +2,9 @@
 //!
 //! A service keeps the reading with which it was created, whatever its file gains or loses later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::spec::{DIALECT_LABEL, ServiceSpec};
+use model::spec::{ContainerSpec, DIALECT_LABEL, FileTarget, ServiceSpec};
 
 use super::{SpecSource, Specs, network};
 use crate::yaml::Node;
@@ -16,16 +16,24 @@ pub(crate) struct Readings {
     compose: ServiceSpec,
 }
 
-/// Compose clears the image's entry point, and leaves the ports of internal networks closed.
+/// Compose clears the image's entry point, leaves the ports of internal networks closed, and mounts
+/// a script that is a config or a secret with its own mode. Not every checkout has modes.
 pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<String, Readings> {
+    let configs = specs.configs.iter().map(|it| (&it.name, &it.data));
+    let files = configs.chain(specs.secrets.iter().map(|it| (&it.name, &it.data)));
+    let scripts = BTreeSet::from_iter(files.filter(|it| is_script(it.1)).map(|it| it.0));
     let found = source.file.entries("services").filter_map(|(key, entry)| {
         let clears = entry.node.get("entrypoint").is_some_and(Node::is_empty);
         let is_closed = has_closed_ports(source.file, &entry.node);
-        let name = (clears || is_closed).then(|| source.scoped(key))?;
+        let name = (clears || is_closed || !scripts.is_empty()).then(|| source.scoped(key))?;
         let swarm = specs.services.iter().find(|it| it.name == name)?.clone();
         let mut compose = swarm.clone();
-        for container in compose.task_template.container_spec.iter_mut().filter(|_| clears) {
-            container.command = vec![String::new()];
+        if let Some(container) = &mut compose.task_template.container_spec {
+            if clears {
+                container.command = vec![String::new()];
+            }
+            let runnable = targets(container).filter(|it| scripts.contains(it.0));
+            runnable.filter(|it| it.1.mode == 0o444).for_each(|it| it.1.mode = 0o555);
         }
         for endpoint in compose.endpoint_spec.iter_mut().filter(|_| is_closed) {
             endpoint.ports.clear();
@@ -35,12 +43,27 @@ pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<Strin
     found.collect()
 }
 
+fn is_script(base64: &str) -> bool {
+    let start = base64.as_bytes().get(..4).and_then(|it| data_encoding::BASE64.decode(it).ok());
+    start.is_some_and(|it| it.starts_with(b"#!"))
+}
+
+/// Its configs and secrets by name, with their files.
+fn targets(container: &mut ContainerSpec) -> impl Iterator<Item = (&String, &mut FileTarget)> {
+    let configs = container.configs.iter_mut().map(|it| (&it.config_name, &mut it.file));
+    let secrets = container.secrets.iter_mut().map(|it| (&it.secret_name, &mut it.file));
+    configs.chain(secrets).filter_map(|(name, file)| Some((name, file.as_mut()?)))
+}
+
 impl Readings {
     pub(super) fn apply(&self, spec: &mut ServiceSpec, as_compose: bool) {
         let chosen = if as_compose { &self.compose } else { &self.swarm };
         spec.endpoint_spec.clone_from(&chosen.endpoint_spec);
-        if let Some(container) = &mut spec.task_template.container_spec {
-            container.command = command(chosen).to_vec();
+        let containers = spec.task_template.container_spec.iter_mut();
+        for (own, chosen) in containers.zip(&chosen.task_template.container_spec) {
+            own.command.clone_from(&chosen.command);
+            own.configs.clone_from(&chosen.configs);
+            own.secrets.clone_from(&chosen.secrets);
         }
     }
 

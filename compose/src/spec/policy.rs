@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use model::spec::{
-    Dependency, DependencyCondition, Empty, Placement, PlacementPreference, Platform, Replicated,
-    ReplicatedJob, RestartPolicy, ServiceMode, SpreadOver, UpdateConfig,
+    ContainerSpec, Dependency, DependencyCondition, Empty, Placement, PlacementPreference,
+    Platform, Replicated, ReplicatedJob, RestartPolicy, ServiceMode, SpreadOver, UpdateConfig,
 };
 
 use super::{SpecSource, count, nanos, string};
@@ -94,8 +94,15 @@ impl<'a> OneShots<'a> {
         });
         // Set-up scripts have health checks too, or inherit the keys of their server.
         let may_be_script = has("command") || has("entrypoint");
+        let container = ContainerSpec {
+            image: string(service, "image"),
+            command: service.strings("entrypoint"),
+            args: service.strings("command"),
+            ..ContainerSpec::default()
+        };
         // Routes, scaling and the other extensions are for servers.
         has("ports")
+            || model::exclusive::is_server(&container)
             || (has("deploy") && service.entries("deploy").any(|(key, _)| key != "resources"))
             || (!may_be_script
                 && (has("expose") || has("x-probes") || has_check || self.checked.contains(name)))

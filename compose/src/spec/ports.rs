@@ -4,12 +4,16 @@ use std::net::IpAddr;
 
 use model::spec::{EndpointSpec, PortConfig, Protocol, PublishMode};
 
-use super::{network, string};
+use super::{SpecSource, network, string};
 use crate::yaml::Node;
 
+/// The option of a bridge network that binds the ports without an address of their own.
+const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
+
 /// How the service is reached from outside.
-pub(super) fn endpoint(node: &Node) -> EndpointSpec {
-    let mut ports: Vec<PortConfig> = node.mappings("ports").map(port).collect();
+pub(super) fn endpoint(source: &SpecSource<'_>, node: &Node) -> EndpointSpec {
+    let binding = default_address(source, node).unwrap_or_default();
+    let mut ports = Vec::from_iter(node.mappings("ports").map(|it| port(it, binding)));
     // The ingress could not reach the task, and would take the port from it.
     ports.retain(|it| it.publish_mode.is_host() || network::own_mode(node).is_none());
     ports.sort_by_key(|p| p.published_port);
@@ -20,13 +24,21 @@ pub(super) fn endpoint(node: &Node) -> EndpointSpec {
     }
 }
 
+/// An engine publishes through one of a container's networks, which depends on its version. So the
+/// binding of any counts: the other choice could open a port to the internet.
+fn default_address<'a>(source: &'a SpecSource<'_>, service: &Node) -> Option<&'a str> {
+    let networks = network::keys_of(service).filter_map(|it| source.definition("networks", it));
+    let mut bindings = networks.filter_map(|it| it.get("driver_opts")?.str(HOST_BINDING));
+    bindings.find(|it| *it != "0.0.0.0")
+}
+
 /// In its shortest spelling. An invalid one stays, so that the managers refuse it too.
-fn address(port: &Node) -> String {
-    let text = port.str("host_ip").unwrap_or_default();
+fn address(port: &Node, default: &str) -> String {
+    let text = port.filled("host_ip").map_or(default, |it| it.0);
     text.parse::<IpAddr>().map_or_else(|_| text.to_owned(), |address| address.to_string())
 }
 
-fn port(node: &Node) -> PortConfig {
+fn port(node: &Node, default_address: &str) -> PortConfig {
     let number = |key: &str| {
         node.get(key).and_then(Node::as_int).and_then(|n| u16::try_from(n).ok()).unwrap_or(0)
     };
@@ -45,7 +57,7 @@ fn port(node: &Node) -> PortConfig {
             Some("host") => PublishMode::Host,
             _ => PublishMode::Unset,
         },
-        host_ip: address(node),
+        host_ip: address(node, default_address),
         ..PortConfig::default()
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn service(
         mode: policy::mode(node),
         update_config: policy::update(deploy, "update_config"),
         rollback_config: policy::update(deploy, "rollback_config"),
-        endpoint_spec: Some(ports::endpoint(node)),
+        endpoint_spec: Some(ports::endpoint(source, node)),
         depends_on: policy::dependencies(source, node),
         ..ServiceSpec::default()
     }

@@ -263,6 +263,18 @@ pub fn may_start_server(container: &ContainerSpec) -> bool {
     first.is_none_or(|it| it.starts_with('-')) || programs(container).into_iter().any(may_be_server)
 }
 
+/// Whether it is a database's image that plainly runs its server.
+#[must_use]
+pub fn is_server(container: &ContainerSpec) -> bool {
+    /// With these a server's program does one thing and ends.
+    const ONE_OFF: [&str; 5] =
+        ["--repair", "--initialize", "--initialize-insecure", "--single", "--version"];
+    let command = || container.command.iter().chain(&container.args);
+    IMAGES.contains(&image_name(container))
+        && command().next().is_none_or(|it| it.starts_with('-') || SERVERS.contains(&base_name(it)))
+        && !command().any(|it| ONE_OFF.contains(&it.as_str()))
+}
+
 /// Whether it is Redis or a fork, and may save the last writes only as it shuts down.
 #[must_use]
 pub fn saves_on_exit(container: &ContainerSpec) -> bool {

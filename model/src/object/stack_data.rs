@@ -35,4 +35,7 @@ pub struct StackDirectory {
     /// No node had it, so it is filled and updated from the project.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub has_seed: bool,
+    /// The stack has only read it, so others may write to it.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub is_read_only: bool,
 }

@@ -143,15 +143,20 @@ pub(crate) fn unmet_at_start<'a>(
 
 /// Whether a slot of the service's current version has used up its attempts, or its update is paused.
 pub(crate) fn has_failed(state: &State, service: &Service) -> bool {
+    service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Paused)
+        || has_given_up(state, service)
+}
+
+/// Whether a slot of the service's current version has used up its attempts.
+pub(crate) fn has_given_up(state: &State, service: &Service) -> bool {
     let rollout = service.rollout.as_ref().map(|rollout| rollout.state);
-    rollout == Some(RolloutState::Paused)
-        || state.tasks_of(service.id).any(|task| {
-            // A rollout gives the slot the attempts of a new restart policy.
-            let stays = task.template == service.template || rollout != Some(RolloutState::Running);
-            matches!(task.waiting, Some(Reason::RestartsExhausted { .. }))
-                && stays
-                && is_current(service, task)
-        })
+    state.tasks_of(service.id).any(|task| {
+        // A rollout gives the slot the attempts of a new restart policy.
+        let stays = task.template == service.template || rollout != Some(RolloutState::Running);
+        matches!(task.waiting, Some(Reason::RestartsExhausted { .. }))
+            && stays
+            && is_current(service, task)
+    })
 }
 
 /// The service's dependencies and theirs, nearest first: an unchanged service passes the order on.

@@ -14,7 +14,7 @@ const EXCLUDED: &[(&str, &str)] = &[
         "token ls, whoami, oidc ls, audit, config ls, convert, node ps, node loss, \
          service ls, service ps, service logs, stack ls, stack services, \
          stack ps, stack diff, stack history, stack grants, status, ps, inspect, stats, \
-         port-forward, logs, events, explain, doctor, rollout status, repository ls, \
+         port-forward, events, doctor, rollout status, repository ls, \
          repository snapshots, notify ls, cluster status, top, job ls, secret ls, network ls, \
          network encryption status, ingress ls, ingress logs, ingress certificates, \
          volume snapshots, version, completion, dashboard",

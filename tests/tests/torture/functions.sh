@@ -21,6 +21,13 @@ retry() { # command...: for a minute
 # A digest, if there is one, is in the file.
 deploy() { swarmctl deploy "$1" -c "$1/compose.yml" --resolve-image never --timeout 150s "${@:2}"; }
 
+has_logged() { swarmctl logs "$1" | grep -F "$2"; } # service, text
+
+deploy_on_anonymous_volume() { # stack, path
+  echo "services: {app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: [$2], command: [sleep, '1000']}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
 deploy_on_volume() { # stack, service, volume
   echo "{volumes: {$3: {}}, services: {$2: {image: 'swarm-demo/python:1', init: true, volumes: ['$3:/data'],
     command: [sh, -c, 'date >>/data/starts; exec sleep 1000']}}}" >"../$1.yml"

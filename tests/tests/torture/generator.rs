@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     fn scripts() -> impl Iterator<Item = Script> {
-        (1..=100).map(|seed| generate(seed, 30))
+        (1..=200).map(|seed| generate(seed, 30))
     }
 
     #[test]

@@ -8,7 +8,6 @@ use model::automation::BACKUP;
 use model::object::Service;
 use model::routing::{Middleware, Route, host_matches};
 use model::spec::{NetworkAttachmentConfig, ServiceSpec, TaskSpec};
-use model::wire::mesh::MeshPorts;
 
 use super::allow_list::Needs;
 use super::ownership;
@@ -149,15 +148,10 @@ impl StackScope<'_> {
     fn ports(&self, needs: &mut Needs, spec: &ServiceSpec) {
         for port in published_ports(spec) {
             let (ingress, text) = (self.state.ingress_settings(), port.to_string());
-            let mut managers = self.state.managers().flat_map(|it| &it.manager_address);
             let is_ordinary = port >= FIRST_UNPRIVILEGED_PORT
                 && !API_PORTS.contains(&port)
-                && !managers.any(|it| it.ends_with(&format!(":{port}")))
                 && ![ingress.http_port, ingress.https_port].contains(&port)
-                && self.state.cluster().is_some_and(|it| {
-                    !(MeshPorts::below(it.data_path_port).control()..=it.data_path_port)
-                        .contains(&port)
-                });
+                && !self.state.connects_nodes(port);
             let is_own = self.is_own_where(|it| published_ports(&it.spec).any(|it| it == port));
             let is_own = is_own.or_else(|| self.is_reserved(GrantKind::Port, |it| it == text));
             if !is_own.unwrap_or(is_ordinary) {

@@ -2,16 +2,19 @@
 //! running migration.
 
 use model::object::Service;
-use model::spec::ServiceSpec;
+use model::spec::{DIALECT_LABEL, ServiceSpec};
 
-use crate::dependencies::{BlockedBy, blocked, has_failed};
+use crate::dependencies::{BlockedBy, blocked, has_failed, has_given_up};
 use crate::one_shot::{is_migration, is_running_migration};
 use crate::{State, port_check};
 
 /// Whether a deploy that changes these fields has to force a new template: the service is a migration
-/// that has failed, or its update is held by a failure of the last deploy.
+/// that has failed, `docker compose up` would start it again, or its update is held by a failure of
+/// the last deploy.
 pub(super) fn needs_retry(state: &State, service: &Service, fields: &[String]) -> bool {
+    let is_plain = service.spec.labels.contains_key(DIALECT_LABEL) && service.job.is_none();
     let is_stuck = (is_migration(state, service) && has_failed(state, service))
+        || (is_plain && has_given_up(state, service))
         || blocked(state, service).is_some_and(|blocked| blocked.cause == BlockedBy::Rollback);
     is_stuck && !fields.iter().any(|field| field.starts_with("TaskTemplate"))
 }

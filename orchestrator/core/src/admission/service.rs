@@ -14,7 +14,7 @@ use crate::diagnosis::describe::complete;
 use crate::refusal::{Refusal, both, refuse_any};
 use crate::released::level1;
 use crate::upgrade::Feature;
-use crate::volumes::{data_loss, former, shared_writers};
+use crate::volumes::{data_loss, former, image_volumes, shared_writers};
 use crate::{State, outcomes, port_addresses};
 
 /// What the update of a service may cost, and where it takes what the client has left out.
@@ -107,6 +107,7 @@ pub(super) fn keep_data(
     let mut losses =
         new.map(|new| data_loss::find(state, old, new, &|_, _| false)).unwrap_or_default();
     losses.retain(|it| !(it.is_dropped && may_drop));
+    refuse_any(&Vec::from_iter(new.and_then(|new| image_volumes::lost_by_stop(state, old, new))))?;
     refuse_any(&data_loss::describe(&[(old.spec.name.clone(), losses)]))
 }
 

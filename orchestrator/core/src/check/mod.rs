@@ -222,6 +222,10 @@ fn size(found: &mut Findings, what: &str, data: &str, limit: usize) {
     }
     let bytes = digits.len() * 3 / 4;
     if bytes == 0 || bytes >= limit {
-        found.problem(format!("{what} data must be larger than 0 and less than {limit} bytes"));
+        let way_out =
+            if bytes == 0 { "; a line break will do for one that is not used" } else { "" };
+        found.problem(format!(
+            "{what} data must be larger than 0 and less than {limit} bytes{way_out}"
+        ));
     }
 }

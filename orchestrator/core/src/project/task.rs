@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use model::ServiceId;
 use model::lifecycle::Desired;
-use model::object::{Node, Service, Task, Template, TemplateVersion};
-use model::spec::{Labels, TaskSpec};
+use model::object::{Node, Service, Slot, Task, Template, TemplateVersion};
+use model::spec::{ContainerSpec, DIALECT_LABEL, Labels, TaskSpec};
 use model::wire::orders::{Orders, TaskOrder};
 
 use super::expand::{expand, task_name};
@@ -53,6 +53,11 @@ impl TaskSource {
         if let Some(stack) = &template.stack {
             labels.insert(model::spec::STACK_LABEL.to_owned(), stack.clone());
         }
+        let keeps_volumes = crate::volumes::keeps_anonymous_volumes(service);
+        // The agent reads it from the container, when the order may be gone.
+        let dialect = service.spec.labels.get_key_value(DIALECT_LABEL);
+        let dialect = dialect.filter(|_| keeps_volumes && service.one_off.is_none());
+        labels.extend(dialect.map(|(key, value)| (key.clone(), value.clone())));
         TaskOrder {
             id: task.id,
             service: service.id,
@@ -69,7 +74,7 @@ impl TaskSource {
             host_ports: template.host_ports.clone(),
             labels,
             registry_auth: service.registry_auth.clone(),
-            keeps_volumes: crate::volumes::keeps_anonymous_volumes(service),
+            keeps_volumes,
             service_labels: if *has_templates {
                 service.spec.labels.clone()
             } else {
@@ -86,6 +91,9 @@ impl TaskSource {
         let mut spec = template.task.clone();
         if let Some(container) = &mut spec.container_spec {
             expand(&mut container.hostname, service, task, node);
+            if container.hostname.is_empty() {
+                container.hostname = self.lasting_hostname(container).unwrap_or_default();
+            }
             placeholders::in_env_and_mounts(container, |text| expand(text, service, task, node));
         }
         let spec = Arc::new(spec);
@@ -93,6 +101,25 @@ impl TaskSource {
             specs.insert((service.id, task.template), spec.clone());
         }
         spec
+    }
+
+    /// Under Compose a container keeps its host name through restarts, and RabbitMQ files its data by
+    /// it. A container with the Docker socket needs the default, by which it looks itself up.
+    fn lasting_hostname(&self, container: &ContainerSpec) -> Option<String> {
+        const MAX_LENGTH: usize = 63;
+        let Slot::Replica(number) = self.task.slot else { return None };
+        let is_wanted = self.service.spec.labels.contains_key(DIALECT_LABEL)
+            || model::exclusive::image_name(container) == "rabbitmq";
+        if !is_wanted
+            || self.task.attachments.is_empty()
+            || container.engine.as_ref().is_some_and(|it| !it.uts_mode.is_empty())
+            || container.mounts.iter().any(|it| it.source.ends_with("/docker.sock"))
+        {
+            return None;
+        }
+        let name = format!("{}-{number}", self.service.spec.name);
+        let name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+        Some(name[name.len().saturating_sub(MAX_LENGTH)..].trim_start_matches('-').to_owned())
     }
 
     /// The order, unless it equals that of `sent`. Most reports are settled without building one.

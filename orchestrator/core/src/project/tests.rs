@@ -283,3 +283,27 @@ fn starting_task_is_reachable_while_a_setup_container_does_not_wait_for_it() {
         assert_eq!((told.reachable().count(), told.serving().count()), (count, 0));
     }
 }
+
+#[test]
+fn task_of_a_plain_file_or_of_rabbitmq_has_the_host_name_of_its_slot() {
+    use model::spec::DIALECT_LABEL;
+
+    let socket = r#"{"Type":"bind","Source":"/run/docker.sock","Target":"/s"}"#;
+    for (label, image, mount, expected) in [
+        (DIALECT_LABEL, "app:1", "", "s-mq-1"),
+        (DIALECT_LABEL, "app:1", socket, ""),
+        ("other", "app:1", "", ""),
+        ("other", "rabbitmq:4", "", "s-mq-1"),
+    ] {
+        let mut world = TestCluster::with_workers(0);
+        network(&mut world, "near");
+        world.create(&format!(
+            r#"{{"Name":"s_mq","Labels":{{"{label}":"compose"}},"TaskTemplate":{{"ContainerSpec":
+                {{"Image":"{image}","Mounts":[{mount}]}},"Networks":[{{"Target":"near"}}]}}}}"#
+        ));
+        world.settle();
+        let order = &world.told("m1").tasks[&world.newest("s_mq", 1).id];
+        assert_eq!(order.spec.container_spec.as_ref().map(|it| &*it.hostname), Some(expected));
+        assert_eq!(order.labels.contains_key(DIALECT_LABEL), label == DIALECT_LABEL);
+    }
+}

@@ -6,6 +6,7 @@ use model::ServiceId;
 use model::object::{Node, Secret, Service};
 use model::routing::{self, IngressSecret, IngressSettings, RouteTable, RoutedService};
 use model::spec::{CURRENT_VERSION_LABEL, Labels, ServiceSpec, VERSION_OF_LABEL};
+use model::wire::mesh::MeshPorts;
 
 use super::State;
 
@@ -13,6 +14,15 @@ impl State {
     #[must_use]
     pub fn ingress_settings(&self) -> IngressSettings {
         IngressSettings::of(self.cluster().map_or(&Labels::new(), |cluster| &cluster.spec.labels))
+    }
+
+    /// Whether the managers, or the networks between nodes, use this port.
+    pub(crate) fn connects_nodes(&self, port: u16) -> bool {
+        let mut managers = self.managers().flat_map(|it| &it.manager_address);
+        managers.any(|it| it.ends_with(&format!(":{port}")))
+            || self.cluster().is_some_and(|it| {
+                (MeshPorts::below(it.data_path_port).control()..=it.data_path_port).contains(&port)
+            })
     }
 
     /// Whether the HTTP ingress serves a service with this spec.

@@ -5,6 +5,7 @@
 use model::NodeId;
 use model::anonymous::{AnonymousVolume, is_database};
 use model::object::{Service, Slot, Task, Template};
+use model::spec::{DIALECT_LABEL, ServiceSpec};
 
 use super::{Policy, mounts};
 use crate::State;
@@ -99,6 +100,21 @@ pub fn describe(task_name: &str, paths: &[String]) -> String {
          Copy the data out with `swarmctl cp`, mount a named volume at exactly that path, and put \
          the data back. If it is disposable, mount a tmpfs there"
     )
+}
+
+/// The refusal, if `new` scales a plain file's service to 0 and so parts it from its anonymous volumes.
+/// People do that for `docker compose stop`, which keeps them.
+pub(crate) fn lost_by_stop(state: &State, old: &Service, new: &ServiceSpec) -> Option<String> {
+    old.spec.labels.get(DIALECT_LABEL).filter(|_| crate::specs::replicas(new) == Some(0))?;
+    let kept = state.wanted_tasks(old.id).filter(|it| container(state, it).is_some());
+    let paths = kept.map(|it| paths(old, it)).find(|it| !it.is_empty())?;
+    let name = &old.spec.name;
+    Some(format!(
+        "scaling {name} to 0 would make it start again with an empty anonymous volume at {}. Copy the data out with \
+         `swarmctl cp`, mount a named volume there, and put the data back. If it is disposable: \
+         `swarmctl service update --replicas 0 --accept-data-loss {name}`",
+        paths.join(" and ")
+    ))
 }
 
 /// The task's volumes that stand for a directory, each with that directory. An engine ignores it

@@ -311,7 +311,7 @@ impl DryRun {
         }
     }
 
-    /// Records the writable paths that are new. Returns the place of each relative path.
+    /// Records the new paths whose content arises on the nodes. Returns the place of each relative path.
     fn record_new(
         &self,
         data: &mut StackData,
@@ -329,9 +329,13 @@ impl DryRun {
                     (same.map_or(since, |it| it.since), path)
                 }
             };
-            if writes_directory(mount) {
-                let new = StackDirectory { path: path.clone(), since, ..Default::default() };
+            let is_filled_there =
+                is_absent_on_client(mount) && place_of(&known, relative).is_none();
+            if writes_directory(mount) || is_filled_there {
+                let (path, is_read_only) = (path.clone(), true);
+                let new = StackDirectory { path, since, is_read_only, ..Default::default() };
                 let entry = data.directories.entry(relative.clone()).or_insert(new);
+                entry.is_read_only &= mount.read_only;
                 if !known.directories.contains_key(relative) && is_all_data(spec, mount) {
                     entry.since = None;
                 }
@@ -361,7 +365,7 @@ impl DryRun {
             .filter(|it| writes_directory(it))
             .map(|it| (project.absolute(&it.source), creates_source(it)))
             .collect();
-        for known in before.directories.values() {
+        for known in before.directories.values().filter(|it| !it.is_read_only) {
             if services.is_empty() || had.contains_key(&known.path) {
                 had.insert(known.path.clone(), known.since.is_none());
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{StackAction, StackChange, StackRequest};
 use model::object::{DeployOutcome, RollbackCause};
-use model::spec::{ConfigSpec, Labels, SecretSpec, ServiceSpec};
+use model::spec::{ConfigSpec, DIALECT_LABEL, Labels, SecretSpec, ServiceSpec};
 
 use super::{DeployOptions, Prune, stack_of};
 use crate::State;
@@ -93,11 +93,18 @@ impl DryRun {
         let request = self.files(stack, request, options.changed_files);
         let mut left: Vec<&ServiceSpec> = request.services.iter().collect();
         left.retain(|spec| !self.spared.contains(&spec.name));
-        // A network that was refused would be reported again, as missing, for each of its services.
+        let mut restarted = self.restarted(&left);
+        // What was refused would be reported again, as missing, for each of its services.
         let own = request.networks.iter().map(|network| &network.name);
         let refused = Vec::from_iter(own.filter(|name| self.state.network_named(name).is_none()));
         left.retain(|spec| {
             spec.effective_networks().iter().all(|it| !refused.contains(&&it.target))
+        });
+        let own = request.secrets.iter().map(|secret| &secret.name);
+        let refused = Vec::from_iter(own.filter(|name| self.state.secret_named(name).is_none()));
+        left.retain(|spec| {
+            let mut used = spec.task_template.container_spec.iter().flat_map(|it| &it.secrets);
+            used.all(|it| !refused.contains(&&it.secret_name))
         });
         // Static addresses are taken before any is allocated.
         left.sort_by_key(|spec| !spec.has_static_address());
@@ -107,12 +114,32 @@ impl DryRun {
             let login = container.and_then(|container| options.logins.for_image(&container.image));
             let is_new = self.state.service_named(&spec.name).is_none();
             let login = login.or_else(|| options.logins.stored_for(spec).filter(|_| is_new));
-            self.service(spec, login);
+            self.service(restarted.remove(&spec.name).as_ref().unwrap_or(spec), login);
         }
         self.withdraw_one_shots(self.context.now);
         self.remove_unused(stack, &request, prune);
         self.commands.append(&mut self.silent);
         request
+    }
+
+    /// By name: the specs that restart a plain file's services with a dependency that is replaced.
+    fn restarted(&self, specs: &[&ServiceSpec]) -> BTreeMap<String, ServiceSpec> {
+        let is_replaced = |name: &String| {
+            let mut trial = DryRun::new(&self.state, self.source, self.context);
+            specs.iter().filter(|it| it.name == *name).for_each(|it| trial.service(it, None));
+            let both = self.state.service_named(name).zip(trial.state.service_named(name));
+            both.is_some_and(|(old, new)| !new.is_current(old.template))
+        };
+        let found =
+            specs.iter().filter(|it| it.labels.contains_key(DIALECT_LABEL)).filter_map(|spec| {
+                let old = self.state.service_named(&spec.name)?;
+                spec.depends_on.iter().find(|it| it.restart && is_replaced(&it.service))?;
+                let mut spec = ServiceSpec::clone(spec);
+                spec.task_template.force_update =
+                    old.spec.task_template.force_update.wrapping_add(1);
+                Some((spec.name.clone(), spec))
+            });
+        found.collect()
     }
 
     /// Stores the request as the stack's next revision, unless it is what was deployed last.

@@ -66,13 +66,19 @@ impl DryRun {
                 let all = others
                     .iter()
                     .flat_map(|data| data.directories.iter().map(move |it| (data, it)));
-                let all = all.filter(|(_, (other, it))| overlaps((name, path), (other, &it.path)));
+                let all = all.filter(|(_, (other, it))| {
+                    !it.is_read_only && overlaps((name, path), (other, &it.path))
+                });
                 all.map(|(data, (_, it))| (data.stack.as_str(), it)).collect()
             };
             let writers = writers_of(&state, &path);
-            let old = before.directories.get(name).map(|it| it.path.as_str());
+            let old = before
+                .directories
+                .get(name)
+                .filter(|it| !it.is_read_only)
+                .map(|it| it.path.as_str());
             let is_used = writers.contains(stack.as_str())
-                || before.directories.values().any(|it| it.path == path);
+                || before.directories.values().any(|it| it.path == path && !it.is_read_only);
             let earlier = old.into_iter().chain(is_used.then_some(&*path)).flat_map(overlapping);
             let earlier =
                 earlier.filter(|(other, it)| writers_of(&state, &it.path).contains(other));

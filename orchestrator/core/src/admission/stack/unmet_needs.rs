@@ -15,6 +15,9 @@ use crate::node_filter::devices;
 use crate::plan::forecast;
 use crate::released::level3;
 
+/// Asks a backup tool with the Docker socket to stop the container while it copies.
+const STOP_LABEL: &str = "docker-volume-backup.stop-during-backup";
+
 /// `after` is `before` with the request's services.
 pub(super) fn problems(
     before: &State,
@@ -30,7 +33,42 @@ pub(super) fn problems(
     });
     let new = plain_services(before, request).filter_map(|it| after.service_named(&it.name));
     let new = new.filter(|it| before.service(it.id).is_none_or(|old| needs(old) != needs(it)));
-    absent.chain(lacking_room(after, &Vec::from_iter(new.map(AsRef::as_ref)), now)).collect()
+    let lacking = lacking_room(after, &Vec::from_iter(new.map(AsRef::as_ref)), now);
+    let others = [taken_ports(before, request), cold_backups(before, request)].concat();
+    absent.chain(lacking).chain(others).collect()
+}
+
+/// A container that another stops is replaced, so that one would copy the files of a running database.
+fn cold_backups(state: &State, request: &StackRequest) -> Vec<String> {
+    let is_marked = |spec: &ServiceSpec| {
+        spec.task_template.container_spec.iter().any(|it| it.labels.contains_key(STOP_LABEL))
+    };
+    let new = plain_services(state, request).filter(|spec| {
+        is_marked(spec) && state.service_named(&spec.name).is_none_or(|it| !is_marked(&it.spec))
+    });
+    Vec::from_iter(new.map(|it| {
+        format!(
+            "service {}: it would not stay stopped during the backup, because a stopped container \
+             is replaced. Use `x-backup: {{mode: stop}}` under `deploy` instead of the label {STOP_LABEL}",
+            it.name
+        )
+    }))
+}
+
+/// Ports that a service comes to publish, and that the cluster needs for itself.
+fn taken_ports(state: &State, request: &StackRequest) -> Vec<String> {
+    let published = |spec: &ServiceSpec| {
+        let ports = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
+        BTreeSet::from_iter(ports.map(|it| it.published_port))
+    };
+    let found = plain_services(state, request).flat_map(|spec| {
+        let old = state.service_named(&spec.name).map(|it| published(&it.spec));
+        let new = (&published(spec) - &old.unwrap_or_default()).into_iter();
+        new.filter(|it| state.connects_nodes(*it)).map(|port| {
+            format!("service {}: the cluster itself uses port {port}. Publish another", spec.name)
+        })
+    });
+    found.collect()
 }
 
 /// None while a node is away, which may have what they need.

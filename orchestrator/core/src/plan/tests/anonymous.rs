@@ -160,3 +160,17 @@ fn volume_that_a_renamed_database_mounts_by_name_is_not_anonymous() {
         on_w1(FeatureLevel::LATEST, &json!({"Name": "db", "TaskTemplate": task}).to_string());
     assert!(crate::volumes::recovery::unsaved::Census::of(&world.state).containers().is_empty());
 }
+
+#[test]
+fn service_of_a_plain_file_does_not_lose_its_volume_by_a_stop() {
+    for (label, is_refused) in [(model::spec::DIALECT_LABEL, true), ("other", false)] {
+        let world = on_w1(FeatureLevel::LATEST, &spec("blog:1", &json!({label: "compose"})));
+        let old = world.state.service_named("db").expect("there");
+        for replicas in [0, 2] {
+            let mut new = (*old.spec).clone();
+            new.mode = model::spec::ServiceMode::replicated(replicas);
+            let found = crate::volumes::image_volumes::lost_by_stop(&world.state, old, &new);
+            assert_eq!(found.is_some_and(|it| it.contains("/data")), is_refused && replicas == 0);
+        }
+    }
+}

@@ -1,6 +1,7 @@
 //! Tests of updates in dependency order, and of migrations.
 
 use model::api::{StackRequest, Verdict};
+use model::spec::DIALECT_LABEL;
 use model::{Desired, Millis, TaskState};
 use serde_json::{Value, json};
 
@@ -252,5 +253,45 @@ fn only_a_required_dependency_holds_an_update_while_its_node_is_down() {
         shop.submit(&services("web:2"));
         shop.world.advance(A_WHILE);
         assert_eq!(shop.running(), image);
+    }
+}
+
+/// `app` asks to be restarted with `db`, and is not restarted after a failure.
+fn app_and_db(db: u8, is_plain: bool) -> [Value; 2] {
+    let dialect = if is_plain { DIALECT_LABEL } else { "other" };
+    let labels = json!({dialect: "compose"});
+    let task = json!({"ContainerSpec": {"Image": "app:1"}, "RestartPolicy": {"Condition": "none"}});
+    let depends_on = json!([{"Service": "db", "Restart": true}]);
+    [
+        json!({"Name": "app", "Labels": labels, "TaskTemplate": task, "DependsOn": depends_on}),
+        json!({"Name": "db", "TaskTemplate": {"ContainerSpec": {"Image": format!("db:{db}")}}}),
+    ]
+}
+
+#[test]
+fn service_of_a_plain_file_restarts_once_with_its_dependency() {
+    for is_plain in [true, false] {
+        let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
+        let templates = [1, 1, 2, 2].map(|db| {
+            shop.submit(&app_and_db(db, is_plain));
+            shop.world.advance(A_WHILE);
+            assert_eq!(shop.running(), format!("app:1 db:{db}"));
+            shop.world.state.service_named("app").expect("there").template
+        });
+        let changes = Vec::from_iter(templates.windows(2).map(|it| it[0] != it[1]));
+        assert_eq!(changes, [false, is_plain, false]);
+    }
+}
+
+#[test]
+fn same_plain_file_starts_a_service_that_was_given_up() {
+    for (is_plain, expected) in [(true, "app:1 db:1"), (false, "db:1")] {
+        let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
+        shop.submit(&app_and_db(1, is_plain));
+        shop.world.kill("app", 1, 137);
+        shop.world.advance(A_WHILE);
+        assert_eq!(shop.running(), "db:1");
+        shop.submit(&app_and_db(1, is_plain));
+        assert_eq!(shop.running(), expected);
     }
 }

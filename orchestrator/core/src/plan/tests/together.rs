@@ -280,3 +280,29 @@ fn data_is_not_moved_away_from_a_path_that_its_service_reads() {
     let found = obstacles::find(&world.state, &spec).concat();
     assert!(found.contains("s_app uses /media, which w2 does not have"), "{found}");
 }
+
+#[test]
+fn plain_file_does_not_get_the_port_between_the_nodes() {
+    for (port, is_refused) in [(4789, true), (4790, false)] {
+        let mut world = cluster();
+        scan(&mut world, &[]);
+        let mut app = spec("s_app", &[], None);
+        app["Labels"][DIALECT_LABEL] = json!("compose");
+        let ports = json!([{"TargetPort": 80, "PublishedPort": port, "PublishMode": "host"}]);
+        app["EndpointSpec"] = json!({"Ports": ports});
+        let found = deploy(&mut world, &[app]);
+        assert_eq!(found.contains("itself uses port 4789"), is_refused, "{found}");
+        assert_eq!(found.is_empty(), !is_refused, "{found}");
+    }
+}
+
+#[test]
+fn plain_file_cannot_count_on_a_backup_tool_stopping_its_database() {
+    let mut world = cluster();
+    scan(&mut world, &[]);
+    let mut db = spec("s_db", &[], None);
+    db["Labels"][DIALECT_LABEL] = json!("compose");
+    db["TaskTemplate"]["ContainerSpec"]["Labels"] =
+        json!({"docker-volume-backup.stop-during-backup": "true"});
+    assert!(deploy(&mut world, &[db]).contains("x-backup"));
+}

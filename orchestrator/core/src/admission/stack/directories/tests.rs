@@ -485,3 +485,11 @@ fn relocation_to_content_that_no_node_has_is_refused() {
     refused(&world, &other, KEPT, "no node has /b/two/data");
     plan(&world, &other, COPIED).expect("a node has it");
 }
+
+#[test]
+fn directory_that_is_filled_on_the_node_stays_for_its_reader_and_is_open_to_writers() {
+    let mut world = deployed(&["./music:ro"]);
+    assert_changes_no_service(&mut world, &shop("/b/two", &["./music:ro"]), KEPT);
+    assert_eq!(deploy(&mut world, &request("loader", "/a/one", &["./music"]), None), "");
+    refused(&world, &shop("/a/one", &["./music"]), None, "stack loader keeps data");
+}
