@@ -124,6 +124,9 @@ fn body(order: &NetworkOrder, name: &str, owner: &str, mtu: u32) -> Value {
         "Options": {
             "com.docker.network.bridge.name": bridge_name(order.id),
             "com.docker.network.driver.mtu": mtu.to_string(),
+            // Engines 28.0 to 29.2 ignore the MAC address of a `network connect`, and fail it if the agent
+            // corrects that before they have announced theirs.
+            "com.docker.network.advertise_addr_nmsgs": "0",
         },
     })
 }
