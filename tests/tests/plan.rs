@@ -94,7 +94,9 @@ fn essence(inspected: &str) -> Result<Value> {
     ] {
         out.insert(key.to_owned(), config[key].clone());
     }
-    let of_tools = |key: &str| key.starts_with("com.docker.") || key.starts_with("swarmctl.");
+    let of_tools = |key: &str| {
+        ["com.docker.", "swarmctl.", "org.swarmctl."].iter().any(|it| key.starts_with(it))
+    };
     let labels = config["Labels"].as_object().into_iter().flatten();
     let labels: BTreeMap<_, _> = labels.filter(|(key, _)| !of_tools(key)).collect();
     out.insert("Labels".into(), json!(labels));

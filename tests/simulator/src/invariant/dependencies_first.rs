@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Slot, Task};
 use model::reason::Reason;
-use model::spec::{Availability, DependencyCondition, ModeKind};
+use model::spec::{Availability, Dependency, DependencyCondition, ModeKind};
 use model::{FeatureLevel, ServiceId, TaskState};
 use orchestrator_core::command::{AppliedEntry, Command, ObjectRef};
 use orchestrator_core::one_shot::is_migration;
@@ -20,7 +20,7 @@ pub(super) const DESCRIPTION: (&str, &str) = (
     "dependencies-first",
     "a slot that has never run starts only when its service's dependencies are met; \
      an update replaces no task before their current versions meet them, and no running migration; \
-     a restart does not wait for them",
+     a restart does not wait for them, and nothing for an optional one that is down with its nodes",
 );
 
 /// How far services have come after the entries that changed it, and which slots have ever run.
@@ -49,11 +49,13 @@ struct Come {
     started: bool,
     healthy: bool,
     completed: bool,
+    lost: bool,
 }
 
 impl Come {
-    fn reaches(self, condition: DependencyCondition) -> bool {
-        match condition {
+    fn meets(self, dependency: &Dependency) -> bool {
+        match dependency.condition {
+            _ if dependency.optional && self.lost => true,
             DependencyCondition::Started => self.started,
             DependencyCondition::Healthy => self.healthy,
             DependencyCondition::CompletedSuccessfully => self.completed,
@@ -127,7 +129,7 @@ pub(super) fn check(
             if seen.is_some() {
                 reached!();
             }
-            if seen.is_some_and(|(come, _)| !come.reaches(dependency.condition)) {
+            if seen.is_some_and(|(come, _)| !come.meets(dependency)) {
                 return Err(format!(
                     "task {} of {} is to start, and {} has not come so far ({:?})",
                     task.id, service.spec.name, other.spec.name, dependency.condition
@@ -163,7 +165,7 @@ fn update_waits(
         let other = state.service_named(&dependency.service);
         let Some((_, current)) = other.and_then(|other| known.at(other.id, base)) else { continue };
         reached!();
-        if !current.reaches(dependency.condition) {
+        if !current.meets(dependency) {
             return Err(format!("{} is updated before {}", service.spec.name, dependency.service));
         }
     }
@@ -206,7 +208,7 @@ fn note_runs<'t>(
 
 fn note(known: &mut DependencyProgress, state: &State, applied: &AppliedEntry, moves: &[TaskMove]) {
     note_runs(known, moves.iter().map(|moved| &moved.task), applied);
-    let touched: BTreeSet<ServiceId> = applied
+    let mut touched: BTreeSet<ServiceId> = applied
         .changes
         .iter()
         .filter_map(|change| match change.object {
@@ -214,6 +216,9 @@ fn note(known: &mut DependencyProgress, state: &State, applied: &AppliedEntry, m
             _ => change.task.as_ref().map(|place| place.service),
         })
         .collect();
+    if applied.changes.iter().any(|change| matches!(change.object, ObjectRef::Node(_))) {
+        touched.extend(known.come.keys());
+    }
     for id in touched {
         let service = state.service(id);
         // Progress is not tracked for a service without dependents.
@@ -222,7 +227,7 @@ fn note(known: &mut DependencyProgress, state: &State, applied: &AppliedEntry, m
             let current = if state.level() >= FeatureLevel::V3 {
                 come(state, service, &|task| is_as_wanted(service, task))?
             } else {
-                Come { started: true, healthy: true, completed: true }
+                Come { started: true, healthy: true, completed: true, lost: false }
             };
             Some((come(state, service, &|_| true)?, current))
         };
@@ -268,5 +273,21 @@ fn come(state: &State, service: &Service, counts: &dyn Fn(&Task) -> bool) -> Opt
             }),
         healthy: serves || so_many(begun, &|t| t.desired <= Desired::Running && runs(t)),
         completed: so_many(wanted, &|t| t.status.state == TaskState::Complete),
+        lost: is_lost(state, service),
     })
+}
+
+/// Each of its tasks is on a node that is down, or finds no node and has its past on such a one.
+fn is_lost(state: &State, service: &Service) -> bool {
+    let is_down = |node| state.node(node).is_some_and(|it| super::failover::is_down(it));
+    let wanted =
+        Vec::from_iter(state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running));
+    !wanted.is_empty()
+        && wanted.iter().all(|task| match task.waiting {
+            Some(Reason::NoSuitableNode { volumes_on, .. }) => {
+                volumes_on.is_some_and(is_down)
+                    || state.tasks_in(service.id, task.slot).any(|t| super::is_silent(state, t))
+            }
+            _ => super::is_silent(state, task),
+        })
 }

@@ -31,7 +31,7 @@ pub(super) fn is_silent(state: &State, task: &Task) -> bool {
     task.node.and_then(|id| state.node(id)).is_some_and(|node| is_down(node))
 }
 
-fn is_down(node: &Node) -> bool {
+pub(super) fn is_down(node: &Node) -> bool {
     matches!(node.status.state, NodeState::Down | NodeState::Disconnected)
 }
 
