@@ -4,7 +4,8 @@
 //! container and is deleted with it, but its directory is first renamed into the volume of the
 //! successor. So no two containers share one. The same rename brings the
 //! database of a container from an older agent into its named volume, and sets aside what a service
-//! of a plain Compose file has written if no successor has taken it.
+//! of a plain Compose file has written if its successor does not take it. A later container of the
+//! slot with the same image gets that back.
 //!
 //! A volume that has given its data away is empty, so every step may be repeated.
 
@@ -13,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use http::Method;
 use jiff::Timestamp;
 use model::Desired;
 use model::anonymous::{AnonymousVolume, of_container, with_volume};
@@ -32,6 +34,9 @@ use crate::generations;
 
 /// The end of a container and the start of its successor may both want to move a database.
 static DATABASES: Mutex<()> = Mutex::new(());
+
+/// On a volume that was set aside: its [`origin`].
+const ORIGIN_LABEL: &str = "swarmctl.set-aside-from";
 
 /// The anonymous volumes of one task's slot on this node.
 pub(crate) struct SlotVolumes<'a> {
@@ -120,7 +125,8 @@ impl<'a> SlotVolumes<'a> {
         let own = self.engine.inspect(container).await?;
         let volumes = of_container(&own);
         let named = self.with_names(volumes.iter().filter(|it| it.is_named()).map(|it| &it.path));
-        if volumes.is_empty() || own["State"]["Status"] != "created" {
+        let is_plain = self.order.labels.contains_key(DIALECT_LABEL);
+        if (volumes.is_empty() && !is_plain) || own["State"]["Status"] != "created" {
             return Ok(Some(named));
         }
         let others = self.others().await?;
@@ -128,10 +134,7 @@ impl<'a> SlotVolumes<'a> {
             let at_path = |other| {
                 Some((other, of_container(other).into_iter().find(|it| it.path == volume.path)?))
             };
-            // A start that failed has taken the data too.
-            let earlier = others.iter().filter_map(at_path).filter(|(other, it)| {
-                other["State"]["Status"] != "created" || first_use_file(&it.directory).exists()
-            });
+            let earlier = others.iter().filter_map(at_path).filter(|it| may_have_data(it.0, &it.1));
             let earlier = Vec::from_iter(earlier);
             if !volume.is_named() {
                 let service =
@@ -144,7 +147,11 @@ impl<'a> SlotVolumes<'a> {
                 });
                 if let Some((other, from)) = same.filter(|(other, _)| !is_running(other)) {
                     let used = first_use(other, &from.directory).to_string();
-                    blocking(move || pass_on(&from, &volume, &used)).await?;
+                    let to = volume.directory.clone();
+                    blocking(move || pass_on(from.directory.as_ref(), &to, &used)).await?;
+                }
+                if is_plain {
+                    self.take_back(&own, volume).await?;
                 }
             } else if self.order.database_volume(&volume.path).as_ref() == Some(&volume.name) {
                 if let Some((other, _)) = earlier.iter().find(|(other, _)| is_running(other)) {
@@ -159,7 +166,33 @@ impl<'a> SlotVolumes<'a> {
                 }
             }
         }
+        // Now, because a prune deletes them without asking the agent.
+        for other in others.into_iter().filter(|it| is_plain && !is_running(it)) {
+            let mut left = of_container(&other).into_iter().filter(|it| !it.is_named());
+            if left.all(|it| self.order.database_volume(&it.path).is_none()) {
+                set_aside_all(&self.engine, other).await?;
+            }
+        }
         Ok(Some(named))
+    }
+
+    /// Gives a new container the newest data that was set aside, unless it has got its predecessor's.
+    async fn take_back(&self, own: &Value, volume: AnonymousVolume) -> Result<()> {
+        let to = volume.directory;
+        if first_use_file(&to).exists() && has_entries(to.as_ref())? {
+            return Ok(());
+        }
+        // One that a user has mounted is theirs.
+        let label = format!("{ORIGIN_LABEL}={}", origin(own, &volume.path));
+        let filters = json!({"label": [label], "dangling": ["true"]}).to_string();
+        let listed = self.engine.get(&format!("/volumes?filters={}", encoded(&filters))).await?;
+        let created = |it: &&Value| it["CreatedAt"].as_str()?.parse::<Timestamp>().ok();
+        let newest = listed["Volumes"].as_array().into_iter().flatten().max_by_key(created);
+        let found = newest.and_then(|it| it["Name"].as_str().zip(it["Mountpoint"].as_str()));
+        let Some((name, from)) = found else { return Ok(()) };
+        let from = PathBuf::from(from);
+        blocking(move || pass_on(&from, &to, "null")).await?;
+        self.engine.find(Method::DELETE, &format!("/volumes/{}", encoded(name))).await.map(drop)
     }
 
     async fn keep_all(&self, container: &str) -> Result<()> {
@@ -216,24 +249,42 @@ pub(crate) async fn set_aside(
 ) -> std::result::Result<(), JobError> {
     let engine = Engine(engine.clone());
     let own = engine.inspect(container).await.map_err(|it| it.0)?;
-    let label = |key: &str| own["Config"]["Labels"][key].as_str().map(str::to_owned);
+    set_aside_all(&engine, own).await.map_err(|it| it.0)
+}
+
+async fn set_aside_all(engine: &Engine, container: Value) -> Result<()> {
+    let label = |key: &str| container["Config"]["Labels"][key].as_str();
     let (Some(task), Some(_)) = (label(labels::NAME), label(DIALECT_LABEL)) else { return Ok(()) };
-    let volumes = of_container(&own);
-    let work = async {
-        let written = blocking(move || written_by(&own)).await?;
-        for volume in volumes.into_iter().filter(|it| written.contains(&it.path)) {
-            if volume.is_named() || directory(&volume.path).is_none() {
-                continue;
-            }
-            let path = volume.path.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
-            let name = VolumeName(format!("{task}-left{path}"));
-            let to = engine.ensure(&name, &Labels::new()).await?;
-            tracing::info!(task, path = volume.path, volume = name.0, "anonymous volume set aside");
-            blocking(move || fill(volume.directory.as_ref(), &to)).await?;
-        }
-        Ok(())
-    };
-    work.await.map_err(|it: VolumeError| it.0)
+    let mut volumes = of_container(&container);
+    volumes.retain(|it| !it.is_named() && directory(&it.path).is_some());
+    volumes.retain(|it| may_have_data(&container, it));
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    let inspected = container.clone();
+    let written = blocking(move || written_by(&inspected)).await?;
+    for volume in volumes.into_iter().filter(|it| written.contains(&it.path)) {
+        let path = volume.path.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+        let name = VolumeName(format!("{task}-left{path}"));
+        let labels = Labels::from([(ORIGIN_LABEL.to_owned(), origin(&container, &volume.path))]);
+        let to = engine.ensure(&name, &labels).await?;
+        tracing::info!(task, path = volume.path, volume = name.0, "anonymous volume set aside");
+        blocking(move || fill(volume.directory.as_ref(), &to)).await?;
+    }
+    Ok(())
+}
+
+/// What two containers have in common if one may have the other's volume at this path.
+fn origin(container: &Value, path: &str) -> String {
+    let label = |key: &str| container["Config"]["Labels"][key].as_str().unwrap_or_default();
+    let slot = label(labels::NAME).rsplit_once('.').map_or("", |it| it.0);
+    let image = container["Image"].as_str().unwrap_or_default();
+    [label("com.docker.swarm.service.id"), slot, image, path].join(" ")
+}
+
+/// A start that failed has taken the data too.
+fn may_have_data(container: &Value, volume: &AnonymousVolume) -> bool {
+    container["State"]["Status"] != "created" || first_use_file(&volume.directory).exists()
 }
 
 fn is_running(container: &Value) -> bool {
@@ -262,17 +313,17 @@ fn in_use(orders: &Orders, other: &Value, path: &str) -> VolumeError {
 }
 
 /// Replaces the image's files in a new container's volume.
-fn pass_on(from: &AnonymousVolume, to: &AnonymousVolume, first_use: &str) -> io::Result<()> {
-    match has_entries(from.directory.as_ref()) {
+fn pass_on(from: &Path, to: &str, first_use: &str) -> io::Result<()> {
+    match has_entries(from) {
         Ok(true) => {}
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         // Empty, or just removed with its container.
         Ok(false) | Err(_) => return Ok(()),
     }
     let care = crate::disk::Care::Durable;
-    crate::disk::write(&first_use_file(&to.directory), first_use.as_bytes(), care)?;
-    remove_tree(to.directory.as_ref())?;
-    rename(from.directory.as_ref(), to.directory.as_ref())
+    crate::disk::write(&first_use_file(to), first_use.as_bytes(), care)?;
+    remove_tree(to.as_ref())?;
+    rename(from, to.as_ref())
 }
 
 /// Moves a database, unless `to` has content.
@@ -321,7 +372,7 @@ mod tests {
         });
         let has = |it: &AnonymousVolume, file| Path::new(&it.directory).join(file).exists();
         for _ in 0..2 {
-            pass_on(&old, &new, "{}")?;
+            pass_on(old.directory.as_ref(), &new.directory, "{}")?;
             assert!(has(&new, "old") && !has(&new, "new") && !has(&old, "old"));
         }
         fill(new.directory.as_ref(), named.directory.as_ref())?;

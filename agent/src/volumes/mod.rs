@@ -21,6 +21,7 @@ mod relay;
 mod restic;
 mod restore;
 mod retention;
+pub(crate) mod rivals;
 mod rsync;
 mod staging;
 mod stamper;

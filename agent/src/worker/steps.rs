@@ -19,7 +19,7 @@ use crate::engine::create::{self, CreateInputs};
 use crate::engine::resources::{self, KnownTasks};
 use crate::engine::{ContainerState, Docker, EngineError, ImageRequest};
 use crate::volumes::anonymous::{SlotVolumes, set_aside};
-use crate::volumes::data_directory;
+use crate::volumes::{data_directory, rivals};
 
 /// Why a step did not succeed.
 pub(super) enum StepError {
@@ -114,6 +114,7 @@ async fn act(
             let mut order = Cow::Borrowed(order()?);
             let named = SlotVolumes::of(engine, &order).inherit(orders, container).await?;
             let mounted = named.as_ref().unwrap_or(order.as_ref());
+            rivals::check(engine, mounted).await?;
             super::data_check::run(tools, orders, mounted).await?;
             super::bind_devices::check(engine, orders, mounted).await?;
             data_directory::check(engine, orders, mounted, container).await?;

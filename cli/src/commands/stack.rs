@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use model::api::{Service, StackReply};
-use model::spec::STACK_LABEL;
+use model::spec::{DIALECT_LABEL, STACK_LABEL};
 
 use super::access::grants;
 use super::common::ListOptions;
@@ -84,14 +84,13 @@ pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<Exit
         }
         StackCommand::Rm { stacks, detach, timeout } => {
             for stack in stacks {
-                if *detach {
-                    rm(client, stack).await?;
-                    continue;
-                }
                 // Their names are unavailable after the removal.
                 let services = services_of(client, stack).await?;
+                rm_dependents(client, stack, &services, *timeout).await?;
                 rm(client, stack).await?;
-                wait::until_stopped(client, &of_stack(stack), &services, *timeout).await?;
+                if !*detach {
+                    wait::until_stopped(client, &of_stack(stack), &services, *timeout).await?;
+                }
             }
         }
     }
@@ -134,6 +133,46 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
         table.row([stack.name, &stack.services.to_string()]);
     }
     listing.print(&stacks, |stack| stack.name, &table)
+}
+
+/// Stops the services of a plain file before those that they depend on, as `docker compose down` does.
+/// A worker puts its jobs back into the queue when it is told to stop.
+async fn rm_dependents(
+    client: &Client,
+    stack: &str,
+    services: &[Service],
+    timeout: Duration,
+) -> anyhow::Result<()> {
+    /// Beyond its own grace period. A task on a node that is down never stops.
+    const MARGIN: Duration = Duration::from_secs(25);
+    let mut left = services.to_vec();
+    loop {
+        let needs = |one: &Service, other: &Service| {
+            one.spec.labels.contains_key(DIALECT_LABEL)
+                && one.spec.depends_on.iter().any(|it| it.service == other.spec.name)
+        };
+        let (next, rest): (Vec<_>, Vec<_>) = left.iter().cloned().partition(|one| {
+            left.iter().any(|it| needs(one, it)) && !left.iter().any(|it| needs(it, one))
+        });
+        if next.is_empty() {
+            return Ok(());
+        }
+        if left.len() == services.len() {
+            // A removal that is refused must change nothing.
+            client.delete(&format!("/stacks/{}?dryRun=1", encoded(stack))).await?;
+        }
+        for service in &next {
+            client.delete(&format!("/services/{}", service.id)).await?;
+            println!("Removing service {}", service.spec.name);
+        }
+        let containers = next.iter().flat_map(|it| &it.spec.task_template.container_spec);
+        let grace = containers.filter_map(|it| it.stop_grace_period).max().unwrap_or(0);
+        let limit = timeout.min(Duration::from_nanos(grace.unsigned_abs()) + MARGIN);
+        if let Err(error) = wait::until_stopped(client, &of_stack(stack), &next, limit).await {
+            eprintln!("warning: {error}");
+        }
+        left = rest;
+    }
 }
 
 /// Removes a stack atomically: an object in use elsewhere blocks the removal.

@@ -97,3 +97,21 @@ async fn plan_refuses_more_than_a_log_entry_holds() {
     let done = world.run("deploy shop --plan").await;
     assert!(done.code == 1 && done.err.contains("at most 8 MiB"), "{done:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plain_stack_is_removed_dependents_first_or_not_at_all() {
+    let world = TestCluster::start(1);
+    let service =
+        |needs: &str| format!("{{image: 'demo/web:1', restart: always, depends_on: [{needs}]}}");
+    let [db, api, web] = ["", "db", "api"].map(service);
+    world.write("compose.yml", &format!("services: {{db: {db}, api: {api}, web: {web}}}"));
+    world.ok("deploy shop --verify 0s").await;
+    world.ok("service create -d --name guest --network shop_default demo/web:1").await;
+    assert_eq!(world.run("stack rm shop").await.code, 1);
+    assert_eq!(lines(&world.ok("service ls -q").await).len(), 4);
+    world.ok("service rm guest").await;
+    let done = world.run("stack rm shop").await;
+    let removed = Vec::from_iter(done.out.lines().filter_map(|it| it.split("service ").nth(1)));
+    assert_eq!(removed, ["shop_web", "shop_api", "shop_db"], "{done:?}");
+    assert!(done.err.contains("shop_api: stopped"), "{done:?}");
+}

@@ -112,7 +112,11 @@ fn networks(state: &State, found: &mut Findings, spec: &mut ServiceSpec) {
                     found.problem(format!("network {} is named twice", network.spec.name));
                 }
             }
-            None => found.problem(format!("network {} not found", attached.target)),
+            None => found.problem(format!(
+                "network {0} not found in the cluster; a host's bridge network does not count. \
+                 Create it: `swarmctl network create {0}`",
+                attached.target
+            )),
         }
     }
 }

@@ -31,7 +31,8 @@ fn every_problem_of_a_service_is_named_at_once_in_dockers_words() {
         ),
         (
             r#"{"Name":"x","TaskTemplate":{"ContainerSpec":{"Image":"i"},"Networks":[{"Target":"nonet"}]}}"#,
-            "network nonet not found",
+            "network nonet not found in the cluster; a host's bridge network does not count. \
+             Create it: `swarmctl network create nonet`",
         ),
         (
             r#"{"Name":"x","TaskTemplate":{"ContainerSpec":{"Image":"i","Secrets":[{"SecretID":"abc","SecretName":"abc"}]}}}"#,

@@ -35,7 +35,8 @@ impl TaskSource {
         let service = state.service(task.service)?.clone();
         let template = service.templates.get(&task.template)?.clone();
         let node = state.node(task.node?)?.clone();
-        let has_templates = has_templates(state, &template.task);
+        // The secrets of a removed service may go before its tasks do.
+        let has_templates = service.removed.is_none() && has_templates(state, &template.task);
         Some(TaskSource { task: task.clone(), service, template, node, has_templates })
     }
 

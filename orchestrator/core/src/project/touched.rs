@@ -167,6 +167,7 @@ impl SeenServices {
         let Some(before) = self.services.insert(id, now.clone()) else { return false };
         before.spec.name == now.spec.name
             && before.spec.labels == now.spec.labels
+            && before.removed == now.removed
             && before.registry_auth == now.registry_auth
     }
 }

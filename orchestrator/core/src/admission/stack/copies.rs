@@ -116,7 +116,7 @@ impl DryRun {
         let why = match writable.or_else(|| obstacle(state, stack, source)) {
             Some(why) => format!("{why}; {OPT_OUT}"),
             None if is_settled => return true,
-            None => match reason_for_host_path(state, source, used, mount) {
+            None => match reason_for_host_path(state, stack, source, used, mount) {
                 Some(why) => format!("{why}; {CHOOSE}"),
                 None => return true,
             },
@@ -229,6 +229,7 @@ pub(super) fn decoded_size(base64: &str) -> usize {
 /// Why a copy could break what works with the host's path.
 fn reason_for_host_path(
     state: &State,
+    stack: &str,
     source: &BindSource,
     used: &BindUse,
     mount: &Mount,
@@ -246,13 +247,21 @@ fn reason_for_host_path(
     }
     let project = mount.source.strip_suffix(in_project).unwrap_or(&mount.source);
     let is_below = |path: &str, above: &str| Path::new(path).starts_with(above);
-    let writes = |it: &Mount| {
-        let contains_source = is_below(&mount.source, &it.source) && is_below(&it.source, project);
-        !it.read_only && (contains_source || is_below(&it.source, &mount.source))
+    let overlaps = |path: &str| {
+        (is_below(&mount.source, path) && is_below(path, project)) || is_below(path, &mount.source)
     };
+    let writes = |it: &Mount| !it.read_only && overlaps(&it.source);
     let mut others = state.live_services().filter(|it| it.spec.name != used.service);
     if let Some(writer) = others.find(|it| it.spec.task_template.mounts().any(writes)) {
         return Some(format!("service {} writes to it", writer.spec.name));
+    }
+    // Its writer may be gone, as a certbot in a profile is after `stack rm`.
+    let has_data = |path: &String| {
+        state.volumes_named(&VolumeName(path.clone())).any(|it| it.content == VolumeContent::Data)
+    };
+    let mut recorded = state.stack_data(stack).into_iter().flat_map(|it| it.directories.values());
+    if recorded.any(|it| !it.is_read_only && overlaps(&it.path) && has_data(&it.path)) {
+        return Some("a service of this stack may have written to it".to_owned());
     }
     let old = state.old_nodes().next()?;
     Some(format!("{} runs an older swarmctl and would get no task", old.description.hostname))

@@ -430,3 +430,20 @@ fn files_replace_an_empty_directory_that_was_made_for_them() {
         assert_eq!(copy(&world).is_some(), is_copied);
     }
 }
+
+#[test]
+fn copy_does_not_hide_what_a_removed_stack_has_written() {
+    for (content, is_copied) in [(VolumeContent::Data, false), (VolumeContent::Empty, true)] {
+        let mut world = TestCluster::with_workers(0);
+        let writer = request("/a", &packed("1"), CopyPolicy::Written);
+        deploy_writable(&mut world, writer, OldPath::Missing).expect("valid");
+        world.settle();
+        report(&mut world, "m1", &[("m1", "/a/conf", content)]);
+        let removal = stack::remove(&world.state, "shop", Context::simulated(world.now));
+        let batch = removal.expect("valid").batch.expect("a change").into_batch();
+        assert!(world.entry(batch).responses.iter().all(Result::is_ok));
+        world.settle();
+        let warnings = deploy(&mut world, &auto("1"));
+        assert_eq!((copy(&world).is_some(), warnings.is_empty()), (is_copied, is_copied));
+    }
+}
