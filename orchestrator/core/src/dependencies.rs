@@ -192,6 +192,7 @@ fn obstacle(state: &State, service: &Service, dependency: &Dependency) -> Option
         Some(BlockedBy::Failure)
     } else if is_rolled_out(state, other, dependency.condition)
         || is_waived(state, dependency, other)
+        || has_started_before_its_loss(state, dependency, other)
     {
         None
     } else if has_failed(state, other) {
@@ -204,6 +205,14 @@ fn obstacle(state: &State, service: &Service, dependency: &Dependency) -> Option
 /// An optional dependency holds nothing back while it is down with its node.
 fn is_waived(state: &State, dependency: &Dependency, other: &Service) -> bool {
     dependency.optional && state.is_lost(other)
+}
+
+/// A worker with the app's image changes with each deploy, and must not block one while its node is down.
+fn has_started_before_its_loss(state: &State, dependency: &Dependency, other: &Service) -> bool {
+    dependency.condition == DependencyCondition::Started
+        && state.is_lost(other)
+        && !is_one_shot(state, other)
+        && has_reached(state, other, dependency.condition, |_| true)
 }
 
 /// Whether the service's current version has reached the condition.

@@ -2,9 +2,9 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use http::Response;
 use http::header::{HOST, LOCATION};
 use http::request::Parts;
+use http::{HeaderValue, Response, Uri};
 
 /// So many paths are remembered for a route. One may take the place of another.
 const SLOTS: usize = 64;
@@ -34,6 +34,7 @@ impl Answer {
         match (response.status().as_u16(), redirected_path(request, response)) {
             (400 | 403 | 404, _) => Answer::Refusal(from),
             _ if lacks_tls && leads_to_https(request, response) => Answer::Refusal(from),
+            _ if leads_to_loopback(request, response) => Answer::Refusal(from),
             (_, Some(path)) => {
                 // A loop that puts a prefix before every path never repeats one.
                 let grows = path.strip_suffix(own).is_some_and(|prefix| own.starts_with(prefix));
@@ -55,6 +56,17 @@ fn leads_to_https<B>(request: &Parts, response: &Response<B>) -> bool {
             let rest = location.as_bytes().strip_prefix(b"https://");
             rest.and_then(|it| it.split(|it| *it == b'/').next()) == Some(own.as_bytes())
         })
+}
+
+/// As an app does whose base URL is not set.
+fn leads_to_loopback<B>(request: &Parts, response: &Response<B>) -> bool {
+    let is_loopback = |header: Option<&HeaderValue>| {
+        let uri = header.and_then(|it| Uri::try_from(it.as_bytes()).ok()).unwrap_or_default();
+        matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]" | "0.0.0.0"))
+    };
+    response.status().is_redirection()
+        && is_loopback(response.headers().get(LOCATION))
+        && !is_loopback(request.headers.get(HOST))
 }
 
 /// Where a redirect leads, if that has the request's host and is no step from HTTP to HTTPS.
@@ -142,6 +154,20 @@ mod tests {
             assert!(!paths.is_dead_end(Answer::Refusal(hash("/wp-admin"))));
             assert_eq!(paths.is_dead_end(Answer::Refusal(hash("/"))), page == 0);
             paths.is_dead_end(Answer::Page(page));
+        }
+    }
+
+    #[test]
+    fn redirect_to_localhost_is_a_refusal_for_visitors_from_elsewhere() {
+        for (host, location, is_refusal) in [
+            ("a.org", "http://localhost:8000/", true),
+            ("a.org", "https://login.b.org/", false),
+            ("localhost:80", "http://localhost:8000/", false),
+        ] {
+            let request = http::Request::get("/").header(HOST, host).body(()).expect("valid");
+            let response = Response::builder().status(302).header(LOCATION, location).body(());
+            let answer = Answer::of(&request.into_parts().0, &response.expect("valid"), false);
+            assert_eq!(matches!(answer, Answer::Refusal(_)), is_refusal, "{host} {location}");
         }
     }
 

@@ -206,15 +206,17 @@ pub(super) fn excuses(
 }
 
 /// Whether the service is down with its node, and changes when that returns, as
-/// a worker with the app's image does. The deploy must have another change to show.
+/// a worker with the app's image does. The deploy must have another change to show, and one that
+/// visitors see if they would see this one.
 fn is_postponed(state: &State, revision: &StackRevision, service: &Service) -> bool {
     let mut changed = revision.terms.changed.iter().filter_map(|it| state.service_named(it));
+    let is_public = |it: &Service| state.is_routed(&it.spec) || !it.endpoint.ports.is_empty();
     state.is_lost(service)
         && service.meta.created_at < revision.at
         && !is_one_shot(state, service)
-        && !state.is_routed(&service.spec)
-        && service.endpoint.ports.is_empty()
-        && changed.any(|it| !state.is_lost(it) && !is_one_shot(state, it))
+        && changed.any(|it| {
+            !state.is_lost(it) && !is_one_shot(state, it) && (is_public(it) || !is_public(service))
+        })
 }
 
 /// Whether all replicas serve, but for those that only nodes that are down have room for.

@@ -92,7 +92,21 @@ impl State {
         limit > 0 && BTreeSet::from_iter(placed.map(|it| it.slot)).len() as u64 >= room
     }
 
-    /// How many replicas have no place only because nodes are down. None while
+    /// How many of the replicas that have served had their place on nodes that were removed since.
+    fn removed_places(&self, service: &Service, template: &Template) -> u64 {
+        let limit = replicas_per_node(template);
+        let served = service.last_served_spec().filter(|it| {
+            limit > 0
+                && it.task_template.placement == service.task().placement
+                && it.endpoint_spec == service.spec.endpoint_spec
+        });
+        let Some(replicas) = served.and_then(|it| crate::specs::replicas(it)) else { return 0 };
+        let requirements = TaskRequirements::of(self, template);
+        let nodes = self.nodes().filter(|it| requirements.selects(it)).count() as u64;
+        replicas.saturating_sub(limit.saturating_mul(nodes))
+    }
+
+    /// How many replicas have no place only because nodes are down or removed. None while
     /// its placement changes, or if no node is left.
     pub(crate) fn stranded_replicas(&self, service: &Service) -> u64 {
         let Some(template) = service.templates.get(&service.template) else { return 0 };
@@ -102,7 +116,8 @@ impl State {
         let limit = replicas_per_node(template);
         let mut used =
             self.wanted_tasks(service.id).filter_map(|it| service.templates.get(&it.template));
-        if self.index.down_nodes.is_empty()
+        let removed = self.removed_places(service, template);
+        if (self.index.down_nodes.is_empty() && removed == 0)
             || level3::judges_by_convergence(self)
             || used.any(|it| {
                 rules(&it.task) != rules(&template.task) || it.host_ports != template.host_ports
@@ -112,9 +127,9 @@ impl State {
         }
         let requirements = TaskRequirements::of(self, template);
         let [up, down] = [false, true].map(|down| {
-            let nodes = self
-                .nodes()
-                .filter(|it| is_down(it.status.state) == down && requirements.still_suits(it));
+            // People drain a node that has died.
+            let suits = |it| requirements.still_suits(it) || (down && requirements.selects(it));
+            let nodes = self.nodes().filter(|it| is_down(it.status.state) == down && suits(it));
             limit.saturating_mul(nodes.count() as u64)
         });
         // Volumes and resources set no such limit. They show in a lost slot that finds no other node.
@@ -134,7 +149,10 @@ impl State {
             homeless.extend(cut_off.map(|it| it.slot));
         }
         let replicas = crate::specs::replicas(&service.spec).unwrap_or(0);
-        let stranded = replicas.saturating_sub(up).min(down).max(homeless.len() as u64);
+        let stranded = replicas
+            .saturating_sub(up)
+            .min(down.saturating_add(removed))
+            .max(homeless.len() as u64);
         if stranded < replicas && (limit == 0 || up > 0) { stranded } else { 0 }
     }
 

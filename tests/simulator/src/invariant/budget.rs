@@ -97,6 +97,13 @@ pub(super) fn stranded(
             room += limit;
         }
     }
+    // And the places that its served replicas had on nodes that no longer exist for it.
+    let served = service.last_served_spec().and_then(|it| it.mode.replicated.as_ref()?.replicas);
+    let nodes =
+        state.nodes().filter(|node| placement.is_none_or(|it| violated(it, node).is_none()));
+    if limit > 0 {
+        lost += served.unwrap_or(0).saturating_sub(limit * nodes.count() as u64);
+    }
     let unplaced = || state.wanted_tasks(service.id).filter(|it| it.node.is_none());
     let homeless = unplaced().filter(|task| {
         state

@@ -68,6 +68,15 @@ pub(super) fn is_needed(failure: &Notice, open: &Notices, now: Timestamp) -> boo
         || open.values().any(|it| it.told_by.as_ref() == Some(&failure.key))
 }
 
+/// Whether a later deploy may have fixed what the notice tells of, but its answers are still in doubt.
+pub(super) fn awaits_verdict(state: &State, notice: &Notice) -> bool {
+    let services = notice.services.iter().filter_map(|id| state.service(*id));
+    let mut deploys = services.filter_map(|it| judged_by(state, it));
+    notice.critical
+        && notice.kind != "node"
+        && deploys.any(|it| start_of(state, &it) > Some(notice.at))
+}
+
 /// Whether the failure has such an open problem, or may yet get one.
 fn has_effect(
     failure: &Notice,

@@ -136,7 +136,8 @@ pub(super) fn current(
         causes::leave_to_first(&mut current.notices, open);
         current.notices.values_mut().for_each(|it| causes::name_change(it, &failed));
         let needed = failed.iter().filter(|it| causes::is_needed(it, open, now));
-        current.ongoing.extend(needed.map(|it| it.key.clone()));
+        let in_doubt = open.values().filter(|it| causes::awaits_verdict(state, it));
+        current.ongoing.extend(needed.copied().chain(in_doubt).map(|it| it.key.clone()));
     } else {
         for notice in current.notices.values_mut() {
             (notice.services, notice.outages, notice.cause) = Default::default();

@@ -230,8 +230,10 @@ pub(crate) fn affected_nodes(state: &State, node: &Node) -> BTreeSet<NodeId> {
 
 /// Lets the node's first critical problem have effects, besides its cuts.
 pub(super) fn mark_outage(of_node: &mut [ClusterProblem]) {
-    if let Some(first) = of_node.iter_mut().find(|it| it.severity == Critical && it.key.is_empty())
-    {
+    let may_cause = |it: &&mut ClusterProblem| {
+        it.key == OUTAGE || (it.severity == Critical && it.key.is_empty())
+    };
+    if let Some(first) = of_node.iter_mut().find(may_cause) {
         OUTAGE.clone_into(&mut first.key);
     }
 }

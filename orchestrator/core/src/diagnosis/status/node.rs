@@ -106,15 +106,18 @@ fn away(state: &State, node: &Node, now: Timestamp) -> Option<ClusterProblem> {
             let remedy = format!("{choice}: {}.", removal(state, node, data));
             problem(Warning, format!("{host} has left the cluster."), remedy)
         }
-        NodeState::Down => problem(
-            // A drained node is probably down on purpose.
-            if node.spec.availability == Availability::Drain { Warning } else { Critical },
-            format!("{host} has been down for {}.", duration(now.since(node.status.since))),
-            format!(
-                "{check} If it is gone for good: {}.",
-                removal(state, node, impact::only_copies_on(state, node.id))
-            ),
-        ),
+        NodeState::Down => ClusterProblem {
+            key: causes::OUTAGE.to_owned(),
+            ..problem(
+                // A drained node is probably down on purpose.
+                if node.spec.availability == Availability::Drain { Warning } else { Critical },
+                format!("{host} has been down for {}.", duration(now.since(node.status.since))),
+                format!(
+                    "{check} If it is gone for good: {}.",
+                    removal(state, node, impact::only_copies_on(state, node.id))
+                ),
+            )
+        },
     })
 }
 

@@ -291,6 +291,55 @@ fn app_with_a_replica_on_each_node_is_updated_while_one_is_dead() {
 }
 
 #[test]
+fn app_with_a_replica_on_each_node_is_updated_after_one_was_removed() {
+    for order in ["stop-first", "start-first"] {
+        let stack = |image, replicas: u64| {
+            let mut app = app(image);
+            app["Mode"] = json!({"Replicated": {"Replicas": replicas}});
+            app["TaskTemplate"]["Placement"] = json!({"MaxReplicas": 1});
+            app["UpdateConfig"] = json!({"Parallelism": 1, "Order": order});
+            [app]
+        };
+        let mut rig = Rig::of(TestCluster::with_workers(2)).deploy(&stack("one", 3)).done();
+        rig.world.silence("w2");
+        rig.world.advance(Millis::from_secs(60));
+        let (id, force) = (rig.world.node("w2"), crate::command::Force::Yes);
+        rig.world.client(crate::command::Command::RemoveNode { id, force }).expect("removed");
+        rig.world.advance(Millis::from_secs(60));
+        let rig = rig.deploy(&stack("two", 3)).done().deploy(&stack("three", 3)).done();
+        assert_eq!(rig.outcome(3), Some(DeployOutcome::Served));
+        let mut rig = rig.deploy(&stack("three", 4));
+        (0..60).for_each(|_| rig.tick());
+        assert_ne!(rig.outcome(4), Some(DeployOutcome::Served), "that never had room");
+    }
+}
+
+#[test]
+fn lost_service_with_a_port_is_postponed_only_if_another_such_gets_its_change() {
+    for is_public in [true, false] {
+        let stack = |image| {
+            let [mut web, mut admin] = [app(image), app(image)];
+            admin["Name"] = json!("admin");
+            admin["EndpointSpec"]["Ports"][0]["PublishedPort"] = json!(8081);
+            if !is_public {
+                web["EndpointSpec"] = json!({});
+            }
+            for (spec, host) in [(&mut web, "m1"), (&mut admin, "w1")] {
+                let constraint = format!("node.hostname=={host}");
+                spec["TaskTemplate"]["Placement"] = json!({"Constraints": [constraint]});
+            }
+            [web, admin]
+        };
+        let mut rig = Rig::of(TestCluster::with_workers(1)).deploy(&stack("one")).done();
+        rig.world.silence("w1");
+        rig.world.advance(Millis::from_secs(60));
+        let mut rig = rig.deploy(&stack("two"));
+        (0..100).for_each(|_| rig.tick());
+        assert_eq!(rig.outcome(2) == Some(DeployOutcome::Served), is_public);
+    }
+}
+
+#[test]
 fn label_and_its_rollback_need_no_dead_node_but_scaling_does() {
     let is_accepted = |rig: &mut Rig| {
         (0..40).for_each(|_| rig.tick());

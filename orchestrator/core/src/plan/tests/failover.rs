@@ -446,3 +446,21 @@ fn limit_for_each_node_excuses_no_replica_while_a_node_is_below_it() {
         assert_eq!(service.has_open_rollout(), is_paused, "{}", world.show("web"));
     }
 }
+
+#[test]
+fn dead_node_that_is_drained_blocks_no_update_and_stays_the_one_cause() {
+    let mut world = TestCluster::with_workers(2);
+    let limit = r#""Placement":{"MaxReplicas":1},"ContainerSpec""#;
+    world.create(&web(3).replace("\"ContainerSpec\"", limit));
+    world.advance(MINUTE);
+    silence_for(&mut world, MINUTE);
+    world.drain("w1");
+    world.update("web", |spec| spec.task_template.force_update += 1);
+    world.advance(MINUTE);
+    assert_eq!(state_of(&world, "web"), RolloutState::Completed, "{}", world.show("web"));
+    let status =
+        crate::diagnosis::status::assess(&world.state, &Default::default(), &[], None, world.now);
+    let causes = status.problems.iter().filter(|it| it.cause.is_empty());
+    assert_eq!(Vec::from_iter(causes.map(|it| &it.name)), ["w1"], "{status:?}");
+    assert_eq!(status.problems.len(), 2);
+}

@@ -232,16 +232,21 @@ fn rolled_back_migration_releases_nothing() {
 }
 
 #[test]
-fn only_a_required_dependency_holds_an_update_while_its_node_is_down() {
-    for (is_optional, image) in [(true, "web:2"), (false, "web:1")] {
+fn only_a_dependency_that_must_be_healthy_holds_an_update_while_its_node_is_down() {
+    for (condition, is_optional, image) in [
+        ("service_healthy", true, "web:2"),
+        ("service_healthy", false, "web:1"),
+        ("service_started", false, "web:2"),
+    ] {
         let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
         let services = |image: &str| {
             let task = |image: &str, host: &str| {
                 let constraints = [format!("node.hostname=={host}")];
                 json!({"ContainerSpec": {"Image": image}, "Placement": {"Constraints": constraints}})
             };
-            let on = json!({"Service": "cache", "Condition": "service_healthy", "Optional": is_optional});
-            let mut cache = json!({"Name": "cache", "TaskTemplate": task("cache:1", "w1")});
+            let on = json!({"Service": "cache", "Condition": condition, "Optional": is_optional});
+            let own = if condition == "service_started" { image } else { "cache:1" };
+            let mut cache = json!({"Name": "cache", "TaskTemplate": task(own, "w1")});
             cache["TaskTemplate"]["ContainerSpec"]["Mounts"] =
                 json!([{"Type": "volume", "Source": "data", "Target": "/d"}]);
             [cache, json!({"Name": "web", "TaskTemplate": task(image, "m1"), "DependsOn": [on]})]
