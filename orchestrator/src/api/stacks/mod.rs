@@ -13,7 +13,8 @@ use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use orchestrator_core::State;
 pub(super) use orchestrator_core::admission::stack::services_of;
 use orchestrator_core::admission::stack::{
-    self, ChangedFiles, DeployOptions, PathComparisons, Prune, StackPlan, no_such_stack, stack_of,
+    self, ChangedFiles, ComposeContainers, DeployOptions, PathComparisons, Prune, StackPlan,
+    no_such_stack, stack_of,
 };
 use orchestrator_core::admission::{Admitted, Refusal};
 use orchestrator_core::command::{AppliedEntry, ChangeKind, CommandError, ObjectKey};
@@ -76,6 +77,8 @@ pub(super) async fn deploy(
         accepts_data_loss: params.flag("acceptDataLoss"),
         prunes_files: params.flag("pruneFiles"),
         comparisons: compare_paths(&api, &name, &request).await?,
+        compose_containers: compose_containers(&api, &name, &request).await?,
+        is_dry_run: params.flag("dryRun"),
         prune: match params.text("prune") {
             "all" => Prune::All,
             _ if params.flag("prune") => Prune::Services,
@@ -121,6 +124,27 @@ async fn compare_paths(
         pairs[&node].iter().map(move |pair| (node, pair.old.clone())).zip(found)
     });
     Ok(answers.collect())
+}
+
+/// Asks the engines for a Compose project that the deploy would succeed.
+async fn compose_containers(
+    api: &Api,
+    name: &str,
+    request: &StackRequest,
+) -> ApiResult<ComposeContainers> {
+    let state = api.read().await?;
+    if stack::new_plain_services(&state, request).next().is_none() {
+        return Ok(ComposeContainers::new());
+    }
+    caller::current().authorizer(&state).deploy(name, request)?;
+    let filters = serde_json::json!({"label": [format!("com.docker.compose.project={name}")]});
+    let path = format!(
+        "/containers/json?all=1&filters={}",
+        transport::client::encoded(&filters.to_string())
+    );
+    let nodes = state.nodes().map(|it| it.id).collect();
+    let (found, _) = node_call::fetch(api.cluster(), &state, nodes, || NodeCall::get(&path)).await;
+    Ok(found.into_iter().collect())
 }
 
 pub(super) async fn remove(api: Api, Path(name): Path<String>, params: Params) -> ApiResult {

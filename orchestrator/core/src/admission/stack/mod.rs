@@ -6,6 +6,7 @@
 //! tried on a copy of the state first, so a dry run, a rejection and a deployment come from the
 //! same code, and nothing is written unless all of it can be.
 
+mod compose_project;
 mod copies;
 mod directories;
 mod dry_run;
@@ -36,6 +37,7 @@ use model::spec::{Labels, Project, STACK_LABEL};
 use model::storage::VolumeName;
 
 pub use super::versions::stack_of;
+pub use compose_project::{ComposeContainers, new_plain_services};
 pub(crate) use directories::may_be_replaced;
 pub use directories::{PathComparisons, paths_to_compare};
 pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
@@ -67,7 +69,9 @@ pub struct DeployOptions {
     pub changed_files: ChangedFiles,
     pub logins: Logins,
     pub comparisons: PathComparisons,
+    pub compose_containers: ComposeContainers,
     pub accepts_data_loss: bool,
+    pub is_dry_run: bool,
     /// Delivered files that the request lacks are deleted from writable mounts.
     pub prunes_files: bool,
 }
@@ -147,6 +151,7 @@ pub fn deploy(
         run.warnings.extend([routers.warnings, changes.warnings].concat());
     }
     run.refuse_withdrawn(state, name, &deployed);
+    run.succeed_project(state, name, &request, options);
     if !options.accepts_data_loss {
         run.keep_data(state, name, &deployed, &project);
         run.problems.extend(split_data::left_behind(state, &run.state, name, context.now));
