@@ -1,4 +1,4 @@
-//! Keeps a task from starting beside a container that does its job, but is no task.
+//! Rejects a task while a standalone container writes to the same data.
 //!
 //! A stack has the volumes of the Compose project of its name, which may still run on the host.
 

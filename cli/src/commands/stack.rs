@@ -49,7 +49,7 @@ pub enum StackCommand {
         /// Stack names
         #[arg(required = true)]
         stacks: Vec<String>,
-        /// Do not wait until the containers have stopped; --detach=false waits
+        /// Do not wait until the last containers have stopped; --detach=false waits
         #[arg(short, long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true,
             default_missing_value = "true", default_value = "true", value_name = "BOOL",
             hide_possible_values = true)]

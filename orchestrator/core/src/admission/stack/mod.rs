@@ -69,8 +69,10 @@ pub struct DeployOptions {
     pub changed_files: ChangedFiles,
     pub logins: Logins,
     pub comparisons: PathComparisons,
+    /// Of the nodes that have answered. They are asked only for [`new_plain_services`].
     pub compose_containers: ComposeContainers,
     pub accepts_data_loss: bool,
+    /// Only the plan is wanted, so a Compose project that still runs is a warning.
     pub is_dry_run: bool,
     /// Delivered files that the request lacks are deleted from writable mounts.
     pub prunes_files: bool,
