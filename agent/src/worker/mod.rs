@@ -14,6 +14,7 @@ mod processes;
 mod reports;
 mod seed;
 mod steps;
+mod stop_signal;
 mod watch;
 
 use std::collections::BTreeMap;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, TaskStep};
 use model::NetworkId;
+use model::exclusive::exclusive_mounts;
 use model::spec::DIALECT_LABEL;
 use model::spec::{Hook, NetworkAttachmentConfig};
 use model::wire::orders::{Orders, TaskOrder};
@@ -14,7 +15,7 @@ use transport::client::error_chain;
 
 use super::identity::ContainerIdentity;
 use super::seed::{self, Stage};
-use super::{WorkerTools, observed};
+use super::{WorkerTools, observed, stop_signal};
 use crate::engine::create::{self, CreateInputs};
 use crate::engine::resources::{self, KnownTasks};
 use crate::engine::{ContainerState, Docker, EngineError, ImageRequest};
@@ -146,6 +147,12 @@ async fn act(
             Ok(After::NotLooked)
         }
         TaskStep::Stop { container, grace } => {
+            if order().is_ok_and(|it| exclusive_mounts(&it.spec).next().is_some())
+                && let Some(state) = engine.inspect(container).await?
+                && let ContainerPhase::Running { pid, .. } = state.container.phase
+            {
+                stop_signal::pass_shell(container, pid);
+            }
             engine.stop(container, *grace).await?;
             Ok(After::Inspected(engine.inspect(container).await?))
         }
