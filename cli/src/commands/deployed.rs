@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::api::{IngressStatus, Progress, StackAction, StackReply};
+use model::api::{IngressRoute, IngressStatus, Progress, StackAction, StackReply};
 use model::exclusive::is_database;
 use model::object::DeployOutcome;
 use model::spec::ServiceSpec;
@@ -42,8 +42,8 @@ pub(super) async fn ensure_current(
     }
 }
 
-/// Adds the rollback command to the failure of a revision that has not served, unless the managers
-/// are going back already.
+/// Adds the rollback command to the failure of a revision that has not served, unless it is a
+/// rollback itself, or the managers are going back already.
 pub(super) async fn with_way_back(
     client: &Client,
     stack: &str,
@@ -77,6 +77,7 @@ pub(super) async fn with_way_back(
         it.newest
             && Some(it.revision) == reply.revision
             && it.outcome != Some(DeployOutcome::Served)
+            && it.rollback_to.is_none()
     });
     match revisions.iter().find(|it| it.rollback_target && has_failed) {
         Some(target) => anyhow::anyhow!(
@@ -143,14 +144,12 @@ pub(super) async fn print_urls(client: &Client, reply: &StackReply) {
             route.problems.iter().filter(|it| route.problem_before_update.as_ref() != Some(*it));
         warnings.extend(current.map(|problem| format!("{name}: route {rule}: {problem}")));
         for url in &route.urls {
-            lines.insert(if route.uncertified_urls.contains(url) {
-                let why = "it has no valid certificate (swarmctl ingress ls)";
-                format!("{name} is not ready at {url}: {why}")
-            } else {
-                format!("{name} is at {url}")
+            lines.insert(match why_not_ready(route, url) {
+                Some(why) => format!("{name} is not ready at {url}: {why}"),
+                None => format!("{name} is at {url}"),
             });
         }
-        if route.urls.is_empty() && route.problems.is_empty() {
+        if route.urls.is_empty() && route.problems.is_empty() && !route.down && !route.stopped {
             lines.insert(format!("{name} serves {rule}"));
         }
     }
@@ -160,11 +159,30 @@ pub(super) async fn print_urls(client: &Client, reply: &StackReply) {
     }
 }
 
+fn why_not_ready(route: &IngressRoute, url: &String) -> Option<&'static str> {
+    if route.stopped {
+        Some("it is scaled to 0")
+    } else if route.down {
+        Some("none of its tasks serves (swarmctl status)")
+    } else {
+        let why = "it has no valid certificate (swarmctl ingress ls)";
+        route.uncertified_urls.contains(url).then_some(why)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use model::api::UpdateStatus;
 
     use super::*;
+
+    #[test]
+    fn url_of_a_service_without_a_serving_task_is_not_ready() {
+        for (stopped, down) in [(false, false), (true, false), (false, true)] {
+            let route = IngressRoute { stopped, down, ..IngressRoute::default() };
+            assert_eq!(why_not_ready(&route, &"http://a".to_owned()).is_some(), stopped || down);
+        }
+    }
 
     #[test]
     fn rollback_after_a_migration_says_that_it_stays() {

@@ -43,6 +43,9 @@ pub struct IngressRoute {
     /// Its service is scaled to 0, and no request starts it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
+    /// Its service has tasks, and none of them serves.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub down: bool,
     /// One for each host that it names in full.
     #[serde(rename = "URLs", skip_serializing_if = "Vec::is_empty")]
     pub urls: Vec<String>,

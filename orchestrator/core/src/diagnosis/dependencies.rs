@@ -19,12 +19,9 @@ pub(super) fn problem(state: &State, service: &Service) -> Option<ClusterProblem
         return Some(ClusterProblem { severity, summary, remedy, ..ClusterProblem::default() });
     };
     let (name, other) = (&service.spec.name, &blocked.service);
-    let is_lost = state.service_named(other).is_some_and(|it| state.is_lost(it));
     let remedy = match blocked.cause {
-        BlockedBy::Condition(_) if is_lost => format!(
-            "If {name} works without {other}, give that dependency `required: false` and deploy again."
-        ),
-        BlockedBy::Condition(_) => format!("Details: `swarmctl explain {other}`."),
+        BlockedBy::Condition(_) => past_lost_node(state, service, &blocked)
+            .unwrap_or_else(|| format!("Details: `swarmctl explain {other}`.")),
         BlockedBy::Migration => {
             format!("If it hangs: `swarmctl service rm {other}`, then deploy again.")
         }
@@ -40,6 +37,21 @@ pub(super) fn problem(state: &State, service: &Service) -> Option<ClusterProblem
     let cause = failed.map(|it| causes::key("service", it.id, causes::TASKS)).unwrap_or_default();
     let topic = if failed.is_some() { ProblemTopic::HaltedUpdate } else { ProblemTopic::Other };
     Some(ClusterProblem { severity, summary, remedy, cause, topic, ..ClusterProblem::default() })
+}
+
+/// The way on if the awaited service is down with its node.
+pub(super) fn past_lost_node(
+    state: &State,
+    service: &Service,
+    blocked: &Blocked,
+) -> Option<String> {
+    let (name, other) = (&service.spec.name, &blocked.service);
+    let is_lost = state.service_named(other).is_some_and(|it| state.is_lost(it));
+    (is_lost && matches!(blocked.cause, BlockedBy::Condition(_))).then(|| {
+        format!(
+            "If {name} works without {other}, give that dependency `required: false` and deploy again."
+        )
+    })
 }
 
 /// Why the rollout waits for a node that is down, if it does, and the way out.

@@ -94,6 +94,10 @@ pub fn status(
                 .used_target()
                 .and_then(|(id, _)| state.service(id))
                 .is_some_and(|it| crate::specs::is_stopped(&it.spec)),
+            down: route.used_target().is_some_and(|(id, _)| {
+                state.wanted_tasks(id).next().is_some()
+                    && !state.wanted_tasks(id).any(|it| state.serves(it))
+            }),
             problems,
             urls: urls(route, &settings, |_| true),
             uncertified_urls: urls(route, &settings, |host| is_tls && !tls.is_valid_for(host)),

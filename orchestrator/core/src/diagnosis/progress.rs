@@ -85,7 +85,10 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         update: own_rollout(service).map(describe::update_status),
         canary: canary(service, notes),
         blocked: blocked
-            .map(|blocked| blocked.to_string())
+            .map(|blocked| match super::dependencies::past_lost_node(state, service, &blocked) {
+                Some(remedy) => format!("{blocked}. {remedy}"),
+                None => blocked.to_string(),
+            })
             .or_else(|| {
                 let (why, remedy) = super::dependencies::quorum(state, service)?;
                 Some(format!("{why}. {remedy}"))
@@ -200,12 +203,11 @@ fn answers(state: &State, service: &Service) -> Option<String> {
         return is_first.then(|| "the answers of a first deploy are not judged; `swarmctl status` reports server errors".to_owned());
     };
     let stack = service.spec.stack();
-    let is_behind_route = stack.is_some()
-        && !service.settings.is_scheduled
-        && !state.is_awaited(service)
-        && state.routed_services().any(|it| it.spec.stack() == stack);
-    let has_visitors =
-        is_behind_route || state.is_routed(&service.spec) || !service.endpoint.ports.is_empty();
+    let is_public = |it: &Service| state.is_routed(&it.spec) || !it.endpoint.ports.is_empty();
+    let has_visitors = is_public(service)
+        || !service.settings.is_scheduled
+            && !state.is_awaited(service)
+            && state.siblings(service).any(is_public);
     let revision =
         stack.and_then(|it| state.stack(it)?.newest()).filter(|it| it.at == rollout.started_at);
     let is_seen_by_routes =
