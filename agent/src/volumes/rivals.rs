@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use model::exclusive::exclusive_mounts;
-use model::spec::{DIALECT_LABEL, Mount};
+use model::spec::{DIALECT_LABEL, Mount, is_compose_container};
 use model::wire::orders::TaskOrder;
 use model::wire::volumes::JobError;
 use serde_json::{Value, json};
@@ -45,11 +45,10 @@ fn target(mount: &Mount) -> &str {
     mount.target.trim_end_matches('/')
 }
 
-/// Whether `docker compose` runs it for the same service of the same file.
+/// Whether `docker compose` runs it for the same service.
 fn is_twin(container: &Value, order: &TaskOrder) -> bool {
-    let label = |key: &str| container["Labels"][format!("com.docker.compose.{key}")].as_str();
-    let names = label("project").zip(label("service"));
-    names.is_some_and(|(project, service)| format!("{project}_{service}") == order.service_name)
+    let labels = serde_json::from_value(container["Labels"].clone()).unwrap_or_default();
+    order.stack.as_ref().is_some_and(|it| is_compose_container(&labels, it, &order.service_name))
 }
 
 /// A backup tool or a file manager has the data at another path, or only reads it.

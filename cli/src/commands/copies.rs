@@ -107,13 +107,10 @@ pub(super) fn with_copies(wanted: &StackRequest, changes: &[StackChange]) -> Sta
     let mut request = wanted.clone();
     for service in &mut request.services {
         let Some(container) = &mut service.task_template.container_spec else { continue };
-        let own = changes.iter().filter(|change| change.name == service.name);
-        for (target, secret) in own.filter_map(|change| change.copies.as_ref()).flatten() {
-            let mut uses = wanted.bind_sources.iter().flat_map(|it| &it.mounts);
-            let is_seed = uses.any(|it| {
-                (&it.service, &it.target, it.copy) == (&service.name, target, CopyPolicy::Written)
-            });
-            container.mount_copy(target, secret, is_seed);
+        for change in changes.iter().filter(|change| change.name == service.name) {
+            for (target, secret) in change.copies.iter().flatten() {
+                container.mount_copy(target, secret, change.seeds.contains(target));
+            }
         }
     }
     request

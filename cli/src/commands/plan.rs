@@ -209,10 +209,12 @@ impl CurrentObjects {
         for field in fields {
             let (before, after) = (at(&old, field), at(&new, field));
             let changes = differences(before, after, field, Lists::ByItem);
-            if changes.is_empty() {
+            // The managers count the restarts, so the request has no value for them.
+            if changes.is_empty() || field == "TaskTemplate.ForceUpdate" {
                 out.push(unknown(field.clone()));
+            } else {
+                out.extend(changes);
             }
-            out.extend(changes);
         }
         out
     }

@@ -17,6 +17,7 @@ const PREFERRED: &[(&str, &str)] = &[
     ("Labels.com.docker.stack.image", "image"),
     ("Mode.Replicated.Replicas", "deploy.replicas"),
     ("TaskTemplate.ContainerSpec.Mounts", "volumes"),
+    ("TaskTemplate.ForceUpdate", "forced restart"),
     ("TaskTemplate.Networks", "networks"),
     ("TaskTemplate.Placement.Platforms", "platform"),
 ];
@@ -142,7 +143,8 @@ mod tests {
             ("Labels.swarmctl.route.0.host", "deploy.x-routes.0.host"),
             ("Labels.swarmctl.node-timeout", "deploy.x-node-timeout"),
             ("Labels.tier", "deploy.labels.tier"),
-            ("TaskTemplate.ForceUpdate", "TaskTemplate.ForceUpdate"),
+            ("TaskTemplate.ForceUpdate", "forced restart"),
+            ("TaskTemplate.Runtime", "TaskTemplate.Runtime"),
         ] {
             assert_eq!(compose_key(field), key);
         }

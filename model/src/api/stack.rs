@@ -59,6 +59,9 @@ pub struct StackChange {
     /// For a service that `BindSources` names: the secret that replaces each copied mount, by target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copies: Option<BTreeMap<String, String>>,
+    /// The targets among those whose mounts stay, and are filled from the secret.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub seeds: Vec<String>,
 }
 
 /// What happens to an object of a stack.

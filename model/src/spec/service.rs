@@ -313,6 +313,15 @@ impl ServiceSpec {
 /// settings, which managers of 0.2.0 refuse from deployers unless they know them.
 pub const DIALECT_LABEL: &str = "org.swarmctl.dialect";
 
+/// Whether `docker compose up` has made a container with these labels for the service `name` of
+/// `stack`. Its project may have another name.
+#[must_use]
+pub fn is_compose_container(labels: &Labels, stack: &str, name: &str) -> bool {
+    let label = |key: &str| labels.get(&format!("com.docker.compose.{key}"));
+    label("oneoff").is_none_or(|it| it != "True")
+        && label("service").is_some_and(|it| format!("{stack}_{}", it.replace('.', "-")) == name)
+}
+
 /// The container label with the ports that its engine lists as exposed, such as `80/tcp,53/udp`.
 pub const EXPOSE_LABEL: &str = "org.swarmctl.expose";
 

@@ -1,5 +1,6 @@
 //! `/stacks`: deploys a stack atomically in one request, as [`stack`] plans it.
 
+mod inquiries;
 mod revisions;
 
 use std::collections::BTreeMap;
@@ -9,12 +10,10 @@ use axum::http::HeaderMap;
 use model::Millis;
 use model::api::{StackReply, StackRequest, StackSummary};
 use model::object::OperationKind;
-use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use orchestrator_core::State;
 pub(super) use orchestrator_core::admission::stack::services_of;
 use orchestrator_core::admission::stack::{
-    self, ChangedFiles, ComposeContainers, DeployOptions, PathComparisons, Prune, StackPlan,
-    no_such_stack, stack_of,
+    self, ChangedFiles, DeployOptions, Prune, StackPlan, no_such_stack, stack_of,
 };
 use orchestrator_core::admission::{Admitted, Refusal};
 use orchestrator_core::command::{AppliedEntry, ChangeKind, CommandError, ObjectKey};
@@ -26,13 +25,10 @@ use super::request::{JsonBody, Params, logins};
 use super::response::{ApiError, ApiResult, ok};
 use super::write::context;
 use super::{Api, caller, digests, impact, render};
-use crate::backend::node_call::{self, NodeCall};
 use crate::log::MAX_ENTRY;
 
 /// How often a deploy is replanned after concurrent writes.
 const MAX_ATTEMPTS: usize = 5;
-/// A node lists a volume within this time, which a script may have created just before its deploy.
-const LISTING_TIME: Millis = Millis::from_secs(3);
 
 pub(super) async fn list(api: Api) -> ApiResult {
     let state = api.read().await?;
@@ -76,8 +72,9 @@ pub(super) async fn deploy(
         logins: logins(&headers),
         accepts_data_loss: params.flag("acceptDataLoss"),
         prunes_files: params.flag("pruneFiles"),
-        comparisons: compare_paths(&api, &name, &request).await?,
-        compose_containers: compose_containers(&api, &name, &request).await?,
+        comparisons: inquiries::compare_paths(&api, &name, &request).await?,
+        compose_containers: inquiries::compose_containers(&api, &name, &request).await?,
+        engine_networks: inquiries::engine_networks(&api, &name, &request).await?,
         is_dry_run: params.flag("dryRun"),
         prune: match params.text("prune") {
             "all" => Prune::All,
@@ -100,51 +97,6 @@ pub(super) async fn deploy(
         Ok(plan)
     };
     run(&api, &name, &params, plan).await
-}
-
-/// Asks the nodes what a deploy from another checkout would leave behind.
-async fn compare_paths(
-    api: &Api,
-    name: &str,
-    request: &StackRequest,
-) -> ApiResult<PathComparisons> {
-    let state = api.read().await?;
-    if !stack::absent_volumes(&state, request).is_empty() {
-        tokio::time::sleep(LISTING_TIME.into()).await;
-    }
-    let pairs = stack::paths_to_compare(&state, name, request, context().now);
-    if !pairs.is_empty() {
-        caller::current().authorizer(&state).deploy(name, request)?;
-    }
-    let (nodes, call) =
-        (pairs.keys().copied().collect(), |node| NodeCall::post(COMPARE_PATHS, &pairs[&node]));
-    let (answers, _): (Vec<(_, Vec<PathComparison>)>, _) =
-        node_call::fetch_each(api.cluster(), &state, nodes, node_call::TIMEOUT, call).await;
-    let answers = answers.into_iter().flat_map(|(node, found)| {
-        pairs[&node].iter().map(move |pair| (node, pair.old.clone())).zip(found)
-    });
-    Ok(answers.collect())
-}
-
-/// Asks the engines for a Compose project that the deploy would succeed.
-async fn compose_containers(
-    api: &Api,
-    name: &str,
-    request: &StackRequest,
-) -> ApiResult<ComposeContainers> {
-    let state = api.read().await?;
-    if stack::new_plain_services(&state, request).next().is_none() {
-        return Ok(ComposeContainers::new());
-    }
-    caller::current().authorizer(&state).deploy(name, request)?;
-    let filters = serde_json::json!({"label": [format!("com.docker.compose.project={name}")]});
-    let path = format!(
-        "/containers/json?all=1&filters={}",
-        transport::client::encoded(&filters.to_string())
-    );
-    let nodes = state.nodes().map(|it| it.id).collect();
-    let (found, _) = node_call::fetch(api.cluster(), &state, nodes, || NodeCall::get(&path)).await;
-    Ok(found.into_iter().collect())
 }
 
 pub(super) async fn remove(api: Api, Path(name): Path<String>, params: Params) -> ApiResult {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use model::NodeId;
 use model::api::StackRequest;
-use model::spec::{DIALECT_LABEL, Labels, ServiceSpec};
+use model::spec::{DIALECT_LABEL, Labels, ServiceSpec, is_compose_container};
 use model::storage::directory;
 use serde::Deserialize;
 
@@ -13,13 +13,17 @@ use super::DeployOptions;
 use super::dry_run::DryRun;
 use crate::State;
 
-/// By node: the containers of the Compose project that has the stack's name.
+/// By node: the containers that are [`ComposeContainer::is_of`] a new service.
 pub type ComposeContainers = BTreeMap<NodeId, Vec<ComposeContainer>>;
 
 /// As an engine lists it.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ComposeContainer {
+    pub id: String,
+    /// Its policy is `always`, so the engine starts it again even if it was stopped. Lists lack that.
+    #[serde(skip)]
+    pub starts_with_engine: bool,
     labels: Labels,
     state: String,
     mounts: Option<Vec<MountPoint>>,
@@ -67,20 +71,24 @@ impl DryRun {
             let host = &node.description.hostname;
             for spec in new_plain_services(before, request) {
                 let own = Vec::from_iter(containers.iter().filter(|it| it.is_of(stack, spec)));
-                let runs = own.iter().any(|it| it.state == "running" && it.data().next().is_some());
                 // People look at the plan before they stop the project.
                 let list = if options.is_dry_run { &mut self.warnings } else { &mut self.problems };
-                list.extend(runs.then(|| {
-                    format!(
-                        "service {}: it still runs under Compose on {host}, and writes to its data. \
-                         Before the deploy, run `docker compose -p {stack} down` there",
-                        spec.name
-                    )
+                list.extend(own.iter().find_map(|it| {
+                    let when = match (&*it.state, it.starts_with_engine) {
+                        ("running" | "paused" | "restarting", _) => "still runs",
+                        (_, true) => "has `restart: always`, so after a reboot it runs again",
+                        _ => return None,
+                    };
+                    it.data().next()?;
+                    Some(format!(
+                        "service {}: it {when} under Compose on {host}, and writes to its data. \
+                         Before the deploy, run `docker compose -p {} down` there",
+                        spec.name,
+                        it.project()
+                    ))
                 }));
-                let is_mounted = |source| {
-                    spec.task_template.mounts().any(|it| Path::new(&it.source) == Path::new(source))
-                };
-                let left = own.iter().flat_map(|it| it.data()).filter(|it| !is_mounted(it.1));
+                let same = own.iter().filter(|it| it.project() == stack);
+                let left = same.flat_map(|it| it.data()).filter(|it| !is_mounted(spec, it.1));
                 let left = Vec::from_iter(left.map(|(path, source)| format!("{path} in {source}")));
                 if !left.is_empty() && !options.accepts_data_loss {
                     self.problems.push(format!(
@@ -96,12 +104,20 @@ impl DryRun {
     }
 }
 
+fn is_mounted(spec: &ServiceSpec, source: &str) -> bool {
+    spec.task_template.mounts().any(|it| Path::new(&it.source) == Path::new(source))
+}
+
 impl ComposeContainer {
-    fn is_of(&self, stack: &str, spec: &ServiceSpec) -> bool {
-        let label = |key: &str| self.labels.get(&format!("com.docker.compose.{key}"));
-        label("oneoff").is_none_or(|it| it != "True")
-            && label("service")
-                .is_some_and(|it| format!("{stack}_{}", it.replace('.', "-")) == spec.name)
+    /// Whether the service takes its place. In a project of another name, only if they share data.
+    #[must_use]
+    pub fn is_of(&self, stack: &str, spec: &ServiceSpec) -> bool {
+        is_compose_container(&self.labels, stack, &spec.name)
+            && (self.project() == stack || self.data().any(|it| is_mounted(spec, it.1)))
+    }
+
+    fn project(&self) -> &str {
+        self.labels.get("com.docker.compose.project").map_or("", String::as_str)
     }
 
     /// Each path in the container with its source.
@@ -135,17 +151,19 @@ mod tests {
             ("db", "exited", json!({"Name": "4f2a"}), "accept", ""),
             ("db", "running", json!({"Source": "/var/run/docker.sock"}), "", ""),
             ("web", "running", json!({"Name": "4f2a"}), "", ""),
+            ("db", "exited", json!({"Name": "shop_db"}), "always", "after a reboot"),
+            ("db", "running", json!({"Name": "shop_db"}), "renamed", "-p store down"),
+            ("db", "running", json!({"Name": "store_db"}), "renamed", ""),
         ] {
             let mut mount = mount;
             (mount["Destination"], mount["RW"]) = (json!("/db"), json!(true));
-            let labels = json!({"com.docker.compose.service": service});
-            let listed = json!([{"Labels": labels, "State": state, "Mounts": [mount]}]);
+            let project = if flag == "renamed" { "store" } else { "shop" };
+            let labels = json!({"com.docker.compose.service": service, "com.docker.compose.project": project});
+            let listed = json!({"Labels": labels, "State": state, "Mounts": [mount]});
+            let mut container: ComposeContainer = serde_json::from_value(listed).expect("listed");
+            container.starts_with_engine = flag == "always";
             let options = DeployOptions {
-                compose_containers: [(
-                    world.node("w1"),
-                    serde_json::from_value(listed).expect("a list"),
-                )]
-                .into(),
+                compose_containers: [(world.node("w1"), vec![container])].into(),
                 accepts_data_loss: flag == "accept",
                 is_dry_run: flag == "plan",
                 ..DeployOptions::default()

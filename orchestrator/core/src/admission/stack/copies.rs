@@ -95,9 +95,11 @@ impl DryRun {
     }
 
     /// Tells the client what became of its mounts.
-    pub(super) fn note_copies(&mut self, mut copies: Copies) {
+    pub(super) fn note_copies(&mut self, mut copies: Copies, seeds: &Seeds) {
         for change in self.changes.iter_mut().filter(|it| it.kind == ObjectKind::Service.name()) {
             change.copies = copies.remove(&change.name);
+            let own = seeds.iter().filter(|(service, _)| *service == change.name);
+            change.seeds = own.map(|(_, target)| target.clone()).collect();
         }
     }
 
@@ -174,7 +176,7 @@ fn keep_creating(state: &State, service: &str, mount: &mut Mount) {
     }
 }
 
-fn has_copy(state: &State, service: &str, target: &str) -> bool {
+pub(super) fn has_copy(state: &State, service: &str, target: &str) -> bool {
     let Some(service) = state.service_named(service) else { return false };
     // Beside a mount it is a seed.
     if service.task().mounts().any(|it| it.target == target) {

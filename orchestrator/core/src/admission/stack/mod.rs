@@ -10,6 +10,7 @@ mod compose_project;
 mod copies;
 mod directories;
 mod dry_run;
+mod engine_networks;
 mod files;
 mod kept_data;
 mod kept_files;
@@ -37,9 +38,10 @@ use model::spec::{Labels, Project, STACK_LABEL};
 use model::storage::VolumeName;
 
 pub use super::versions::stack_of;
-pub use compose_project::{ComposeContainers, new_plain_services};
+pub use compose_project::{ComposeContainer, ComposeContainers, new_plain_services};
 pub(crate) use directories::may_be_replaced;
 pub use directories::{PathComparisons, paths_to_compare};
+pub use engine_networks::{EngineNetworks, new_subnets};
 pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
 pub use unmet_needs::absent_volumes;
 pub use versions::ChangedFiles;
@@ -71,6 +73,8 @@ pub struct DeployOptions {
     pub comparisons: PathComparisons,
     /// Of the nodes that have answered. They are asked only for [`new_plain_services`].
     pub compose_containers: ComposeContainers,
+    /// They are asked only for [`new_subnets`].
+    pub engine_networks: EngineNetworks,
     pub accepts_data_loss: bool,
     /// Only the plan is wanted, so a Compose project that still runs is a warning.
     pub is_dry_run: bool,
@@ -139,7 +143,7 @@ pub fn deploy(
     }
     let copies = run.copy_mounts(name, &project, &mut request, &seeds);
     let deployed = run.deploy(name, &request, options);
-    run.note_copies(copies);
+    run.note_copies(copies, &seeds);
     // A service that was refused defines nothing, which would add false problems.
     if run.problems.is_empty() {
         let routers = label_routes::of_stack(state, &run.state);
@@ -154,6 +158,7 @@ pub fn deploy(
     }
     run.refuse_withdrawn(state, name, &deployed);
     run.succeed_project(state, name, &request, options);
+    run.problems.extend(engine_networks::overlaps(state, &request, &options.engine_networks));
     if !options.accepts_data_loss {
         run.keep_data(state, name, &deployed, &project);
         run.problems.extend(split_data::left_behind(state, &run.state, name, context.now));

@@ -14,7 +14,7 @@ use model::spec::{BindSource, BindUse, CopyPolicy, Mount, Project, ServiceSpec};
 use model::storage::VolumeName;
 use model::wire::agent_call::{OldPath, PathComparison};
 
-use super::copies::{OPT_OUT, find_mount, obstacle, runs_with};
+use super::copies::{OPT_OUT, find_mount, has_copy, obstacle, runs_with};
 use super::directories::{PathComparisons, are_nested, contains, holders, place_of};
 use super::dry_run::DryRun;
 use crate::State;
@@ -62,10 +62,9 @@ pub(super) fn candidates<'a>(
     let sources =
         request.bind_sources.iter().filter(|it| !it.data.is_empty() || !it.problem.is_empty());
     let uses = sources.flat_map(|source| source.mounts.iter().map(move |used| (source, used)));
-    let of_hosts = uses.filter(|(source, used)| {
+    let of_hosts = uses.filter(|(_, used)| {
         !(used.is_empty && is_relative(project, used))
-            && (used.copy == CopyPolicy::Written
-                || used.copy == CopyPolicy::Auto && source.data.is_empty())
+            && matches!(used.copy, CopyPolicy::Written | CopyPolicy::Auto)
     });
     let found = of_hosts.filter_map(|(source, used)| {
         let spec = request.services.iter().find(|it| it.name == used.service)?;
@@ -79,6 +78,13 @@ pub(super) fn candidates<'a>(
             Some(known) if known.since.is_none() && !mount.read_only => History::BeganEmpty,
             _ => return None,
         };
+        // A reader gets a copy, unless that would hide what was written to a delivered path.
+        if used.copy == CopyPolicy::Auto && !source.data.is_empty() {
+            let is_written = history == History::Seeded && is_used(state, &path);
+            if !is_written || has_copy(state, &used.service, &used.target) {
+                return None;
+            }
+        }
         let is_open = (!creates_source(mount) || !source.data.is_empty()) && !path.contains("{{");
         is_open.then_some(Candidate { source, used, spec, mount, path, history })
     });
@@ -192,7 +198,8 @@ impl DryRun {
         let all = candidates(state, data, project, request);
         let why_not = |it: &Candidate<'_>| {
             let only_read = || "it overlaps a writable mount, so remove its `:ro`".to_owned();
-            obstacle(state, &data.stack, it.source).or(it.mount.read_only.then(only_read))
+            let is_new_reader = it.mount.read_only && it.history != History::Seeded;
+            obstacle(state, &data.stack, it.source).or(is_new_reader.then(only_read))
         };
         let (mut seeded, others): (Vec<_>, Vec<_>) = all.iter().partition(|it| {
             why_not(it).is_none()

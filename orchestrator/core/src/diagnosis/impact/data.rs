@@ -158,7 +158,8 @@ fn describe(view: ServiceView<'_>, cause: Cause, data: &str) -> Impact {
         ),
         Cause::Anonymous => (
             format!("{name} will lose the data in its anonymous volumes: {data}."),
-            "Save it with `swarmctl cp`, and mount a named volume there. If it is disposable, \
+            "It starts empty, or with the older data that the same image has left on its node. \
+             Save the data with `swarmctl cp`, and mount a named volume there. If it is disposable, \
              mount a tmpfs there."
                 .to_owned(),
         ),

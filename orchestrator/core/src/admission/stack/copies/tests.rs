@@ -447,3 +447,25 @@ fn copy_does_not_hide_what_a_removed_stack_has_written() {
         assert_eq!((copy(&world).is_some(), warnings.is_empty()), (is_copied, is_copied));
     }
 }
+
+#[test]
+fn delivered_path_gets_the_projects_changes_after_it_has_become_read_only() {
+    let mut world = TestCluster::with_workers(0);
+    let writer = request("/a", &packed("1"), CopyPolicy::Written);
+    deploy_writable(&mut world, writer, OldPath::Missing).expect("valid");
+    world.settle();
+    report(&mut world, "m1", &[("m1", "/a/conf", VolumeContent::Data)]);
+    for content in ["2", "3"] {
+        let mut reader = auto(content);
+        let relative_mounts = [("web".to_owned(), ["/conf".to_owned()].into())].into();
+        let project = Project { directory: "/a".to_owned(), relative_mounts, ..Project::default() };
+        reader.project = Some(Box::new(project));
+        assert_eq!(deploy(&mut world, &reader), "");
+        let service = world.state.service_named("web").expect("deployed");
+        let container = service.task().container_spec.as_ref().expect("there");
+        let (mount, seed) = container.seeds().next().expect("a seed");
+        let seed = seed.secret().and_then(|it| world.state.secret(it)).expect("stored");
+        assert_eq!((mount.read_only, &seed.spec.data), (true, &packed(content)));
+        world.settle();
+    }
+}

@@ -1,0 +1,99 @@
+//! Asks the nodes what the plan of a deploy needs to know and the state does not have.
+
+use std::collections::BTreeMap;
+
+use model::api::StackRequest;
+use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
+use model::{Millis, NodeId};
+use orchestrator_core::State;
+use orchestrator_core::admission::stack::{
+    self, ComposeContainer, ComposeContainers, EngineNetworks, PathComparisons, new_plain_services,
+};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use transport::client::encoded;
+
+use crate::api::response::ApiResult;
+use crate::api::write::context;
+use crate::api::{Api, caller};
+use crate::backend::node_call::{self, NodeCall};
+
+/// A node lists a volume within this time, which a script may have created just before its deploy.
+const LISTING_TIME: Millis = Millis::from_secs(3);
+
+/// Asks the nodes what a deploy from another checkout would leave behind.
+pub(super) async fn compare_paths(
+    api: &Api,
+    name: &str,
+    request: &StackRequest,
+) -> ApiResult<PathComparisons> {
+    let state = api.read().await?;
+    if !stack::absent_volumes(&state, request).is_empty() {
+        tokio::time::sleep(LISTING_TIME.into()).await;
+    }
+    let pairs = stack::paths_to_compare(&state, name, request, context().now);
+    if !pairs.is_empty() {
+        caller::current().authorizer(&state).deploy(name, request)?;
+    }
+    let (nodes, call) =
+        (pairs.keys().copied().collect(), |node| NodeCall::post(COMPARE_PATHS, &pairs[&node]));
+    let (answers, _): (Vec<(_, Vec<PathComparison>)>, _) =
+        node_call::fetch_each(api.cluster(), &state, nodes, node_call::TIMEOUT, call).await;
+    let answers = answers.into_iter().flat_map(|(node, found)| {
+        pairs[&node].iter().map(move |pair| (node, pair.old.clone())).zip(found)
+    });
+    Ok(answers.collect())
+}
+
+/// Asks the engines for a Compose project that the deploy would succeed.
+pub(super) async fn compose_containers(
+    api: &Api,
+    name: &str,
+    request: &StackRequest,
+) -> ApiResult<ComposeContainers> {
+    let state = api.read().await?;
+    if new_plain_services(&state, request).next().is_none() {
+        return Ok(ComposeContainers::new());
+    }
+    caller::current().authorizer(&state).deploy(name, request)?;
+    let filters = json!({"label": ["com.docker.compose.project"]}).to_string();
+    let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
+    let mut found: BTreeMap<_, Vec<ComposeContainer>> = from_all(api, &state, &path).await;
+    for (node, containers) in &mut found {
+        containers
+            .retain(|it| new_plain_services(&state, request).any(|spec| it.is_of(name, spec)));
+        for container in containers {
+            let call = || NodeCall::get(&format!("/containers/{}/json", encoded(&container.id)));
+            let (inspected, _): (Vec<(_, Value)>, _) =
+                node_call::fetch(api.cluster(), &state, [*node].into(), call).await;
+            container.starts_with_engine =
+                inspected.iter().any(|it| it.1["HostConfig"]["RestartPolicy"]["Name"] == "always");
+        }
+    }
+    Ok(found)
+}
+
+/// Asks the engines which addresses they use themselves.
+pub(super) async fn engine_networks(
+    api: &Api,
+    name: &str,
+    request: &StackRequest,
+) -> ApiResult<EngineNetworks> {
+    let state = api.read().await?;
+    if stack::new_subnets(&state, request).next().is_none() {
+        return Ok(EngineNetworks::new());
+    }
+    caller::current().authorizer(&state).deploy(name, request)?;
+    Ok(from_all(api, &state, "/networks").await)
+}
+
+/// The answers of the engines that give one.
+async fn from_all<T: DeserializeOwned>(
+    api: &Api,
+    state: &State,
+    path: &str,
+) -> BTreeMap<NodeId, T> {
+    let nodes = state.nodes().map(|it| it.id).collect();
+    let (found, _) = node_call::fetch(api.cluster(), state, nodes, || NodeCall::get(path)).await;
+    found.into_iter().collect()
+}
