@@ -26,6 +26,10 @@ test-web: ## the web pages' tests, in a headless Chromium
 pictures: ## retakes the screenshots in docs/pictures, of a simulated cluster
 	@scripts/web.sh pictures
 
+.PHONY: docs
+docs: ## the manual as a site with search, in target/docs/site
+	@scripts/docs.sh
+
 .PHONY: build
 build: web ## the programs, optimised, under target/
 	$(CARGO) build --release $(PROGRAMS)

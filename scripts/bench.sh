@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures the shipped build beside its peers, then its parts alone. Needs root and an idle machine.
-# Prints the figures of docs/benchmarks.md and writes every sample to target/bench.json.
+# Prints the figures of docs/reference/benchmarks.md and writes every sample to target/bench.json.
 #
 #   scripts/bench.sh [--quick]   --quick: one short round, without losing hosts
 set -euo pipefail

@@ -113,7 +113,7 @@ Only this machine reaches those addresses. For a browser on another one:
 
 Order something, choose a card that is declined, and open "Trace and logs". Then:
 
-  . ${state#"$PWD/"}/env     points swarmctl and docker at this cluster; docs/shop.md has things to try
+  . ${state#"$PWD/"}/env     points swarmctl and docker at this cluster; docs/guides/shop.md has things to try
   make demo-chaos           five minutes of orders and faults, then an audit
   make demo-down            removes the three hosts
 EOT

@@ -15,7 +15,7 @@ swarmctl=$PWD/target/x86_64-unknown-linux-gnu/debug/swarmctl
 lab=docker-py
 about="api_swarm api_service api_secret api_config api_network api_healthcheck models_services models_swarm models_nodes
   models_networks models_resources api_client client errors"
-# Subnets are /20 when nobody says otherwise, on purpose: docs/migrating-from-swarm.md.
+# Subnets are /20 when nobody says otherwise, on purpose: docs/guides/migrating-from-swarm.md.
 known="test_init_swarm_custom_addr_pool_defaults"
 
 stop() { # message

@@ -18,8 +18,8 @@ ballast=${BALLAST:-0}
 [[ $ballast =~ ^(0|[1-9][0-9]*)$ ]] || die "BALLAST is a number of megabytes"
 bins=$(realpath -m "${BINS:-$(dirname "$0")/../target/x86_64-unknown-linux-gnu/debug}")
 cd "$(dirname "$0")/.."
-if awk '/^```/ { code = !code; next } code { print "        " $0 }' docs/backup-recipes.md | grep -vFxf specs/backups.yml; then
-  die "these lines of docs/backup-recipes.md are not in specs/backups.yml"
+if awk '/^```/ { code = !code; next } code { print "        " $0 }' docs/guides/backup-recipes.md | grep -vFxf specs/backups.yml; then
+  die "these lines of docs/guides/backup-recipes.md are not in specs/backups.yml"
 fi
 scripts/install-deps.sh tests
 [ -n "${BINS:-}" ] || cargo build --workspace --bins

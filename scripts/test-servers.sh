@@ -4,14 +4,14 @@
 #
 #   CASES   some of these, in this order [default: refusals,guide,pipeline,replace,recover,upgrade]
 #           refusals  what must stop `cluster up`, and an interrupted run
-#           guide     the commands of docs/getting-started.md, as printed
-#           pipeline  after the guide: the first two blocks of docs/pipelines.md
+#           guide     the commands of docs/guides/getting-started.md, as printed
+#           pipeline  after the guide: the first two blocks of docs/guides/pipelines.md
 #           replace   after the guide: the host with the data dies, and a new one takes its place
 #           recover   after the guide: every host dies, and a blank one recovers from the repository
 #           upgrade   from release 11aa27a under load, first to a broken package
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
 #           postgres  alone: each host of an app on specs/postgres-ha.yml dies and is replaced
-#           balancer  alone: the HAProxy file of docs/load-balancer.md, through a drain
+#           balancer  alone: the HAProxy file of docs/guides/load-balancer.md, through a drain
 #   BINS    the programs [default: the development build]
 #   DIST    what `make dist` has built, instead of BINS
 #   VM      1: the servers are virtual machines (scripts/qemu.sh); kvm or tcg: the same, with that as ACCEL

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that a lab with slow and lossy links keeps its leader, nodes and tasks (docs/lab.md).
+# Checks that a lab with slow and lossy links keeps its leader, nodes and tasks (docs/internals/lab.md).
 #
 #   [BINS=DIR] scripts/test-slow-links.sh [SECONDS]    default: 300
 #

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Takes over a real Docker Swarm on lab hosts (docs/migrating-from-swarm.md). Needs root.
+# Takes over a real Docker Swarm on lab hosts (docs/guides/migrating-from-swarm.md). Needs root.
 #
 #   [ONLY=swarm] [SHORT=1] [KEEP=1] [BINS=DIR] [MANAGERS=3] [LAB=NAME] [SUBNET=CIDR] scripts/test-takeover.sh
 #

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tests that need Debian's own kernel and systemd, in QEMU (docs/lab.md).
+# Runs the tests that need Debian's own kernel and systemd, in QEMU (docs/internals/lab.md).
 #
 #   [CASES=A,B] [BINS=DIR] [KEEP=1] scripts/test-vm.sh
 #

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs seeded commands and faults on lab hosts, and prints the judge's verdicts: docs/torture.md.
+# Runs seeded commands and faults on lab hosts, and prints the judge's verdicts: docs/internals/torture.md.
 #
 #   SEEDS    such as 7, 1-4 or 3,10-12 [default: four random ones, or with CI=true those of the commit]
 #   STEPS    for each seed [default: 40]

@@ -1,4 +1,4 @@
-# The recipes of docs/backup-recipes.md: dumps of databases, taken while they run.
+# The recipes of docs/guides/backup-recipes.md: dumps of databases, taken while they run.
 # The passwords are public, so deploy this only in a lab. scripts/images-backups.sh makes the images.
 #
 #   swarmctl repository add offsite URL --password-file password

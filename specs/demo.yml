@@ -104,7 +104,7 @@ services:
     deploy:
       <<: *deploy
       labels:
-        # Prometheus finds every task of it: requests by service and status (docs/metrics.md).
+        # Prometheus finds every task of it: requests by service and status (docs/reference/metrics.md).
         prometheus.io/scrape: "true"
 
   # Reads the cluster from the Docker API of the node it runs on, so it has to be on a manager.

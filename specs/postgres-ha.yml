@@ -1,5 +1,5 @@
 # PostgreSQL that survives the loss of one of three hosts. Patroni chooses the primary through etcd,
-# and HAProxy leads `db:5432` to it. docs/postgres-ha.md sets up the secrets and the repository.
+# and HAProxy leads `db:5432` to it. docs/guides/postgres-ha.md sets up the secrets and the repository.
 #
 #   swarmctl deploy ha -c specs/postgres-ha.yml --build
 #   swarmctl exec ha_pg.1 patronictl list

@@ -1,5 +1,5 @@
 # The whole sample shop: a saga over NATS, event sourcing in PostgreSQL, a gateway with login, traces
-# and alerts. `make demo-full` makes its images and secrets and deploys it; docs/shop.md explains it.
+# and alerts. `make demo-full` makes its images and secrets and deploys it; docs/guides/shop.md explains it.
 #
 #   SHOP_URL   where browsers reach the shop
 #   SHOP_API   the cluster's API, for Prometheus' discovery and the logs of a trace

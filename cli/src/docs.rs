@@ -9,7 +9,8 @@ fn root() -> PathBuf {
 /// The pages of the project, and the specs, whose comments hold commands.
 fn pages() -> Vec<PathBuf> {
     let mut pages = vec![root().join("README.md"), root().join("vagrant/README.md")];
-    for (folder, kind) in [("docs", "md"), ("specs", "yml")] {
+    let manual = ["docs", "docs/guides", "docs/concepts", "docs/reference", "docs/internals"];
+    for (folder, kind) in manual.map(|it| (it, "md")).into_iter().chain([("specs", "yml")]) {
         for entry in std::fs::read_dir(root().join(folder)).expect(folder).flatten() {
             if entry.path().extension().is_some_and(|is| is == kind) {
                 pages.push(entry.path());

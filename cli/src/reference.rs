@@ -1,5 +1,5 @@
-//! Keeps the lists of commands in `docs/cli.md` and of the client's variables in `docs/settings.md`
-//! up to date.
+//! Keeps `docs/reference/commands.md`, and the client's variables in
+//! `docs/reference/settings.md`, up to date.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,29 +11,64 @@ mod generated;
 
 const WRITE: &str = "cargo test -p swarmctl";
 
-/// Writes a row for each runnable command.
-fn rows(command: &Command, above: &str, text: &mut String) {
+/// Writes a section for each runnable command.
+fn sections(command: &Command, above: &str, text: &mut String) {
     for sub in command.get_subcommands().filter(|s| !s.is_hide_set() && s.get_name() != "help") {
-        let words = format!("{above} {}", sub.get_name()).trim().to_owned();
-        // Skip the arguments that every command has.
-        let is_own = |arg: &&Arg| {
-            !arg.is_positional()
-                && !arg.is_hide_set()
-                && !arg.is_global_set()
-                && arg.get_id() != "help"
-        };
-        let has_flags = sub.get_arguments().any(|arg| is_own(&arg));
+        let words = format!("{above} {}", sub.get_name());
         if sub.get_subcommands().next().is_none() || has_own_use(sub) {
-            let about = sub.get_about().map(ToString::to_string).unwrap_or_default();
-            let flags = if has_flags { " [flags]" } else { "" };
-            let line: Vec<String> = sub.get_positionals().map(positional).collect();
-            let line = line.iter().map(|word| format!(" {word}")).collect::<String>();
-            // clap separates paragraphs in `about` with newlines.
-            let about = about.replace('\n', " ");
-            let _ = writeln!(text, "| `{words}{flags}{line}` | {about} |");
+            let _ = write!(text, "\n## {words}\n\n{}", section(sub, &words));
         }
-        rows(sub, &words, text);
+        sections(sub, &words, text);
     }
+}
+
+fn section(command: &Command, words: &str) -> String {
+    let is_own = |arg: &&Arg| !arg.is_hide_set() && !arg.is_global_set() && arg.get_id() != "help";
+    let own = Vec::from_iter(command.get_arguments().filter(is_own));
+    let flags = if own.iter().all(|it| it.is_positional()) { "" } else { " [flags]" };
+    let operands = command.get_positionals().map(|it| format!(" {}", positional(it)));
+    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string);
+    let about = escaped(about.unwrap_or_default().trim_end_matches('.'));
+    let mut text = format!("`{words}{flags}{}`\n\n{about}.\n", operands.collect::<String>());
+    if !own.is_empty() {
+        text += &format!("\n{}", own.into_iter().map(item).collect::<String>());
+    }
+    if let Some(examples) = command.get_after_long_help().or(command.get_after_help()) {
+        let _ = write!(text, "\n```text\n{}\n```\n", examples.to_string().trim_end());
+    }
+    text
+}
+
+fn item(arg: &Arg) -> String {
+    let short = arg.get_short().map(|it| format!("-{it}, ")).unwrap_or_default();
+    let has_value = arg.get_action().takes_values();
+    let name = match arg.get_long() {
+        Some(_) => format!("{short}{arg}"),
+        None if arg.is_positional() => positional(arg),
+        None => arg.to_string(),
+    };
+    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let mut text = escaped(help.replace("\n\n", ". ").replace('\n', " ").trim_end_matches('.'));
+    let values = arg.get_possible_values();
+    let values = values.iter().filter(|it| !it.is_hide_set()).map(|it| it.get_name().into());
+    let defaults = arg.get_default_values().iter().map(|it| it.to_string_lossy());
+    let lists: [(&str, Vec<_>); 2] =
+        [("One of", values.collect()), ("Default:", defaults.collect())];
+    for (label, list) in lists.into_iter().filter(|it| has_value && !it.1.concat().is_empty()) {
+        let _ = write!(text, ". {label} `{}`", list.join("`, `"));
+    }
+    match text.trim_start_matches(". ").replace(".. ", ". ") {
+        text if text.is_empty() => format!("- `{name}`\n"),
+        text => format!("- `{name}`: {text}.\n"),
+    }
+}
+
+/// Help is plain text, but for its code spans.
+fn escaped(text: &str) -> String {
+    let parts = text.split('`').zip([true, false].into_iter().cycle());
+    let escape = |it: &str| it.replace('<', "\\<").replace('*', "\\*");
+    Vec::from_iter(parts.map(|(it, is_prose)| if is_prose { escape(it) } else { it.to_owned() }))
+        .join("`")
 }
 
 /// Whether a command with subcommands can also run by itself.
@@ -57,9 +92,9 @@ fn positional(arg: &Arg) -> String {
 fn the_reference_lists_every_command() {
     let mut command = crate::command();
     command.build();
-    let mut text = String::from("| command | does |\n|---|---|\n");
-    rows(&command, "", &mut text);
-    generated::keep("cli.md", "generated", &text, WRITE);
+    let mut text = String::new();
+    sections(&command, "swarmctl", &mut text);
+    generated::keep("reference/commands.md", "generated", &text, WRITE);
 }
 
 /// Collects the environment variables of a command's flags: those declared to clap and those
@@ -95,5 +130,5 @@ fn the_settings_list_every_variable_of_the_client() {
     for (name, (flag, about)) in found {
         let _ = writeln!(text, "| `{name}` | `{flag}` | {about} |");
     }
-    generated::keep("settings.md", "generated client", &text, WRITE);
+    generated::keep("reference/settings.md", "generated client", &text, WRITE);
 }

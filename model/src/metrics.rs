@@ -1,7 +1,7 @@
 //! Metric families, counters and histograms, and Prometheus' text format.
 //!
 //! A [`Family`] defines a metric and is the only place that names it: the page of a program, the
-//! list in `docs/metrics.md` and the tests of alert rules all come from the same tables. A [`Page`]
+//! list in `docs/reference/metrics.md` and the tests of alert rules all come from the same tables. A [`Page`]
 //! is what is scraped. [`Counters`] and [`Histograms`] accumulate values at run time; nothing here
 //! reads a clock.
 //!

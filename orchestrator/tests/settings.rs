@@ -1,4 +1,4 @@
-//! `docs/settings.md` has every flag of a manager.
+//! `docs/reference/settings.md` has every flag of a manager.
 
 #[path = "../../tests/src/flags.rs"]
 mod flags;
@@ -11,5 +11,5 @@ fn the_page_has_every_flag_of_a_manager() {
         std::process::Command::new(env!("CARGO_BIN_EXE_orchestrator")).arg("--help").output();
     let help = String::from_utf8(output.expect("it runs").stdout).expect("a text");
     let write = "cargo test -p orchestrator --test settings";
-    generated::keep("settings.md", "generated manager", &flags::table(&help), write);
+    generated::keep("reference/settings.md", "generated manager", &flags::table(&help), write);
 }

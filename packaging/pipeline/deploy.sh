@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Deploys a stack from a pipeline, over ssh or over TLS. docs/pipelines.md has examples.
+# Deploys a stack from a pipeline, over ssh or over TLS. docs/guides/pipelines.md has examples.
 #
 # Settings come from the environment, so that no secret is on a command line. A secret may also be
 # the path of a file that has it, as GitLab's variables of type "File" are.

@@ -1,5 +1,5 @@
 # A web app with a worker, PostgreSQL, migrations, a configuration directory and a domain.
-# docs/deploying-an-app.md walks through it. In this directory, with NODE the address of any node:
+# docs/guides/deploying-an-app.md walks through it. In this directory, with NODE the address of any node:
 #
 #   swarmctl deploy notes --build
 #   curl -H 'Host: notes.example.test' http://NODE/notes

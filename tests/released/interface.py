@@ -89,7 +89,9 @@ def routes(sources: Path) -> Iterator[Fact]:
 def metrics(sources: Path) -> Iterator[Fact]:
     """From the generated table, which other tests compare with the code."""
     row = r"^\| `(swarmctl_\w+)` \| (counter|gauge|histogram) \|[^|]*\|([^|]*)\|"
-    for name, kind, labels in re.findall(row, (sources / "docs/metrics.md").read_text(), re.M):
+    # Releases have the page directly in docs.
+    pages = "".join(page.read_text() for page in sources.glob("docs/**/metrics.md"))
+    for name, kind, labels in re.findall(row, pages, re.M):
         yield name, kind
         yield from ((name, f"label {label}") for label in re.findall(r"\w+", labels))
 

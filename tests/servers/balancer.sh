@@ -1,7 +1,7 @@
-# The case `balancer` of scripts/test-servers.sh: the laptop is the load balancer of docs/load-balancer.md.
+# The case `balancer` of scripts/test-servers.sh: the laptop is the load balancer of docs/guides/load-balancer.md.
 
 lb_guide() { # language: prints that block, with the test's subnet
-  sed -n "/^\`\`\`$1/,/^\`\`\`\$/p" docs/load-balancer.md | sed "1d; \$d; s/10\.0\.0\./${address[laptop]%.*}./"
+  sed -n "/^\`\`\`$1/,/^\`\`\`\$/p" docs/guides/load-balancer.md | sed "1d; \$d; s/10\.0\.0\./${address[laptop]%.*}./"
 }
 
 lb_await_visits() {

@@ -41,7 +41,7 @@ script_of_guide() {
     /^```$/ { print end; inside = 0; end = "" }
     inside
     /^```console run/ { inside = 1; end = after_first; after_first = "" }
-    /^```.* file=/ { inside = 1; end = "END"; print "cat >>" substr($2, 6) " <<\\END" }' docs/getting-started.md
+    /^```.* file=/ { inside = 1; end = "END"; print "cat >>" substr($2, 6) " <<\\END" }' docs/guides/getting-started.md
 }
 
 case_guide() {
@@ -57,8 +57,8 @@ case_guide() {
   ok "a second run changes nothing"
 }
 
-block() { # number: of docs/pipelines.md, for the guide's stack
-  awk -v number="$1" '/^```/ { fences++; next } fences == 2 * number - 1' docs/pipelines.md | sed 's/\.example\.com//g; s/shop/hello/'
+block() { # number: of docs/guides/pipelines.md, for the guide's stack
+  awk -v number="$1" '/^```/ { fences++; next } fences == 2 * number - 1' docs/guides/pipelines.md | sed 's/\.example\.com//g; s/shop/hello/'
 }
 
 case_pipeline() {

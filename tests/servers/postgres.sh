@@ -5,7 +5,7 @@ pg_pipeline="$pg_settings; swarmctl deploy ha --build -c specs/postgres-ha.yml -
   -H tcp://a:2376,tcp://b:2376,tcp://c:2376 --tlscacert cluster-api.pem --token-file ci.token"
 
 pg_guide() { # heading: prints the commands below it
-  awk -v heading="## $1" '/^## / { found = $0 == heading } /^```/ { inside = !inside; next } found && inside' docs/postgres-ha.md
+  awk -v heading="## $1" '/^## / { found = $0 == heading } /^```/ { inside = !inside; next } found && inside' docs/guides/postgres-ha.md
 }
 
 pg_set_up() {

@@ -11,7 +11,7 @@ use serde_json::json;
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// The set-up of docs/api.md. It prints the certificate.
+/// The set-up of docs/reference/api.md. It prints the certificate.
 const SERVE_TLS: &str = r#"
 set -e
 mkdir -p /etc/swarmctl && cd /etc/swarmctl

@@ -8,7 +8,7 @@ use cluster_tests::cluster::{TestCluster, eventually};
 use cluster_tests::lab::make_repository;
 
 const SOON: Duration = Duration::from_secs(90);
-const DRILL: &str = include_str!("../../docs/disaster-recovery.md");
+const DRILL: &str = include_str!("../../docs/guides/disaster-recovery.md");
 const FILES: &str = "/var/lib/docker/volumes/shop_files/_data";
 
 const STACK: &str = r#"

@@ -1,8 +1,7 @@
-//! Runs the recovery drills of the operations page on one cluster, with the page's own commands in order.
+//! Runs the recovery drills of the manual on one cluster, with its own commands in order.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,14 +13,16 @@ const SOON: Duration = Duration::from_secs(60);
 
 const HOSTS: [&str; 4] = ["m1", "m2", "m3", "w1"];
 
-/// A section of the page, which is read from its beginning to its end.
+const PAGES: [&str; 2] =
+    [include_str!("../../docs/guides/hosts.md"), include_str!("../../docs/guides/managers.md")];
+
+/// A section of a page, which is read from its beginning to its end.
 struct Section(String);
 
 impl Section {
     fn named(heading: &str) -> Section {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md");
-        let page = std::fs::read_to_string(page).expect("the page");
-        let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect("the section");
+        let line = format!("\n## {heading}\n");
+        let (_, rest) = PAGES.iter().find_map(|it| it.split_once(&line)).expect("the section");
         Section(rest.split("\n## ").next().unwrap_or_default().to_owned())
     }
 

@@ -58,7 +58,7 @@ fn the_page_lists_exactly_what_is_exported() {
         );
     }
     let write = "cargo test -p cluster-tests --test metrics";
-    generated::keep("metrics.md", "generated", &text, write);
+    generated::keep("reference/metrics.md", "generated", &text, write);
 }
 
 /// The metrics that a file mentions, histograms by their family's name.

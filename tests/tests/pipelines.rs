@@ -57,7 +57,7 @@ fn a_setting_that_is_missing_or_wrong_is_named_before_anything_is_sent() {
 fn every_setting_of_the_script_is_an_input_of_the_action_and_every_input_is_explained() {
     let read = |path: &str| fs::read_to_string(repository().join(path)).expect(path);
     let (action, script) = (read("action.yml"), read("packaging/pipeline/deploy.sh"));
-    let page = read("docs/pipelines.md");
+    let page = read("docs/guides/pipelines.md");
     let documented: BTreeSet<&str> = script
         .lines()
         .take_while(|line| line.starts_with('#'))
@@ -70,7 +70,7 @@ fn every_setting_of_the_script_is_an_input_of_the_action_and_every_input_is_expl
         let line = format!("{setting}: ${{{{ inputs.{input} }}}}\n");
         assert!(action.contains(&line), "action.yml lacks `{line}`");
         assert!(action.contains(&format!("\n  {input}: {{description: ")), "{input}");
-        assert!(page.contains(&format!("`{input}`")), "docs/pipelines.md lacks `{input}`");
+        assert!(page.contains(&format!("`{input}`")), "docs/guides/pipelines.md lacks `{input}`");
     }
 }
 
@@ -82,7 +82,7 @@ mod on_real_hosts {
 
     use super::*;
 
-    /// The manager setup from docs/pipelines.md, with a server of its own that knows one key.
+    /// The manager setup from docs/guides/pipelines.md, with a server of its own that knows one key.
     const SSH: &str = r#"
 set -e
 mkdir -p /run/sshd /etc/ssh/lab && cd /etc/ssh/lab

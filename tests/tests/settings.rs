@@ -1,4 +1,4 @@
-//! `docs/settings.md` has every setting of an agent and of the cluster, and every label of ours.
+//! `docs/reference/settings.md` has every setting of an agent and of the cluster, and every label of ours.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -21,7 +21,7 @@ fn root() -> PathBuf {
 fn the_page_and_the_settings_file_have_every_setting_of_an_agent() {
     let mut command = agent::config::Flags::command();
     let help = command.render_long_help().to_string();
-    generated::keep("settings.md", "generated agent", &flags::table(&help), WRITE);
+    generated::keep("reference/settings.md", "generated agent", &flags::table(&help), WRITE);
     let file = fs::read_to_string(root().join("packaging/agent.toml")).expect("agent.toml");
     let of_flags_only = ["config", "check", "help", "version"];
     for name in command.get_arguments().filter_map(|arg| arg.get_long()) {
@@ -62,7 +62,7 @@ fn of_cluster() -> Vec<(&'static str, &'static str, String, &'static str)> {
             "Raft.HeartbeatTick",
             "",
             "1".to_owned(),
-            "2 or 3 for [managers that are far apart](operations.md#managers-far-apart). More counts as 3",
+            "2 or 3 for [managers that are far apart](../guides/managers.md#managers-far-apart). More counts as 3",
         ),
         (
             "Raft",
@@ -84,7 +84,7 @@ fn the_page_has_every_setting_of_the_cluster() {
             flags.split(", ").filter(|f| !f.is_empty()).map(|f| format!("`{f}`")).collect();
         let _ = writeln!(text, "| {} | `{place}` | {default} | {about} |", flags.join(", "));
     }
-    generated::keep("settings.md", "generated cluster", &text, WRITE);
+    generated::keep("reference/settings.md", "generated cluster", &text, WRITE);
     // Name and labels are not settings.
     let spec = serde_json::to_value(ClusterSpec::default()).expect("JSON");
     let groups: BTreeSet<&str> =
@@ -100,7 +100,7 @@ fn the_page_on_compose_has_every_extension() {
     for Extension { field, place, about, .. } in EXTENSIONS {
         let _ = writeln!(text, "| `{}` | {place} | {about} |", field.name);
     }
-    generated::keep("compose.md", "generated extensions", &text, WRITE);
+    generated::keep("reference/compose.md", "generated extensions", &text, WRITE);
 }
 
 #[test]
@@ -117,9 +117,10 @@ fn the_page_has_every_label_of_ours() {
         let key = field.name;
         let _ = writeln!(text, "| `{label}{rest}` | `{key}` | {values} | {default} | {about} |");
     }
-    generated::keep("settings.md", "generated labels", &text, WRITE);
+    generated::keep("reference/settings.md", "generated labels", &text, WRITE);
     // Those that agents set on containers and networks are named below the table.
-    let page = fs::read_to_string(root().join("docs/settings.md")).expect("docs/settings.md");
+    let page = fs::read_to_string(root().join("docs/reference/settings.md"))
+        .expect("docs/reference/settings.md");
     let mut own = BTreeSet::new();
     constants(&root().join("agent/src"), &mut own);
     constants(&root().join("model/src"), &mut own);
@@ -127,7 +128,10 @@ fn the_page_has_every_label_of_ours() {
     // A name with a slash is that of an image.
     for name in own.iter().filter(|name| !name.contains('/')) {
         let end = if name.ends_with('.') { "" } else { "`" };
-        assert!(page.contains(&format!("`{name}{end}")), "{name} is missing in docs/settings.md");
+        assert!(
+            page.contains(&format!("`{name}{end}")),
+            "{name} is missing in docs/reference/settings.md"
+        );
     }
 }
 

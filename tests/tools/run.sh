@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs Traefik and replays the calls of Swarm's other tools, on a manager and a worker (docs/compatibility.md).
+# Runs Traefik and replays the calls of Swarm's other tools, on a manager and a worker (docs/reference/compatibility.md).
 #
 #   [BINS=DIR] [KEEP=1] tests/tools/run.sh [swarm] [swarmctl]      default: both, one after the other
 set -euo pipefail

@@ -10,7 +10,7 @@ networkctl reload
 # NetworkManager would rename the host after the box's /etc/hostname.
 printf '[main]\nhostname-mode=none\n' >/etc/NetworkManager/conf.d/hostname.conf
 
-# The ports of docs/operations.md, for when firewalld is started.
+# The ports of docs/guides/firewalls.md, for when firewalld is started.
 cat >/etc/firewalld/zones/public.xml <<'XML'
 <zone>
   <service name="ssh"/>

@@ -1,4 +1,4 @@
-//! The limits and tolerances of the HTTP library. Each is set here, and stated in `docs/limits.md`.
+//! The limits and tolerances of the HTTP library. Each is set here, and stated in `docs/reference/limits.md`.
 
 use hyper::client::conn::{http1, http2};
 use hyper::server::conn::http1 as server;

@@ -2,7 +2,7 @@
 //!
 //! Each host has one page: the agent's own metrics, those of its data plane (a separate process),
 //! and on a manager those of `orchestrator`. [`crate::exporter`] assembles it. [`FAMILIES`] is the
-//! list in `docs/metrics.md`.
+//! list in `docs/reference/metrics.md`.
 //!
 //! Counters are statics: one process measures one host. Labels are service and slot names, of which
 //! a host has few; names that have left the host are dropped.

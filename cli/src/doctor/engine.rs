@@ -92,7 +92,7 @@ pub(super) fn judge(facts: &EngineFacts) -> Vec<Check> {
     if matches!(swarm, Some("active" | "pending" | "error" | "locked")) {
         checks.push(SETTINGS.problem(
             "the engine itself is in a Docker swarm, which uses the same ports",
-            "move its services with `swarmctl takeover`, which uses other ports, and end it with `--finish` (docs/migrating-from-swarm.md)",
+            "move its services with `swarmctl takeover`, which uses other ports, and end it with `--finish` (docs/guides/migrating-from-swarm.md)",
         ));
     }
     if info["MemoryLimit"] == false {

@@ -10,7 +10,7 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compose_files_of_the_first_steps_are_valid() {
     let world = TestCluster::start(2);
-    for page in ["README.md", "docs/getting-started.md"] {
+    for page in ["README.md", "docs/guides/getting-started.md"] {
         let text = fs::read_to_string(format!("{ROOT}/{page}")).expect(page);
         let blocks = text.split("```").filter_map(|it| it.strip_prefix("yaml")?.split_once('\n'));
         world.write("compose.yml", &String::from_iter(blocks.map(|it| it.1)));

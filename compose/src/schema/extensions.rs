@@ -1,7 +1,7 @@
 //! Our `x-` keys, each with its label and its description.
 //!
 //! The schema, the conversion to labels, the hints for misplaced keys and the tables in
-//! `docs/compose.md` and `docs/settings.md` follow from [`EXTENSIONS`].
+//! `docs/reference/compose.md` and `docs/reference/settings.md` follow from [`EXTENSIONS`].
 
 use model::automation::{ALERTS, AUTOSCALE, BACKUP, CANARY, REBALANCE_LABEL, SCHEDULE};
 use model::disruption::DISRUPTION_BUDGET;
@@ -32,64 +32,64 @@ pub const EXTENSIONS: &[Extension] = &[
     service_label(
         field("x-routes", &routes::ROUTES).merge(Merge::Later),
         ROUTE_PREFIX,
-        "Sends [HTTP requests](routes.md) to the service. In labels, several routes need names: \
+        "Sends [HTTP requests](../guides/routes.md) to the service. In labels, several routes need names: \
          `swarmctl.route.NAME.KEY`",
     ),
     service_label(
         field("x-upstream", &routes::UPSTREAM),
         UPSTREAM_PREFIX,
-        "What routes do [when tasks fail](routes.md#when-tasks-fail), and [HTTP between \
-         services](service-to-service.md)",
+        "What routes do [when tasks fail](../guides/routes.md#when-tasks-fail), and [HTTP between \
+         services](../guides/service-to-service.md)",
     ),
     service_label(
         field("x-drain", &DURATION).keep_empty(),
         DRAIN_LABEL,
-        "How long a planned stop [waits for connections](routes.md#when-tasks-stop)",
+        "How long a planned stop [waits for connections](../guides/routes.md#when-tasks-stop)",
     )
     .by_default("`30s` with routes; `10s` for the last task"),
     service_label(
         field("x-schedule", &automation::SCHEDULE),
         SCHEDULE.prefix(),
-        "Runs a job on a [schedule](schedules.md)",
+        "Runs a job on a [schedule](../guides/schedules.md)",
     ),
     service_label(
         field("x-backup", &automation::BACKUP),
         BACKUP.prefix(),
-        "[Backs up](backups.md) the service's volumes",
+        "[Backs up](../guides/backups.md) the service's volumes",
     ),
     service_label(
         field("x-autoscale", &automation::AUTOSCALE),
         AUTOSCALE.prefix(),
-        "[Scales](scaling.md#autoscaling) a service with its load. Manual scaling sets \
+        "[Scales](../guides/scaling.md#autoscaling) a service with its load. Manual scaling sets \
          `swarmctl.autoscale.min`",
     ),
     service_label(
         field("x-disruption-budget", &automation::DISRUPTION_BUDGET),
         DISRUPTION_BUDGET.prefix(),
-        "Planned stops [wait](databases.md#disruption-budgets) while too few members would stay \
+        "Planned stops [wait](../concepts/databases.md#disruption-budgets) while too few members would stay \
          available",
     ),
     service_label(
         field("x-canary", &automation::CANARY),
         CANARY.prefix(),
-        "Tries a new version on [a share of the requests](rollouts.md) first",
+        "Tries a new version on [a share of the requests](../guides/rollouts.md) first",
     ),
     service_label(
         field("x-alerts", &automation::ALERTS),
         ALERTS.prefix(),
-        "Changes or silences the checks for [failed requests and crashes](monitoring.md#health-over-time)",
+        "Changes or silences the checks for [failed requests and crashes](../guides/monitoring.md#health-over-time)",
     ),
     service_label(
         field("x-rebalance", &BOOL).keep_empty(),
         REBALANCE_LABEL,
-        "Tasks [move by themselves](scaling.md#rebalancing) to nodes that have fewer. The \
+        "Tasks [move by themselves](../guides/scaling.md#rebalancing) to nodes that have fewer. The \
          cluster has the same label",
     )
     .by_default("`true`"),
     service_label(
         field("x-local-volumes", &ValueKind::OneOf(&["stay", "move", "per-node", "shared"])),
         LOCAL_VOLUMES_LABEL,
-        "Whether tasks wait for the node with their [local volumes](persistent-data.md), or \
+        "Whether tasks wait for the node with their [local volumes](../concepts/persistent-data.md), or \
          start empty elsewhere. `per-node`: they use what their node has. `shared`: all nodes \
          have the same bind directories",
     )
@@ -97,7 +97,7 @@ pub const EXTENSIONS: &[Extension] = &[
     service_label(
         field("x-node-timeout", &DURATION).keep_empty(),
         NODE_TIMEOUT_LABEL,
-        "How long the tasks of a lost node [wait for it](concepts.md#lost-nodes) before they \
+        "How long the tasks of a lost node [wait for it](../concepts/overview.md#lost-nodes) before they \
          start elsewhere",
     )
     .by_default("`10s` for tasks with state or identity"),
@@ -105,7 +105,7 @@ pub const EXTENSIONS: &[Extension] = &[
         field("x-not-ready-peers", &BOOL).keep_empty(),
         NOT_READY_PEERS_LABEL,
         "Tasks find the others of their service, and of their stack's services with this \
-         setting, [before these are healthy](operations.md#names-that-services-use)",
+         setting, [before these are healthy](../concepts/service-names.md)",
     )
     .by_default("`false`"),
     // Checked by `check::lease`: a mistake must not turn it into an ignored extension.
@@ -116,31 +116,31 @@ pub const EXTENSIONS: &[Extension] = &[
             .keep_empty(),
         UNDER_DEPLOY,
         model::lease::LABEL,
-        "[Never runs two tasks](at-most-one.md) of the service at once",
+        "[Never runs two tasks](../guides/at-most-one.md) of the service at once",
     ),
     row(
         field("x-probes", &probes::PROBES).to("TaskTemplate.ContainerSpec.Labels"),
         "beside `image`",
         model::probe::LABEL_PREFIX,
-        "Sets [readiness and liveness probes](probes.md)",
+        "Sets [readiness and liveness probes](../guides/probes.md)",
     ),
     row(
         field("x-copy", &BOOL).to("ContainerSpec.Secrets").keep_empty(),
         "beside a mount's `target`",
         "",
-        "Whether the files of a bind mount are [copied to the nodes](project-files.md)",
+        "Whether the files of a bind mount are [copied to the nodes](../concepts/project-files.md)",
     ),
     row(
         field("x-exclusive", &BOOL).to("ContainerSpec.Labels").keep_empty(),
         "beside a mount's `target` or in a volume's definition",
         model::exclusive::LABEL_PREFIX,
-        "Whether a volume has [a single writer](databases.md#exclusive-volumes)",
+        "Whether a volume has [a single writer](../concepts/databases.md#exclusive-volumes)",
     ),
     row(
         field("x-certificate", &BOOL).to("Labels"),
         "in a secret's definition",
         CERTIFICATE_LABEL,
-        "Makes the secret [a certificate](tls.md#certificates-of-your-own) for routes",
+        "Makes the secret [a certificate](../guides/tls.md#certificates-of-your-own) for routes",
     ),
 ];
 

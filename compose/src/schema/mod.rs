@@ -2,7 +2,7 @@
 //!
 //! The tables follow the Compose Specification and, where it is wider, the docker CLI's stack
 //! dialect 3.0 to 3.13. [`crate::canon`] validates a tree against them, [`crate::merge`] reads how
-//! two files combine, and `docs/compose.md` is checked against them.
+//! two files combine, and `docs/reference/compose.md` is checked against them.
 
 pub mod automation;
 pub mod build;

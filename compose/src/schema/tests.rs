@@ -120,7 +120,7 @@ fn keys_are_in_the_order_of_the_alphabet_and_given_once() {
 
 #[test]
 fn the_documentation_says_what_becomes_of_every_key() {
-    let told = include_str!("../../../docs/compose.md");
+    let told = include_str!("../../../docs/reference/compose.md");
     let rows: Vec<String> = SERVICE_SHAPE
         .fields
         .iter()
@@ -132,7 +132,7 @@ fn the_documentation_says_what_becomes_of_every_key() {
         .collect();
     let missing: Vec<&String> =
         rows.iter().filter(|row| !told.lines().any(|line| line == row.as_str())).collect();
-    assert!(missing.is_empty(), "docs/compose.md lacks:\n{missing:#?}");
+    assert!(missing.is_empty(), "docs/reference/compose.md lacks:\n{missing:#?}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Where we differ from the docker CLI on purpose, as comparisons see it.
 //!
 //! Each decision removes its difference from both sides and records that; the rest must be equal.
-//! `docs/compose.md` has the reasons.
+//! `docs/reference/compose.md` has the reasons.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -99,7 +99,7 @@ fn services(side: &mut Value) -> impl Iterator<Item = &mut Value> {
     side.get_mut("services").and_then(Value::as_array_mut).into_iter().flatten()
 }
 
-/// The decisions that explain what is different, by their names in `docs/compose.md`.
+/// The decisions that explain what is different, by their names in `docs/reference/compose.md`.
 pub type Explained = BTreeSet<&'static str>;
 
 /// One place at which two values differ.

@@ -1,4 +1,4 @@
-//! The whole sample shop: six services and their tools in one program. `docs/shop.md` is the guide.
+//! The whole sample shop: six services and their tools in one program. `docs/guides/shop.md` is the guide.
 //!
 //! Read `messages` first, then `orders::saga`, `participant` with `payments`, and `broker`.
 //! The services share `chassis` and `messages`, and never import each other.

@@ -23,7 +23,7 @@ const ROUTE_ROUNDS: usize = 5;
 /// The pause before each change of the routes, for each node: a few times what telling one takes.
 const SETTLE_TIME_PER_NODE: Duration = Duration::from_micros(200);
 const POLL_INTERVAL: Duration = Duration::from_millis(40);
-/// Swarm's default, which docs/limits.md recommends for clusters of this size.
+/// Swarm's default, which docs/reference/limits.md recommends for clusters of this size.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// Starts `tasks` tasks without networks, in services of [`REPLICAS`]: one alone, then the others at once.

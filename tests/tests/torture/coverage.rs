@@ -6,7 +6,7 @@ use crate::generator::generate;
 use crate::shell::FUNCTIONS;
 
 /// Another test keeps this page's list equal to the client's commands.
-const MANUAL: &str = include_str!("../../../docs/cli.md");
+const MANUAL: &str = include_str!("../../../docs/reference/commands.md");
 
 const EXCLUDED: &[(&str, &str)] = &[
     (
@@ -35,10 +35,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 ];
 
 fn commands() -> BTreeSet<String> {
-    let table = MANUAL.split("<!-- generated: begin -->").nth(1).expect("the list of commands");
-    let usage = table.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
-    let is_word = |word: &&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '-');
-    usage.map(|it| it.split(' ').take_while(is_word).collect::<Vec<_>>().join(" ")).collect()
+    MANUAL.lines().filter_map(|line| line.strip_prefix("## swarmctl ")).map(str::to_owned).collect()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Seeded commands and faults on real hosts, and a judge of what comes of them: `docs/torture.md`.
+//! Seeded commands and faults on real hosts, and a judge of what comes of them: `docs/internals/torture.md`.
 //!
 //! The `generator` makes a `script` of a seed. `run` types its lines into a `shell` while `clients`
 //! write and a `monitor` listens, and each `check` takes the outcome to the `judge`.

@@ -1,4 +1,4 @@
-//! The text of a run: hosts, services, and steps that are lines of shell. `docs/torture.md` has its
+//! The text of a run: hosts, services, and steps that are lines of shell. `docs/internals/torture.md` has its
 //! syntax.
 
 use std::fmt;

@@ -152,7 +152,7 @@ impl Service {
         }
     }
 
-    /// Enough for the small databases of a run. Users get those of `docs/backup-recipes.md`.
+    /// Enough for the small databases of a run. Users get those of `docs/guides/backup-recipes.md`.
     fn dump_and_restore(&self) -> [&'static str; 2] {
         match self.app {
             App::Postgres => [

@@ -124,11 +124,11 @@ fn obstacles(host: &Facts) -> impl Iterator<Item = &'static str> {
     let all = [
         (
             host.architecture.is_none() || !host.has_systemd,
-            "is not a Debian or Ubuntu with systemd\ninstall the static programs by hand (docs/installing.md)",
+            "is not a Debian or Ubuntu with systemd\ninstall the static programs by hand (docs/guides/installing.md)",
         ),
         (
             host.is_in_swarm,
-            "is a node of a Docker Swarm\nto keep its services, use `swarmctl takeover` (docs/migrating-from-swarm.md); \
+            "is a node of a Docker Swarm\nto keep its services, use `swarmctl takeover` (docs/guides/migrating-from-swarm.md); \
              otherwise run `docker swarm leave` there",
         ),
         (

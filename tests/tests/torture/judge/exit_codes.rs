@@ -1,5 +1,5 @@
 //! Tells a refusal from a change that was sent and then failed. Both have exit code 1, and
-//! `docs/cli.md` promises that the message says which.
+//! `docs/reference/cli.md` promises that the message says which.
 
 use cluster_tests::process::Exit;
 

@@ -1,5 +1,5 @@
 //! The same requests and responses through the proxy and through nginx. Both ends must see the same,
-//! except as `docs/limits.md` lists.
+//! except as `docs/reference/limits.md` lists.
 
 mod cases;
 mod message;
