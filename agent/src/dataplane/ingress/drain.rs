@@ -16,6 +16,16 @@ pub struct TaskConnections(ArcSwap<BTreeMap<TaskId, watch::Sender<()>>>);
 /// Counts as a connection until dropped.
 pub type ConnectionGuard = Option<watch::Receiver<()>>;
 
+/// Returns when a stop begins to wait for the connection.
+pub(super) async fn awaited(guard: &mut ConnectionGuard) {
+    if let Some(guard) = guard
+        && guard.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}
+
 impl TaskConnections {
     pub(super) fn set_tasks(&self, local: impl Iterator<Item = TaskId>) {
         let before = self.0.load();
@@ -31,6 +41,7 @@ impl TaskConnections {
     /// Returns when the task has no connection.
     pub(super) async fn drained(&self, task: TaskId) {
         if let Some(connections) = self.0.load_full().get(&task) {
+            connections.send_replace(());
             connections.closed().await;
         }
     }

@@ -44,8 +44,8 @@ use parking_lot::Mutex;
 use super::handover::SocketKind;
 use super::protocol::PortError;
 
-/// File descriptors that one proxied connection may need: two sockets and two pipes.
-const FDS_PER_CONNECTION: u64 = 6;
+/// File descriptors that one proxied connection may need: two sockets, a duplicate and two pipes.
+const FDS_PER_CONNECTION: u64 = 7;
 /// Connections when the limit on files is not known or unlimited.
 const MAX_CONNECTIONS: usize = 100_000;
 /// How long an unresponsive node is tried last.

@@ -2,17 +2,19 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::net::relay::{HEADER, RelayHeader, RelayStatus};
 use agent_core::net::routes::{BackendLocation, IngressBackend, Transport};
+use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::{IngressShared, dial, pump, udp};
+use super::{IngressShared, dial, drain, pump, udp};
 
 /// The timeout for receiving the relay header.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -66,11 +68,18 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
         stream.write_u8(RelayStatus::Connected as u8).await?;
         return udp::serve_relayed(shared, &header, stream).await;
     }
-    let _guard = shared.connections.open(header.task);
+    let mut guard = shared.connections.open(header.task);
     match dial::tcp(shared, &target, header.client).await {
         Ok(task) => {
             stream.write_u8(RelayStatus::Connected as u8).await?;
-            pump::both_ways(stream, task).await;
+            let socket = SockRef::from(&stream).try_clone()?;
+            let mut pump = pin!(pump::both_ways(stream, task));
+            tokio::select! {
+                () = &mut pump => return Ok(()),
+                // A node that has died leaves idle connections behind, which would hold the stop up.
+                () = drain::awaited(&mut guard) => dial::probe_peer(&socket),
+            }
+            pump.await;
             Ok(())
         }
         Err(error) => {
