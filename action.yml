@@ -17,7 +17,7 @@ inputs:
   rollback: {description: "true: when the stack does not run, deploy what was there before", default: "false"}
   prune: {description: "true: remove services that the files do not have any more; all: also unused networks, secrets and configs", default: "false"}
   registry-auth: {description: "true: send the logins of `docker login` along", default: "false"}
-  timeout: {description: "How long to wait until everything runs", default: "5m"}
+  timeout: {description: "How long to wait until everything runs; by default 5m without progress", default: ""}
   flags: {description: "More flags of `swarmctl deploy`, such as `--profile web`"}
 outputs:
   changed:

@@ -18,7 +18,7 @@
 #   DEPLOY_PRUNE            true: remove services that the files do not have any more;
 #                           all: also unused networks, secrets and configs
 #   DEPLOY_REGISTRY_AUTH    true: send the logins of `docker login` along
-#   DEPLOY_TIMEOUT          how long to wait until everything runs [default: 5m]
+#   DEPLOY_TIMEOUT          how long to wait until everything runs [default: 5m without progress]
 #   DEPLOY_FLAGS            more flags of `swarmctl deploy`, such as `--profile web`
 #
 # Exit code: that of `swarmctl deploy`; 2 also when a setting is missing.
@@ -172,7 +172,7 @@ revision() {
 
 before=$(revision) || before=
 code=0
-swarmctl deploy ${access[@]+"${access[@]}"} "${arguments[@]}" --timeout "${DEPLOY_TIMEOUT:-5m}" || code=$?
+swarmctl deploy ${access[@]+"${access[@]}"} "${arguments[@]}" ${DEPLOY_TIMEOUT:+--timeout "$DEPLOY_TIMEOUT"} || code=$?
 after=$(revision) || after=$before
 if [ "$before" = "$after" ]; then tell changed=false; else tell changed=true; fi
 # What was refused has changed nothing, and a further revision is somebody else's deploy.

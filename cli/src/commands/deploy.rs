@@ -150,13 +150,34 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     }
     let path = format!("/stacks/{}?{}{}", encoded(stack), args.query(), args.wait.query());
     super::old_leader::check(client, &request.services, None).await?;
-    let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await;
+    let dry_path = format!("{path}&dryRun=1");
+    let dry_run = async || plan::send(client, &dry_path, &request, &logins).await;
+    let planned = match dry_run().await {
+        Err(CallError::Broken { .. }) => wait::retry(dry_run).await,
+        planned => planned,
+    };
     let planned = planned.map_err(|error| located(error.into()))?;
     unchecked.check(&planned.changes)?;
     if args.prune == Some(Prune::Services) {
         prunes_only_services(&planned.changes)?;
     }
-    let reply = match announced(&planned, plan::send(client, &path, &request, &logins)).await {
+    let send = async || plan::send(client, &path, &request, &logins).await;
+    let deploy = async {
+        let error = match send().await {
+            Err(error) if error.is_transient() => error,
+            reply => return reply,
+        };
+        match wait::retry(dry_run).await {
+            Ok(again) if is_undisturbed(&planned, &again) => {
+                eprintln!(
+                    "note: the deploy got no answer, and no other has come since; sending it again"
+                );
+                send().await
+            }
+            _ => Err(error),
+        }
+    };
+    let reply = match announced(&planned, Box::pin(deploy)).await {
         Err(error) if error.is_transient() => {
             eprintln!("note: it is safe to run the same deploy again");
             return Err(error.into());
@@ -166,6 +187,13 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     finish(client, stack, reply, &args.wait).await?;
     super::deployed::note_new_data(&request.services, &planned);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the stack is as it was at the first dry run of a request, or as that request makes it.
+fn is_undisturbed(first: &StackReply, again: &StackReply) -> bool {
+    again.revision == first.revision
+        || again.revision == Some(first.revision.unwrap_or(0) + 1)
+            && again.changes.iter().all(|it| it.action == StackAction::Keep)
 }
 
 /// Prints the warnings of a dry run, then deploys. The reply keeps only the warnings that are new.

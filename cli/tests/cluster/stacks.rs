@@ -1,5 +1,14 @@
 //! Stacks: deploy, diff against earlier revisions, and rollback.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::middleware;
+use futures_util::stream;
+use tokio::net::UnixListener;
+
 use crate::world::{TestCluster, lines};
 
 fn file(image: &str) -> String {
@@ -114,4 +123,36 @@ async fn plain_stack_is_removed_dependents_first_or_not_at_all() {
     let removed = Vec::from_iter(done.out.lines().filter_map(|it| it.split("service ").nth(1)));
     assert_eq!(removed, ["shop_web", "shop_api", "shop_db"], "{done:?}");
     assert!(done.err.contains("shop_api: stopped"), "{done:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deploy_whose_answer_is_lost_goes_on_unless_another_has_come() {
+    // The first request is the dry run.
+    for (lost, is_overtaken) in [(0, false), (1, false), (1, true)] {
+        let world = Arc::new(TestCluster::start(1));
+        world.write("compose.yml", &file("1"));
+        world.write("other.yml", &file("2"));
+        let (count, other) = (Arc::new(AtomicUsize::new(0)), world.clone());
+        let lose = middleware::from_fn(move |request: Request, next: middleware::Next| {
+            let is_deploy = request.method() == "POST" && request.uri().path().ends_with("/shop");
+            let is_lost = is_deploy && count.fetch_add(1, Ordering::SeqCst) == lost;
+            let other = other.clone();
+            async move {
+                let response = next.run(request).await;
+                if is_lost && is_overtaken {
+                    other.ok("deploy shop -c other.yml -d").await;
+                }
+                let broken = stream::iter([Err::<Vec<u8>, _>(std::io::Error::other("gone"))]);
+                if is_lost { response.map(|_| Body::from_stream(broken)) } else { response }
+            }
+        });
+        let listener = UnixListener::bind(world.path("lossy.sock")).expect("a socket");
+        let server = tokio::spawn(axum::serve(listener, world.router().layer(lose)).into_future());
+        let host = world.path("lossy.sock");
+        let done = world.run(&format!("-H unix://{} deploy shop", host.display())).await;
+        server.abort();
+        assert_eq!(done.code, i32::from(is_overtaken), "{lost}: {}", done.err);
+        let revisions = if is_overtaken { "2\n1\n" } else { "1\n" };
+        assert_eq!(world.ok("stack history -q shop").await, revisions);
+    }
 }
