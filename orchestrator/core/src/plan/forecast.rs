@@ -1,7 +1,7 @@
 //! Predicts where a change leads, by running the planner on a copy of the state.
 //!
 //! Its agents obey at once and find no new volumes. Nodes that are down stay down, tasks that are
-//! failing or not ready stay so, and jobs and trials do not end.
+//! failing or not ready stay so, none starts without a path that it needs, and jobs and trials do not end.
 
 use std::collections::BTreeSet;
 
@@ -127,7 +127,9 @@ impl Run {
         let state = match task.desired {
             Desired::Remove => TaskState::Remove,
             Desired::Shutdown if !at.is_terminal() => TaskState::Shutdown,
-            _ if self.failing.contains(&task.id) => return None,
+            _ if self.failing.contains(&task.id) || self.state.lacking_path(task).is_some() => {
+                return None;
+            }
             Desired::Ready if at < TaskState::Ready => TaskState::Ready,
             Desired::Running if at < TaskState::Running => TaskState::Running,
             _ => return None,

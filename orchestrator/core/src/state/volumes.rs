@@ -180,6 +180,16 @@ impl State {
         inventory.is_some_and(|it| it.missing_paths.contains(path))
     }
 
+    /// A path for whose lack the task's node will reject it.
+    pub(crate) fn lacking_path<'a>(&'a self, task: &model::object::Task) -> Option<&'a str> {
+        let node = task.node.filter(|_| task.status.running_since.is_none())?;
+        let spec = &self.template_of(task)?.task;
+        let is_required = |path: &&str| {
+            spec.required_devices().any(|it| it == *path) || spec.devices().all(|it| it != *path)
+        };
+        spec.expected_paths().filter(is_required).find(|it| self.lacks_path(node, it))
+    }
+
     /// Whether the node, which may be down, has yet to answer the latest scan.
     pub(crate) fn owes_scan(&self, node: &Node) -> bool {
         node.inventory.as_ref().is_none_or(|status| status.scan < self.volume_scan().number)

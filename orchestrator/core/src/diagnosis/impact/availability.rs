@@ -19,7 +19,7 @@ pub(super) struct Replicas<'a> {
     view: ServiceView<'a>,
     pub(super) all: usize,
     pub(super) serving: usize,
-    /// Tasks without a node, in slots that do not serve.
+    /// Tasks without a node that can run them, in slots that do not serve.
     pub(super) unplaced: Vec<&'a Task>,
 }
 
@@ -28,7 +28,10 @@ impl<'a> Replicas<'a> {
         let all: BTreeSet<Slot> = view.tasks().map(|task| task.slot).collect();
         let serving = view.tasks().filter(|task| view.state.is_available(task));
         let serving: BTreeSet<Slot> = serving.map(|task| task.slot).collect();
-        let unplaced = view.tasks().filter(|it| it.node.is_none() && !serving.contains(&it.slot));
+        let unplaced = view.tasks().filter(|it| {
+            (it.node.is_none() || view.state.lacking_path(it).is_some())
+                && !serving.contains(&it.slot)
+        });
         Replicas { view, all: all.len(), serving: serving.len(), unplaced: unplaced.collect() }
     }
 
@@ -46,6 +49,11 @@ impl<'a> Replicas<'a> {
         let ServiceView { state, service } = self.view;
         let name = &service.spec.name;
         let find_node = "Make a suitable node available, or change its placement or reservations.";
+        let mut lacking = self.unplaced.iter().filter_map(|it| it.node.zip(state.lacking_path(it)));
+        if let Some((node, path)) = lacking.next() {
+            let why = format!("it needs {path}, which {} lacks", hostname(state, node));
+            return (why, "Put that path on the other nodes too.".to_owned());
+        }
         if let Some(&task) = self.unplaced.first()
             && let Some(reason) = &task.waiting
         {

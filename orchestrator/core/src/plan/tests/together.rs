@@ -136,6 +136,24 @@ fn find_devices_on(world: &mut TestCluster, host: &str) {
 }
 
 #[test]
+fn loss_of_the_only_node_with_a_path_stops_its_reader() {
+    let mut world = cluster();
+    let mut site = spec("s_site", &["/srv/site"], None);
+    site["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+        json!([{"Type": "bind", "Source": "/srv/site", "Target": "/site", "ReadOnly": true}]);
+    site["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.role==worker"]});
+    deploy(&mut world, &[site]);
+    world.settle();
+    let node = world.newest("s_site", 1).node.expect("placed");
+    let host = world.state.node(node).expect("there").description.hostname.clone();
+    find_devices_on(&mut world, &host);
+    let loss =
+        crate::diagnosis::impact::of_loss(&world.state, &Default::default(), node, world.now);
+    let said = String::from_iter(loss.impacts.iter().map(|it| it.summary.as_str()));
+    assert!(said.contains("will be down: it needs /srv/site"), "{said}");
+}
+
+#[test]
 fn device_is_refused_if_it_is_added_to_a_service_whose_data_is_elsewhere() {
     let with_device = |name: &str, sources: &[&str]| {
         let mut app = spec(name, sources, None);
