@@ -582,3 +582,21 @@ fn database_without_a_restart_policy_is_a_server_unless_it_runs_a_tool() {
         assert_eq!(loaded.stack.specs.services[0].task_template.restart_policy.is_some(), ends);
     }
 }
+
+#[test]
+fn members_that_name_each_other_are_found_before_they_are_healthy() {
+    for (version, second, expected) in [
+        ("", "image: x, environment: ['SEEDS=a.db:9300,b:9300']", 2),
+        ("", "image: x, environment: ['SEEDS=a.db2']", 0),
+        ("", "image: y, environment: ['SEEDS=a.db']", 0),
+        ("version: '3'\n", "image: x, environment: ['SEEDS=a.db']", 0),
+    ] {
+        let check = "healthcheck: {test: [CMD, up]}";
+        let first = "image: x, command: [serve, --peer=b]";
+        let text =
+            format!("{version}services: {{a.db: {{{first}, {check}}}, b: {{{second}, {check}}}}}");
+        let services = stack(&text).stack.specs.services;
+        let peers = services.iter().filter(|it| it.labels.contains_key("swarmctl.not-ready-peers"));
+        assert_eq!(peers.count(), expected, "{text}");
+    }
+}

@@ -14,6 +14,7 @@ pub(crate) mod lease;
 mod mounts;
 pub(crate) mod names;
 pub(crate) mod network;
+mod peers;
 mod plain;
 mod policy;
 mod ports;
@@ -151,6 +152,9 @@ fn services(
         }
     }
     set_up::share_volumes(&written, out, problems);
+    if is_plain(source.file) {
+        peers::introduce(&written, &mut out.services);
+    }
 }
 
 pub(crate) use engine::{is_anothers, seccomp_file};

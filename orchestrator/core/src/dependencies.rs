@@ -8,7 +8,7 @@ use std::fmt;
 
 use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion, Trial};
 use model::reason::Reason;
-use model::spec::{Dependency, DependencyCondition, ModeKind};
+use model::spec::{DIALECT_LABEL, Dependency, DependencyCondition, ModeKind};
 use model::{Desired, TaskState};
 
 use crate::State;
@@ -265,7 +265,13 @@ fn has_reached(
                     || at == TaskState::Complete
                     || task.status.running_since.is_some()
             }
-            DependencyCondition::Healthy => state.serves(task) && task.desired <= Desired::Running,
+            // A set-up container may be healthy once its work has begun, and then end for good.
+            DependencyCondition::Healthy => {
+                let has_ended = at == TaskState::Complete
+                    && stays_complete(service)
+                    && service.spec.labels.contains_key(DIALECT_LABEL);
+                (state.serves(task) || has_ended) && task.desired <= Desired::Running
+            }
             DependencyCondition::CompletedSuccessfully => at == TaskState::Complete,
         }
     };

@@ -55,6 +55,8 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
     }
     let routed = check.iter().filter(|check| !check.is_passive);
     let failed = judged.failed.iter().take(MAX_FAILURES);
+    let newest = service.spec.stack().and_then(|it| state.stack(it)?.newest());
+    let is_of_last_deploy = newest.is_none_or(|it| it.at <= service.meta.updated_at);
     let has_timed_out = service.has_timed_out(service.iteration());
     Progress {
         id: service.id.to_string(),
@@ -98,7 +100,7 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         failures: failed.map(|task| failure(state, task)).collect(),
         warnings: [
             warnings(state, service),
-            created_directories(state, service),
+            if is_of_last_deploy { created_directories(state, service) } else { Vec::new() },
             tunnels::between_tasks(state, service),
             ports::unchecked(state, service),
             Vec::from_iter(surplus),

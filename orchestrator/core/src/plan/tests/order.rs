@@ -300,3 +300,21 @@ fn same_plain_file_starts_a_service_that_was_given_up() {
         assert_eq!(shop.running(), expected);
     }
 }
+
+#[test]
+fn set_up_container_that_has_ended_holds_no_update_that_awaits_its_health() {
+    let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
+    let services = |tag: &str| {
+        let task = |image: &str| json!({"ContainerSpec": {"Image": image}});
+        let mut set_up = json!({"Name": "migrate", "Labels": {DIALECT_LABEL: "compose"}});
+        set_up["TaskTemplate"] = task("migrate:1");
+        set_up["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "on-failure"});
+        let on = json!([{"Service": "migrate", "Condition": "service_healthy"}]);
+        [set_up, json!({"Name": "db", "TaskTemplate": task(tag), "DependsOn": on})]
+    };
+    shop.submit(&services("db:1"));
+    shop.end_migration(0);
+    shop.submit(&services("db:2"));
+    shop.world.advance(A_WHILE);
+    assert_eq!(shop.running(), "db:2");
+}
