@@ -69,6 +69,8 @@ pub struct RestoreArgs {
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
     #[command(flatten)]
+    data_loss: super::impact::DataLossArgs,
+    #[command(flatten)]
     passphrase: Passphrase,
     #[command(flatten)]
     wait: wait::WaitArgs,
@@ -200,7 +202,8 @@ pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> 
     let backup = read(args)?;
     eprintln!("{}", backup.summary());
     let [replace, jobs, plan] = [args.replace, args.jobs, args.plan].map(u8::from);
-    let path = format!("/backup?replace={replace}&jobs={jobs}&dryRun={plan}");
+    let path =
+        format!("/backup?replace={replace}&jobs={jobs}&dryRun={plan}{}", args.data_loss.query());
     let reply: RestoreReply = client.post(&path, &backup).await?;
     report(&reply);
     if reply.dry_run {

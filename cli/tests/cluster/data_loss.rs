@@ -57,9 +57,12 @@ async fn new_specs_part_a_service_from_its_data_only_with_consent() {
         world.write(&format!("{name}.yml"), &file);
     }
     world.ok("deploy s -c a.yml --verify 0s").await;
+    world.ok("backup first.json").await;
     refused(&world, "deploy s -c b.yml --plan", "name: s_a").await;
     assert!(world.run("stack diff s -c b.yml").await.out.contains("s_b"));
     for (line, way) in [
+        ("deploy s -c b.yml", "name: s_a"),
+        ("restore --replace first.json", "name: s_b"),
         ("deploy s -c b.yml", "name: s_a"),
         ("stack rollback s --to 1", "name: s_b"),
         ("service update --mount-add type=volume,src=c,dst=/d s_db", "name: s_a"),

@@ -32,6 +32,7 @@ pub(super) async fn restore(
     let jobs = if params.flag("jobs") { Jobs::Run } else { Jobs::Leave };
     let state = api.read().await?;
     let plan = stack::restore(&state, &backup, there, jobs, context())?;
+    let plan = if params.flag("acceptDataLoss") { plan } else { plan.keeping_data()? };
     let dry_run = params.flag("dryRun");
     let mut reply = RestoreReply { dry_run, changes: plan.changes, warnings: plan.warnings };
     if !dry_run {

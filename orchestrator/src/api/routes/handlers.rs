@@ -307,7 +307,7 @@ fn operation(name: RouteName) -> Option<Operation> {
         NodeResync => serve(upgrade::resync, "Give a manager the leader's state")
             .returns::<api::ManagerState>(),
         Restore => serve(backup::restore, "Restore a backup")
-            .query(&[flag("replace"), flag("jobs"), flag("dryRun")])
+            .query(&[flag("replace"), flag("jobs"), flag("dryRun"), flag("acceptDataLoss")])
             .takes::<api::Backup>()
             .returns::<api::RestoreReply>(),
         OpenApi => serve(openapi::show, "This document").returns::<Map<String, Value>>(),

@@ -51,7 +51,8 @@ pub fn paths_to_compare(
     request: &StackRequest,
     now: Timestamp,
 ) -> BTreeMap<NodeId, Vec<PathPair>> {
-    let (data, project) = (stack_data::of(state, stack), project_of(request));
+    let project = project_of(request);
+    let (data, _) = super::found_directories::record(state, stack, &project, request);
     let mut pairs: BTreeMap<NodeId, Vec<PathPair>> = BTreeMap::new();
     for relative in displaced(&data, &project, &relative_mounts(&project, request)).keys() {
         let known = &data.directories[relative];

@@ -12,6 +12,7 @@ mod directories;
 mod dry_run;
 mod engine_networks;
 mod files;
+mod found_directories;
 mod kept_data;
 mod kept_files;
 mod networks;
@@ -126,12 +127,14 @@ pub fn deploy(
     context: Context,
 ) -> Result<StackPlan, Refusal> {
     check_name(name)?;
-    let (before, project) = (stack_data::of(state, name), stack_data::project_of(request));
+    let project = stack_data::project_of(request);
+    let (before, ambiguous) = found_directories::record(state, name, &project, request);
     let (written, mut request) = (sharing::written_paths(&project, request), request.clone());
     label(&mut request, name);
     let mut run = DryRun::new(state, Source::Stack, context);
     run.limit_source(&mut request);
     run.fill_kept(name, &mut request);
+    run.problems.extend(ambiguous.into_iter().filter(|_| !options.accepts_data_loss));
     refuse_any(&run.problems)?;
     let seeds = run.choose_seeds(&before, &project, &mut request, &options.comparisons);
     let mut data = run.place_directories(&before, &project, &mut request, &seeds, options);

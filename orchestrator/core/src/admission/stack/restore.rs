@@ -1,9 +1,11 @@
 //! Plans the restore of a backup: like a deploy, but of the whole cluster.
 
+use std::collections::BTreeMap;
+
 use model::access::{GrantsUpdate, StackGrants};
-use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange};
+use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange, StackRequest};
 use model::automation::Schedule;
-use model::spec::{Availability, ConfigSpec, SecretSpec};
+use model::spec::{Availability, ConfigSpec, Project, SecretSpec};
 
 use super::dry_run::DryRun;
 use crate::State;
@@ -16,6 +18,7 @@ use crate::refusal::refuse_any;
 use crate::released::{acme_secrets, level2};
 use crate::specs::is_job;
 use crate::upgrade::Feature;
+use crate::volumes::{data_loss, recovery};
 
 /// The approximate size of the commands in one log entry: half of the limit.
 const CHUNK_SIZE: usize = 4 << 20;
@@ -49,6 +52,18 @@ pub struct RestorePlan {
     pub commands: usize,
     /// How many of them come before that of the first change.
     pub preliminary: usize,
+    left_behind: Vec<String>,
+}
+
+impl RestorePlan {
+    /// A recovery does without this: its services wait for such data.
+    ///
+    /// # Errors
+    /// When a service would start without data that it has got since the backup.
+    pub fn keeping_data(self) -> Result<RestorePlan, Refusal> {
+        refuse_any(&self.left_behind)?;
+        Ok(self)
+    }
 }
 
 /// Plans a restore.
@@ -85,6 +100,7 @@ pub fn restore(
     let mut services = Vec::from_iter(&backup.services);
     services.sort_by_key(|saved| !saved.spec.has_static_address());
     services.into_iter().for_each(|saved| service(&mut run, saved, jobs));
+    let left_behind = left_behind(&mut run, state, backup);
     if removes {
         run.remove_files(|old: &SecretSpec| backup.secrets.iter().all(|s| s.name != old.name));
         run.remove_files(|old: &ConfigSpec| backup.configs.iter().all(|c| c.name != old.name));
@@ -109,7 +125,42 @@ pub fn restore(
     let chunks = chunks(run.commands);
     let base = (chunks.len() == 1).then_some(state.revision());
     let batches = chunks.into_iter().map(|commands| Admitted(Batch { commands, base })).collect();
-    Ok(RestorePlan { changes: run.changes, warnings: run.warnings, batches, commands, preliminary })
+    let DryRun { changes, warnings, .. } = run;
+    Ok(RestorePlan { changes, warnings, batches, commands, preliminary, left_behind })
+}
+
+/// The data that a service has got since the backup, in this cluster or the former, and would go without.
+fn left_behind(run: &mut DryRun, before: &State, backup: &Backup) -> Vec<String> {
+    let (mut stacks, mut found) = (BTreeMap::<&str, StackRequest>::new(), Vec::new());
+    if !run.problems.is_empty() {
+        return found;
+    }
+    for BackupService { spec, .. } in &backup.services {
+        if let Some(stack) = spec.stack() {
+            stacks.entry(stack).or_default().services.push(spec.clone());
+        } else if let Some(old) = before.service_named(&spec.name) {
+            let losses = data_loss::find(before, old, spec, &|_, _| false);
+            found.extend(data_loss::describe(&[(spec.name.clone(), losses)]));
+        }
+    }
+    let warnings = run.warnings.len();
+    for (stack, request) in stacks {
+        run.keep_data(before, stack, &request, &Project::default());
+        found.append(&mut run.problems);
+    }
+    run.warnings.truncate(warnings);
+    for copy in run.state.volumes() {
+        let later = recovery::written_after(&run.state, backup.created_at.0, copy);
+        let owner = later.and_then(|it| run.state.service_named(&it.writer.owner.service));
+        found.extend(owner.map(|it| {
+            format!(
+                "{} would start without {} on {}, which it got after this backup. Restore with \
+                 --accept-data-loss, and then deploy its current file. No file is deleted",
+                it.spec.name, copy.name, copy.hostname
+            )
+        }));
+    }
+    found
 }
 
 /// Restores the secrets. Returns the commands for the ACME accounts among them.

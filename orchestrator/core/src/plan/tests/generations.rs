@@ -281,6 +281,37 @@ fn recovery_names_a_surviving_copy_that_its_snapshot_is_ahead_of() {
 }
 
 #[test]
+fn recovery_restores_beside_the_copy_of_a_host_that_was_off_during_a_failover() {
+    let current = moved(begun(1, 2));
+    let saved =
+        Backup { cluster_id: "lost".into(), ..backup::take(&database(|_| current.clone()).state) };
+    for (runs, is_restored) in [(2, true), (3, false)] {
+        let world = recovered(&saved, &[("w2", Some(begun(1, runs)))]);
+        let found = plan(&world, &saved, current.clone());
+        let node = world.node("w1");
+        assert_eq!(
+            matches!(&found, Ok(DataPlan::Restore(it)) if it.node == node),
+            is_restored,
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn restore_into_a_new_cluster_is_refused_without_a_volume_that_came_after_the_backup() {
+    use crate::admission::stack::{Jobs, RestoreMode, restore};
+    let saved = lost_cluster();
+    for is_later in [false, true] {
+        let (mut world, mut uploads) = (cluster(), begun(2, 1));
+        uploads.writer.since = saved.created_at.0 + Millis(is_later.into());
+        list_all(&mut world, &[("w1", "uploads", Data, Some(uploads))]);
+        let context = Context::simulated(world.now);
+        let plan = restore(&world.state, &saved, RestoreMode::Refuse, Jobs::Leave, context);
+        assert_eq!(plan.expect("a plan").keeping_data().is_err(), is_later);
+    }
+}
+
+#[test]
 fn second_recovery_offers_first_what_was_written_on_an_earlier_snapshot() {
     let (saved, restored) = (lost_cluster(), moved(begun(1, 1).of_snapshot()));
     let world = recovered(&saved, &[("w1", Some(restored))]);

@@ -92,7 +92,7 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
 }
 
 /// The generation of surviving data that a former cluster gave to a service only after `saved_at`.
-fn written_after<'a>(
+pub(crate) fn written_after<'a>(
     state: &State,
     saved_at: Timestamp,
     copy: &'a Volume,

@@ -23,7 +23,9 @@ use model::object::{
 use model::storage::VolumeName;
 
 pub use missing::uncovered;
-pub(crate) use missing::{abandoned, describe_later, later_data, preempted, replaced};
+pub(crate) use missing::{
+    abandoned, describe_later, later_data, preempted, replaced, written_after,
+};
 
 use crate::State;
 use crate::refusal::Refusal;
@@ -108,13 +110,14 @@ pub fn plan(
         let ways = offer_both(state, backup, target, own, snapshot);
         return Err(format!("{replica} was not restored. {ways}"));
     }
-    // Only an old copy from before the snapshot is known to have nothing that the snapshot lacks.
-    let is_outdated = |copy: &Volume| {
-        let found = copy.generation.as_ref().filter(|it| it.is_retired);
+    // The snapshot's copy has branched off from it, or was restored in its place, after its last write.
+    let is_ancestor = |copy: &Volume| {
+        let found = copy.generation.as_ref().filter(|it| it.is_retired || !it.is_copied);
         found
             .zip(snapshot.generations.get(&copy.name.0))
             .is_some_and(|(it, saved)| saved.includes(it) && saved.timeline.id != it.timeline.id)
     };
+    let is_outdated = |copy: &Volume| copy.is_retired() && is_ancestor(copy);
     let copies = || target.volumes.iter().flat_map(|name| state.volumes_named(name));
     let is_own = |it: &Volume| it.claim(&replica.service, replica.slot).is_some();
     // A host may have taken over the records of only some of the replica's volumes.
@@ -126,7 +129,8 @@ pub fn plan(
         return Err(format!("{replica} was not restored: {text}. {remedy}"));
     }
     let beside = node_of_other_part(state, &claimed, lost);
-    if let Some(kept) = copies().find(|it| has_survived(state, it) && (is_own(it) || is_free(it))) {
+    let mut survivors = copies().filter(|it| has_survived(state, it) && !is_ancestor(it));
+    if let Some(kept) = survivors.find(|it| is_own(it) || is_free(it)) {
         let place = node_flag(beside.and_then(|it| state.node(it)));
         let mut ways = [
             format!("To go on with what is there: {}", forget_command(lost)),

@@ -226,6 +226,39 @@ fn moved_project_takes_its_record_along_also_through_a_rollback() {
 }
 
 #[test]
+fn new_cluster_finds_the_directory_that_the_stack_has_had() {
+    for (owner, paths, expected) in [
+        ("shop_db", &["/a/one/data"][..], Ok("/a/one/data")),
+        ("blog_db", &["/a/one/data"], Ok("/b/two/data")),
+        ("shop_db", &["/a/one/data", "/b/two/data"], Ok("/b/two/data")),
+        ("shop_db", &["/a/one/data", "/c/three/data"], Err(())),
+    ] {
+        let mut world = TestCluster::with_workers(0);
+        let mut generation = Generation::default();
+        generation.writer.owner.service = owner.to_owned();
+        let names = || paths.iter().map(|it| VolumeName((*it).to_owned()));
+        let changes = Box::new(model::wire::inventory::Inventory {
+            scan: world.state.volume_scan().number,
+            volumes: names().map(|it| (it, Data.into())).collect(),
+            generations: names().map(|it| (it, Some(generation.clone()))).collect(),
+            ..Default::default()
+        });
+        let node = world.node("m1");
+        world
+            .propose(Command::ReportVolumes { node, changes, is_complete: true })
+            .expect("written");
+        let request = shop("/b/two", &["./data"]);
+        match expected {
+            Ok(path) => {
+                deploy(&mut world, &request, KEPT);
+                assert_eq!(sources(&world), [path], "{owner} {paths:?}");
+            }
+            Err(()) => refused(&world, &request, KEPT, "./data of this stack has been"),
+        }
+    }
+}
+
+#[test]
 fn moved_data_does_not_pass_for_configuration() {
     let mut world = deployed(&["./data"]);
     deploy(&mut world, &shop("/b/two", &["./data+"]), MOVED);
