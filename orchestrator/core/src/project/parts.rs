@@ -213,9 +213,12 @@ fn place(state: &State, task: &Task) -> Option<Backend> {
 
 fn hostname(state: &State, task: &Task) -> Option<String> {
     let service = state.service(task.service)?;
-    let spec = service.templates.get(&task.template)?.task.container_spec.as_ref()?;
+    let template = service.templates.get(&task.template)?;
+    let spec = template.task.container_spec.as_ref()?;
     if spec.hostname.is_empty() {
-        return task.status.container.as_ref()?.id.get(..crate::SHORT_ID).map(str::to_owned);
+        let short_id =
+            || task.status.container.as_ref()?.id.get(..crate::SHORT_ID).map(str::to_owned);
+        return super::task::lasting_hostname(service, template, task).or_else(short_id);
     }
     let node = state.node_of(task)?;
     let mut hostname = spec.hostname.clone();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::ServiceId;
 use model::lifecycle::Desired;
 use model::object::{Node, Service, Slot, Task, Template, TemplateVersion};
-use model::spec::{ContainerSpec, DIALECT_LABEL, Labels, TaskSpec};
+use model::spec::{DIALECT_LABEL, Labels, TaskSpec};
 use model::wire::orders::{Orders, TaskOrder};
 
 use super::expand::{expand, task_name};
@@ -14,6 +14,7 @@ use super::parts::is_active;
 use crate::State;
 use crate::placeholders;
 use crate::specs::{config_ids, secret_ids};
+use crate::state::overlay_networks;
 use crate::upgrade::has_templates;
 
 /// The specs without placeholders, which all tasks of a template share. Valid for one state.
@@ -93,7 +94,7 @@ impl TaskSource {
         if let Some(container) = &mut spec.container_spec {
             expand(&mut container.hostname, service, task, node);
             if container.hostname.is_empty() {
-                container.hostname = self.lasting_hostname(container).unwrap_or_default();
+                container.hostname = lasting_hostname(service, template, task).unwrap_or_default();
             }
             placeholders::in_env_and_mounts(container, |text| expand(text, service, task, node));
         }
@@ -102,25 +103,6 @@ impl TaskSource {
             specs.insert((service.id, task.template), spec.clone());
         }
         spec
-    }
-
-    /// Under Compose a container keeps its host name through restarts, and RabbitMQ files its data by
-    /// it. A container with the Docker socket needs the default, by which it looks itself up.
-    fn lasting_hostname(&self, container: &ContainerSpec) -> Option<String> {
-        const MAX_LENGTH: usize = 63;
-        let Slot::Replica(number) = self.task.slot else { return None };
-        let is_wanted = self.service.spec.labels.contains_key(DIALECT_LABEL)
-            || model::exclusive::image_name(container) == "rabbitmq";
-        if !is_wanted
-            || self.task.attachments.is_empty()
-            || container.engine.as_ref().is_some_and(|it| !it.uts_mode.is_empty())
-            || container.mounts.iter().any(|it| it.source.ends_with("/docker.sock"))
-        {
-            return None;
-        }
-        let name = format!("{}-{number}", self.service.spec.name);
-        let name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
-        Some(name[name.len().saturating_sub(MAX_LENGTH)..].trim_start_matches('-').to_owned())
     }
 
     /// The order, unless it equals that of `sent`. Most reports are settled without building one.
@@ -159,6 +141,35 @@ impl TaskSource {
             || secret_ids(&self.template.task).any(|id| !orders.secrets.contains_key(&id))
             || config_ids(&self.template.task).any(|id| !orders.configs.contains_key(&id))
     }
+}
+
+/// Under Compose a container keeps its host name through restarts, and RabbitMQ files its data by
+/// it. A container with the Docker socket needs the default, by which it looks itself up.
+///
+/// Whether there is one must not depend on the task, because [`SharedSpecs`] would pass a lack on.
+pub(super) fn lasting_hostname(
+    service: &Service,
+    template: &Template,
+    task: &Task,
+) -> Option<String> {
+    const MAX_LENGTH: usize = 63;
+    let (Slot::Replica(number), container) = (task.slot, template.task.container_spec.as_ref()?)
+    else {
+        return None;
+    };
+    let is_wanted = service.spec.labels.contains_key(DIALECT_LABEL)
+        || model::exclusive::image_name(container) == "rabbitmq";
+    let is_attached = !overlay_networks(template).is_empty() || !service.endpoint.vips.is_empty();
+    if !is_wanted
+        || !is_attached
+        || container.engine.as_ref().is_some_and(|it| !it.uts_mode.is_empty())
+        || container.mounts.iter().any(|it| it.source.ends_with("/docker.sock"))
+    {
+        return None;
+    }
+    let name = format!("{}-{number}", service.spec.name);
+    let name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+    Some(name[name.len().saturating_sub(MAX_LENGTH)..].trim_start_matches('-').to_owned())
 }
 
 /// An ended task must never run again; a lost one keeps its container like any other.

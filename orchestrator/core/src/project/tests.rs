@@ -302,8 +302,16 @@ fn task_of_a_plain_file_or_of_rabbitmq_has_the_host_name_of_its_slot() {
                 {{"Image":"{image}","Mounts":[{mount}]}},"Networks":[{{"Target":"near"}}]}}}}"#
         ));
         world.settle();
-        let order = &world.told("m1").tasks[&world.newest("s_mq", 1).id];
-        assert_eq!(order.spec.container_spec.as_ref().map(|it| &*it.hostname), Some(expected));
-        assert_eq!(order.labels.contains_key(DIALECT_LABEL), label == DIALECT_LABEL);
+        // Also beside the ended tasks of its slot, in any order of their ids.
+        for _ in 0..4 {
+            let (orders, task) = (world.told("m1"), world.newest("s_mq", 1));
+            let order = &orders.tasks[&task.id];
+            assert_eq!(order.spec.container_spec.as_ref().map(|it| &*it.hostname), Some(expected));
+            assert_eq!(order.labels.contains_key(DIALECT_LABEL), label == DIALECT_LABEL);
+            let announced = &orders.services[&task.service].backends[&task.id].hostname;
+            assert!(expected.is_empty() || announced == expected, "{announced}");
+            world.kill("s_mq", 1, 1);
+            world.advance(model::Millis::from_secs(120));
+        }
     }
 }
