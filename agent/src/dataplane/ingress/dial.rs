@@ -189,15 +189,6 @@ pub fn prepare(stream: &TcpStream) -> io::Result<()> {
     )
 }
 
-/// Makes an idle connection end within seconds if its peer is gone.
-pub(super) fn probe_peer(socket: &socket2::Socket) {
-    let second = Duration::from_secs(1);
-    let keepalive = TcpKeepalive::new().with_time(second).with_interval(second).with_retries(4);
-    if let Err(error) = socket.set_tcp_keepalive(&keepalive) {
-        debug!(%error, "cannot shorten the keepalive");
-    }
-}
-
 async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
     let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await??;
     prepare(&stream)?;

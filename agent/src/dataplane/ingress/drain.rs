@@ -1,13 +1,28 @@
 //! Counts the proxied TCP connections to each local task, so that a planned stop can wait for them.
 //!
 //! Other nodes reach a task through this node's relay, so the count covers the whole cluster.
+//! A node that has died leaves its connections open, and those must not hold the stop up.
 
 use std::collections::BTreeMap;
+use std::future::pending;
+use std::io::ErrorKind;
+use std::net::SocketAddrV4;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use model::TaskId;
+use nix::sys::socket::getsockopt;
+use socket2::{Socket, TcpKeepalive};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::fast_open::InfoPrefix;
+
+/// A node counts as gone after so many probes without an answer.
+const MAX_UNANSWERED: u8 = 4;
+const PROBE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Each connection holds a receiver of its task's channel.
 #[derive(Debug, Default)]
@@ -16,14 +31,28 @@ pub struct TaskConnections(ArcSwap<BTreeMap<TaskId, watch::Sender<()>>>);
 /// Counts as a connection until dropped.
 pub type ConnectionGuard = Option<watch::Receiver<()>>;
 
-/// Returns when a stop begins to wait for the connection.
-pub(super) async fn awaited(guard: &mut ConnectionGuard) {
-    if let Some(guard) = guard
-        && guard.changed().await.is_ok()
-    {
-        return;
+/// Returns when a stop waits for a relayed connection whose other node no longer answers.
+pub(super) async fn abandoned(guard: &mut ConnectionGuard, socket: &Socket) {
+    let Some(guard) = guard else { return pending().await };
+    if guard.changed().await.is_err() {
+        return pending().await;
     }
-    std::future::pending().await
+    // An idle connection ends by this. One with data in flight sends no keepalives.
+    let keepalive = TcpKeepalive::new().with_time(PROBE_PERIOD).with_interval(PROBE_PERIOD);
+    let _ = socket.set_tcp_keepalive(&keepalive.with_retries(MAX_UNANSWERED.into()));
+    while getsockopt(socket, InfoPrefix)
+        .is_ok_and(|[_, _, retransmits, ..]| retransmits < MAX_UNANSWERED)
+    {
+        sleep(PROBE_PERIOD).await;
+    }
+}
+
+/// Whether nothing answers at a node's relay. A refusal is an answer.
+pub(super) async fn is_silent(relay: SocketAddrV4) -> bool {
+    match timeout(PROBE_PERIOD * MAX_UNANSWERED.into(), TcpStream::connect(relay)).await {
+        Ok(outcome) => outcome.is_err_and(|it| it.kind() == ErrorKind::HostUnreachable),
+        Err(_) => true,
+    }
 }
 
 impl TaskConnections {

@@ -76,8 +76,7 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
             let mut pump = pin!(pump::both_ways(stream, task));
             tokio::select! {
                 () = &mut pump => return Ok(()),
-                // A node that has died leaves idle connections behind, which would hold the stop up.
-                () = drain::awaited(&mut guard) => dial::probe_peer(&socket),
+                () = drain::abandoned(&mut guard, &socket) => drop(guard),
             }
             pump.await;
             Ok(())

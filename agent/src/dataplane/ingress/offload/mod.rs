@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agent_core::net::LocalContainer;
 use agent_core::net::offload::rules::{self, QUEUES, TABLE};
 use agent_core::net::offload::task_addresses::TaskAddresses;
 use agent_core::net::routes::{PublishedPort, Transport};
+use futures_util::future::join_all;
 use model::TaskId;
 use model::wire::orders::Orders;
 use nix::libc;
@@ -24,13 +25,16 @@ use tracing::{debug, warn};
 use transport::backoff::Backoff;
 
 use self::dispatcher::Dispatcher;
-use super::IngressShared;
+use super::{IngressShared, drain};
 use crate::dataplane::kernel::conntrack::Conntrack;
 use crate::dataplane::kernel::nft;
 use crate::dataplane::kernel::transaction::{self, Statement, Transaction};
 
 /// The pauses between looks at a draining task's connections.
 const DRAIN_POLL: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
+
+/// How long a node's connections hold a stop up before that node is probed, and then again.
+const PROBE_PAUSE: Duration = Duration::from_secs(2);
 
 /// The offload's kernel state and its dispatcher.
 #[derive(Debug, Default)]
@@ -113,16 +117,34 @@ impl Offload {
     }
 }
 
-/// Returns when no offloaded connection leads to this local task.
+/// Returns when no offloaded connection leads to this local task, but from nodes that are gone.
 pub(super) async fn drained(shared: &IngressShared, task: TaskId) {
     let Some(address) = shared.routes.load().local.get(&task).map(|task| task.dial.address) else {
         return;
     };
-    let mut poll = DRAIN_POLL;
-    while with_conntrack(move |conntrack| conntrack.has_open_to(address))
-        .await
-        .unwrap_or_else(|error| is_shortage(&error))
-    {
+    let (mut poll, relay_port) = (DRAIN_POLL, shared.identity.load().relay_port);
+    // By relay: when it was last probed, and whether it was silent.
+    let (mut probed, began) = (BTreeMap::<SocketAddrV4, (Instant, bool)>::new(), Instant::now());
+    loop {
+        let mut open = match with_conntrack(move |conntrack| conntrack.open_to(address)).await {
+            Ok(open) => BTreeSet::from_iter(open),
+            Err(error) if is_shortage(&error) => {
+                poll.pause().await;
+                continue;
+            }
+            Err(_) => return,
+        };
+        let is_due = |it: &&SocketAddrV4| {
+            let (last, is_silent) = probed.get(*it).copied().unwrap_or((began, false));
+            it.port() == relay_port && !is_silent && last.elapsed() >= PROBE_PAUSE
+        };
+        let due = Vec::from_iter(open.iter().filter(is_due).copied());
+        let silent = join_all(due.iter().map(|it| drain::is_silent(*it))).await;
+        probed.extend(due.into_iter().zip(silent.into_iter().map(|it| (Instant::now(), it))));
+        open.retain(|it| probed.get(it).is_none_or(|(_, is_silent)| !is_silent));
+        if open.is_empty() {
+            return;
+        }
         poll.pause().await;
     }
 }

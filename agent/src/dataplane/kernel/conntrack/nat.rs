@@ -92,13 +92,19 @@ impl Conntrack {
         })
     }
 
-    /// Whether an open offloaded connection leads to the task with this address.
+    /// For each open offloaded connection to the task with this address: where it comes from, with the
+    /// port of this host that it was made to.
     ///
     /// # Errors
     /// The entries cannot be listed.
-    pub fn has_open_to(&self, task: Ipv4Addr) -> io::Result<bool> {
-        let open = |entry: &Entry<'_>| (entry.backend == task && is_open(entry)).then_some(());
-        Ok(!self.list(Some(TO_TASK_MARK), open)?.is_empty())
+    pub fn open_to(&self, task: Ipv4Addr) -> io::Result<Vec<SocketAddrV4>> {
+        self.list(Some(TO_TASK_MARK), |entry| {
+            let source = find(find(entry.original, TUPLE_IP)?, IP_SOURCE)?;
+            let port = find(find(entry.original, TUPLE_PROTO)?, DESTINATION_PORT)?;
+            let (source, port) = (*source.first_chunk::<4>()?, *port.first_chunk()?);
+            (entry.backend == task && is_open(entry))
+                .then_some(SocketAddrV4::new(source.into(), u16::from_be_bytes(port)))
+        })
     }
 
     /// Deletes the entries of offloaded connections to these tasks' addresses, so that a client's
