@@ -365,6 +365,17 @@ fn hang_with_one_patient_client_is_announced_during_its_second_request() {
 }
 
 #[test]
+fn errors_are_no_effect_of_a_cut_that_leads_away_from_their_tasks() {
+    let mut site = Site::new("");
+    let summary = [HostAlert::CLOSED_RELAYS, "w2"].concat();
+    site.describe("w1", |it| {
+        it.alerts.push(HostAlert { critical: true, summary, ..HostAlert::default() })
+    });
+    site.run(90, BROKEN);
+    assert_eq!(site.status().problems.iter().filter(|it| it.cause.is_empty()).count(), 2);
+}
+
+#[test]
 fn older_errors_are_no_effect_of_a_new_cut() {
     let mut site = Site::new("");
     site.run(90, BROKEN);

@@ -101,7 +101,10 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
                     && fails_behind(state, &links, &problems[*it], service, since.0)
             });
             let of_node = of_nodes.iter().find(|it| {
-                !is_harmless_cut(&problems[it.index]) && it.harms(state, service, since.0)
+                let own = &problems[it.index];
+                !is_harmless_cut(own)
+                    && it.harms(state, service, since.0)
+                    && (!is_cut(own) || it.separates(state, service, problem, since.0))
             });
             let errors = state.incident((service.id.0, IncidentKind::Errors));
             let errors = errors.filter(|_| problem.topic == ProblemTopic::Requests);
@@ -277,15 +280,34 @@ impl NodeCause<'_> {
         if !incidents.any(|(_, it)| it.since == since && !it.suspects.is_disjoint(&self.nodes)) {
             return false;
         }
-        let tasks = self.nodes.iter().flat_map(|id| state.tasks_on(*id));
-        let present = tasks.filter(|it| !it.status.state.is_terminal() || it.status.since >= since);
-        let stack = service.spec.stack();
-        let networks = &service.spec.task_template.networks;
-        present.filter_map(|task| state.service(task.service)).any(|it| {
-            let mut theirs = it.spec.task_template.networks.iter();
-            it.id == service.id
-                || (stack.is_some() && it.spec.stack() == stack)
-                || theirs.any(|it| networks.iter().any(|own| own.target == it.target))
-        })
+        self.nodes.iter().any(|it| has_related_task(state, *it, service, since))
     }
+
+    /// Whether its cut lies in the service's way. Requests need a task beyond it; a crash needs one on
+    /// either side.
+    fn separates(
+        &self,
+        state: &State,
+        service: &Service,
+        effect: &ClusterProblem,
+        since: Timestamp,
+    ) -> bool {
+        let has_task = |node: &NodeId| has_related_task(state, *node, service, since);
+        let mut beyond = self.nodes.iter().filter(|it| **it != self.node.id).peekable();
+        (beyond.peek().is_none() || beyond.any(has_task))
+            && (effect.topic == ProblemTopic::Requests || has_task(&self.node.id))
+    }
+}
+
+/// Whether a task of the service, of its stack or on its networks has been on the node `since` then.
+fn has_related_task(state: &State, node: NodeId, service: &Service, since: Timestamp) -> bool {
+    let tasks = state.tasks_on(node);
+    let present = tasks.filter(|it| !it.status.state.is_terminal() || it.status.since >= since);
+    let (stack, networks) = (service.spec.stack(), &service.spec.task_template.networks);
+    present.filter_map(|task| state.service(task.service)).any(|it| {
+        let mut theirs = it.spec.task_template.networks.iter();
+        it.id == service.id
+            || (stack.is_some() && it.spec.stack() == stack)
+            || theirs.any(|it| networks.iter().any(|own| own.target == it.target))
+    })
 }

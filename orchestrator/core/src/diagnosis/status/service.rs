@@ -205,6 +205,15 @@ fn lost_node(
     progress: &Convergence<'_>,
     now: Timestamp,
 ) -> Option<NodeId> {
+    // The others reject its tasks if only that node has a path which they need.
+    let idle = state.wanted_tasks(service.id).filter(|it| !state.serves(it));
+    let mut attempts = idle.flat_map(|it| state.tasks_in(service.id, it.slot));
+    if let Some(path) = attempts.find_map(|it| state.lacking_path(it)) {
+        let holders = Vec::from_iter(state.nodes().filter(|it| !state.lacks_path(it.id, path)));
+        if holders.iter().all(|it| it.status.state == model::object::NodeState::Down) {
+            return holders.first().map(|it| it.id);
+        }
+    }
     let (lost, others): (Vec<&Task>, Vec<&Task>) =
         state.wanted_tasks(service.id).partition(|it| state.is_unreachable(it));
     if others.iter().any(|it| is_failing(it, now) || it.status.is_unready()) {
