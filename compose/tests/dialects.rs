@@ -589,10 +589,13 @@ fn members_that_name_each_other_are_found_before_they_are_healthy() {
         ("", "image: x, environment: ['SEEDS=a.db:9300,b:9300']", 2),
         ("", "image: x, environment: ['SEEDS=a.db2']", 0),
         ("", "image: y, environment: ['SEEDS=a.db']", 0),
-        ("version: '3'\n", "image: x, environment: ['SEEDS=a.db']", 0),
+        ("version: '3'\n", "image: x, environment: ['SEEDS=a.db']", 2),
+        ("", "image: x, environment: ['SEEDS=a.db'], deploy: {replicas: 2}", 0),
+        ("", "image: x, command: ['http://db{1...4}/data{1...2}']", 2),
+        ("", "image: x, command: ['http://db{2...4}/data{1...2}']", 0),
     ] {
         let check = "healthcheck: {test: [CMD, up]}";
-        let first = "image: x, command: [serve, --peer=b]";
+        let first = "image: x, hostname: db1, command: [serve, --peer=b]";
         let text =
             format!("{version}services: {{a.db: {{{first}, {check}}}, b: {{{second}, {check}}}}}");
         let services = stack(&text).stack.specs.services;

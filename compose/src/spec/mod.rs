@@ -152,9 +152,7 @@ fn services(
         }
     }
     set_up::share_volumes(&written, out, problems);
-    if is_plain(source.file) {
-        peers::introduce(&written, &mut out.services);
-    }
+    peers::introduce(&written, &mut out.services, is_plain(source.file));
 }
 
 pub(crate) use engine::{is_anothers, seccomp_file};

@@ -1,4 +1,4 @@
-//! Lets the members of a clustered program in a plain file find each other before they are healthy.
+//! Lets the members of a clustered program in a file for Compose find each other before they are healthy.
 //!
 //! Under Compose a name leads to a container from its start. Members that are healthy only with a
 //! quorum, as those of OpenSearch or Kafka, would otherwise wait for each other for ever.
@@ -9,11 +9,13 @@ use crate::yaml::Node;
 
 /// Members have one image and a health check, and each names another that names it too.
 /// `written` has the key and the node of each service.
-pub(super) fn introduce(written: &[(&str, &Node)], services: &mut [ServiceSpec]) {
-    let all = services.iter().zip(written).enumerate().filter_map(|(index, (spec, (key, _)))| {
-        let container = spec.task_template.container_spec.as_ref()?;
-        container.healthcheck.is_some().then_some((index, *key, container))
-    });
+pub(super) fn introduce(written: &[(&str, &Node)], services: &mut [ServiceSpec], is_plain: bool) {
+    let all =
+        services.iter().zip(written).enumerate().filter_map(|(index, (spec, (key, node)))| {
+            let container = spec.task_template.container_spec.as_ref()?;
+            (container.healthcheck.is_some() && (is_plain || node.get("deploy").is_none()))
+                .then_some((index, *key, container))
+        });
     let all = Vec::from_iter(all);
     let members = all.iter().filter(|(index, key, own)| {
         all.iter().any(|(other_index, other_key, other)| {
@@ -34,6 +36,18 @@ fn names(container: &ContainerSpec, hosts: [&str; 2]) -> bool {
     let values = container.env.iter().filter_map(|it| Some(it.split_once('=')?.1));
     let texts = container.command.iter().chain(&container.args).map(String::as_str).chain(values);
     let mut words =
-        texts.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c)));
-    words.any(|it| !it.is_empty() && hosts.contains(&it))
+        texts.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"-_.{}".contains(c)));
+    words.any(|word| hosts.iter().any(|host| !host.is_empty() && covers(word, host)))
+}
+
+/// A word may be a range, as MinIO's `minio{1...4}`.
+fn covers(word: &str, host: &str) -> bool {
+    let is_in_range = || {
+        let (prefix, rest) = word.split_once('{')?;
+        let (range, suffix) = rest.split_once('}')?;
+        let (first, last) = range.split_once("...")?;
+        let number: u32 = host.strip_prefix(prefix)?.strip_suffix(suffix)?.parse().ok()?;
+        Some((first.parse().ok()?..=last.parse().ok()?).contains(&number))
+    };
+    word == host || is_in_range() == Some(true)
 }

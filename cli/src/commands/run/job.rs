@@ -41,6 +41,10 @@ impl<'a> OneOffJob<'a> {
                 "the managers are too old for `run`; upgrade them, or use a running task: \
                  swarmctl exec {service} COMMAND"
             ),
+            Err(error) if error.is_not_found() => bail!(
+                "{error}; `run` needs a deployed service. Deploy its stack first, with --profile if \
+                 the service has one; `scale: 0` in the file keeps it from starting"
+            ),
             created => {
                 let Created { id, warnings } = created?;
                 crate::warnings::print(warnings);

@@ -21,7 +21,7 @@ use model::{NodeId, Timestamp};
 
 use super::dry_run::DryRun;
 use super::seeds::{self, History, Seeds};
-use super::{DeployOptions, services_of};
+use super::{DeployOptions, Prune, services_of};
 use crate::State;
 use crate::command::Command;
 use crate::english::few;
@@ -132,7 +132,10 @@ impl DryRun {
             known.has_seed = true;
         }
         if !options.accepts_data_loss {
-            self.refuse_other_data(before, &data, project, &mounts, request);
+            let stays = |name: &str| {
+                options.prune == Prune::Nothing && request.services.iter().all(|it| it.name != name)
+            };
+            self.refuse_other_data((before, &data), project, &mounts, request, &stays);
         }
         for (relative, mount) in project.mounts_of(&mut request.services) {
             let Some(path) = placed.get(&relative) else { continue };
@@ -350,11 +353,11 @@ impl DryRun {
     /// `data_loss`, this needs no service and no record of a copy, so it covers removed stacks and files.
     fn refuse_other_data(
         &mut self,
-        before: &StackData,
-        after: &StackData,
+        (before, after): (&StackData, &StackData),
         project: &Project,
         mounts: &[RelativeMount<'_>],
         request: &StackRequest,
+        stays: &dyn Fn(&str) -> bool,
     ) {
         if !project.directory.is_empty() && project.directory == before.checkout {
             return;
@@ -379,7 +382,9 @@ impl DryRun {
             let by_record = |it: &RelativeMount<'_>| {
                 place_of(before, &it.relative).is_some_and(|(_, it)| are_nested(&it, path))
             };
+            let staying = services.iter().filter(|it| stays(&it.spec.name));
             mounts.iter().any(by_record)
+                || staying.flat_map(|it| it.task().mounts()).any(|it| it.source == path)
                 || requested().any(|(_, it)| Path::new(&it.source) == Path::new(path))
         };
         let left = Vec::from_iter(had.iter().filter(|(path, _)| !is_used(path)));

@@ -66,7 +66,7 @@ pub(super) fn overlaps(state: &State, request: &StackRequest, all: &EngineNetwor
         })?;
         Some(format!(
             "network {name}: its subnet {subnet} overlaps with Docker's network {other} on {}. Choose \
-             another `subnet`, or if that network is no longer needed, run `docker network rm {other}` there",
+             another `subnet`, or remove that network there, as `docker compose down` does for its project",
             hostname(state, node)
         ))
     });
