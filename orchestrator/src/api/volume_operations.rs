@@ -209,8 +209,12 @@ pub(super) async fn restore(api: Api, JsonBody(wish): JsonBody<VolumeRestoreRequ
     let skipped = Vec::from_iter(own.filter(|it| !spec.volumes.contains(it)).map(|it| &*it.0));
     let mut begun = begin_all(&api, vec![spec], false).await?;
     if !skipped.is_empty() && begun[0].warning.is_empty() {
-        begun[0].warning =
-            format!("the snapshot lacks {}, which is not restored", skipped.join(", "));
+        let names = skipped.join(", ");
+        begun[0].warning = if skipped.iter().all(|it| snapshot.volumes.contains_key(*it)) {
+            format!("{names} stays as it is, because it is not lost and other services use it")
+        } else {
+            format!("the snapshot lacks {names}, which is not restored")
+        };
     }
     if snapshot.dump_owner.is_some() && !target.is_some_and(BackupTarget::dumps) {
         begun[0].warning = format!(

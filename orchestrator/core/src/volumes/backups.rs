@@ -352,12 +352,14 @@ fn was_restored(state: &State, copy: &Volume) -> bool {
 pub(crate) fn target_of<'a>(state: &'a State, copy: &Volume) -> Option<BackupTarget<'a>> {
     let services = copy.writers().filter_map(|claim| state.service_named(&claim.service));
     // After a recovery, the records of a replica's volumes may be on two nodes.
-    services.flat_map(|it| targets(state, it)).find(|it| {
+    let all = services.flat_map(|it| targets(state, it)).filter(|it| {
         let is_own = copy.claim(&it.replica.service, it.replica.slot).is_some();
         (is_own || it.node == Some(copy.node))
             && it.volumes.contains(&copy.name)
             && !it.has_successor(state)
-    })
+    });
+    // Of several services that save it, the one that has done so last.
+    all.min_by_key(|it| std::cmp::Reverse(it.last_success_of(state, copy)))
 }
 
 /// How to get lost data back, if it is backed up.

@@ -220,12 +220,23 @@ fn old_copy_advice(state: &State, lost: &Volume) -> String {
     let old =
         state.volumes_named(&lost.name).filter(|it| it.superseded).max_by_key(|it| it.last_written);
     String::from_iter(old.map(|it| {
+        let until =
+            it.last_written.map(|at| format!(" of {}", model::api::Moment(at).for_people()));
         format!(
-            " To go back to its old copy: `swarmctl volume move {} {} --use-old-copy`.",
-            it.name.0,
-            node_argument(state, it.node, &it.hostname)
+            " To go back to its old copy{}: {}.",
+            until.unwrap_or_default(),
+            old_copy_command(state, it)
         )
     }))
+}
+
+pub(super) fn old_copy_command(state: &State, copy: &Volume) -> String {
+    // Only its host knows of a move that the backup of a former cluster lacks.
+    if !copy.superseded {
+        return generations::use_command(state, copy);
+    }
+    let node = node_argument(state, copy.node, &copy.hostname);
+    format!("`swarmctl volume move {} {node} --use-old-copy`", copy.name.0)
 }
 
 /// What a replica will still wait for after a restore, and the ways out.

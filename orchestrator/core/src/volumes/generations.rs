@@ -246,7 +246,7 @@ fn is_there(state: &State, copy: &Volume) -> bool {
         && matches!(copy.content, VolumeContent::Data | VolumeContent::Empty)
 }
 
-fn use_command(state: &State, copy: &Volume) -> String {
+pub(super) fn use_command(state: &State, copy: &Volume) -> String {
     let node = super::node_argument(state, copy.node, &copy.hostname);
     format!("`swarmctl volume use {} --node {node}`", copy.name.0)
 }

@@ -6,13 +6,18 @@ use std::sync::Arc;
 
 use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
-use model::object::{BackupSubject, Node, OperationKind, OperationSpec, Replica, Service, Volume};
+use model::object::generation::Generation;
+use model::object::{
+    BackupSubject, Node, OperationKind, OperationSpec, Replica, Service, Slot, Volume,
+    VolumeContent,
+};
 use model::storage::VolumeName;
 
 use crate::State;
 use crate::english::{few, size};
 use crate::refusal::Refusal;
 use crate::volumes::backups::BackupTarget;
+use crate::volumes::location;
 use crate::volumes::operations::{hostname, is_ready};
 use crate::volumes::requests::{named_node, on_best_node};
 
@@ -233,6 +238,19 @@ pub fn to_restore(
             it.id, snapshot.id
         )));
     }
+    let is_unchosen =
+        request.snapshot.is_empty() && request.from.is_empty() && request.rehearsal.is_none();
+    if let Some(target) = target.filter(|_| is_unchosen) {
+        if restored.is_none_or(|it| it.id != snapshot.id) {
+            check_old_copies(state, target, snapshot).map_err(Refusal::Conflict)?;
+        }
+        if let Some((rest, beside)) = lost_part(state, target) {
+            let node =
+                if request.node.is_empty() { beside.to_string() } else { request.node.clone() };
+            let request = VolumeRestoreRequest { node, ..request.clone() };
+            return to_restore_among(state, &rest, repository, snapshot, &request, |_| true);
+        }
+    }
     match target {
         Some(target) if request.from.is_empty() && has_new_names(state, target, snapshot) => {
             let request =
@@ -242,6 +260,65 @@ pub fn to_restore(
         Some(target) => to_restore_among(state, target, repository, snapshot, request, |_| true),
         None => to_restore_unowned(state, repository, snapshot, request),
     }
+}
+
+/// Keeps a restore of lost data from passing over what a move has left on a ready node.
+///
+/// # Errors
+/// If that has writes which the snapshot lacks. Neither has all, so a person chooses.
+pub(crate) fn check_old_copies(
+    state: &State,
+    target: &BackupTarget<'_>,
+    snapshot: &BackupSnapshot,
+) -> Result<(), String> {
+    let newer = target.volumes.iter().filter_map(|name| {
+        let lost = state.volume(name, target.node?).filter(|it| !is_at_hand(state, it))?;
+        let (last, saved) = lost.expected().zip(snapshot.generations.get(&name.0))?;
+        let is_between = |it: &Generation| {
+            it.includes(saved) && !saved.has_writes_of(it) && last.passes_through(it.timeline.id)
+        };
+        let old = state.volumes_named(name).filter(|it| {
+            (it.superseded || it.is_retired())
+                && it.content == VolumeContent::Data
+                && is_ready(state, it.node)
+                && it.generation.as_ref().is_some_and(is_between)
+        });
+        old.max_by_key(|it| it.generation.as_ref().map(|it| it.ancestors.len()))
+    });
+    let newer = Vec::from_iter(newer);
+    let Some(first) = newer.first() else { return Ok(()) };
+    let commands =
+        Vec::from_iter(newer.iter().map(|it| super::describe::old_copy_command(state, it)));
+    Err(format!(
+        "{} still has {} as it was when it moved away, which is later than the snapshot of {}. To go back to that copy: {}. For the snapshot: `swarmctl volume restore {} --snapshot {:.8}`",
+        first.hostname,
+        first.name,
+        snapshot.time.for_people(),
+        commands.join(", "),
+        target.replica,
+        snapshot.id
+    ))
+}
+
+fn is_at_hand(state: &State, copy: &Volume) -> bool {
+    is_ready(state, copy.node) && copy.is_intact()
+}
+
+/// The target's lost volumes, and the node of its others, if other services go on with all of those.
+/// One of them has restored these already.
+fn lost_part<'a>(state: &State, target: &BackupTarget<'a>) -> Option<(BackupTarget<'a>, NodeId)> {
+    let Replica { service, slot } = &target.replica;
+    let (template, slot) =
+        (target.service.templates.get(&target.service.template)?, Slot::Replica(*slot));
+    let own =
+        location::own_claims(state, target.service, template, slot).into_iter().map(|it| it.0);
+    let (kept, lost): (Vec<&Volume>, Vec<&Volume>) =
+        own.filter(|it| target.volumes.contains(&it.name)).partition(|it| is_at_hand(state, it));
+    let is_shared = |copy: &&Volume| copy.writers().any(|it| it.service != *service);
+    let (beside, node) = (kept.first()?.node, Some(lost.first()?.node));
+    let volumes = lost.iter().map(|it| it.name.clone()).collect();
+    let rest = BackupTarget { volumes, node, replica: target.replica.clone(), ..*target };
+    kept.iter().all(is_shared).then_some((rest, beside))
 }
 
 /// Whether the target's volumes descend from the snapshot's under other names, as in a project that

@@ -1,5 +1,6 @@
 //! Finds the data that existing services need and only one node has.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Impact, ImpactKind};
@@ -9,6 +10,7 @@ use model::{NodeId, ServiceId};
 use super::{ServiceView, hostname};
 use crate::State;
 use crate::stateful::has_serving_members;
+use crate::volumes::backups::BackupTarget;
 use crate::volumes::{self, Policy, backups, location, mounts};
 
 /// `db (volume data), wiki (directory /srv)`; `None` if there is no such data.
@@ -28,24 +30,31 @@ pub(crate) fn describe(state: &State, node: NodeId) -> Option<String> {
 /// The commands that restore such data from backups; `None` if there are none.
 pub(crate) fn restore_commands(state: &State, node: NodeId) -> Option<String> {
     let found = find(state, node).into_iter();
-    let commands =
-        Vec::from_iter(found.filter_map(|(service, _)| restores_of(state, node, service)));
-    (!commands.is_empty()).then(|| commands.join(", "))
+    commands(state, found.flat_map(|(service, _)| to_restore(state, node, service)).collect())
 }
 
-fn restores_of(state: &State, node: NodeId, service: &str) -> Option<String> {
+fn to_restore<'a>(state: &'a State, node: NodeId, service: &str) -> Vec<BackupTarget<'a>> {
     // On a ready node, a restore would replace newer data, which can be moved instead. Other members
     // have newer data too; the task's own remedy offers the restore in case they do not.
-    if state.node(node)?.status.state == NodeState::Ready || has_other_members(state, node, service)
-    {
-        return None;
-    }
-    let commands: Vec<String> = backups::targets(state, state.service_named(service)?)
-        .iter()
-        .filter(|it| it.node == Some(node) && it.may_have_snapshot(state))
-        .map(|it| format!("`swarmctl volume restore {}`", it.replica))
-        .collect();
-    (!commands.is_empty()).then(|| commands.join(", "))
+    let is_lost = state.node(node).is_some_and(|it| it.status.state != NodeState::Ready)
+        && !has_other_members(state, node, service);
+    let service = state.service_named(service).filter(|_| is_lost);
+    let mut all = service.map(|it| backups::targets(state, it)).unwrap_or_default();
+    all.retain(|it| it.node == Some(node) && it.may_have_snapshot(state));
+    all
+}
+
+/// A volume that several services save comes from the newest backup, which is therefore first.
+fn commands(state: &State, mut targets: Vec<BackupTarget<'_>>) -> Option<String> {
+    targets.sort_by_cached_key(|it| Reverse(it.last_success(state)));
+    let mut covered = BTreeSet::new();
+    targets.retain(|it| {
+        let before = covered.len();
+        covered.extend(it.volumes.iter().cloned());
+        covered.len() > before
+    });
+    let all = targets.iter().map(|it| format!("`swarmctl volume restore {}`", it.replica));
+    Some(Vec::from_iter(all).join(", ")).filter(|it| !it.is_empty())
 }
 
 fn has_other_members(state: &State, node: NodeId, service: &str) -> bool {
@@ -64,7 +73,7 @@ pub(super) fn impacts(before: &State, after: &State, node: NodeId) -> Vec<Impact
     let host = hostname(before, node);
     let impact = |(service, data): (&str, String)| {
         let summary = format!("{service} will {verb} {data}, whose only copy is on {host}.");
-        let first = match restores_of(before, node, service) {
+        let first = match commands(before, to_restore(before, node, service)) {
             Some(commands) => format!("restore the backup first: {commands}"),
             None => "copy the data to another one first".to_owned(),
         };

@@ -118,6 +118,15 @@ pub fn assess(
         let found = found.chain(
             backups.map(|(summary, remedy)| problem(ClusterHealth::Warning, summary, remedy)),
         );
+        // Only a forced start sets the state back. Otherwise a user has renamed such a directory.
+        let unrecorded =
+            (cluster.incarnation != 0).then(|| crate::volumes::recovery::unrecorded(state));
+        let found = found.chain(
+            unrecorded
+                .into_iter()
+                .flatten()
+                .map(|(summary, remedy)| problem(ClusterHealth::Critical, summary, remedy)),
+        );
         let found = found.chain(upgrade::unfinished(state, members)).collect();
         add("cluster", cluster.id.to_string(), &status.name, found);
     }

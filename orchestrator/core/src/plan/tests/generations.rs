@@ -288,9 +288,10 @@ fn recovery_restores_beside_the_copy_of_a_host_that_was_off_during_a_failover() 
     for (runs, is_restored) in [(2, true), (3, false)] {
         let world = recovered(&saved, &[("w2", Some(begun(1, runs)))]);
         let found = plan(&world, &saved, current.clone());
+        let is_sound = |it| recovery::check_still_lost(&world.state, it).is_ok();
         let node = world.node("w1");
         assert_eq!(
-            matches!(&found, Ok(DataPlan::Restore(it)) if it.node == node),
+            matches!(&found, Ok(DataPlan::Restore(it)) if it.node == node && is_sound(it)),
             is_restored,
             "{found:?}"
         );
@@ -309,6 +310,47 @@ fn restore_into_a_new_cluster_is_refused_without_a_volume_that_came_after_the_ba
         let plan = restore(&world.state, &saved, RestoreMode::Refuse, Jobs::Leave, context);
         assert_eq!(plan.expect("a plan").keeping_data().is_err(), is_later);
     }
+}
+
+#[test]
+fn snapshot_from_before_a_move_is_not_preferred_to_the_copy_that_the_move_has_left() {
+    let current = moved(begun(1, 2));
+    let mut world = database(|_| current.clone());
+    let copies = [("w1", Some(current.clone())), ("w2", Some(retired(begun(1, 2))))];
+    list(&mut world, &copies);
+    let saved = Backup { cluster_id: "lost".into(), ..backup::take(&world.state) };
+    let new = recovered(&saved, &copies[1..]);
+    world.silence("w1");
+    world.advance(Millis::from_secs(60));
+    for (last_saved, is_offered) in [(begun(1, 2), true), (current, false)] {
+        let generations = [("data".to_owned(), last_saved.clone().of_snapshot())].into();
+        let targets = requests::targets(&world.state, "db").expect("a target");
+        let restore = volumes::restores::to_restore(
+            &world.state,
+            targets.first(),
+            "vault",
+            &BackupSnapshot { generations, ..snapshot() },
+            &Default::default(),
+        );
+        for found in [format!("{restore:?}"), format!("{:?}", plan(&new, &saved, last_saved))] {
+            assert_eq!(found.contains("To go back to that copy"), is_offered, "{found}");
+        }
+    }
+}
+
+#[test]
+fn status_names_data_that_managers_from_an_older_disk_know_nothing_of() {
+    let mut world = cluster();
+    let uploads = written_on(&world, "w1", begun(2, 1));
+    list_all(&mut world, &[("w1", "uploads", Data, Some(uploads))]);
+    let found = Vec::from_iter(recovery::unrecorded(&world.state));
+    assert!(
+        found.len() == 1 && found[0].0.contains("db has written to volume uploads"),
+        "{found:?}"
+    );
+
+    let world = database(|world| written_on(world, "w1", begun(1, 2)));
+    assert_eq!(recovery::unrecorded(&world.state).count(), 0);
 }
 
 #[test]

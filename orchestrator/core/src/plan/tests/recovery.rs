@@ -677,3 +677,41 @@ fn snapshot_of_the_present_volume_is_advised_before_that_of_an_abandoned_one() {
     let (own, other) = (problem.find("--snapshot 01234567"), problem.find("--snapshot abandone"));
     assert!(own.is_some() && own < other, "{problem}");
 }
+
+#[test]
+fn restore_of_a_lost_replica_leaves_the_volume_that_another_service_has_restored() {
+    let own = ("w1", "/shop", Data);
+    let mut world = cluster();
+    deploy(&mut world, &[volume(false)], &[DATA, own]);
+    let mut worker =
+        serde_json::to_value(&*world.state.service_named("db").expect("db").spec).expect("JSON");
+    worker["Name"] = json!("worker");
+    let mut mounts = json!([volume(false), directory()]);
+    mounts[1]["Target"] = json!("/own");
+    worker["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts;
+    world.create(&worker.to_string());
+    scan(&mut world, &[DATA, own]);
+    assert_eq!(world.running("worker"), "1 running w1");
+    world.silence("w1");
+    world.advance(model::Millis::from_secs(60));
+    let mut nodes = Vec::new();
+    for (name, expected) in [("db", "data"), ("worker", "/shop")] {
+        let targets = requests::targets(&world.state, name).expect("a target");
+        let request = VolumeRestoreRequest::default();
+        let spec = volumes::restores::to_restore(
+            &world.state,
+            targets.first(),
+            "vault",
+            &snapshot(),
+            &request,
+        );
+        let spec = spec.expect("a restore");
+        assert_eq!(json!(spec.volumes), json!([expected]));
+        let awaited = volumes::operations::describe::stopped_services(&world.state, &spec);
+        assert_eq!(Vec::from_iter(awaited.iter().map(|it| &it.spec.name)), [name]);
+        nodes.push(spec.node);
+        world.client(VolumeChange::Begin(spec).into()).expect("begun");
+        finish_operation(&mut world);
+    }
+    assert_eq!(nodes[0], nodes[1]);
+}

@@ -115,7 +115,19 @@ pub(crate) fn stopped_services<'a>(
     let copies = stopped.flat_map(|name| spec.nodes().filter_map(|node| state.volume(name, node)));
     let names = BTreeSet::from_iter(copies.flat_map(|it| &it.claims).map(|it| &it.service));
     let users = names.into_iter().filter_map(|it| state.service_named(it));
-    users.filter(|it| super::is_interruptible(state, it)).collect()
+    // One that shares a restored volume, and has lost another too, needs a restore of its own.
+    let lacks_more = |it: &Service| {
+        let OperationKind::Restore { replica, .. } = &spec.kind else { return false };
+        let claims = state.claims_of(&it.spec.name, 1).into_iter();
+        let mut own = claims.filter(|(copy, claim)| {
+            claim.writes && it.task().mounts().any(|it| it.source == copy.name.0)
+        });
+        replica.service != it.spec.name
+            && own.any(|(copy, _)| {
+                !spec.volumes.contains(&copy.name) && !super::is_ready(state, copy.node)
+            })
+    };
+    users.filter(|it| super::is_interruptible(state, it) && !lacks_more(it)).collect()
 }
 
 /// Without its progress and children.

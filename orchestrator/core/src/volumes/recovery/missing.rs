@@ -166,6 +166,33 @@ pub(crate) fn describe_later(state: &State, copy: &Volume) -> Option<(String, St
     Some(later_problem(state, &found.writer.owner.service, copy))
 }
 
+/// A summary and a remedy for each copy that this cluster has written to without a record of it.
+/// That takes managers whose state has been set back, as by the restore of a disk.
+pub(crate) fn unrecorded(state: &State) -> impl Iterator<Item = (String, String)> {
+    state.volumes().filter_map(|copy| {
+        let found = copy.generation.as_ref().filter(|found| {
+            state.is_written_here(found)
+                && found.timeline.runs > 0
+                && !(found.is_retired || found.is_copied)
+                && found.dropped_at.is_none()
+                && has_survived(state, copy)
+                && copy.claims.is_empty()
+                && copy.last_used.is_none()
+                && state.services_mounting(&copy.name).is_empty()
+        })?;
+        Some((
+            format!(
+                "{} has written to {} on {}, which no service uses now: the managers' state is from before that.",
+                found.writer.owner.service, copy.name, copy.hostname
+            ),
+            format!(
+                "Deploy its current file. If that replaces other data, it needs --accept-data-loss. Only if you can do without that data: {}.",
+                crate::volumes::describe::forget_command(state, copy)
+            ),
+        ))
+    })
+}
+
 /// The saved data that services go without because they were deployed, and not recovered.
 pub(crate) fn preempted<'a>(state: &State, backup: &'a Backup) -> Vec<&'a Volume> {
     let is_settled_by = |operation: &Operation, saved: &Volume| match &operation.spec.kind {

@@ -24,14 +24,16 @@ use model::storage::VolumeName;
 
 pub use missing::uncovered;
 pub(crate) use missing::{
-    abandoned, describe_later, later_data, preempted, replaced, written_after,
+    abandoned, describe_later, later_data, preempted, replaced, unrecorded, written_after,
 };
 
 use crate::State;
 use crate::refusal::Refusal;
 use crate::volumes::backups::{BackupTarget, compare_first, targets};
 use crate::volumes::operations::jobs::destinations;
-use crate::volumes::restores::{last_snapshot, newest_snapshot, to_restore_among};
+use crate::volumes::restores::{
+    check_old_copies, last_snapshot, newest_snapshot, to_restore_among,
+};
 use crate::volumes::{generations, mounts};
 
 /// What a replica needs.
@@ -158,6 +160,10 @@ pub fn plan(
     };
     let is_repeated =
         backup.restored.get(&replica.to_string()).is_some_and(|it| it.id == snapshot.id);
+    if !is_repeated {
+        check_old_copies(state, target, snapshot)
+            .map_err(|why| format!("{replica} was not restored: {why}"))?;
+    }
     let is_renamed = is_repeated && !target.volumes.iter().any(|it| includes(snapshot, it));
     let from = Some(snapshot.subject.clone()).filter(|it| *it != replica.to_string() || is_renamed);
     let request = VolumeRestoreRequest { from: from.unwrap_or_default(), ..Default::default() };
@@ -233,9 +239,16 @@ pub(crate) fn check_still_lost(state: &State, spec: &OperationSpec) -> Result<()
         let mut all = state.active_operations().filter(|it| it.may_have_installed);
         all.any(|it| it.spec.node == copy.node && it.spec.volumes.contains(&copy.name))
     };
+    // Its host was off when the lost copy took its place. It is not in the way.
+    let is_ancestor = |it: &Volume| {
+        let lost = state.volume(&it.name, spec.origin()).and_then(|it| it.expected());
+        let both = lost.zip(it.generation.as_ref()).filter(|_| it.node != spec.node);
+        both.is_some_and(|(lost, it)| lost.includes(it) && lost.timeline.id != it.timeline.id)
+    };
     let has_returned = |it: &Volume| {
         let has_content = it.content == VolumeContent::Data && state.node(it.node).is_some();
-        has_content && !it.is_retired() && (it.is_owned_by(replica) || it.is_spare() && is_free(it))
+        let is_unclaimed = it.is_spare() && is_free(it) && !is_ancestor(it);
+        has_content && !it.is_retired() && (it.is_owned_by(replica) || is_unclaimed)
     };
     let mut copies =
         destinations(spec).into_iter().flat_map(|(_, name)| state.volumes_named(&name));
