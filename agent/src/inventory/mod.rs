@@ -105,10 +105,8 @@ async fn keep_current(
         written.add(&order.1).await;
         let (cluster, mut wanted) =
             (orders.borrow().as_ref().map(|it| it.cluster.id), order.clone());
-        wanted
-            .0
-            .directories
-            .extend(written.left_over(&mut prober, cluster.unwrap_or_default()).await);
+        let knows = cluster.filter(|_| !order.0.lists_all_written);
+        wanted.0.directories.extend(written.left_over(&mut prober, knows).await);
         let (inventory, empty) =
             scan(engine, engine_id, &mut prober, &wanted, orders, data_dir).await;
         engine_id = inventory.engine_id.clone();

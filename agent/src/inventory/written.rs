@@ -46,14 +46,18 @@ impl WrittenDirectories {
         self.is_saved = matches!(tokio::task::spawn_blocking(save).await, Ok(Ok(())));
     }
 
-    /// Those that a service of another cluster was still using.
-    pub(super) async fn left_over(&self, prober: &mut Prober, own: ClusterId) -> Vec<VolumeName> {
+    /// Those that a service was still using, unless that is of the cluster which `knows` them.
+    pub(super) async fn left_over(
+        &self,
+        prober: &mut Prober,
+        knows: Option<ClusterId>,
+    ) -> Vec<VolumeName> {
         let paths = self.names.iter().map(|it| it.0.clone()).collect();
         let read = |_: &_, path: &str| crate::generations::update(path.as_ref(), |_| None);
         let found = prober.visit(paths, read).await.into_iter().filter_map(|(path, found)| {
             let found = found??;
             let is_current = !found.is_retired && found.dropped_at.is_none();
-            (is_current && found.writer.cluster != own).then_some(VolumeName(path))
+            (is_current && Some(found.writer.cluster) != knows).then_some(VolumeName(path))
         });
         found.collect()
     }

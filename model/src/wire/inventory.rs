@@ -20,6 +20,9 @@ pub struct InventoryOrder {
     /// Those that turn out to be single files are listed too, once a task has written to them.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub lists_files: bool,
+    /// The managers' state may have been set back, so it may lack directories of this cluster too.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub lists_all_written: bool,
     /// The [paths that services expect](crate::spec::TaskSpec::expected_paths).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub expected_paths: BTreeSet<String>,

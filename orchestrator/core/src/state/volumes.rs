@@ -165,6 +165,8 @@ impl State {
             scan: self.volume_scan().number,
             directories: self.index.volumes.scanned.iter().map(|key| key.0.clone()).collect(),
             lists_files: !level3::lets_data_go(self),
+            lists_all_written: !level3::lets_data_go(self)
+                && self.cluster().is_some_and(|it| it.incarnation != 0),
             expected_paths: expected.filter(|_| !level3::lets_data_go(self)).collect(),
         })
     }

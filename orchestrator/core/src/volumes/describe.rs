@@ -231,12 +231,36 @@ fn old_copy_advice(state: &State, lost: &Volume) -> String {
 }
 
 pub(super) fn old_copy_command(state: &State, copy: &Volume) -> String {
-    // Only its host knows of a move that the backup of a former cluster lacks.
-    if !copy.superseded {
+    // That move needs a record of where the data is now.
+    if !copy.superseded || is_last_copy(state, copy) {
         return generations::use_command(state, copy);
     }
     let node = node_argument(state, copy.node, &copy.hostname);
     format!("`swarmctl volume move {} {node} --use-old-copy`", copy.name.0)
+}
+
+/// Whether it is an old copy, and the data that has replaced it was given up.
+pub(super) fn is_last_copy(state: &State, copy: &Volume) -> bool {
+    copy.superseded
+        && copy.content == VolumeContent::Data
+        && state.volumes_named(&copy.name).all(|it| it.superseded || !it.holds_data())
+}
+
+/// For a task that an old copy keeps off the only nodes that suit it.
+pub(crate) fn old_copy_remedy(state: &State, task: &Task, name: &VolumeName) -> String {
+    let last = state.volumes_named(name).filter(|it| is_last_copy(state, it));
+    let Some(copy) = last.max_by_key(|it| it.last_written) else {
+        return "Remove the old copy, or add a node. `swarmctl volume ls` shows where it is."
+            .to_owned();
+    };
+    let service = state.service(task.service).filter(|it| it.settings.backup.is_some());
+    let restore = service
+        .map(|it| format!("If a backup is later: `swarmctl volume restore {}`. ", it.spec.name));
+    format!(
+        "That old copy is all that the nodes have left. {}To go on with it: {}.",
+        restore.unwrap_or_default(),
+        old_copy_command(state, copy)
+    )
 }
 
 /// What a replica will still wait for after a restore, and the ways out.
@@ -261,7 +285,7 @@ pub(crate) fn left_waiting(state: &State, spec: &OperationSpec) -> Option<String
             format!("If {} returns: {}.", copy.hostname, move_command(state, copy, spec.node))
         };
         format!(
-            "{replica} also needs {} of {}, which the snapshot lacks, and waits for it. {keep} To start with an empty one: {}",
+            "{replica} also needs {} of {}, which this restore does not bring, and waits for it. {keep} To start with an empty one: {}",
             copy.name,
             copy.hostname,
             forget_command(state, copy)

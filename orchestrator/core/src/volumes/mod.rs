@@ -40,7 +40,7 @@ use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
 pub use describe::{conflicts, moved, remedy, unlisted_hosts, vanished, waiting_text, waits_for};
-pub(crate) use describe::{left_waiting, node_argument};
+pub(crate) use describe::{left_waiting, node_argument, old_copy_remedy};
 pub use generations::{add_measurements, to_measure};
 pub use level2::has_records;
 

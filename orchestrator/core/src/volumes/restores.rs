@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
-use model::object::generation::Generation;
 use model::object::{
     BackupSubject, Node, OperationKind, OperationSpec, Replica, Service, Slot, Volume,
     VolumeContent,
@@ -15,8 +14,9 @@ use model::storage::VolumeName;
 
 use crate::State;
 use crate::english::{few, size};
+use crate::node_filter::TaskRequirements;
 use crate::refusal::Refusal;
-use crate::volumes::backups::BackupTarget;
+use crate::volumes::backups::{BackupTarget, target_of};
 use crate::volumes::location;
 use crate::volumes::operations::{hostname, is_ready};
 use crate::volumes::requests::{named_node, on_best_node};
@@ -244,7 +244,9 @@ pub fn to_restore(
         if restored.is_none_or(|it| it.id != snapshot.id) {
             check_old_copies(state, target, snapshot).map_err(Refusal::Conflict)?;
         }
-        if let Some((rest, beside)) = lost_part(state, target) {
+        let part = lost_part(state, target);
+        check_other_writers(state, part.as_ref().map_or(target, |it| &it.0))?;
+        if let Some((rest, beside)) = part {
             let node =
                 if request.node.is_empty() { beside.to_string() } else { request.node.clone() };
             let request = VolumeRestoreRequest { node, ..request.clone() };
@@ -262,7 +264,7 @@ pub fn to_restore(
     }
 }
 
-/// Keeps a restore of lost data from passing over what a move has left on a ready node.
+/// Keeps a restore of lost data from passing over a copy on a ready node, as a move leaves one.
 ///
 /// # Errors
 /// If that has writes which the snapshot lacks. Neither has all, so a person chooses.
@@ -272,16 +274,22 @@ pub(crate) fn check_old_copies(
     snapshot: &BackupSnapshot,
 ) -> Result<(), String> {
     let newer = target.volumes.iter().filter_map(|name| {
-        let lost = state.volume(name, target.node?).filter(|it| !is_at_hand(state, it))?;
-        let (last, saved) = lost.expected().zip(snapshot.generations.get(&name.0))?;
-        let is_between = |it: &Generation| {
-            it.includes(saved) && !saved.has_writes_of(it) && last.passes_through(it.timeline.id)
-        };
-        let old = state.volumes_named(name).filter(|it| {
-            (it.superseded || it.is_retired())
-                && it.content == VolumeContent::Data
-                && is_ready(state, it.node)
-                && it.generation.as_ref().is_some_and(is_between)
+        let own = target.node.and_then(|it| state.volume(name, it));
+        let saved = snapshot.generations.get(&name.0);
+        let saved = saved.filter(|_| own.is_none_or(|it| !is_at_hand(state, it)))?;
+        let old = state.volumes_named(name).filter(|copy| {
+            let Some(found) = &copy.generation else { return false };
+            let is_left = if copy.superseded || copy.is_retired() {
+                let last = own.and_then(|it| it.expected());
+                last.is_none_or(|it| it.passes_through(found.timeline.id))
+            } else {
+                copy.is_spare() && copy.claims.is_empty() && found.writer.owner == target.replica
+            };
+            is_left
+                && copy.content == VolumeContent::Data
+                && is_ready(state, copy.node)
+                && found.includes(saved)
+                && !saved.has_writes_of(found)
         });
         old.max_by_key(|it| it.generation.as_ref().map(|it| it.ancestors.len()))
     });
@@ -290,7 +298,7 @@ pub(crate) fn check_old_copies(
     let commands =
         Vec::from_iter(newer.iter().map(|it| super::describe::old_copy_command(state, it)));
     Err(format!(
-        "{} still has {} as it was when it moved away, which is later than the snapshot of {}. To go back to that copy: {}. For the snapshot: `swarmctl volume restore {} --snapshot {:.8}`",
+        "{} still has a copy of {} that is later than the snapshot of {}. To go back to that copy: {}. For the snapshot: `swarmctl volume restore {} --snapshot {:.8}`",
         first.hostname,
         first.name,
         snapshot.time.for_people(),
@@ -298,6 +306,31 @@ pub(crate) fn check_old_copies(
         target.replica,
         snapshot.id
     ))
+}
+
+/// Keeps a shared volume that is lost, or was just restored, from the older of two services' backups.
+fn check_other_writers(state: &State, target: &BackupTarget<'_>) -> Result<(), Refusal> {
+    let own = target.last_success(state);
+    let copies = target.volumes.iter().filter_map(|it| state.volume(it, target.node?));
+    for (copy, other) in copies.filter_map(|it| Some((it, target_of(state, it)?))) {
+        let restored = other.data_record(state).and_then(|it| it.restored.as_ref());
+        let is_at_stake = !is_at_hand(state, copy) || restored.is_some_and(|it| Some(it.at) > own);
+        if other.replica.service != target.replica.service
+            && other.last_success(state) > own
+            && is_at_stake
+        {
+            let first = if is_at_hand(state, copy) {
+                "It has been restored from that".to_owned()
+            } else {
+                format!("Restore that first: `swarmctl volume restore {}`", other.replica)
+            };
+            return Err(Refusal::Conflict(format!(
+                "{} has a later backup of {}. {first}. To use that of {} all the same, add `--snapshot latest`",
+                other.replica, copy.name, target.replica
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn is_at_hand(state: &State, copy: &Volume) -> bool {
@@ -364,7 +397,14 @@ pub(crate) fn to_restore_among(
         rehearsal: request.rehearsal.clone(),
         saved_as,
     };
-    let spec = place(state, &kind, &volumes, target.node, &request.node, is_allowed)?;
+    // Without a copy to relocate, no later check asks whether the service can follow.
+    let template = target.service.templates.get(&target.service.template);
+    let template = template.filter(|_| target.node.is_none() && request.rehearsal.is_none());
+    let requirements = template.map(|it| TaskRequirements::of(state, it));
+    let is_suited = |node: &Node| {
+        is_allowed(node) && requirements.as_ref().is_none_or(|it| it.unsuited(node).is_none())
+    };
+    let spec = place(state, &kind, &volumes, target.node, &request.node, is_suited)?;
     // What another service writes there is not this one's to replace.
     let mut replaced = written.into_iter().filter(|it| it.node == spec.node && it.is_spare());
     match replaced.find_map(|it| Some((it, &it.writers().next()?.service))) {

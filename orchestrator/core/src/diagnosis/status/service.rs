@@ -441,10 +441,7 @@ fn blocked<'a>(
             Some(Reason::NoSuitableNode { objections, .. }) => {
                 placement_remedy(objections.keys().last()).to_owned()
             }
-            Some(Reason::SupersededVolume { .. }) => {
-                "Remove the old copy, or add a node. `swarmctl volume ls` shows where it is."
-                    .to_owned()
-            }
+            Some(Reason::SupersededVolume { name }) => volumes::old_copy_remedy(state, task, name),
             Some(Reason::NoAddress { .. }) => {
                 "Give the network a larger subnet, or run fewer tasks on it.".to_owned()
             }

@@ -339,6 +339,41 @@ fn snapshot_from_before_a_move_is_not_preferred_to_the_copy_that_the_move_has_le
 }
 
 #[test]
+fn last_old_copy_is_neither_deleted_nor_in_the_way_of_a_restore() {
+    let current = moved(begun(1, 2));
+    let mut world = database(|_| current.clone());
+    list(&mut world, &[("w1", Some(current.clone())), ("w2", Some(retired(begun(1, 2))))]);
+    world.update("db", |it| {
+        it.task_template.placement.get_or_insert_default().constraints =
+            vec!["node.role==worker".into()];
+    });
+    let (lost, kept) = (world.node("w1"), world.node("w2"));
+    assert!(volumes::catalog::removal::node_to_remove_from(&world.state, &name(), "w2").is_ok());
+    world.silence("w1");
+    world.advance(Millis::from_secs(60));
+    world.client(Command::RemoveNode { id: lost, force: Force::Yes }).expect("removed");
+    world.advance(Millis::from_secs(15));
+    let state = &world.state;
+    assert!(volumes::catalog::removal::node_to_remove_from(state, &name(), "w2").is_err());
+    let remedy = volumes::old_copy_remedy(state, &world.newest("db", 1), &name());
+    assert!(remedy.contains("volume use data --node w2"), "{remedy}");
+    let targets = requests::targets(state, "db").expect("a target");
+    let [older, later] = [begun(1, 2), current].map(|it| {
+        let generations = [("data".to_owned(), it.of_snapshot())].into();
+        let snapshot = BackupSnapshot { generations, ..snapshot() };
+        volumes::restores::to_restore(
+            state,
+            targets.first(),
+            "vault",
+            &snapshot,
+            &Default::default(),
+        )
+    });
+    assert!(older.is_err_and(|it| it.to_string().contains("volume use data --node w2")));
+    assert_eq!(later.expect("a restore").node, kept);
+}
+
+#[test]
 fn status_names_data_that_managers_from_an_older_disk_know_nothing_of() {
     let mut world = cluster();
     let uploads = written_on(&world, "w1", begun(2, 1));

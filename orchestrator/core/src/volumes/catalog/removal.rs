@@ -9,6 +9,7 @@ use super::demand::Demand;
 use super::{describe, list, node_state, user};
 use crate::english::few;
 use crate::refusal::Refusal;
+use crate::volumes::describe::{is_last_copy, old_copy_command};
 use crate::{SHORT_ID, State};
 
 /// A container that mounts the volume, as its engine lists it.
@@ -134,6 +135,14 @@ fn check_removal(state: &State, name: &VolumeName, node: NodeId) -> Result<(), R
         VolumeNodeState::Removed => format!("node {host} was removed; let it join again"),
         VolumeNodeState::Ready => {
             check_unused(name, &copy)?;
+            let last =
+                record.filter(|it| is_last_copy(state, it) && state.is_mounted_writable(name));
+            if let Some(last) = last {
+                return Err(Refusal::Conflict(format!(
+                    "cannot remove {name}: this old copy is the last that any node has. To go on with it: {}. To delete it, first remove the service or its mount",
+                    old_copy_command(state, last)
+                )));
+            }
             if copy.services.is_empty() {
                 return Ok(());
             }

@@ -12,6 +12,7 @@ use super::{hostname, is_interruptible, is_ready};
 use crate::State;
 use crate::node_filter::TaskRequirements;
 use crate::released::level3;
+use crate::volumes::describe::is_last_copy;
 use crate::volumes::{self, Policy, generations, mounts};
 
 /// One clause for each.
@@ -35,7 +36,8 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
     for name in &spec.volumes {
         let (valid, own) = (state.volume(name, from), state.volume(name, spec.node));
         let is_gone = valid.is_none_or(|it| it.content == VolumeContent::Missing);
-        let is_stale = !gathers && valid.is_some_and(|it| it.superseded);
+        let is_stale = !gathers
+            && valid.is_some_and(|it| it.superseded && (reads || !is_last_copy(state, it)));
         if (reads && is_gone) || (is_stale && (reads || spec.kind.relocates())) {
             found.push(format!("{name} is no longer on {}", hostname(state, from)));
         }

@@ -171,7 +171,9 @@ pub(crate) fn describe_later(state: &State, copy: &Volume) -> Option<(String, St
 pub(crate) fn unrecorded(state: &State) -> impl Iterator<Item = (String, String)> {
     state.volumes().filter_map(|copy| {
         let found = copy.generation.as_ref().filter(|found| {
+            // A host that has joined again brings copies whose records went with its former node.
             state.is_written_here(found)
+                && found.writer.node == copy.node
                 && found.timeline.runs > 0
                 && !(found.is_retired || found.is_copied)
                 && found.dropped_at.is_none()
