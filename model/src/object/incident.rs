@@ -29,6 +29,9 @@ pub struct Incident {
     /// The requests fail because somebody has scaled the service to 0.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub is_stopped: bool,
+    /// It began with errors that the tasks themselves gave, so the way to them was open.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub is_answered: bool,
 }
 
 /// What is watched.
@@ -68,7 +71,16 @@ impl Incident {
     #[must_use]
     pub fn new(since: Timestamp, evidence: IncidentEvidence) -> Incident {
         let (deploy, suspects, rule, failing_rules) = Default::default();
-        Incident { since, deploy, suspects, evidence, rule, failing_rules, is_stopped: false }
+        Incident {
+            since,
+            deploy,
+            suspects,
+            evidence,
+            rule,
+            failing_rules,
+            is_stopped: false,
+            is_answered: false,
+        }
     }
 
     /// Whether the route with this rule may be among those that fail.

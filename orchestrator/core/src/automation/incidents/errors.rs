@@ -28,6 +28,8 @@ const STRAY_SHARE: f64 = 0.1;
 const HYSTERESIS: f64 = 0.7;
 /// Bursts of failures that are too short by themselves add up over this time.
 const RELAPSE: Millis = Millis::from_secs(300);
+/// In milliseconds. An attempt that a broken path ends takes longer.
+const PROMPT: f64 = 1_000.0;
 /// How often the figures are recorded, and the time that they cover on a busy service.
 const REFRESH: Millis = Millis::from_secs(60);
 
@@ -38,6 +40,8 @@ pub(super) struct ServiceErrors {
     routes: BTreeMap<String, ErrorHistory>,
     /// The routes with failures since the figures were last recorded, or the failures began.
     failing_rules: BTreeSet<String>,
+    /// The last failures were prompt answers of the tasks.
+    pub(super) is_answered: bool,
 }
 
 impl ServiceErrors {
@@ -57,6 +61,10 @@ impl ServiceErrors {
         }
         if let Some(counted) = counted {
             self.all.add(counted, span, now);
+            if let Some(outcomes) = counted.outcomes.filter(|it| it.failed() > 0) {
+                let prompt = counted.tasks.values().filter(|it| it.exceeded_by(0) < PROMPT);
+                self.is_answered = prompt.map(|it| it.errors).sum::<u64>() >= outcomes.failed();
+            }
             let limit = AlertLimits::of(&service.spec).error_rate? * HYSTERESIS;
             let failing = counted.routes.iter().filter(|(_, it)| {
                 (it.outcomes.failed() > 1 && it.outcomes.failure_rate() >= limit)

@@ -96,7 +96,8 @@ impl Controller for Incidents {
             let mut history = before.remove(&service.id).unwrap_or_default();
             let (counted, open) = (traffic.services.get(&service.id), state.incident(key));
             let found = history.observe(service, counted, traffic.span, open, now);
-            observed.extend(found.map(|it| (key, it)));
+            let is_answered = open.map_or(history.is_answered, |it| it.is_answered);
+            observed.extend(found.map(|it| (key, Incident { is_answered, ..it })));
             self.errors.insert(service.id, history);
         }
         let mut commands = changes(state, observed, now);

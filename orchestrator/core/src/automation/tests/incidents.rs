@@ -26,6 +26,8 @@ struct Site {
     /// The route that gets the requests.
     rule: String,
     is_stalled: bool,
+    /// The errors are those of the task.
+    is_answered: bool,
     messages: Vec<String>,
 }
 
@@ -44,7 +46,15 @@ impl Site {
         world.client(Command::Notifications(change)).expect("accepted");
         let (controllers, counted, messages) = Default::default();
         let rule = world.state.route_table().routes()[0].summary.clone();
-        let mut site = Site { world, controllers, counted, rule, is_stalled: false, messages };
+        let mut site = Site {
+            world,
+            controllers,
+            counted,
+            rule,
+            is_stalled: false,
+            is_answered: false,
+            messages,
+        };
         site.run(70, GOOD);
         site
     }
@@ -72,6 +82,10 @@ impl Site {
             let counters = traffic.services.entry(service(&self.world).id).or_default();
             counters.outcomes = Some(self.counted);
             counters.is_stalled = self.is_stalled;
+            if self.is_answered {
+                let task = counters.tasks.entry(self.world.newest("web", 1).id).or_default();
+                (task.requests, task.errors) = (self.counted.total(), self.counted.errors);
+            }
             counters.routes.entry(self.rule.clone()).or_default().outcomes = self.counted;
             let traffic = vec![(self.world.node("m1"), traffic)];
             let findings = Findings { traffic, ..Findings::default() };
@@ -373,6 +387,19 @@ fn errors_are_no_effect_of_a_cut_that_leads_away_from_their_tasks() {
     });
     site.run(90, BROKEN);
     assert_eq!(site.status().problems.iter().filter(|it| it.cause.is_empty()).count(), 2);
+}
+
+#[test]
+fn errors_that_the_tasks_answer_with_are_no_effect_of_a_cut_before_them() {
+    for (is_answered, causes) in [(false, 1), (true, 2)] {
+        let mut site = Site { is_answered, ..Site::new("") };
+        let summary = [HostAlert::CLOSED_RELAYS, "w1"].concat();
+        site.describe("w2", |it| {
+            it.alerts.push(HostAlert { critical: true, summary, ..HostAlert::default() })
+        });
+        site.run(90, BROKEN);
+        assert_eq!(site.status().problems.iter().filter(|it| it.cause.is_empty()).count(), causes);
+    }
 }
 
 #[test]

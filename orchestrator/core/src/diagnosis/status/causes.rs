@@ -283,8 +283,8 @@ impl NodeCause<'_> {
         self.nodes.iter().any(|it| has_related_task(state, *it, service, since))
     }
 
-    /// Whether its cut lies in the service's way. Requests need a task beyond it; a crash needs one on
-    /// either side.
+    /// Whether its cut lies in the service's way. Requests that reach no task need one beyond it. For a
+    /// task's own errors and crashes there must be one on either side.
     fn separates(
         &self,
         state: &State,
@@ -294,8 +294,11 @@ impl NodeCause<'_> {
     ) -> bool {
         let has_task = |node: &NodeId| has_related_task(state, *node, service, since);
         let mut beyond = self.nodes.iter().filter(|it| **it != self.node.id).peekable();
+        let errors = state.incident((service.id.0, IncidentKind::Errors));
+        let is_unreached =
+            effect.topic == ProblemTopic::Requests && errors.is_some_and(|it| !it.is_answered);
         (beyond.peek().is_none() || beyond.any(has_task))
-            && (effect.topic == ProblemTopic::Requests || has_task(&self.node.id))
+            && (is_unreached || has_task(&self.node.id))
     }
 }
 

@@ -66,8 +66,17 @@ fn for_requests(state: &State, service: &Service, incident: &Incident) -> String
         Some(stack) => format!("stack history {stack}"),
         None => format!("events --service {name} --since 1h"),
     };
+    let suspects = incident.suspects.iter().filter(|_| !incident.is_answered);
+    let hosts =
+        Vec::from_iter(suspects.filter_map(|it| Some(&*state.node(*it)?.description.hostname)));
+    let earlier = if hosts.is_empty() {
+        String::new()
+    } else {
+        let hosts = crate::english::few(&hosts);
+        format!("It began during trouble with {hosts} or the network, and may end with that. ")
+    };
     format!(
-        "Read its log: `swarmctl logs {name}`.{} If a deploy is the cause, roll it back; `swarmctl {back}` lists them. Several successful requests over 30 s clear this.",
+        "{earlier}Read its log: `swarmctl logs {name}`.{} If a deploy is the cause, roll it back; `swarmctl {back}` lists them. Several successful requests over 30 s clear this.",
         server.unwrap_or_default()
     )
 }
