@@ -603,3 +603,19 @@ fn members_that_name_each_other_are_found_before_they_are_healthy() {
         assert_eq!(peers.count(), expected, "{text}");
     }
 }
+
+#[test]
+fn named_network_of_a_service_with_the_docker_socket_is_attachable() {
+    for (mode, network, expected) in [
+        ("rw", "{name: runtimes}", true),
+        ("ro", "{name: runtimes}", false),
+        ("rw", "{}", false),
+        ("rw", "{name: runtimes, attachable: false}", false),
+    ] {
+        let mount = format!("/var/run/docker.sock:/var/run/docker.sock:{mode}");
+        let text = format!(
+            "services: {{a: {{image: x, volumes: ['{mount}'], networks: [n]}}}}\nnetworks: {{n: {network}}}"
+        );
+        assert_eq!(stack(&text).stack.specs.networks[0].attachable, expected, "{text}");
+    }
+}

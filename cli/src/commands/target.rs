@@ -58,10 +58,14 @@ async fn running_task(
 ) -> anyhow::Result<(String, Task)> {
     let running = [("service", service.id.as_str()), ("desired-state", "running")];
     let tasks: Vec<Task> = client.list("/tasks", &running).await?;
-    let running = tasks.into_iter().filter(|t| t.status.state == "running");
+    // One that waits for its first health check runs too.
+    let running = tasks.into_iter().filter(|t| {
+        t.status.state == "running"
+            || t.status.state == "starting" && t.status.container_status.is_some()
+    });
     let own = client.swarm_info().await.unwrap_or_default().node_id;
-    // One on this host first, then by number.
-    let Some(task) = running.min_by_key(|t| (t.node_id != own, t.slot, t.id.clone())) else {
+    let rank = |t: &Task| (t.status.state != "running", t.node_id != own, t.slot, t.id.clone());
+    let Some(task) = running.min_by_key(rank) else {
         anyhow::bail!("no task of {target} is running (why: swarmctl explain service {target})")
     };
     let name = match task.slot {

@@ -118,6 +118,7 @@ pub fn specs(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
         for spec in &mut out.services {
             out.alternatives.readings.get(&spec.name).inspect(|it| it.apply(spec, true));
         }
+        plain::open_networks(source, &mut out);
     }
     same_node::apply(source, &mut out.services, problems);
     out

@@ -43,6 +43,23 @@ pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<Strin
     found.collect()
 }
 
+/// Any container can join a network of Compose. A service that has the Docker socket may start some
+/// there, as Appwrite does for its functions. It knows such a network by its `name`.
+pub(super) fn open_networks(source: &SpecSource<'_>, specs: &mut Specs) {
+    let starters = specs.services.iter().filter(|it| {
+        it.task_template.mounts().any(|it| !it.read_only && it.source.ends_with("/docker.sock"))
+    });
+    let joined = BTreeSet::from_iter(
+        starters.flat_map(|it| &it.task_template.networks).map(|it| &it.target),
+    );
+    let named =
+        source.file.entries("networks").filter(|(_, it)| it.node.get("attachable").is_none());
+    let named = BTreeSet::from_iter(named.filter_map(|(_, it)| it.node.str("name")));
+    for network in &mut specs.networks {
+        network.attachable |= joined.contains(&network.name) && named.contains(&*network.name);
+    }
+}
+
 fn is_script(base64: &str) -> bool {
     let start = base64.as_bytes().get(..4).and_then(|it| data_encoding::BASE64.decode(it).ok());
     start.is_some_and(|it| it.starts_with(b"#!"))

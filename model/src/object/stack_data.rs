@@ -20,6 +20,9 @@ pub struct StackData {
     /// Those of its volumes and paths that its files spell out, and so mean to share.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub spelled_out: BTreeSet<String>,
+    /// The absolute paths that were filled from the project, and so get its changes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub seeded: BTreeSet<String>,
 }
 
 /// Where a relative path is on the hosts.

@@ -43,10 +43,12 @@ deploy_with_file() { # stack, the content of a project file to which a task appe
 }
 
 deploy_with_directory() { # stack, flags...
-  echo "{services: {app: {image: 'swarm-demo/python:1', init: true, volumes: ['./$1.d:/data:${MODE:-rw}'], command: [sleep, '1000'],
+  echo "{services: {app: {image: 'swarm-demo/python:1', init: true, volumes: ['${FROM:-.}/$1.d:/data:${MODE:-rw}'], command: [sleep, '1000'],
     deploy: {placement: {constraints: [node.hostname==m1]}}}}}" >"../$1.yml"
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:2}"
 }
+
+deploy_by_absolute_path() { FROM=$(realpath ..) deploy_with_directory "$@"; }
 
 create_saved() { # service, volume or options of a mount, flags...
   swarmctl service create --no-resolve-image --name "$1" --mount "src=$2,dst=/data" --constraint node.hostname==m1 \

@@ -131,6 +131,13 @@ impl DryRun {
         for (_, known) in data.directories.iter_mut().filter(|it| seeded.contains(it.0)) {
             known.has_seed = true;
         }
+        for spec in &request.services {
+            let absolute = spec.task_template.mounts().filter(|it| {
+                seeds.contains(&(spec.name.clone(), it.target.clone()))
+                    && project.relative_source(&spec.name, it).is_none()
+            });
+            data.seeded.extend(absolute.map(|it| it.source.clone()));
+        }
         if !options.accepts_data_loss {
             let stays = |name: &str| {
                 options.prune == Prune::Nothing && request.services.iter().all(|it| it.name != name)
@@ -180,9 +187,9 @@ impl DryRun {
         let is_new = match self.state.stack_data(&data.stack) {
             Some(stored) => *stored != data,
             // Without a record, a volume that it only shares would pass for its own.
-            None => [&data, &stack_data::of(&self.state, &data.stack)]
-                .iter()
-                .any(|it| !it.directories.is_empty() || !it.volumes.is_empty()),
+            None => [&data, &stack_data::of(&self.state, &data.stack)].iter().any(|it| {
+                !(it.directories.is_empty() && it.volumes.is_empty() && it.seeded.is_empty())
+            }),
         };
         let mut command = Command::RecordStackData { data: Box::new(data), taken };
         if is_new && self.state.require_for(&command).is_ok() {

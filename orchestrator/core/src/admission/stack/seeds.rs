@@ -74,6 +74,7 @@ pub(super) fn candidates<'a>(
         let path = place.map_or_else(|| mount.source.clone(), |it| it.1);
         let history = match known {
             Some(known) if known.has_seed => History::Seeded,
+            None if data.seeded.contains(&path) => History::Seeded,
             _ if !is_used(state, &path) => History::Unused,
             Some(known) if known.since.is_none() && !mount.read_only => History::BeganEmpty,
             _ => return None,

@@ -33,7 +33,8 @@ pub(super) fn for_failure(service: &Service, failed: Option<&Task>) -> String {
     } else if mentions(&["unhealthy container"]) {
         format!(
             "Check the command and the start period of its health check, and its log: `swarmctl logs {name}`. \
-             If the check needs peers that are not healthy yet, set `x-not-ready-peers`."
+             If the check needs peers that are not healthy yet, set `x-not-ready-peers`. \
+             If it passes only after a set-up in the browser, do that with `healthcheck: {{disable: true}}`."
         )
     } else if mentions(&["overlapping ipv4", "pool overlaps"]) {
         "A Docker network of that host has the same addresses. Remove it, or run `swarmctl stack rm` \

@@ -469,3 +469,32 @@ fn delivered_path_gets_the_projects_changes_after_it_has_become_read_only() {
         world.settle();
     }
 }
+
+#[test]
+fn file_of_the_project_gets_its_changes_under_an_absolute_path_too() {
+    let mut world = TestCluster::with_workers(0);
+    for (content, old) in [("1", OldPath::Missing), ("2", OldPath::Same), ("3", OldPath::Same)] {
+        let mut request = request("/a", &packed(content), CopyPolicy::Written);
+        request.services[0].task_template.container_spec.as_mut().expect("there").mounts[0]
+            .read_only = false;
+        request.project =
+            Some(Box::new(Project { directory: "/a".to_owned(), ..Project::default() }));
+        let answer = PathComparison { old, new: VolumeContent::Data, timeline: None, inode: None };
+        let comparisons = [((world.node("m1"), "/a/conf".to_owned()), answer)].into();
+        let options = DeployOptions { comparisons, ..DeployOptions::default() };
+        let plan =
+            stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now));
+        let _ = world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+        world.settle();
+        report(&mut world, "m1", &[("m1", "/a/conf", VolumeContent::Data)]);
+        let container =
+            world.state.service_named("web").and_then(|it| it.task().container_spec.as_ref());
+        let seed = container.and_then(|it| world.state.secret(it.seeds().next()?.1.secret()?));
+        assert_eq!(seed.map(|it| &it.spec.data), Some(&packed(content)));
+        if content == "2" {
+            let removal = stack::remove(&world.state, "shop", Context::simulated(world.now));
+            let _ = world.entry(removal.expect("valid").batch.expect("a change").into_batch());
+            world.settle();
+        }
+    }
+}
