@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::archive::{Archive, Kind};
+use model::spec::Permissions;
 use model::spec::{ServiceSpec, StackSource};
 use model::storage::is_content;
 
@@ -61,6 +62,11 @@ pub trait FileReader {
     /// The number of a path's inode, where there are such.
     fn inode(&self, _path: &str) -> Option<u64> {
         None
+    }
+
+    /// The owner of a path and whether all may write to it, where there are such.
+    fn permissions(&self, _path: &str) -> Permissions {
+        Permissions::default()
     }
 
     /// The file or directory at a path, with every entry that [`is_copied`].

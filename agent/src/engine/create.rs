@@ -281,8 +281,7 @@ fn one_mount(mount: &Mount, given: &CreateInputs) -> Result<Value, CreateError> 
     }
     // The host creates the directory; engines before API 1.42 would refuse to.
     if let Some(options) = out.get_mut("BindOptions").and_then(Value::as_object_mut) {
-        options.remove("CreateMountpoint");
-        options.remove("IfNew");
+        options.retain(|key, _| !["CreateMountpoint", "IfNew", "Permissions"].contains(&&**key));
         if options.is_empty() {
             out.as_object_mut().and_then(|mount| mount.remove("BindOptions"));
         }

@@ -93,7 +93,8 @@ pub(super) async fn apply(
 }
 
 /// Gives the container's user the project's files, and the directories that were made for it, as a
-/// checkout belongs to the one who runs it. That user is known only once the container exists.
+/// checkout belongs to the one who runs it. That user is known only once the container exists. A mount
+/// may name another owner.
 pub(super) async fn hand_over(
     tools: &WorkerTools,
     orders: &Orders,
@@ -112,26 +113,38 @@ pub(super) async fn hand_over(
     if creating.is_empty() && !secrets.any(|it| it.templating.as_deref() == Some(archive::DRIVER)) {
         return Ok(());
     }
-    let Some((uid, gid)) = user::of(&tools.engine, container).await? else { return Ok(()) };
+    let user = user::of(&tools.engine, container).await?;
     let access = tools.files.query_host(spec, &tools.engine).await?.access;
-    let owner = access.on_host(uid, gid);
-    tools.files.chown_copies(task.id, owner).map_err(StepError::refused)?;
+    if let Some((uid, gid)) = user {
+        tools.files.chown_copies(task.id, access.on_host(uid, gid)).map_err(StepError::refused)?;
+    }
 
     // An empty directory may have been made for another service, which has started first.
-    let mut trees = Vec::from_iter(creating.iter().map(|it| (it.source.clone(), None)));
+    let mut trees = Vec::from_iter(creating.into_iter().map(|it| (it, None)));
     for (mount, seed) in spec.seeds().filter(|it| !it.0.read_only) {
         let mut names =
             Vec::from_iter(archive_of(orders, seed)?.entries().map(|it| it.0.to_owned()));
         // An entrypoint's `chmod -R` would fail on it.
         names.push(manifest::name_in(mount.source.as_ref()));
-        trees.push((mount.source.clone(), Some(names)));
+        trees.push((mount, Some(names)));
     }
-    for (root, names) in trees {
-        let name = VolumeName(root.clone());
+    for (mount, names) in trees {
+        let granted = mount.bind_options.as_ref().map(|it| it.permissions).unwrap_or_default();
+        let owner = granted.owner.map(<(u32, u32)>::from).or(user);
+        if owner.is_none() && !granted.is_world_writable {
+            continue;
+        }
+        let (root, name) = (mount.source.clone(), VolumeName(mount.source.clone()));
         let work = move || {
             let is_empty = || matches!(inventory::has_content(root.as_ref()), Ok(false));
             let names = names.unwrap_or_else(|| Vec::from_iter(is_empty().then(String::new)));
-            Tree::at(root.as_ref())?.chown(&names, access.uid, owner)
+            let tree = Tree::at(root.as_ref())?;
+            if granted.is_world_writable {
+                tree.make_world_writable(&names, access.uid)?;
+            }
+            owner.map_or(Ok(()), |(uid, gid)| {
+                tree.chown(&names, access.uid, access.on_host(uid, gid))
+            })
         };
         // A file server may forbid it, and the program may only read.
         if let Err(error) = on_thread(&name, work).await? {

@@ -256,6 +256,16 @@ impl FileReader for DiskReader {
         std::fs::metadata(path).ok().as_ref().map(std::os::unix::fs::MetadataExt::ino)
     }
 
+    #[cfg(unix)]
+    fn permissions(&self, path: &str) -> model::spec::Permissions {
+        use std::os::unix::fs::MetadataExt as _;
+        let found = std::fs::metadata(path).map(|it| model::spec::Permissions {
+            owner: Some([it.uid(), it.gid()]),
+            is_world_writable: it.mode() & 0o002 != 0,
+        });
+        found.unwrap_or_default()
+    }
+
     fn archive(&self, path: &str) -> Result<model::archive::Archive, ReadError> {
         super::copies::archive(path)
     }

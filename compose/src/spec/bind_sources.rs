@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::archive::{self, Archive, MAX_BYTES};
-use model::spec::{BindSource, BindUse, CopyPolicy, Project};
+use model::spec::{BindSource, BindUse, CopyPolicy, Permissions, Project};
 
 use super::{SpecSource, string};
 use crate::input::ReadError;
@@ -78,6 +78,9 @@ pub(crate) fn collect(
             problem.clone_into(&mut source.problem);
         } else if wants_copy || is_written {
             source.inode = input.reader.inode(path).filter(|_| is_written);
+            if is_written {
+                source.permissions = granted(input, path, project);
+            }
             let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);
             match read(input, path, may_be_empty, &mut room) {
                 Ok((archive, data)) => {
@@ -168,15 +171,29 @@ fn policy(
         || written.iter().any(|path| contains(path, source) || contains(source, path))
     {
         // The managers check each path that nodes do not make. The agent provides the socket.
-        let has_content = || contains(project, source) && input.reader.has_content(source);
+        let is_prepared = || {
+            contains(project, source)
+                && (input.reader.has_content(source)
+                    || granted(input, source, project) != Permissions::default())
+        };
         let is_checked =
-            (creates(mount) != Some(true) || has_content()) && !source.ends_with("/docker.sock");
+            (creates(mount) != Some(true) || is_prepared()) && !source.ends_with("/docker.sock");
         return is_checked.then_some(CopyPolicy::Written);
     }
     let is_per_task = source.contains("{{") || string(mount, "target").contains("{{");
     let propagation = mount.get("bind").and_then(|options| options.str("propagation"));
     let follows_host = propagation.is_some_and(|it| !it.ends_with("private"));
     (!is_per_task && !follows_host).then_some(CopyPolicy::Auto)
+}
+
+/// What is like the project's directory says nothing: that depends on who has checked it out, and where.
+fn granted(input: &SpecSource<'_>, path: &str, project: &str) -> Permissions {
+    let [own, usual] = [path, project].map(|it| input.reader.permissions(it));
+    let is_chosen = |[uid, _]: &[u32; 2]| *uid != 0 && usual.owner.is_some_and(|it| it[0] != *uid);
+    Permissions {
+        owner: own.owner.filter(is_chosen),
+        is_world_writable: own.is_world_writable && !usual.is_world_writable,
+    }
 }
 
 fn creates(mount: &Node) -> Option<bool> {

@@ -139,6 +139,7 @@ fn bind(node: &Node) -> BindOptions {
         create_mountpoint: node.flag("create_host_path"),
         if_new: node.flag("create_host_path") && node.as_map().is_some_and(is_implied),
         extra,
+        ..BindOptions::default()
     }
 }
 

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, FileTarget, Mount, SecretReference};
+use super::{ContainerSpec, FileTarget, Mount, Permissions, SecretReference};
 
 /// A file or directory on the client. The managers decide which mounts get a copy of it.
 #[derive(Clone, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -20,6 +20,9 @@ pub struct BindSource {
     /// Tells whether a node's path is this very directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inode: Option<u64>,
+    /// Where they differ from those of the project's directory.
+    #[serde(skip_serializing_if = "super::is_zero")]
+    pub permissions: Permissions,
     pub mounts: Vec<BindUse>,
 }
 

@@ -232,8 +232,20 @@ pub struct BindOptions {
     /// Ours, in requests for stacks and never stored: nobody has asked for `CreateMountpoint` in so many words.
     /// A service that has run without it goes on without it, because its data may be on one node.
     pub if_new: bool,
+    /// Ours: who may write to what a node makes or delivers, instead of only the container's user.
+    pub permissions: Permissions,
     #[serde(flatten)]
     pub extra: Extra,
+}
+
+/// What `chown` and `chmod 777` have done to a path of the project.
+#[apply(_ => #[serde(skip_serializing_if = "is_zero")])]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Permissions {
+    /// The user and the group.
+    pub owner: Option<[u32; 2]>,
+    pub is_world_writable: bool,
 }
 
 /// Options of a volume mount.

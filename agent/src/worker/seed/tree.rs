@@ -104,6 +104,18 @@ impl Tree {
         Ok(())
     }
 
+    /// Only what belongs to `owner` and all may read: a task may have made the rest private.
+    pub(super) fn make_world_writable(&self, names: &[String], owner: u32) -> io::Result<()> {
+        for (_open, path) in names.iter().filter_map(|it| self.find(it, false).ok()) {
+            let Ok(file) = open(&path, OFlags::NONBLOCK) else { continue };
+            let found = file.metadata()?;
+            if found.uid() == owner && found.mode() & 0o004 != 0 {
+                file.set_permissions(Permissions::from_mode(found.mode() & 0o777 | 0o022))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Whether it is a journal of SQLite, or has one here. Those of two histories destroy each other.
     pub(super) fn is_part_of_sqlite(&self, name: &str) -> bool {
         let exists = |name: &str| {

@@ -139,7 +139,11 @@ impl Needs {
     fn mount(&mut self, mount: &Mount) {
         self.only_fields("Mount.", mount, MOUNT);
         let bind = mount.bind_options.as_ref();
-        self.only_fields("Mount.", &bind, "Propagation NonRecursive CreateMountpoint IfNew");
+        self.only_fields(
+            "Mount.",
+            &bind,
+            "Propagation NonRecursive CreateMountpoint IfNew Permissions",
+        );
         self.only_fields("Mount.", &mount.volume_options, "NoCopy Labels Subpath DriverConfig");
         let is_shared = bind.is_some_and(|it| it.propagation.ends_with("shared"));
         self.setting_if(is_shared, "Mount.Propagation");

@@ -503,7 +503,8 @@ fn or_all(state: &State, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
 
 fn require_existing(mount: &mut Mount) {
     if let Some(options) = mount.bind_options.take_if(|it| it.if_new) {
-        let options = BindOptions { create_mountpoint: false, if_new: false, ..options };
+        let BindOptions { propagation, non_recursive, extra, .. } = options;
+        let options = BindOptions { propagation, non_recursive, extra, ..BindOptions::default() };
         mount.bind_options = Some(options).filter(|it| *it != BindOptions::default());
     }
 }

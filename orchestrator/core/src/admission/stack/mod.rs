@@ -129,6 +129,7 @@ pub fn deploy(
     check_name(name)?;
     let project = stack_data::project_of(request);
     let (before, ambiguous) = found_directories::record(state, name, &project, request);
+    let sources = &request.bind_sources;
     let (written, mut request) = (sharing::written_paths(&project, request), request.clone());
     label(&mut request, name);
     let mut run = DryRun::new(state, Source::Stack, context);
@@ -145,6 +146,7 @@ pub fn deploy(
         run.keep_files(name, &mut request.bind_sources, &seeds);
     }
     let copies = run.copy_mounts(name, &project, &mut request, &seeds);
+    seeds::grant(state, &mut request.services, sources, &seeds);
     let deployed = run.deploy(name, &request, options);
     run.note_copies(copies, &seeds);
     // A service that was refused defines nothing, which would add false problems.

@@ -498,3 +498,26 @@ fn file_of_the_project_gets_its_changes_under_an_absolute_path_too() {
         }
     }
 }
+
+#[test]
+fn owner_of_a_delivered_path_outlasts_a_checkout_without_it() {
+    let mut world = TestCluster::with_workers(0);
+    for (content, owner) in [("1", Some([991, 991])), ("2", None)] {
+        let mut request = request("/a", &packed(content), CopyPolicy::Written);
+        request.services[0].task_template.container_spec.as_mut().expect("there").mounts[0]
+            .read_only = false;
+        request.bind_sources[0].permissions.owner = owner;
+        request.project =
+            Some(Box::new(Project { directory: "/a".to_owned(), ..Project::default() }));
+        let (old, new) = (OldPath::Missing, VolumeContent::Missing);
+        let answer = PathComparison { old, new, timeline: None, inode: None };
+        let comparisons = [((world.node("m1"), "/a/conf".to_owned()), answer)].into();
+        let options = DeployOptions { comparisons, ..DeployOptions::default() };
+        let plan =
+            stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now));
+        let _ = world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+        let mount = world.state.service_named("web").and_then(|it| it.task().mounts().next());
+        let options = mount.and_then(|it| it.bind_options.as_ref());
+        assert_eq!(options.and_then(|it| it.permissions.owner), Some([991, 991]));
+    }
+}
