@@ -107,6 +107,9 @@ pub struct RouteUsage {
     pub is_steady: bool,
     /// Most requests were for pages that exist.
     pub has_pages: bool,
+    /// Requests failed in the last moments, if only too briefly to count as usual.
+    #[serde(default)]
+    pub was_failing: bool,
 }
 
 /// What the answers are compared with. One bad version must not excuse the next.

@@ -80,7 +80,7 @@ x-python: &python
               global value
               if role == "store":
                   value = self.path[1:] or value
-              self.send_response(ask() if role == "site" else 200)
+              self.send_response(500 if value == "broken" else ask() if role == "site" else 200)
               self.send_header("Content-Length", len(value))
               self.send_header("Location", self.path)
               self.end_headers()
@@ -101,7 +101,9 @@ services:
   ${4:-site}:
     <<: *python
     command: [site, "$2"]
-    depends_on: {migrate: {condition: service_completed_successfully}}
+    depends_on:
+      migrate: {condition: service_completed_successfully}
+      ${NEEDS:+$NEEDS: {condition: service_started\}}
     deploy: {x-routes: [{host: site.$1.test, port: 8000${AUTH:+, forward_auth: http://$AUTH/ }${ALLOW:+, allow: [$ALLOW]}}]}
 END
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s --prune
@@ -158,6 +160,7 @@ forget_snapshots() { # replica
 }
 # Steps call it after they have changed a node's identity, which an older disk would not know.
 back_up_disk() { at m1 backup --force --disk ../m1.tar.gz; }
+status_names() { [[ $(swarmctl status) == *"$1"* ]]; }
 # A scheduled backup may have caught a service while a step had stopped or removed it.
 save_cluster() { retry swarmctl repository backup offsite; }
 add_webhook() { swarmctl notify add judge --type webhook "$WEBHOOK"; }

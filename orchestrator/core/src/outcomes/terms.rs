@@ -141,7 +141,12 @@ fn moved_route(
         (route.answers.old_requests, route.answers.old_errors) =
             (outcomes.total(), outcomes.failed());
     }
-    route.usage = Some(RouteUsage { has_visitors: true, is_steady: true, has_pages: true });
+    route.usage = Some(RouteUsage {
+        has_visitors: true,
+        is_steady: true,
+        has_pages: true,
+        was_failing: false,
+    });
     Some(route)
 }
 

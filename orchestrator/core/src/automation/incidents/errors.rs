@@ -7,7 +7,7 @@ use model::object::{Incident, IncidentEvidence, Service};
 use model::wire::traffic::{RequestOutcomes, ServiceTraffic};
 use model::{Millis, Timestamp};
 
-use super::Observation;
+use super::{Observation, changed_at};
 use crate::automation::traffic::DEAD_ROUTE;
 use crate::specs::is_stopped;
 
@@ -227,7 +227,9 @@ impl ErrorHistory {
         let mut last = self.samples.front().filter(|it| it.outcomes.failure_rate() >= limit)?.at;
         let (mut all, mut failing, mut pause) = (RequestOutcomes::default(), Millis(0), Millis(0));
         let samples = self.samples.iter().chain(&self.earlier);
-        let mut recent = samples.take_while(|it| !is_replaced(service, it.at)).enumerate();
+        let mut recent = samples
+            .take_while(|it| it.at >= changed_at(service) && !is_replaced(service, it.at))
+            .enumerate();
         let (_, first) = recent.find(|(index, sample)| {
             all.add(sample.outcomes, None);
             if sample.outcomes.failure_rate() < limit {

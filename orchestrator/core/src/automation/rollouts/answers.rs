@@ -27,6 +27,8 @@ const LARGE_SAMPLE: u64 = 100;
 const GAP: Millis = Millis::from_secs(90);
 /// After so long without a request, no answer is expected.
 const QUIET: Millis = Millis::from_secs(10);
+/// A route with a request this shortly before a change has visitors.
+const RECENT: Millis = Millis::from_secs(30);
 /// If one in a hundred old responses took so many milliseconds, open requests may be long polls.
 const LONG_POLL: f64 = 10_000.0;
 
@@ -39,6 +41,8 @@ struct Window {
     began: Timestamp,
     /// The last requests before the update; `None` until the nodes were asked.
     past: Option<RequestStats>,
+    /// Those of the last moments before it.
+    recent: RequestStats,
     old: RequestStats,
     /// Every request has failed since before the update.
     has_outage: bool,
@@ -101,6 +105,7 @@ impl Updates {
                 let (history, served) =
                     last_requests(state, service, &nodes, stored.baseline, started_at);
                 window.learn(history, served, stored);
+                window.recent = requests_before(&nodes, started_at, RECENT);
             }
             window.measure(state, service, traffic, now);
             let answers = window.judge(state, service, now);
@@ -189,6 +194,18 @@ fn last_requests(
     (sum, served)
 }
 
+fn requests_before(nodes: &[&TrafficSteps], until: Timestamp, span: Millis) -> RequestStats {
+    let (from, mut sum) = (until.0.saturating_sub(span.0), RequestStats::default());
+    for (_, stats) in nodes.iter().flat_map(|it| it.range(from / 1_000..=until.0 / 1_000)) {
+        sum.add(stats, None);
+    }
+    sum
+}
+
+fn is_failing(stats: &RequestStats) -> bool {
+    stats.errors >= OUTAGE_ERRORS && grade(stats) == AnswerVerdict::Poor
+}
+
 /// Whether `stats` lacks most of the errors that the rate of `than` would predict. Single errors
 /// predict nothing.
 fn is_better(than: &RequestStats, stats: &RequestStats) -> bool {
@@ -220,10 +237,11 @@ fn runs_once(state: &State, service: &Service) -> bool {
     service.job.is_some() || state.is_awaited(service)
 }
 
-/// Whether the update has failed by its answers before, and no operator has resumed it.
+/// Whether the update has failed by its answers before, and those errors stand. Resuming clears them.
 fn is_retried(service: &Service) -> bool {
     service.outcomes.rejected.map(|it| it.0) == service.rollout.as_ref().map(|it| it.started_at)
-        && recorded(service).is_some_and(|it| it.baseline == AnswerBaseline::Inherited)
+        && recorded(service)
+            .is_some_and(|it| it.baseline == AnswerBaseline::Inherited && it.requests > 0)
 }
 
 /// When a possible fix of a failed update was made, or `now` while it has yet to run.
@@ -416,8 +434,11 @@ impl Window {
             (verdict, new) = retried(verdict, new, stored, &expected);
         }
         let began = service.rollout.as_ref().map_or(now, |it| it.started_at);
+        // A loss explains nothing that the old version was spared.
+        let last_old = if self.old.requests >= OUTAGE_ERRORS { &self.old } else { &self.recent };
         if verdict == AnswerVerdict::Worse
             && stored.baseline != AnswerBaseline::Inherited
+            && is_failing(last_old)
             && routes::has_lost_dependency(state, service, began, now)
         {
             verdict = AnswerVerdict::Poor;

@@ -100,9 +100,33 @@ fn doubt_outlasts_a_leader_and_the_failure_outlasts_scaling() {
     serve(&mut world, 0, &[100; 2]);
     edit(&mut world, |spec| spec.mode = ServiceMode::replicated(2));
     expect(&world, "paused", Some("failed 100 of 100"));
+}
+
+#[test]
+fn resumed_update_is_judged_again() {
+    for (errors, state, note) in
+        [(100, "paused", Some("the old ones 0 of 100")), (0, "completed", None)]
+    {
+        let mut world = updated("pause");
+        serve(&mut world, 0, &[100; 18]);
+        pass(&mut world, 60);
+        super::rollouts::operate(&mut world, RolloutAction::Resume);
+        pass(&mut world, 2);
+        serve(&mut world, 0, &[errors; 18]);
+        expect(&world, state, note);
+    }
+}
+
+#[test]
+fn resumed_update_without_visitors_completes() {
+    let (mut world, mut trials) = (updated("pause"), Trials::default());
+    serve(&mut world, 0, &[100; 18]);
     super::rollouts::operate(&mut world, RolloutAction::Resume);
-    pass(&mut world, 10);
-    assert!(!service(&world).has_open_rollout());
+    for _ in 0..10 {
+        control(&mut world, &mut trials, Findings::default());
+        pass(&mut world, 2);
+    }
+    expect(&world, "completed", Some("no answer"));
 }
 
 #[test]

@@ -220,6 +220,21 @@ fn outages_that_are_short_but_return_are_one_problem() {
 }
 
 #[test]
+fn gap_of_one_release_does_not_date_the_outage_of_the_next_back() {
+    let mut site = Site::new("");
+    site.run(25, BROKEN);
+    site.run(60, GOOD);
+    let began = site.world.now;
+    edit(&mut site.world, |spec| {
+        new_image(spec);
+        spec.update_config.get_or_insert_default().monitor = 300_000_000_000;
+    });
+    site.run(60, BROKEN);
+    let all = Vec::from_iter(site.world.state.incidents().map(|(_, it)| it.since > began));
+    assert_eq!(all, [true]);
+}
+
+#[test]
 fn third_oom_kill_of_a_worker_process_is_announced() {
     let mut site = Site::new("");
     for kills in 1..=4 {

@@ -392,7 +392,7 @@ fn lost_node_does_not_explain_the_errors_of_a_later_deploy() {
 }
 
 #[test]
-fn update_is_not_blamed_for_a_dependency_that_was_just_lost() {
+fn lost_dependency_excuses_an_update_only_if_the_old_version_has_failed_too() {
     let version = |image: &'static str| {
         move |it: &mut serde_json::Value| {
             place(it);
@@ -400,13 +400,15 @@ fn update_is_not_blamed_for_a_dependency_that_was_just_lost() {
             it[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
         }
     };
-    let mut world = with_lost_app(version("web:1"));
-    pass(&mut world, 3);
-    deploy_with(&mut world, 1, version("web:2"));
-    begin_errors(&mut world, &[]);
-    super::answers::serve(&mut world, 0, &[100; 30]);
-    assert!(!service(&world).has_open_rollout(), "{:?}", service(&world).rollout);
-    assert!(are_errors_of_node(&world));
+    for (before, is_excused) in [(10, true), (0, false)] {
+        let mut world = with_lost_app(version("web:1"));
+        pass(&mut world, 3);
+        deploy_with(&mut world, 1, version("web:2"));
+        begin_errors(&mut world, &[]);
+        super::answers::serve(&mut world, before, &[100; 30]);
+        assert_eq!(service(&world).has_open_rollout(), !is_excused);
+        assert_eq!(are_errors_of_node(&world), is_excused);
+    }
 }
 
 #[test]

@@ -215,6 +215,36 @@ fn own_volume_is_restored_beside_a_shared_one_that_another_service_has_saved_lat
 }
 
 #[test]
+fn lost_shared_volume_is_restored_from_the_service_that_has_saved_it_last() {
+    let mut world = cluster();
+    deploy(&mut world, &[volume(false)], &[DATA]);
+    let mut worker = json!(world.state.service_named("db").expect("db").spec);
+    worker["Name"] = json!("worker");
+    world.create(&worker.to_string());
+    scan(&mut world, &[DATA]);
+    for name in ["db", "worker"] {
+        let targets = requests::targets(&world.state, name).expect("a target");
+        let backup = targets[0].backup(&world.state, Default::default(), world.now);
+        world.client(VolumeChange::Begin(backup.expect("a backup")).into()).expect("begun");
+        finish_operation(&mut world);
+    }
+    world.silence("w1");
+    world.advance(model::Millis::from_secs(60));
+    let [older, later] = ["db", "worker"].map(|name| {
+        let targets = requests::targets(&world.state, name).expect("a target");
+        let snapshot = BackupSnapshot {
+            subject: format!("{name}.1"),
+            volumes: [("data".to_owned(), String::new())].into(),
+            ..snapshot()
+        };
+        let request = VolumeRestoreRequest::default();
+        volumes::restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request)
+    });
+    assert!(older.is_err_and(|it| it.to_string().contains("volume restore worker.1")));
+    assert!(later.is_ok(), "{later:?}");
+}
+
+#[test]
 fn removal_of_a_lost_node_advises_the_snapshots_of_the_former_cluster() {
     let mut world = restored(&lost_cluster(&[volume(false)], &[DATA]), &[DATA]);
     scan(&mut world, &[DATA]);

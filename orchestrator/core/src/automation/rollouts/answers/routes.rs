@@ -14,7 +14,10 @@ use model::wire::traffic::{
 };
 use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
-use super::{GAP, QUIET, Window, has_found_outage, last_requests, overdue, retried};
+use super::{
+    GAP, QUIET, RECENT, Window, has_found_outage, is_failing, last_requests, overdue,
+    requests_before, retried,
+};
 use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
 use crate::automation::traffic::{DEAD_ROUTE, LOST_PAGES, PAGES, Traffic};
 use crate::command::{Batch, Command};
@@ -23,8 +26,6 @@ use crate::{State, outcomes};
 
 /// The wait for figures if no node has any.
 const PATIENCE: Millis = Millis::from_secs(15);
-/// A route with a request this shortly before a deploy has visitors.
-const RECENT: Millis = Millis::from_secs(30);
 /// The errors of an earlier loss of a node are in the baseline.
 const BASELINE_LAG: Millis = Millis::from_secs(60);
 /// The longest wait for one of several routes of a service.
@@ -205,14 +206,7 @@ impl Deploy<'_> {
         (answers.old_requests, answers.old_errors) = (old.requests, old.errors);
         answers.old_overdue_percent = window.old_overdue_percent;
 
-        let last = |span: Millis| {
-            let (from, mut sum) = (at.0.saturating_sub(span.0), RequestStats::default());
-            for (_, stats) in nodes.iter().flat_map(|it| it.range(from / 1_000..=at.0 / 1_000)) {
-                sum.add(stats, None);
-            }
-            sum
-        };
-        let RequestStats { requests, errors, dead_ends, .. } = last(GAP);
+        let RequestStats { requests, errors, dead_ends, .. } = requests_before(&nodes, at, GAP);
         // The visitors may have come through a node that was just lost with its history.
         let all = self.state.proxying_nodes([service.id].into_iter());
         let is_partial = nodes.len()
@@ -226,11 +220,12 @@ impl Deploy<'_> {
                 let route = it.terms.routes.get(&service.spec.name);
                 route.is_some_and(|it| it.answers.are_worse() && it.dead_ends > 0)
             });
-        let recent = last(RECENT).requests;
+        let recent = requests_before(&nodes, at, RECENT);
         route.usage = Some(RouteUsage {
-            has_visitors: recent > 0,
-            is_steady: (1..requests).contains(&recent),
+            has_visitors: recent.requests > 0,
+            is_steady: (1..requests).contains(&recent.requests),
             has_pages,
+            was_failing: is_failing(&recent),
         });
     }
 
@@ -253,10 +248,18 @@ impl Deploy<'_> {
         let accepts = |it: &Service| it.spec.effective_update().failure_action == "continue";
         let changed = || terms.changed.iter().filter_map(|it| state.service_named(it));
         let has_failed = route.is_retried || route.answers.baseline == AnswerBaseline::Inherited;
+        // Its own update has been judged more closely.
+        let update = service.rollout.as_ref().filter(|it| it.started_at >= self.revision.at);
+        let is_blameless = match update.and_then(|it| it.answers.as_ref()).map(|it| it.verdict) {
+            Some(AnswerVerdict::Good | AnswerVerdict::Poor) => true,
+            _ => route.usage.is_some_and(|it| it.was_failing),
+        };
         accepts(service)
             || (changed().next().is_some() && changed().all(|it| accepts(it)))
             || is_down(state, service, now)
-            || (!has_failed && has_lost_dependency(state, service, self.revision.at, now))
+            || (!has_failed
+                && is_blameless
+                && has_lost_dependency(state, service, self.revision.at, now))
     }
 }
 
