@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use model::archive::{Archive, Kind};
-use model::spec::Permissions;
 use model::spec::{ServiceSpec, StackSource};
 use model::storage::is_content;
 
@@ -64,9 +63,9 @@ pub trait FileReader {
         None
     }
 
-    /// The owner of a path and whether all may write to it, where there are such.
-    fn permissions(&self, _path: &str) -> Permissions {
-        Permissions::default()
+    /// The user and group of a path, and its mode, where there are such.
+    fn ownership(&self, _path: &str) -> Option<([u32; 2], u32)> {
+        None
     }
 
     /// The file or directory at a path, with every entry that [`is_copied`].

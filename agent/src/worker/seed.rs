@@ -130,21 +130,23 @@ pub(super) async fn hand_over(
     }
     for (mount, names) in trees {
         let granted = mount.bind_options.as_ref().map(|it| it.permissions).unwrap_or_default();
-        let owner = granted.owner.map(<(u32, u32)>::from).or(user);
-        if owner.is_none() && !granted.is_world_writable {
+        let given = granted.owner.map(<(u32, u32)>::from);
+        let owner = if granted.is_inherited { user.or(given) } else { given.or(user) };
+        if owner.is_none() && granted.write_mode == 0 {
             continue;
         }
+        let owner = owner.map(|(uid, gid)| access.on_host(uid, gid));
+        // An entrypoint or another service may have taken the rest.
+        let mut ours = vec![0];
+        ours.extend(granted.former_owner);
+        ours.extend(user.filter(|_| granted.is_chosen()).map(|it| it.0));
+        ours.extend(given.map(|it| it.0));
+        let ours = Vec::from_iter(ours.into_iter().map(|it| access.on_host(it, 0).0));
         let (root, name) = (mount.source.clone(), VolumeName(mount.source.clone()));
         let work = move || {
             let is_empty = || matches!(inventory::has_content(root.as_ref()), Ok(false));
             let names = names.unwrap_or_else(|| Vec::from_iter(is_empty().then(String::new)));
-            let tree = Tree::at(root.as_ref())?;
-            if granted.is_world_writable {
-                tree.make_world_writable(&names, access.uid)?;
-            }
-            owner.map_or(Ok(()), |(uid, gid)| {
-                tree.chown(&names, access.uid, access.on_host(uid, gid))
-            })
+            Tree::at(root.as_ref())?.hand_over(&names, &ours, owner, granted.write_mode)
         };
         // A file server may forbid it, and the program may only read.
         if let Err(error) = on_thread(&name, work).await? {

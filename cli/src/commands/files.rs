@@ -257,13 +257,12 @@ impl FileReader for DiskReader {
     }
 
     #[cfg(unix)]
-    fn permissions(&self, path: &str) -> model::spec::Permissions {
+    fn ownership(&self, path: &str) -> Option<([u32; 2], u32)> {
         use std::os::unix::fs::MetadataExt as _;
-        let found = std::fs::metadata(path).map(|it| model::spec::Permissions {
-            owner: Some([it.uid(), it.gid()]),
-            is_world_writable: it.mode() & 0o002 != 0,
-        });
-        found.unwrap_or_default()
+        let found = std::fs::metadata(path).ok()?;
+        // Elsewhere the engine runs in a VM, which shows containers other owners.
+        let owner = if cfg!(target_os = "linux") { [found.uid(), found.gid()] } else { [0, 0] };
+        Some((owner, found.mode()))
     }
 
     fn archive(&self, path: &str) -> Result<model::archive::Archive, ReadError> {

@@ -58,11 +58,7 @@ async fn running_task(
 ) -> anyhow::Result<(String, Task)> {
     let running = [("service", service.id.as_str()), ("desired-state", "running")];
     let tasks: Vec<Task> = client.list("/tasks", &running).await?;
-    // One that waits for its first health check runs too.
-    let running = tasks.into_iter().filter(|t| {
-        t.status.state == "running"
-            || t.status.state == "starting" && t.status.container_status.is_some()
-    });
+    let running = tasks.into_iter().filter(has_running_container);
     let own = client.swarm_info().await.unwrap_or_default().node_id;
     let rank = |t: &Task| (t.status.state != "running", t.node_id != own, t.slot, t.id.clone());
     let Some(task) = running.min_by_key(rank) else {
@@ -75,9 +71,15 @@ async fn running_task(
     Ok((name, task))
 }
 
+/// A task is `starting` until its first health check passes.
+fn has_running_container(task: &Task) -> bool {
+    let status = &task.status;
+    status.state == "running" || status.state == "starting" && status.container_status.is_some()
+}
+
 async fn of_task(client: &Client, name: &str, task: &Task) -> anyhow::Result<TargetContainer> {
     anyhow::ensure!(
-        task.status.state == "running",
+        has_running_container(task),
         "{name} is {}, not running (why: swarmctl explain task {name})",
         task.status.state
     );

@@ -78,9 +78,6 @@ pub(crate) fn collect(
             problem.clone_into(&mut source.problem);
         } else if wants_copy || is_written {
             source.inode = input.reader.inode(path).filter(|_| is_written);
-            if is_written {
-                source.permissions = granted(input, path, project);
-            }
             let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);
             match read(input, path, may_be_empty, &mut room) {
                 Ok((archive, data)) => {
@@ -88,6 +85,12 @@ pub(crate) fn collect(
                     private = private_entry(&archive).map(|name| format!("{}/{name}", source.path));
                 }
                 Err(problem) => source.problem = problem,
+            }
+        }
+        if is_written && (!source.data.is_empty() || !input.reader.has_content(path)) {
+            source.permissions = permissions(input, path, project);
+            if source.permissions.is_chosen() {
+                source.inode = input.reader.inode(path);
             }
         }
         for (bind, copy) in uses {
@@ -171,10 +174,9 @@ fn policy(
         || written.iter().any(|path| contains(path, source) || contains(source, path))
     {
         // The managers check each path that nodes do not make. The agent provides the socket.
-        let is_prepared = || {
-            contains(project, source)
-                && (input.reader.has_content(source)
-                    || granted(input, source, project) != Permissions::default())
+        let is_prepared = || match input.reader.has_content(source) {
+            true => contains(project, source),
+            false => permissions(input, source, project) != Permissions::default(),
         };
         let is_checked =
             (creates(mount) != Some(true) || is_prepared()) && !source.ends_with("/docker.sock");
@@ -186,14 +188,19 @@ fn policy(
     (!is_per_task && !follows_host).then_some(CopyPolicy::Auto)
 }
 
-/// What is like the project's directory says nothing: that depends on who has checked it out, and where.
-fn granted(input: &SpecSource<'_>, path: &str, project: &str) -> Permissions {
-    let [own, usual] = [path, project].map(|it| input.reader.permissions(it));
-    let is_chosen = |[uid, _]: &[u32; 2]| *uid != 0 && usual.owner.is_some_and(|it| it[0] != *uid);
-    Permissions {
-        owner: own.owner.filter(is_chosen),
-        is_world_writable: own.is_world_writable && !usual.is_world_writable,
-    }
+/// Root's say nothing: the engine makes missing directories that way.
+fn permissions(input: &SpecSource<'_>, path: &str, project: &str) -> Permissions {
+    let found = input.reader.ownership(path).zip(input.reader.ownership(project));
+    let found = found.filter(|_| !is_on_every_host(path));
+    found.map_or_else(Permissions::default, |((owner, mode), (usual_owner, usual_mode))| {
+        let owner = Some(owner).filter(|it| *it != [0, 0]);
+        Permissions {
+            owner,
+            is_inherited: owner == Some(usual_owner),
+            write_mode: mode & !usual_mode & 0o022,
+            former_owner: None,
+        }
+    })
 }
 
 fn creates(mount: &Node) -> Option<bool> {

@@ -186,12 +186,11 @@ fn same_container(one: Option<&ContainerSpec>, other: Option<&ContainerSpec>) ->
             && as_wanted() == *wanted
 }
 
-/// How a directory is created matters only before the container exists.
+/// Permission to create a directory matters only before the container exists.
 fn same_mount(one: &Mount, other: &Mount) -> bool {
     let settled = |mount: &Mount| {
         let options = mount.bind_options.clone().unwrap_or_default();
-        let BindOptions { propagation, non_recursive, extra, .. } = options;
-        let options = BindOptions { propagation, non_recursive, extra, ..BindOptions::default() };
+        let options = BindOptions { create_mountpoint: false, if_new: false, ..options };
         Mount { bind_options: Some(options), ..mount.clone() }
     };
     one == other || settled(one) == settled(other)

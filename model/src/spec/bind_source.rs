@@ -20,7 +20,7 @@ pub struct BindSource {
     /// Tells whether a node's path is this very directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inode: Option<u64>,
-    /// Where they differ from those of the project's directory.
+    /// Only of a writable source that is empty or was read.
     #[serde(skip_serializing_if = "super::is_zero")]
     pub permissions: Permissions,
     pub mounts: Vec<BindUse>,

@@ -238,14 +238,27 @@ pub struct BindOptions {
     pub extra: Extra,
 }
 
-/// What `chown` and `chmod 777` have done to a path of the project.
+/// Who may write to a path on the client, and so to the one that a node makes in its place.
 #[apply(_ => #[serde(skip_serializing_if = "is_zero")])]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Permissions {
     /// The user and the group.
     pub owner: Option<[u32; 2]>,
-    pub is_world_writable: bool,
+    /// The owner is just that of the project, so it counts only if the container starts as root.
+    pub is_inherited: bool,
+    /// The bits for group and others that the project's directory lacks.
+    pub write_mode: u32,
+    /// The user who has had the path so far.
+    pub former_owner: Option<u32>,
+}
+
+impl Permissions {
+    /// Whether someone has set them for this path, which no other checkout does by chance.
+    #[must_use]
+    pub fn is_chosen(&self) -> bool {
+        self.write_mode != 0 || (self.owner.is_some() && !self.is_inherited)
+    }
 }
 
 /// Options of a volume mount.

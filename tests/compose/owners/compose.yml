@@ -6,5 +6,9 @@ services:
     volumes:
       - ./empty:/empty
       - ./filled:/filled
+      - ./late:/late
       - ./open:/open
       - ./open.log:/open.log
+      - ./own:/own
+      - ./shared:/shared
+      - ${OUTSIDE}:/outside

@@ -89,28 +89,23 @@ impl Tree {
         }
     }
 
-    /// Only of what belongs to `from`: an entrypoint or another service may have taken the rest.
-    pub(super) fn chown(
+    /// Changes the owner of what belongs to one of `from`, and adds `write_mode` unless that is private.
+    pub(super) fn hand_over(
         &self,
         names: &[String],
-        from: u32,
-        (uid, gid): (u32, u32),
+        from: &[u32],
+        owner: Option<(u32, u32)>,
+        write_mode: u32,
     ) -> io::Result<()> {
         for (_open, path) in names.iter().filter_map(|it| self.find(it, false).ok()) {
-            if path.symlink_metadata().is_ok_and(|it| it.uid() == from) {
+            let found = path.symlink_metadata().ok().filter(|it| from.contains(&it.uid()));
+            let Some(found) = found else { continue };
+            if let Some((uid, gid)) = owner.filter(|it| *it != (found.uid(), found.gid())) {
                 lchown(&path, Some(uid), Some(gid))?;
             }
-        }
-        Ok(())
-    }
-
-    /// Only what belongs to `owner` and all may read: a task may have made the rest private.
-    pub(super) fn make_world_writable(&self, names: &[String], owner: u32) -> io::Result<()> {
-        for (_open, path) in names.iter().filter_map(|it| self.find(it, false).ok()) {
-            let Ok(file) = open(&path, OFlags::NONBLOCK) else { continue };
-            let found = file.metadata()?;
-            if found.uid() == owner && found.mode() & 0o004 != 0 {
-                file.set_permissions(Permissions::from_mode(found.mode() & 0o777 | 0o022))?;
+            let mode = found.mode() & 0o777 | write_mode & 0o022;
+            if mode != found.mode() & 0o777 && mode & 0o004 != 0 {
+                open(&path, OFlags::NONBLOCK)?.set_permissions(Permissions::from_mode(mode))?;
             }
         }
         Ok(())

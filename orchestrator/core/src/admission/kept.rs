@@ -1,7 +1,7 @@
 //! Settings that a service keeps when its new spec omits them: clients drop unknown fields, and
 //! Compose files omit Compose's implicit behaviour.
 
-use model::spec::{BindOptions, Mount, ServiceSpec};
+use model::spec::{BindOptions, Mount, Permissions, ServiceSpec};
 
 use crate::specs::creates_source;
 use crate::state::State;
@@ -34,6 +34,18 @@ pub(super) fn extensions(old: &ServiceSpec, new: &mut ServiceSpec) {
             engine.pull_policy.clear();
         }
         new.depends_on.clone_from(&old.depends_on);
+    }
+}
+
+/// Docker's clients drop the permissions of a mount too.
+pub(super) fn permissions(old: &ServiceSpec, new: &mut ServiceSpec) {
+    let mounts = new.task_template.container_spec.iter_mut().flat_map(|it| &mut it.mounts);
+    for mount in mounts {
+        let is_same = |it: &&Mount| (&it.source, &it.target) == (&mount.source, &mount.target);
+        let had = old.task_template.mounts().find(is_same).and_then(|it| it.bind_options.as_ref());
+        if let Some(had) = had.filter(|it| it.permissions != Permissions::default()) {
+            mount.bind_options.get_or_insert_default().permissions = had.permissions;
+        }
     }
 }
 

@@ -274,6 +274,7 @@ fn fill_in(state: &State, spec: &mut ServiceSpec, old: Option<&Service>, source:
         if let (Some(old), HostIpFrom::Service) = (old, options.host_ip_from) {
             kept::addresses(old, spec);
             kept::extensions(old, spec);
+            kept::permissions(old, spec);
         }
         return versions::follow(state, spec, old);
     }

@@ -73,7 +73,8 @@ pub fn paths_to_compare(
     let of_volumes = seeds::new_devices(state, request).into_iter().map(|it| it.1);
     let of_hosts = seeds::new_host_devices(state, request).into_iter().map(|it| it.1);
     let devices = of_volumes.chain(of_hosts).map(str::to_owned);
-    for path in BTreeSet::from_iter(new.chain(devices)) {
+    let changed = super::permissions::changed_paths(state, request);
+    for path in BTreeSet::from_iter(new.chain(devices).chain(changed)) {
         for node in seeds::asked_nodes(state) {
             let own = pairs.entry(node.id).or_default();
             if own.iter().all(|it| it.old != path) {
@@ -503,8 +504,7 @@ fn or_all(state: &State, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
 
 fn require_existing(mount: &mut Mount) {
     if let Some(options) = mount.bind_options.take_if(|it| it.if_new) {
-        let BindOptions { propagation, non_recursive, extra, .. } = options;
-        let options = BindOptions { propagation, non_recursive, extra, ..BindOptions::default() };
+        let options = BindOptions { create_mountpoint: false, if_new: false, ..options };
         mount.bind_options = Some(options).filter(|it| *it != BindOptions::default());
     }
 }

@@ -17,6 +17,7 @@ mod kept_data;
 mod kept_files;
 mod networks;
 mod one_shots;
+mod permissions;
 mod ports;
 mod restore;
 pub mod revisions;
@@ -146,7 +147,7 @@ pub fn deploy(
         run.keep_files(name, &mut request.bind_sources, &seeds);
     }
     let copies = run.copy_mounts(name, &project, &mut request, &seeds);
-    seeds::grant(state, &mut request.services, sources, &seeds);
+    run.set_permissions(&mut request.services, sources, &seeds, &options.comparisons);
     let deployed = run.deploy(name, &request, options);
     run.note_copies(copies, &seeds);
     // A service that was refused defines nothing, which would add false problems.

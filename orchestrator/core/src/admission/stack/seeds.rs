@@ -7,11 +7,10 @@
 
 use std::collections::BTreeSet;
 
-use model::TaskState;
 use model::api::StackRequest;
 use model::exclusive::exclusive_mounts;
 use model::object::{Node, StackData, VolumeContent};
-use model::spec::{BindSource, BindUse, CopyPolicy, Mount, Permissions, Project, ServiceSpec};
+use model::spec::{BindSource, BindUse, CopyPolicy, Mount, Project, ServiceSpec};
 use model::storage::VolumeName;
 use model::wire::agent_call::{OldPath, PathComparison};
 
@@ -291,36 +290,6 @@ impl DryRun {
             }
         }
         seeds
-    }
-}
-
-/// Gives the paths that nodes make the permissions that they have on the client. A mount keeps those
-/// that a checkout lacks, because Git has none.
-pub(super) fn grant(
-    state: &State,
-    services: &mut [ServiceSpec],
-    sources: &[BindSource],
-    seeds: &Seeds,
-) {
-    for spec in services.iter_mut().filter(|_| !level3::lets_data_go(state)) {
-        let old = state.service_named(&spec.name);
-        let mut tasks = old.into_iter().flat_map(|it| state.tasks_of(it.id));
-        let is_running = tasks.any(|it| it.status.state == TaskState::Running);
-        let mounts = spec.task_template.container_spec.iter_mut().flat_map(|it| &mut it.mounts);
-        for mount in mounts.filter(|it| !it.read_only && creates_source(it)) {
-            let had = old.and_then(|it| it.task().mounts().find(|it| it.target == mount.target));
-            // On a node, the client sees what the running service has made of its own directory.
-            let is_own = is_running
-                && had.is_some()
-                && !seeds.contains(&(spec.name.clone(), mount.target.clone()));
-            let is_this = |it: &BindUse| (&it.service, &it.target) == (&spec.name, &mount.target);
-            let source = sources.iter().find(|it| it.mounts.iter().any(is_this));
-            let found = source.map(|it| it.permissions);
-            let found = found.filter(|it| !is_own && *it != Permissions::default());
-            let kept = had.and_then(|it| Some(it.bind_options.as_ref()?.permissions));
-            mount.bind_options.get_or_insert_default().permissions =
-                found.or(kept).unwrap_or_default();
-        }
     }
 }
 
