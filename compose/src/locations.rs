@@ -33,12 +33,14 @@ impl Locations {
         Locations(found)
     }
 
-    /// Adds its location to each line that begins with one of those subjects.
+    /// Adds its location to each line that begins with one of those subjects, or with a service's name.
     #[must_use]
     pub fn add_to(&self, refusal: &str) -> String {
         let lines = refusal.lines().map(|line| {
             let subject = Vec::from_iter(line.split([' ', ':']).take(2)).join(" ");
-            self.0.get(&subject).map_or_else(|| line.to_owned(), |at| format!("{line} ({at})"))
+            let service = || format!("service {}", line.split(' ').next().unwrap_or_default());
+            let found = self.0.get(&subject).or_else(|| self.0.get(&service()));
+            found.map_or_else(|| line.to_owned(), |at| format!("{line} ({at})"))
         });
         Vec::from_iter(lines).join("\n")
     }

@@ -540,9 +540,11 @@ fn proxy_finds_its_services_and_their_ports_unless_the_file_places_them() {
 #[test]
 fn refusal_of_the_managers_gets_the_lines_of_what_it_names() {
     let loaded = stack("services:\n  a.b: {image: x}\nvolumes:\n  data: {external: true}\n");
-    let told = loaded.locations.add_to("service s_a-b: no\nvolume data is gone\nservice s_c: no");
+    let told = loaded
+        .locations
+        .add_to("service s_a-b: no\nvolume data is gone\nservice s_c: no\ns_a-b waits");
     let ends = Vec::from_iter(told.lines().map(|it| &it[it.len() - 3..]));
-    assert_eq!(ends, [":2)", ":4)", " no"]);
+    assert_eq!(ends, [":2)", ":4)", " no", ":2)"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use model::FeatureLevel;
 use model::api::StackRequest;
 use model::archive::{Archive, Kind};
 use model::object::VolumeContent;
-use model::spec::{CopyPolicy, Mount, Project};
+use model::spec::{CopyPolicy, Mount, Permissions, Project};
 use model::storage::VolumeName;
 use model::wire::agent_call::{OldPath, PathComparison};
 use serde_json::json;
@@ -499,25 +499,47 @@ fn file_of_the_project_gets_its_changes_under_an_absolute_path_too() {
     }
 }
 
+/// Deploys a writable path with the inode 1, and returns the owner of its mount. `on_node` is its inode there.
+fn deploy_owned(
+    world: &mut TestCluster,
+    permissions: Permissions,
+    on_node: Option<u64>,
+) -> Option<[u32; 2]> {
+    let mut request = request("/a", &packed("1"), CopyPolicy::Written);
+    request.services[0].task_template.container_spec.as_mut().expect("there").mounts[0].read_only =
+        false;
+    (request.bind_sources[0].permissions, request.bind_sources[0].inode) = (permissions, Some(1));
+    request.project = Some(Box::new(Project { directory: "/a".to_owned(), ..Project::default() }));
+    let (old, new) = match on_node {
+        Some(_) => (OldPath::Same, VolumeContent::Data),
+        None => (OldPath::Missing, VolumeContent::Missing),
+    };
+    let answer = PathComparison { old, new, timeline: None, inode: on_node };
+    let comparisons = [((world.node("m1"), "/a/conf".to_owned()), answer)].into();
+    let options = DeployOptions { comparisons, ..DeployOptions::default() };
+    let plan =
+        stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now));
+    if let Some(batch) = plan.expect("valid").batch {
+        let _ = world.entry(batch.into_batch());
+    }
+    world.settle();
+    report(world, "m1", &[("m1", "/a/conf", VolumeContent::Data)]);
+    let mount = world.state.service_named("web")?.task().mounts().next()?;
+    mount.bind_options.as_ref()?.permissions.owner
+}
+
 #[test]
-fn owner_of_a_delivered_path_outlasts_a_checkout_without_it() {
-    let mut world = TestCluster::with_workers(0);
-    for (content, owner) in [("1", Some([991, 991])), ("2", None)] {
-        let mut request = request("/a", &packed(content), CopyPolicy::Written);
-        request.services[0].task_template.container_spec.as_mut().expect("there").mounts[0]
-            .read_only = false;
-        request.bind_sources[0].permissions.owner = owner;
-        request.project =
-            Some(Box::new(Project { directory: "/a".to_owned(), ..Project::default() }));
-        let (old, new) = (OldPath::Missing, VolumeContent::Missing);
-        let answer = PathComparison { old, new, timeline: None, inode: None };
-        let comparisons = [((world.node("m1"), "/a/conf".to_owned()), answer)].into();
-        let options = DeployOptions { comparisons, ..DeployOptions::default() };
-        let plan =
-            stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now));
-        let _ = world.entry(plan.expect("valid").batch.expect("a change").into_batch());
-        let mount = world.state.service_named("web").and_then(|it| it.task().mounts().next());
-        let options = mount.and_then(|it| it.bind_options.as_ref());
-        assert_eq!(options.and_then(|it| it.permissions.owner), Some([991, 991]));
+fn owner_of_a_delivered_path_changes_only_by_a_choice_on_another_machine() {
+    let chosen = |uid| Permissions { owner: Some([uid, uid]), ..Permissions::default() };
+    let inherited = |uid| Permissions { is_inherited: true, ..chosen(uid) };
+    for (later, on_node, uid) in [
+        (Permissions::default(), 2, 1000),
+        (inherited(501), 2, 1000),
+        (chosen(999), 1, 1000),
+        (chosen(991), 2, 991),
+    ] {
+        let mut world = TestCluster::with_workers(0);
+        assert_eq!(deploy_owned(&mut world, inherited(1000), None), Some([1000, 1000]));
+        assert_eq!(deploy_owned(&mut world, later, Some(on_node)), Some([uid, uid]));
     }
 }
