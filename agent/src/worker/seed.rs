@@ -53,8 +53,8 @@ pub(super) async fn apply(
     let mut warnings = Vec::new();
     for (mount, reference) in spec.seeds() {
         let archive = archive_of(orders, reference)?;
-        let (uid, gid) =
-            archive::owner(&spec.user).filter(|_| !mount.read_only).unwrap_or_default();
+        let owner = mount.permissions().owner.map(Into::into).or(archive::owner(&spec.user));
+        let (uid, gid) = owner.filter(|_| !mount.read_only).unwrap_or_default();
         let owner = tools.files.host(task, &tools.engine).await?.access.on_host(uid, gid);
         let (records, root) = (tools.local_store.beside(RECORDS), PathBuf::from(&mount.source));
         let files = tools.local_store.beside(inventory::files::LIST);
@@ -92,9 +92,8 @@ pub(super) async fn apply(
     Ok(())
 }
 
-/// Gives the container's user the project's files, and the directories that were made for it, as a
-/// checkout belongs to the one who runs it. That user is known only once the container exists. A mount
-/// may name another owner.
+/// Gives the project's files, and the directories that were made, the owner that they have on the
+/// client. Without one they go to the container's user, who is known only once the container exists.
 pub(super) async fn hand_over(
     tools: &WorkerTools,
     orders: &Orders,
@@ -129,24 +128,23 @@ pub(super) async fn hand_over(
         trees.push((mount, Some(names)));
     }
     for (mount, names) in trees {
-        let granted = mount.bind_options.as_ref().map(|it| it.permissions).unwrap_or_default();
+        let granted = mount.permissions();
         let given = granted.owner.map(<(u32, u32)>::from);
-        let owner = if granted.is_inherited { user.or(given) } else { given.or(user) };
+        let owner = given.or(user).map(|(uid, gid)| access.on_host(uid, gid));
         if owner.is_none() && granted.write_mode == 0 {
             continue;
         }
-        let owner = owner.map(|(uid, gid)| access.on_host(uid, gid));
         // An entrypoint or another service may have taken the rest.
         let mut ours = vec![0];
-        ours.extend(granted.former_owner);
-        ours.extend(user.filter(|_| granted.is_chosen()).map(|it| it.0));
-        ours.extend(given.map(|it| it.0));
+        ours.extend(given.map(|it| it.0).into_iter().chain(granted.former_owner));
+        // Where it may write anyway, the user's files are of its own making.
+        ours.extend(user.filter(|_| granted.write_mode == 0).map(|it| it.0));
         let ours = Vec::from_iter(ours.into_iter().map(|it| access.on_host(it, 0).0));
         let (root, name) = (mount.source.clone(), VolumeName(mount.source.clone()));
         let work = move || {
             let is_empty = || matches!(inventory::has_content(root.as_ref()), Ok(false));
             let names = names.unwrap_or_else(|| Vec::from_iter(is_empty().then(String::new)));
-            Tree::at(root.as_ref())?.hand_over(&names, &ours, owner, granted.write_mode)
+            Tree::at(root.as_ref())?.hand_over(&names, &ours, owner, granted)
         };
         // A file server may forbid it, and the program may only read.
         if let Err(error) = on_thread(&name, work).await? {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::archive::{self, Archive, MAX_BYTES};
+use model::archive::{self, Archive, Kind, MAX_BYTES};
 use model::spec::{BindSource, BindUse, CopyPolicy, Permissions, Project};
 
 use super::{SpecSource, string};
@@ -57,7 +57,7 @@ pub(crate) fn collect(
     by_source.sort_by_key(|(_, uses)| !uses.iter().any(|(_, copy)| copy.wants_copy()));
     for (path, uses) in by_source {
         let mut source = BindSource { path: relative(project, path), ..BindSource::default() };
-        let mut private = None;
+        let (mut private, mut files) = (None, Vec::new());
         let is_written = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Written);
         let wants_copy = uses.iter().any(|(_, copy)| copy.wants_copy());
         let is_relative = |bind: &Bind<'_>| {
@@ -82,6 +82,8 @@ pub(crate) fn collect(
             match read(input, path, may_be_empty, &mut room) {
                 Ok((archive, data)) => {
                     source.data = data;
+                    let all = archive.entries().filter(|(_, it)| it.kind == Kind::File);
+                    files.extend(all.map(|(name, _)| crate::path::absolute(path, name)));
                     private = private_entry(&archive).map(|name| format!("{}/{name}", source.path));
                 }
                 Err(problem) => source.problem = problem,
@@ -89,7 +91,10 @@ pub(crate) fn collect(
         }
         if is_written && (!source.data.is_empty() || !input.reader.has_content(path)) {
             source.permissions = permissions(input, path, project);
-            if source.permissions.is_chosen() {
+            let modes = files.iter().filter_map(|it| input.reader.ownership(it));
+            source.permissions.file_write_mode =
+                modes.fold(source.permissions.write_mode, |all, it| all & it.1);
+            if source.permissions.is_chosen {
                 source.inode = input.reader.inode(path);
             }
         }
@@ -188,17 +193,18 @@ fn policy(
     (!is_per_task && !follows_host).then_some(CopyPolicy::Auto)
 }
 
-/// Root's say nothing: the engine makes missing directories that way.
 fn permissions(input: &SpecSource<'_>, path: &str, project: &str) -> Permissions {
     let found = input.reader.ownership(path).zip(input.reader.ownership(project));
     let found = found.filter(|_| !is_on_every_host(path));
     found.map_or_else(Permissions::default, |((owner, mode), (usual_owner, usual_mode))| {
+        // Root's say nothing: the engine makes missing directories that way.
         let owner = Some(owner).filter(|it| *it != [0, 0]);
         Permissions {
             owner,
-            is_inherited: owner == Some(usual_owner),
-            write_mode: mode & !usual_mode & 0o022,
-            former_owner: None,
+            // A file system without modes lets all write everywhere.
+            write_mode: mode & 0o022 & !(usual_mode & 0o002),
+            is_chosen: owner.is_some_and(|it| it != usual_owner) || mode & !usual_mode & 0o022 != 0,
+            ..Permissions::default()
         }
     })
 }

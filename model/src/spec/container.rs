@@ -238,6 +238,14 @@ pub struct BindOptions {
     pub extra: Extra,
 }
 
+impl Mount {
+    /// Empty unless it is a bind mount whose path a node makes or fills.
+    #[must_use]
+    pub fn permissions(&self) -> Permissions {
+        self.bind_options.as_ref().map(|it| it.permissions).unwrap_or_default()
+    }
+}
+
 /// Who may write to a path on the client, and so to the one that a node makes in its place.
 #[apply(_ => #[serde(skip_serializing_if = "is_zero")])]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -245,20 +253,14 @@ pub struct BindOptions {
 pub struct Permissions {
     /// The user and the group.
     pub owner: Option<[u32; 2]>,
-    /// The owner is just that of the project, so it counts only if the container starts as root.
-    pub is_inherited: bool,
-    /// The bits for group and others that the project's directory lacks.
+    /// The write bits of group and others.
     pub write_mode: u32,
+    /// Those that all files in a directory have.
+    pub file_write_mode: u32,
+    /// They differ from those of the project's directory, which no other checkout does by chance.
+    pub is_chosen: bool,
     /// The user who has had the path so far.
     pub former_owner: Option<u32>,
-}
-
-impl Permissions {
-    /// Whether someone has set them for this path, which no other checkout does by chance.
-    #[must_use]
-    pub fn is_chosen(&self) -> bool {
-        self.write_mode != 0 || (self.owner.is_some() && !self.is_inherited)
-    }
 }
 
 /// Options of a volume mount.

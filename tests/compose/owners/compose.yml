@@ -12,3 +12,9 @@ services:
       - ./own:/own
       - ./shared:/shared
       - ${OUTSIDE}:/outside
+  reader:
+    image: busybox:test
+    command: sleep 600
+    init: true
+    user: nobody
+    volumes: ["./own:/own"]

@@ -89,13 +89,13 @@ impl Tree {
         }
     }
 
-    /// Changes the owner of what belongs to one of `from`, and adds `write_mode` unless that is private.
+    /// Changes the owner of what belongs to one of `from`, and grants writing unless that is private.
     pub(super) fn hand_over(
         &self,
         names: &[String],
         from: &[u32],
         owner: Option<(u32, u32)>,
-        write_mode: u32,
+        granted: model::spec::Permissions,
     ) -> io::Result<()> {
         for (_open, path) in names.iter().filter_map(|it| self.find(it, false).ok()) {
             let found = path.symlink_metadata().ok().filter(|it| from.contains(&it.uid()));
@@ -103,7 +103,8 @@ impl Tree {
             if let Some((uid, gid)) = owner.filter(|it| *it != (found.uid(), found.gid())) {
                 lchown(&path, Some(uid), Some(gid))?;
             }
-            let mode = found.mode() & 0o777 | write_mode & 0o022;
+            let added = if found.is_dir() { granted.write_mode } else { granted.file_write_mode };
+            let mode = found.mode() & 0o777 | added & 0o022;
             if mode != found.mode() & 0o777 && mode & 0o004 != 0 {
                 open(&path, OFlags::NONBLOCK)?.set_permissions(Permissions::from_mode(mode))?;
             }

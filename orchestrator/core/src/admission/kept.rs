@@ -42,9 +42,9 @@ pub(super) fn permissions(old: &ServiceSpec, new: &mut ServiceSpec) {
     let mounts = new.task_template.container_spec.iter_mut().flat_map(|it| &mut it.mounts);
     for mount in mounts {
         let is_same = |it: &&Mount| (&it.source, &it.target) == (&mount.source, &mount.target);
-        let had = old.task_template.mounts().find(is_same).and_then(|it| it.bind_options.as_ref());
-        if let Some(had) = had.filter(|it| it.permissions != Permissions::default()) {
-            mount.bind_options.get_or_insert_default().permissions = had.permissions;
+        let had = old.task_template.mounts().find(is_same).map(Mount::permissions);
+        if let Some(had) = had.filter(|it| *it != Permissions::default()) {
+            mount.bind_options.get_or_insert_default().permissions = had;
         }
     }
 }

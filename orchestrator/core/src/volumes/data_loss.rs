@@ -366,7 +366,7 @@ impl Loss {
         };
         if let Some(device) = &self.device {
             return format!(
-                "{service} has its data in {data}, and an existing volume does not change to the device {device}. To keep the data, leave the volume's options as they are. To move it, scale {service} to 0, copy the files, and give the volume a new name too"
+                "{service} has its data in {data}, and an existing volume does not change to the device {device}. To keep the data, give the volume its former device, as an absolute path. To move it, scale {service} to 0, copy the files, and give the volume a new name too"
             );
         }
         if *source != self.mount.source && self.is_covered() {

@@ -1,8 +1,7 @@
 //! Gives the paths that nodes make or fill the permissions that they have on the client.
 //!
-//! Git keeps none, so a mount keeps those that a checkout lacks.
+//! Git keeps none, and each checkout has another owner. So those of a mount change only by a choice.
 
-use model::TaskState;
 use model::api::StackRequest;
 use model::object::VolumeContent;
 use model::spec::{BindSource, BindUse, Mount, Permissions, ServiceSpec};
@@ -14,24 +13,21 @@ use crate::State;
 use crate::released::level3;
 use crate::specs::creates_source;
 
-fn of(mount: &Mount) -> Permissions {
-    mount.bind_options.as_ref().map(|it| it.permissions).unwrap_or_default()
-}
-
 fn deployed<'a>(state: &'a State, service: &str, target: &str) -> Option<&'a Mount> {
     state.service_named(service)?.task().mounts().find(|it| it.target == target)
 }
 
 fn differ(found: Permissions, had: Permissions) -> bool {
-    found != Permissions { former_owner: None, ..had }
+    (found.owner, found.write_mode) != (had.owner, had.write_mode)
+        || found.file_write_mode & !had.file_write_mode != 0
 }
 
 /// The paths on nodes for which the client has chosen other permissions.
 pub(super) fn changed_paths(state: &State, request: &StackRequest) -> Vec<String> {
-    let chosen = request.bind_sources.iter().filter(|it| it.permissions.is_chosen());
+    let chosen = request.bind_sources.iter().filter(|it| it.permissions.is_chosen);
     let uses = chosen.flat_map(|it| it.mounts.iter().map(move |used| (it.permissions, used)));
     let changed = uses.filter_map(|(found, used)| {
-        deployed(state, &used.service, &used.target).filter(|it| differ(found, of(it)))
+        deployed(state, &used.service, &used.target).filter(|it| differ(found, it.permissions()))
     });
     changed.map(|it| it.source.clone()).collect()
 }
@@ -47,12 +43,6 @@ impl DryRun {
         let state = &self.state;
         for spec in services.iter_mut().filter(|_| !level3::lets_data_go(state)) {
             let name = &spec.name;
-            let mut tasks =
-                state.service_named(name).into_iter().flat_map(|it| state.tasks_of(it.id));
-            let is_crashing = tasks.try_fold(false, |has_failed, it| match it.status.state {
-                TaskState::Running => None,
-                other => Some(has_failed || other == TaskState::Failed),
-            }) == Some(true);
             let mounts = spec.task_template.container_spec.iter_mut().flat_map(|it| &mut it.mounts);
             for mount in mounts.filter(|it| !it.read_only) {
                 let is_this = |it: &BindUse| (&it.service, &it.target) == (name, &mount.target);
@@ -63,7 +53,7 @@ impl DryRun {
                         && (is_seeded || it.data.is_empty())
                 });
                 let old = deployed(state, name, &mount.target);
-                let had = old.filter(|it| it.source == mount.source).map(of);
+                let had = old.filter(|it| it.source == mount.source).map(Mount::permissions);
                 let wanted = match (source, had) {
                     (Some(source), None) => source.permissions,
                     (Some(source), Some(had)) if differ(source.permissions, had) => {
@@ -71,7 +61,7 @@ impl DryRun {
                         let answers =
                             Vec::from_iter(answers.map(|it| it.1).filter(|it| it.inode.is_some()));
                         // On a node, the client sees what the service has made of its own directory.
-                        let is_meant = source.permissions.is_chosen()
+                        let is_meant = source.permissions.is_chosen
                             && !answers.is_empty()
                             && answers.iter().all(|it| it.inode != source.inode);
                         let is_filled = answers.iter().any(|it| it.new == VolumeContent::Data);
@@ -81,7 +71,7 @@ impl DryRun {
                                 source.path
                             ));
                             had
-                        } else if is_meant || is_crashing {
+                        } else if is_meant {
                             Permissions {
                                 former_owner: had.owner.map(|it| it[0]),
                                 ..source.permissions
@@ -92,7 +82,7 @@ impl DryRun {
                     }
                     (_, had) => had.unwrap_or_default(),
                 };
-                if wanted != of(mount) {
+                if wanted != mount.permissions() {
                     mount.bind_options.get_or_insert_default().permissions = wanted;
                 }
             }

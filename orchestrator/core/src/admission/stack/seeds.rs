@@ -266,8 +266,8 @@ impl DryRun {
             new_devices(state, request).into_iter().filter(|it| is_absent(it.1, false))
         {
             self.problems.push(format!(
-                "volume {name}: no node has its device {path}. Create that on a node, or mount the \
-                 directory itself, which is then copied if it is part of the project"
+                "volume {name}: no node has its device {path}. Mount the directory itself, which is \
+                 then copied if it is part of the project, or put it on a node with all its files"
             ));
         }
         let devices = new_host_devices(state, request).into_iter();

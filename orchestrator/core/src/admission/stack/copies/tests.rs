@@ -530,8 +530,8 @@ fn deploy_owned(
 
 #[test]
 fn owner_of_a_delivered_path_changes_only_by_a_choice_on_another_machine() {
-    let chosen = |uid| Permissions { owner: Some([uid, uid]), ..Permissions::default() };
-    let inherited = |uid| Permissions { is_inherited: true, ..chosen(uid) };
+    let inherited = |uid| Permissions { owner: Some([uid, uid]), ..Permissions::default() };
+    let chosen = |uid| Permissions { is_chosen: true, ..inherited(uid) };
     for (later, on_node, uid) in [
         (Permissions::default(), 2, 1000),
         (inherited(501), 2, 1000),
