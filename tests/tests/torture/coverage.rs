@@ -13,7 +13,7 @@ const EXCLUDED: &[(&str, &str)] = &[
         "it changes nothing",
         "token ls, whoami, oidc ls, audit, config ls, convert, node ps, node loss, \
          service ls, service ps, service logs, stack ls, stack services, \
-         stack ps, stack diff, stack history, stack grants, status, ps, inspect, stats, \
+         stack ps, stack diff, stack history, stack grants, status, inspect, stats, \
          port-forward, events, doctor, rollout status, repository ls, \
          repository snapshots, notify ls, cluster status, top, job ls, secret ls, network ls, \
          network encryption status, ingress ls, ingress logs, ingress certificates, \

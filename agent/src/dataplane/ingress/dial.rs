@@ -29,6 +29,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_200);
 const TRANSPARENT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the relay may take to answer: it connects in the meantime.
 const RELAY_TIMEOUT: Duration = Duration::from_millis(2_000);
+/// Long enough for two retransmissions of a SYN.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 /// A dead peer is detected after two minutes.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
@@ -187,6 +189,14 @@ pub fn prepare(stream: &TcpStream) -> io::Result<()> {
             .with_interval(KEEPALIVE_INTERVAL)
             .with_retries(KEEPALIVE_TRIES),
     )
+}
+
+/// Whether nothing answers at a node's relay. A refusal is an answer.
+pub async fn is_silent(relay: SocketAddr) -> bool {
+    match timeout(SILENCE_TIMEOUT, TcpStream::connect(relay)).await {
+        Ok(outcome) => outcome.is_err_and(|it| it.kind() == io::ErrorKind::HostUnreachable),
+        Err(_) => true,
+    }
 }
 
 async fn connect(to: SocketAddr) -> io::Result<TcpStream> {

@@ -5,8 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::io::ErrorKind;
-use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +12,8 @@ use arc_swap::ArcSwap;
 use model::TaskId;
 use nix::sys::socket::getsockopt;
 use socket2::{Socket, TcpKeepalive};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::fast_open::InfoPrefix;
 
@@ -44,14 +41,6 @@ pub(super) async fn abandoned(guard: &mut ConnectionGuard, socket: &Socket) {
         .is_ok_and(|[_, _, retransmits, ..]| retransmits < MAX_UNANSWERED)
     {
         sleep(PROBE_PERIOD).await;
-    }
-}
-
-/// Whether nothing answers at a node's relay. A refusal is an answer.
-pub(super) async fn is_silent(relay: SocketAddrV4) -> bool {
-    match timeout(PROBE_PERIOD * MAX_UNANSWERED.into(), TcpStream::connect(relay)).await {
-        Ok(outcome) => outcome.is_err_and(|it| it.kind() == ErrorKind::HostUnreachable),
-        Err(_) => true,
     }
 }
 

@@ -25,7 +25,7 @@ use tracing::{debug, warn};
 use transport::backoff::Backoff;
 
 use self::dispatcher::Dispatcher;
-use super::{IngressShared, drain};
+use super::{IngressShared, dial};
 use crate::dataplane::kernel::conntrack::Conntrack;
 use crate::dataplane::kernel::nft;
 use crate::dataplane::kernel::transaction::{self, Statement, Transaction};
@@ -139,7 +139,7 @@ pub(super) async fn drained(shared: &IngressShared, task: TaskId) {
             it.port() == relay_port && !is_silent && last.elapsed() >= PROBE_PAUSE
         };
         let due = Vec::from_iter(open.iter().filter(is_due).copied());
-        let silent = join_all(due.iter().map(|it| drain::is_silent(*it))).await;
+        let silent = join_all(due.iter().map(|it| dial::is_silent((*it).into()))).await;
         probed.extend(due.into_iter().zip(silent.into_iter().map(|it| (Instant::now(), it))));
         open.retain(|it| probed.get(it).is_none_or(|(_, is_silent)| !is_silent));
         if open.is_empty() {

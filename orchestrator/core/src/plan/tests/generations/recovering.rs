@@ -1,0 +1,183 @@
+//! Recovery by the generations that nodes find on their copies.
+
+use super::*;
+
+#[test]
+fn recovery_takes_the_moved_copy_without_a_person() {
+    let (saved, new) = (lost_cluster(), moved(begun(1, 2)));
+    let world = recovered(&saved, &[("w1", Some(retired(begun(1, 2)))), ("w2", Some(new.clone()))]);
+    assert_eq!(world.running("db"), "1 running w2");
+    assert_eq!(plan(&world, &saved, new), Ok(DataPlan::Nothing));
+}
+
+#[test]
+fn recovery_restores_over_an_old_copy_only_a_snapshot_from_after_the_move() {
+    let saved = lost_cluster();
+    let world = recovered(&saved, &[("w1", Some(retired(begun(1, 2))))]);
+    assert!(why(&world).contains("is an old copy"));
+    assert!(matches!(plan(&world, &saved, moved(begun(1, 2))), Ok(DataPlan::Restore(_))));
+    let refusal = plan(&world, &saved, begun(1, 2)).expect_err("the old copy is newer");
+    assert!(refusal.contains("volume use data --node w1"), "{refusal}");
+}
+
+#[test]
+fn recovery_starts_nothing_on_other_older_or_unstamped_files() {
+    let saved = lost_cluster();
+    for found in [Some(begun(2, 5)), Some(begun(1, 1)), None] {
+        let copies = [("w1", found)];
+        let mut world = recovered(&saved, &copies);
+        assert!(why(&world).starts_with("waiting for you to choose a copy"));
+        let refusal = plan(&world, &saved, begun(1, 2)).expect_err("it is not the data");
+        assert!(refusal.contains("volume restore db.1"), "{refusal}");
+        scale(&mut world, 0);
+        scale(&mut world, 1);
+        list(&mut world, &copies);
+        assert_eq!(order(&world, "w1"), Some(CopyOrder::Refuse));
+        choose(&mut world, "w1");
+        list(&mut world, &copies);
+        assert_eq!(world.running("db"), "1 running w1");
+    }
+}
+
+#[test]
+fn recovery_names_a_surviving_copy_that_its_snapshot_is_ahead_of() {
+    let saved = lost_cluster();
+    let world = recovered(&saved, &[("w1", Some(begun(1, 3)))]);
+    assert_eq!(plan(&world, &saved, begun(1, 3)), Ok(DataPlan::Nothing));
+    let refusal = plan(&world, &saved, moved(begun(1, 2))).expect_err("they have diverged");
+    assert!(refusal.contains("lacks writes that its snapshot has"), "{refusal}");
+}
+
+#[test]
+fn recovery_restores_beside_the_copy_of_a_host_that_was_off_during_a_failover() {
+    let current = moved(begun(1, 2));
+    let saved =
+        Backup { cluster_id: "lost".into(), ..backup::take(&database(|_| current.clone()).state) };
+    for (runs, is_restored) in [(2, true), (3, false)] {
+        let world = recovered(&saved, &[("w2", Some(begun(1, runs)))]);
+        let found = plan(&world, &saved, current.clone());
+        let is_sound = |it| recovery::check_still_lost(&world.state, it).is_ok();
+        let node = world.node("w1");
+        assert_eq!(
+            matches!(&found, Ok(DataPlan::Restore(it)) if it.node == node && is_sound(it)),
+            is_restored,
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn second_recovery_offers_first_what_was_written_on_an_earlier_snapshot() {
+    let (saved, restored) = (lost_cluster(), moved(begun(1, 1).of_snapshot()));
+    let world = recovered(&saved, &[("w1", Some(restored))]);
+    let refusal = plan(&world, &saved, begun(1, 2)).expect_err("it may be a drill's");
+    assert!(!refusal.contains("older"), "{refusal}");
+    assert!(refusal.find("volume use") < refusal.find("volume restore"), "{refusal}");
+}
+
+#[test]
+fn recovery_does_not_take_the_copy_of_a_drill() {
+    let (saved, mut drill) = (lost_cluster(), moved(begun(1, 2)));
+    drill.writer.cluster = ClusterId(Id(78));
+    let world = recovered(&saved, &[("w2", Some(drill))]);
+    assert_eq!(world.running("db"), "");
+    assert!(plan(&world, &saved, begun(1, 3)).is_err());
+}
+
+#[test]
+fn recovery_holds_a_copy_that_was_replaced_by_a_restore_elsewhere() {
+    let (mut saved, restored) = (lost_cluster(), moved(begun(1, 2).of_snapshot()));
+    let generations = [("data".to_owned(), restored.clone().of_snapshot())].into();
+    let newest = BackupSnapshot { generations, time: saved.created_at, ..snapshot() };
+    recovery::expect_snapshots(&mut saved, &[newest]);
+    let mut world = recovered(&saved, &[("w1", Some(begun(1, 2)))]);
+    assert_eq!(world.running("db"), "");
+    assert!(plan(&world, &saved, restored.clone()).is_err_and(|it| it.contains("volume restore")));
+    list(&mut world, &[("w1", Some(begun(1, 2))), ("w2", Some(restored))]);
+    assert_eq!(world.running("db"), "1 running w2");
+}
+
+#[test]
+fn recovery_follows_a_move_whose_source_is_gone_and_shelves_retired_copies() {
+    let saved = lost_cluster();
+    let copies = [("w2", Some(moved(begun(1, 2)))), ("m1", Some(retired(begun(1, 9))))];
+    let world = recovered(&saved, &copies);
+    assert_eq!(world.running("db"), "1 running w2");
+    assert!(matches!(order(&world, "m1"), Some(CopyOrder::Retire { .. })));
+}
+
+#[test]
+fn recovery_names_a_volume_that_was_mounted_after_the_backup() {
+    for (data, runs, later, is_named) in
+        [(2, 1, 1, true), (2, 1, 0, false), (1, 0, 1, false), (1, 1, 1, true), (3, 1, 1, true)]
+    {
+        let mut world = database(|_| begun(1, 2));
+        let mut found = begun(data, runs);
+        let mut saved = lost_cluster();
+        if data == 3 {
+            found.writer.owner.service = "renamed".into();
+        }
+        found.writer.since = saved.created_at.0 + Millis(later);
+        let other = VolumeName("other".to_owned());
+        let inventory = Inventory {
+            missing_paths: Default::default(),
+            files: Default::default(),
+            scan: world.state.volume_scan().number,
+            engine_id: Some("w2".to_owned()),
+            volumes: [(other.clone(), Data.into())].into(),
+            generations: [(other, Some(found))].into(),
+        };
+        let command = world.state.inventory_changes(world.node("w2"), &inventory);
+        world.propose(command.expect("a change")).expect("written");
+        // The second time the service has switched back to a volume that the backup knows.
+        for _ in 0..2 {
+            let problems = recovery::uncovered(&world.state, &saved);
+            assert_eq!(
+                problems.iter().any(|it| it.contains("other on w2")),
+                is_named,
+                "{problems:?}"
+            );
+            saved.volumes = world.state.volumes().map(|it| (**it).clone()).collect();
+        }
+    }
+}
+
+#[test]
+fn recovered_service_waits_if_it_has_left_its_volume_since_the_backup() {
+    let mut lost = database(|_| begun(1, 2));
+    lost.update("db", |spec| {
+        spec.labels.insert("swarmctl.accept-data-loss".into(), "data".into());
+        spec.task_template.container_spec.as_mut().expect("a container").mounts[0].source =
+            "other".into();
+    });
+    let Some(CopyOrder::Keep { dropped_at: dropped_at @ Some(_), .. }) = order(&lost, "w1") else {
+        panic!("the host is not told")
+    };
+    let (saved, copies) =
+        (lost_cluster(), [("w1", Some(Generation { dropped_at, ..begun(1, 2) }))]);
+    let mut world = recovered(&saved, &copies);
+    assert_eq!(world.running("db"), "");
+    let problem = plan(&world, &saved, begun(1, 2)).expect_err("no restore");
+    assert!(problem.contains("db stopped using it"), "{problem}");
+    let left = world.state.volume(&name(), world.node("w1")).expect("a record");
+    assert_eq!(recovery::heirs::heir(&world.state, &saved, left, None), None);
+
+    world.propose(Command::UseVolume { name: name(), node: world.node("w1") }).expect("chosen");
+    list(&mut world, &copies);
+    assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn recovery_expects_what_was_saved_under_a_name_that_the_backup_lacks() {
+    for (data, slot, is_same) in [(1, 1, true), (2, 1, false), (1, 2, false)] {
+        let (mut saved, mut renamed) = (lost_cluster(), moved(begun(data, 3)));
+        renamed.writer.owner = Replica { service: "store".to_owned(), slot };
+        let generations = [("data".to_owned(), renamed.clone().of_snapshot())].into();
+        let newest = BackupSnapshot { generations, time: saved.created_at, ..snapshot() };
+        recovery::expect_snapshots(&mut saved, &[newest]);
+        let mut world = recovered(&saved, &[("w1", Some(begun(1, 2)))]);
+        assert_eq!(world.running("db"), if is_same { "" } else { "1 running w1" });
+        list(&mut world, &[("w1", Some(begun(1, 2))), ("w2", Some(renamed))]);
+        assert_eq!(world.running("db"), if is_same { "1 running w2" } else { "1 running w1" });
+    }
+}
