@@ -74,6 +74,9 @@ pub struct Answers {
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub old_overdue_percent: u64,
     pub baseline: AnswerBaseline,
+    /// The old figures are from before a dependency was lost with its node.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub predates_loss: bool,
 }
 
 /// How a routed service has answered after a deploy of its stack, whatever that has changed.

@@ -164,6 +164,12 @@ impl State {
 
     /// The answers in words. Bad ones name the partners that have changed too.
     pub(crate) fn describe_answers(&self, service: &Service, answers: &Answers) -> String {
+        if answers.are_worse() && answers.predates_loss {
+            return format!(
+                "{answers}; the cause may also be a dependency that is down with its node (to \
+                 accept that, deploy once with `failure_action: continue`)"
+            );
+        }
         let rejected = service.outcomes.rejected.filter(|_| answers.are_worse());
         let Some((began, _)) = rejected else { return answers.to_string() };
         let changed = self

@@ -3,6 +3,7 @@
 //! The old tasks may be gone before the first round, so the nodes' history stands in for them.
 //! This decides which update is to blame. Whether a deploy has done harm is decided in `routes`.
 
+mod losses;
 pub(super) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use model::reason::Reason;
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, TaskState, Timestamp};
 
+use self::losses::DependencyLoss;
 use super::analysis::error_rate;
 use super::evidence::{Evidence, Round, WARM_UP, allowed, figures, grade};
 use crate::State;
@@ -46,6 +48,8 @@ struct Window {
     old: RequestStats,
     /// Every request has failed since before the update.
     has_outage: bool,
+    /// Every request has failed since some time after its start.
+    has_new_outage: bool,
     old_overdue_percent: u64,
     /// Requests that were served around a gap. They show that the service worked, but not how well.
     served: u64,
@@ -383,6 +387,8 @@ impl Window {
         self.has_outage |=
             [&old, &self.old, &new.ended, &self.new.all].iter().all(|it| it.errors >= it.requests)
                 && counted.iter().any(|it| has_found_outage(it, stored.baseline, began, now));
+        self.has_new_outage |=
+            counted.iter().any(|it| it.failing_for.is_some_and(|it| it < now.since(began)));
         let takes_doubt_over = stored.verdict == AnswerVerdict::Doubtful && now == self.began;
         if takes_doubt_over || counted.iter().any(|it| it.requests + it.active > 0) {
             self.requested_at = Some(now);
@@ -412,6 +418,14 @@ impl Window {
         if self.has_outage && past.errors < past.requests.max(OUTAGE_ERRORS) {
             past = figures(OUTAGE_ERRORS, OUTAGE_ERRORS);
         }
+        // The history is too coarse to show that an outage had just ended.
+        let served = self.old.requests.saturating_sub(self.old.errors);
+        if error_rate(&past) >= 0.5
+            && (1..=self.new.all.errors).contains(&self.new.all.requests)
+            && (served > 0 || (self.has_new_outage && !self.has_outage))
+        {
+            return figures(served, 0);
+        }
         let stands_in =
             past.requests + self.served == 0 && other_changes(state, service).next().is_none();
         let confirms =
@@ -434,13 +448,9 @@ impl Window {
             (verdict, new) = retried(verdict, new, stored, &expected);
         }
         let began = service.rollout.as_ref().map_or(now, |it| it.started_at);
-        // A loss explains nothing that the old version was spared.
         let last_old = if self.old.requests >= OUTAGE_ERRORS { &self.old } else { &self.recent };
-        if verdict == AnswerVerdict::Worse
-            && stored.baseline != AnswerBaseline::Inherited
-            && is_failing(last_old)
-            && routes::has_lost_dependency(state, service, began, now)
-        {
+        let loss = DependencyLoss::of(state, service, stored, began, now);
+        if verdict == AnswerVerdict::Worse && loss.explains(&new, is_failing(last_old)) {
             verdict = AnswerVerdict::Poor;
         }
         // A version that keeps nobody waiting passes no such excuse on to the next.
@@ -453,6 +463,7 @@ impl Window {
             old_requests: old.requests.max(old.errors),
             old_errors: old.errors,
             old_overdue_percent: if is_prompt { 0 } else { percent },
+            predates_loss: loss.follows_baseline && verdict != AnswerVerdict::Good,
             ..stored
         }
     }

@@ -84,6 +84,20 @@ fn rare_errors_a_warm_up_and_earlier_errors_fail_no_update() {
 }
 
 #[test]
+fn outage_that_has_just_ended_excuses_no_version_that_serves_nobody() {
+    for (old_errors, state) in [(0, "paused"), (2, "completed")] {
+        let mut world = routed(2, "", "");
+        pass(&mut world, 150);
+        let old = world.newest("web", 2).id;
+        edit(&mut world, new_image);
+        let new = world.newest("web", 1).id;
+        let rounds = [[(old, 0, 0), (old, 2, old_errors)].as_slice(), &[(new, 4, 4); 25]].concat();
+        serve_tasks(&mut world, 95, &rounds);
+        expect(&world, state, Some("the new tasks failed"));
+    }
+}
+
+#[test]
 fn update_without_traffic_says_so() {
     let mut world = updated("rollback");
     control(&mut world, &mut Trials::default(), Findings::default());

@@ -391,24 +391,41 @@ fn lost_node_does_not_explain_the_errors_of_a_later_deploy() {
     assert!(!are_errors_of_node(&world));
 }
 
+fn needing_app(image: &'static str) -> impl FnOnce(&mut serde_json::Value) {
+    move |it| {
+        place(it);
+        it[0]["DependsOn"] = json!([{"Service": "app"}]);
+        it[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+    }
+}
+
 #[test]
-fn lost_dependency_excuses_an_update_only_if_the_old_version_has_failed_too() {
-    let version = |image: &'static str| {
-        move |it: &mut serde_json::Value| {
-            place(it);
-            it[0]["DependsOn"] = json!([{"Service": "app"}]);
-            it[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
-        }
-    };
-    for (before, is_excused) in [(10, true), (0, false)] {
-        let mut world = with_lost_app(version("web:1"));
-        pass(&mut world, 3);
-        deploy_with(&mut world, 1, version("web:2"));
+fn lost_dependency_excuses_no_outage_that_the_old_version_was_spared() {
+    for (lost_for, before, errors, is_excused) in
+        [(3, 10, 100, true), (3, 0, 100, false), (3, 0, 20, true), (50, 0, 20, false)]
+    {
+        let mut world = with_lost_app(needing_app("web:1"));
+        pass(&mut world, lost_for);
+        deploy_with(&mut world, 1, needing_app("web:2"));
         begin_errors(&mut world, &[]);
-        super::answers::serve(&mut world, before, &[100; 30]);
-        assert_eq!(service(&world).has_open_rollout(), !is_excused);
+        super::answers::serve(&mut world, before, &[errors; 30]);
+        assert_eq!(service(&world).has_open_rollout(), !is_excused, "{lost_for} {before} {errors}");
         assert_eq!(are_errors_of_node(&world), is_excused);
     }
+}
+
+#[test]
+fn fix_is_not_held_to_answers_from_before_the_loss_of_a_dependency() {
+    let mut world = with_lost_app(needing_app("web:1"));
+    pass(&mut world, 3);
+    deploy_with(&mut world, 1, needing_app("web:2"));
+    super::answers::serve(&mut world, 0, &[100; 30]);
+    let message = service(&world).rollout.clone().expect("an update").message;
+    assert!(message.contains("failure_action: continue"), "{message}");
+    pass(&mut world, 300);
+    deploy_with(&mut world, 1, needing_app("web:3"));
+    super::answers::serve(&mut world, 0, &[20; 30]);
+    assert!(!service(&world).has_open_rollout(), "{:?}", service(&world).rollout);
 }
 
 #[test]

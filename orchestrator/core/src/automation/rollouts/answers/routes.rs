@@ -14,6 +14,7 @@ use model::wire::traffic::{
 };
 use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
+use super::losses::{DependencyLoss, is_down};
 use super::{
     GAP, QUIET, RECENT, Window, has_found_outage, is_failing, last_requests, overdue,
     requests_before, retried,
@@ -21,13 +22,10 @@ use super::{
 use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
 use crate::automation::traffic::{DEAD_ROUTE, LOST_PAGES, PAGES, Traffic};
 use crate::command::{Batch, Command};
-use crate::dependencies::transitive;
 use crate::{State, outcomes};
 
 /// The wait for figures if no node has any.
 const PATIENCE: Millis = Millis::from_secs(15);
-/// The errors of an earlier loss of a node are in the baseline.
-const BASELINE_LAG: Millis = Millis::from_secs(60);
 /// The longest wait for one of several routes of a service.
 const MAX_RULE_DOUBT: Millis = Millis::from_secs(120);
 /// With more dead ends for each page, the pages may be only the checks of a monitor.
@@ -242,49 +240,25 @@ impl Deploy<'_> {
         })
     }
 
-    /// Whether the file accepts the route's errors, or a lost node explains them.
-    fn tolerates(&self, service: &Service, route: &RouteAnswers, now: Timestamp) -> bool {
+    /// Whether the file accepts the route's errors, or its service is down with a node.
+    fn tolerates(&self, service: &Service, now: Timestamp) -> bool {
         let (state, terms) = (self.state, &self.revision.terms);
         let accepts = |it: &Service| it.spec.effective_update().failure_action == "continue";
         let changed = || terms.changed.iter().filter_map(|it| state.service_named(it));
-        let has_failed = route.is_retried || route.answers.baseline == AnswerBaseline::Inherited;
-        // Its own update has been judged more closely.
-        let update = service.rollout.as_ref().filter(|it| it.started_at >= self.revision.at);
-        let is_blameless = match update.and_then(|it| it.answers.as_ref()).map(|it| it.verdict) {
-            Some(AnswerVerdict::Good | AnswerVerdict::Poor) => true,
-            _ => route.usage.is_some_and(|it| it.was_failing),
-        };
         accepts(service)
             || (changed().next().is_some() && changed().all(|it| accepts(it)))
             || is_down(state, service, now)
-            || (!has_failed
-                && is_blameless
-                && has_lost_dependency(state, service, self.revision.at, now))
     }
-}
 
-fn is_down(state: &State, service: &Service, now: Timestamp) -> bool {
-    state.wanted_tasks(service.id).all(|task| !state.serves(task) || state.is_out_of_reach(task))
-        && outcomes::is_excused(state, service, now)
-}
-
-/// Whether it is down with a node that was lost no earlier than `since`.
-fn is_lost(state: &State, service: &Service, since: Timestamp, now: Timestamp) -> bool {
-    let lost = state.tasks_of(service.id).filter(|task| state.is_out_of_reach(task));
-    lost.filter_map(|task| state.node_of(task)).any(|node| node.status.since >= since)
-        && is_down(state, service, now)
-}
-
-/// Whether a dependency was lost too late for the baseline of the change that `began` then.
-pub(super) fn has_lost_dependency(
-    state: &State,
-    service: &Service,
-    began: Timestamp,
-    now: Timestamp,
-) -> bool {
-    let all = transitive(state, service).into_iter().filter(|it| !it.optional);
-    all.filter_map(|it| state.service_named(&it.service))
-        .any(|it| is_lost(state, it, began - BASELINE_LAG, now))
+    /// Whether the errors began before it, or the service's own update has been cleared of them.
+    fn is_blameless(&self, service: &Service, route: &RouteAnswers) -> bool {
+        let update = service.rollout.as_ref().filter(|it| it.started_at >= self.revision.at);
+        match update.and_then(|it| it.answers.as_ref()).map(|it| it.verdict) {
+            _ if route.is_retried => false,
+            Some(AnswerVerdict::Good | AnswerVerdict::Poor) => true,
+            _ => route.usage.is_some_and(|it| it.was_failing),
+        }
+    }
 }
 
 /// What a route is held to. Without figures, one that has served pages is expected to go on so.
@@ -468,7 +442,11 @@ impl Watch {
         }
         let are_strays =
             !route.is_retried && new.errors == self.dead_ends && self.dead_ends < PAGES;
-        if verdict == AnswerVerdict::Worse && (are_strays || deploy.tolerates(service, route, now))
+        let loss = DependencyLoss::of(deploy.state, service, stored, deploy.revision.at, now);
+        if verdict == AnswerVerdict::Worse
+            && (are_strays
+                || deploy.tolerates(service, now)
+                || loss.explains(&new, deploy.is_blameless(service, route)))
         {
             verdict = AnswerVerdict::Poor;
         }
@@ -482,6 +460,7 @@ impl Watch {
             verdict,
             requests: new.requests.max(new.errors),
             errors: new.errors,
+            predates_loss: loss.follows_baseline && verdict != AnswerVerdict::Good,
             ..stored
         };
     }

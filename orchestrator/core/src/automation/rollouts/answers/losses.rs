@@ -1,0 +1,59 @@
+//! Tells whether a lost node, and not a release, explains a service's errors.
+
+use model::object::{AnswerBaseline, Answers, Service};
+use model::wire::traffic::RequestStats;
+use model::{Millis, Timestamp};
+
+use super::{RECENT, error_rate};
+use crate::dependencies::transitive;
+use crate::{State, outcomes};
+
+/// The errors of an earlier loss of a node are in the baseline.
+const BASELINE_LAG: Millis = Millis::from_secs(60);
+
+/// What is known of the service's required dependencies that are down with their node.
+pub(super) struct DependencyLoss {
+    /// The old version was hardly observed without them.
+    pub(super) follows_baseline: bool,
+    is_recent: bool,
+    /// The old tasks are those of a version that has failed.
+    is_inherited: bool,
+}
+
+impl DependencyLoss {
+    /// For the change that `began` then.
+    pub(super) fn of(
+        state: &State,
+        service: &Service,
+        stored: Answers,
+        began: Timestamp,
+        now: Timestamp,
+    ) -> DependencyLoss {
+        let required = transitive(state, service).into_iter().filter(|it| !it.optional);
+        let all = required.filter_map(|it| state.service_named(&it.service));
+        let last = all.filter_map(|it| lost_at(state, it, now)).max();
+        DependencyLoss {
+            follows_baseline: last.is_some_and(|at| stored.predates_loss || at + RECENT >= began),
+            is_recent: last.is_some_and(|at| at + BASELINE_LAG >= began),
+            is_inherited: stored.baseline == AnswerBaseline::Inherited,
+        }
+    }
+
+    /// In doubt it explains some errors, but no outage that the old version was spared.
+    pub(super) fn explains(&self, new: &RequestStats, has_old_failed: bool) -> bool {
+        (self.follows_baseline && error_rate(new) < 0.5)
+            || ((self.follows_baseline || self.is_recent) && has_old_failed && !self.is_inherited)
+    }
+}
+
+pub(super) fn is_down(state: &State, service: &Service, now: Timestamp) -> bool {
+    state.wanted_tasks(service.id).all(|task| !state.serves(task) || state.is_out_of_reach(task))
+        && outcomes::is_excused(state, service, now)
+}
+
+/// When the last of its nodes was lost, if it is down with them.
+fn lost_at(state: &State, service: &Service, now: Timestamp) -> Option<Timestamp> {
+    let lost = state.tasks_of(service.id).filter(|task| state.is_out_of_reach(task));
+    let last = lost.filter_map(|task| state.node_of(task)).map(|it| it.status.since).max();
+    last.filter(|_| is_down(state, service, now))
+}
