@@ -110,9 +110,11 @@ pub struct RouteUsage {
     pub is_steady: bool,
     /// Most requests were for pages that exist.
     pub has_pages: bool,
-    /// Requests failed in the last moments, if only too briefly to count as usual.
+    /// Those of the last moments, whose errors may be too few to count as usual.
     #[serde(default)]
-    pub was_failing: bool,
+    pub last_requests: u64,
+    #[serde(default)]
+    pub last_errors: u64,
 }
 
 /// What the answers are compared with. One bad version must not excuse the next.

@@ -145,7 +145,7 @@ fn moved_route(
         has_visitors: true,
         is_steady: true,
         has_pages: true,
-        was_failing: false,
+        ..RouteUsage::default()
     });
     Some(route)
 }

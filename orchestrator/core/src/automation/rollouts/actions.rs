@@ -1,8 +1,8 @@
 //! The writes that pause, resume, promote, abort and roll back an update.
 
 use model::object::{
-    AnswerVerdict, Answers, AutomationStatus, MANUAL_ROLLBACK, RollbackCause, RolloutKind,
-    RolloutState, Service, Trial, TrialEnd, status_label,
+    AnswerBaseline, AnswerVerdict, Answers, AutomationStatus, MANUAL_ROLLBACK, RollbackCause,
+    RolloutKind, RolloutState, Service, Trial, TrialEnd, status_label,
 };
 use model::spec::ServiceSpec;
 use model::{Desired, Timestamp};
@@ -84,7 +84,11 @@ fn ordinary(
             // With no task left to replace, it would otherwise complete before a request is counted.
             rollout.answers = rollout.answers.filter(|_| is_update).map(|it| {
                 let verdict = AnswerVerdict::Doubtful;
-                Box::new(Answers { verdict, requests: 0, errors: 0, ..*it })
+                Box::new(if it.are_worse() {
+                    Answers { verdict, baseline: AnswerBaseline::Inherited, ..*it }
+                } else {
+                    Answers { verdict, requests: 0, errors: 0, ..*it }
+                })
             });
             message.clone_into(&mut rollout.message);
         }

@@ -206,10 +206,6 @@ fn requests_before(nodes: &[&TrafficSteps], until: Timestamp, span: Millis) -> R
     sum
 }
 
-fn is_failing(stats: &RequestStats) -> bool {
-    stats.errors >= OUTAGE_ERRORS && grade(stats) == AnswerVerdict::Poor
-}
-
 /// Whether `stats` lacks most of the errors that the rate of `than` would predict. Single errors
 /// predict nothing.
 fn is_better(than: &RequestStats, stats: &RequestStats) -> bool {
@@ -241,7 +237,7 @@ fn runs_once(state: &State, service: &Service) -> bool {
     service.job.is_some() || state.is_awaited(service)
 }
 
-/// Whether the update has failed by its answers before, and those errors stand. Resuming clears them.
+/// Whether the update has failed by its answers before, and those errors stand.
 fn is_retried(service: &Service) -> bool {
     service.outcomes.rejected.map(|it| it.0) == service.rollout.as_ref().map(|it| it.started_at)
         && recorded(service)
@@ -450,7 +446,7 @@ impl Window {
         let began = service.rollout.as_ref().map_or(now, |it| it.started_at);
         let last_old = if self.old.requests >= OUTAGE_ERRORS { &self.old } else { &self.recent };
         let loss = DependencyLoss::of(state, service, stored, began, now);
-        if verdict == AnswerVerdict::Worse && loss.explains(&new, is_failing(last_old)) {
+        if verdict == AnswerVerdict::Worse && loss.explains(&new, last_old) {
             verdict = AnswerVerdict::Poor;
         }
         // A version that keeps nobody waiting passes no such excuse on to the next.

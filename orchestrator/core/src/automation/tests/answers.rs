@@ -132,15 +132,15 @@ fn resumed_update_is_judged_again() {
 }
 
 #[test]
-fn resumed_update_without_visitors_completes() {
+fn errors_of_a_resumed_update_stand_without_visitors() {
     let (mut world, mut trials) = (updated("pause"), Trials::default());
     serve(&mut world, 0, &[100; 18]);
     super::rollouts::operate(&mut world, RolloutAction::Resume);
-    for _ in 0..10 {
+    for _ in 0..25 {
         control(&mut world, &mut trials, Findings::default());
         pass(&mut world, 2);
     }
-    expect(&world, "completed", Some("no answer"));
+    expect(&world, "paused", Some("the old ones 0 of 100"));
 }
 
 #[test]

@@ -401,9 +401,13 @@ fn needing_app(image: &'static str) -> impl FnOnce(&mut serde_json::Value) {
 
 #[test]
 fn lost_dependency_excuses_no_outage_that_the_old_version_was_spared() {
-    for (lost_for, before, errors, is_excused) in
-        [(3, 10, 100, true), (3, 0, 100, false), (3, 0, 20, true), (50, 0, 20, false)]
-    {
+    for (lost_for, before, errors, is_excused) in [
+        (3, 60, 100, true),
+        (3, 20, 100, false),
+        (3, 0, 100, false),
+        (3, 0, 20, true),
+        (80, 0, 20, false),
+    ] {
         let mut world = with_lost_app(needing_app("web:1"));
         pass(&mut world, lost_for);
         deploy_with(&mut world, 1, needing_app("web:2"));
@@ -426,6 +430,26 @@ fn fix_is_not_held_to_answers_from_before_the_loss_of_a_dependency() {
     deploy_with(&mut world, 1, needing_app("web:3"));
     super::answers::serve(&mut world, 0, &[20; 30]);
     assert!(!service(&world).has_open_rollout(), "{:?}", service(&world).rollout);
+}
+
+#[test]
+fn fix_of_a_file_without_dependencies_ships_just_after_a_loss() {
+    let mut world = with_lost_app(place);
+    deploy_with(&mut world, 1, |it| {
+        place(it);
+        it[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("web:2");
+    });
+    super::answers::serve(&mut world, 0, &[30; 30]);
+    assert!(!service(&world).has_open_rollout(), "{:?}", service(&world).rollout);
+}
+
+#[test]
+fn neither_a_lost_dependency_nor_an_outage_excuses_lost_pages() {
+    for before in [(3, 0, 1), (1, 0, 9)] {
+        let mut world = with_lost_app(needing_app("web:1"));
+        deploy_with(&mut world, 0, needing_app("web:1"));
+        assert_eq!(visit(&mut world, before, &[MISSING; 80]), Failed, "{before:?}");
+    }
 }
 
 #[test]

@@ -1,21 +1,20 @@
 //! Tells whether a lost node, and not a release, explains a service's errors.
 
 use model::object::{AnswerBaseline, Answers, Service};
-use model::wire::traffic::RequestStats;
+use model::wire::traffic::{OUTAGE_ERRORS, RequestStats};
 use model::{Millis, Timestamp};
 
-use super::{RECENT, error_rate};
+use super::{allowed, error_rate};
 use crate::dependencies::transitive;
 use crate::{State, outcomes};
 
 /// The errors of an earlier loss of a node are in the baseline.
 const BASELINE_LAG: Millis = Millis::from_secs(60);
 
-/// What is known of the service's required dependencies that are down with their node.
+/// What is known of the service's dependencies that are down with their node.
 pub(super) struct DependencyLoss {
-    /// The old version was hardly observed without them.
+    /// The old figures hardly show the old version without them.
     pub(super) follows_baseline: bool,
-    is_recent: bool,
     /// The old tasks are those of a version that has failed.
     is_inherited: bool,
 }
@@ -30,19 +29,24 @@ impl DependencyLoss {
         now: Timestamp,
     ) -> DependencyLoss {
         let required = transitive(state, service).into_iter().filter(|it| !it.optional);
-        let all = required.filter_map(|it| state.service_named(&it.service));
-        let last = all.filter_map(|it| lost_at(state, it, now)).max();
+        let named = required.filter_map(|it| state.service_named(&it.service)).map(|it| &**it);
+        // Files for Swarm name no dependencies.
+        let possible = state.siblings(service).filter(|_| service.spec.depends_on.is_empty());
+        let last = named.chain(possible).filter_map(|it| lost_at(state, it, now)).max();
         DependencyLoss {
-            follows_baseline: last.is_some_and(|at| stored.predates_loss || at + RECENT >= began),
-            is_recent: last.is_some_and(|at| at + BASELINE_LAG >= began),
+            follows_baseline: last
+                .is_some_and(|at| stored.predates_loss || at + BASELINE_LAG >= began),
             is_inherited: stored.baseline == AnswerBaseline::Inherited,
         }
     }
 
-    /// In doubt it explains some errors, but no outage that the old version was spared.
-    pub(super) fn explains(&self, new: &RequestStats, has_old_failed: bool) -> bool {
-        (self.follows_baseline && error_rate(new) < 0.5)
-            || ((self.follows_baseline || self.is_recent) && has_old_failed && !self.is_inherited)
+    /// In doubt it explains some errors, but an outage only if the last requests to the old version
+    /// have fared no better.
+    pub(super) fn explains(&self, new: &RequestStats, last_old: &RequestStats) -> bool {
+        let is_shared = !self.is_inherited
+            && last_old.errors >= OUTAGE_ERRORS
+            && (error_rate(last_old) >= 0.5 || error_rate(new) <= allowed(last_old));
+        self.follows_baseline && (error_rate(new) < 0.5 || is_shared)
     }
 }
 

@@ -16,8 +16,7 @@ use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::losses::{DependencyLoss, is_down};
 use super::{
-    GAP, QUIET, RECENT, Window, has_found_outage, is_failing, last_requests, overdue,
-    requests_before, retried,
+    GAP, QUIET, RECENT, Window, has_found_outage, last_requests, overdue, requests_before, retried,
 };
 use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
 use crate::automation::traffic::{DEAD_ROUTE, LOST_PAGES, PAGES, Traffic};
@@ -204,7 +203,10 @@ impl Deploy<'_> {
         (answers.old_requests, answers.old_errors) = (old.requests, old.errors);
         answers.old_overdue_percent = window.old_overdue_percent;
 
-        let RequestStats { requests, errors, dead_ends, .. } = requests_before(&nodes, at, GAP);
+        let last = requests_before(&nodes, at, GAP);
+        // An outage hides whether the site has pages.
+        let span = if 2 * last.errors > last.requests { outcomes::ANSWERS_EXPIRE } else { GAP };
+        let RequestStats { requests, errors, dead_ends, .. } = requests_before(&nodes, at, span);
         // The visitors may have come through a node that was just lost with its history.
         let all = self.state.proxying_nodes([service.id].into_iter());
         let is_partial = nodes.len()
@@ -221,9 +223,10 @@ impl Deploy<'_> {
         let recent = requests_before(&nodes, at, RECENT);
         route.usage = Some(RouteUsage {
             has_visitors: recent.requests > 0,
-            is_steady: (1..requests).contains(&recent.requests),
+            is_steady: (1..last.requests).contains(&recent.requests),
             has_pages,
-            was_failing: is_failing(&recent),
+            last_requests: recent.requests,
+            last_errors: recent.errors,
         });
     }
 
@@ -250,13 +253,19 @@ impl Deploy<'_> {
             || is_down(state, service, now)
     }
 
-    /// Whether the errors began before it, or the service's own update has been cleared of them.
-    fn is_blameless(&self, service: &Service, route: &RouteAnswers) -> bool {
+    /// The last requests before it. An update of the service that has passed was judged more closely.
+    fn last_old(
+        &self,
+        service: &Service,
+        route: &RouteAnswers,
+        new: &RequestStats,
+    ) -> RequestStats {
         let update = service.rollout.as_ref().filter(|it| it.started_at >= self.revision.at);
+        let usage = route.usage.unwrap_or_default();
         match update.and_then(|it| it.answers.as_ref()).map(|it| it.verdict) {
-            _ if route.is_retried => false,
-            Some(AnswerVerdict::Good | AnswerVerdict::Poor) => true,
-            _ => route.usage.is_some_and(|it| it.was_failing),
+            _ if route.is_retried => RequestStats::default(),
+            Some(AnswerVerdict::Good | AnswerVerdict::Poor) => new.clone(),
+            _ => figures(usage.last_requests, usage.last_errors),
         }
     }
 }
@@ -440,13 +449,18 @@ impl Watch {
             route.dead_ends = lost.map_or(0, |it| it.dead_ends.min(seen.errors));
             (new, route.rule) = (seen, Some(rule.clone()));
         }
+        // Neither an outage nor a lost node turns pages into dead ends.
+        if verdict == AnswerVerdict::Poor && self.pages == 0 && self.dead_ends >= PAGES {
+            verdict = AnswerVerdict::Worse;
+        }
         let are_strays =
             !route.is_retried && new.errors == self.dead_ends && self.dead_ends < PAGES;
         let loss = DependencyLoss::of(deploy.state, service, stored, deploy.revision.at, now);
         if verdict == AnswerVerdict::Worse
             && (are_strays
                 || deploy.tolerates(service, now)
-                || loss.explains(&new, deploy.is_blameless(service, route)))
+                || (route.dead_ends < PAGES
+                    && loss.explains(&new, &deploy.last_old(service, route, &new))))
         {
             verdict = AnswerVerdict::Poor;
         }
