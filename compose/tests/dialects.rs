@@ -440,6 +440,8 @@ fn services_that_count_on_one_host_share_a_volume() {
         ("volumes: ['t:/t']", "volumes: ['t:/t:ro']", "ab"),
         ("volumes: ['/var/log/nginx:/l']", "volumes: ['/var/log:/l:ro']", "ab"),
         ("volumes: ['/run/dbus:/d:ro']", "volumes: ['/run/dbus:/d:ro']", ""),
+        ("volumes: ['/srv/a/db:/d']", "volumes: ['/srv/a:/backup:ro']", "ab"),
+        ("volumes: ['/srv/a/db:/d']", "volumes: ['/:/host:ro', '/srv/a/web:/d']", ""),
         ("volumes: ['/etc/localtime:/l']", "volumes: ['/etc/localtime:/l']", ""),
     ] {
         assert_eq!(tied(&three_services(a, b)), expected, "{a} and {b}");
@@ -454,6 +456,20 @@ fn running_services_get_that_volume_only_when_another_joins_them() {
         assert_eq!((&*tied(&kept), notes.len()), (expected, usize::from(expected.is_empty())));
     }
     assert_eq!(tied(&redeployed(&three_services(host, host), three_services(host, swarm)).0), "ab");
+}
+
+#[test]
+fn image_that_is_set_up_in_the_browser_is_not_checked_unless_the_file_asks() {
+    let awaiting = "depends_on: {a: {condition: service_healthy}}";
+    for (image, b, is_checked) in [
+        ("graylog/graylog:7.1", "init: true", false),
+        ("graylog/graylog-datanode:7.1", "init: true", true),
+        ("graylog/graylog:7.1", awaiting, true),
+        ("graylog/graylog:7.1", "deploy: {replicas: 1}", true),
+    ] {
+        let loaded = stack(&format!("services: {{a: {{image: '{image}'}}, b: {{image: x, {b}}}}}"));
+        assert_eq!(container(&loaded, "a").healthcheck.is_none(), is_checked, "{image} {b}");
+    }
 }
 
 #[test]

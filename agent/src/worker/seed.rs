@@ -5,6 +5,7 @@
 //! fails the task if its predecessor can go on, and is a warning otherwise.
 
 mod manifest;
+mod owners;
 mod tree;
 
 use std::fs;
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use data_encoding::BASE64;
-use model::archive::{self, Archive, Entry, Kind};
+use model::archive::{Archive, Entry, Kind};
 use model::exclusive::exclusive_mounts;
 use model::lifecycle::Desired;
 use model::spec::{Mount, SecretReference};
@@ -24,9 +25,9 @@ use parking_lot::Mutex;
 use super::WorkerTools;
 use super::data_check::on_thread;
 use super::steps::StepError;
-use crate::engine::user;
 use crate::inventory::{self, files::Access};
 use manifest::{Delivered, Deliverer, Manifest, Manifests};
+pub(super) use owners::hand_over;
 use tree::{Tree, digest, overwrite};
 
 /// In the agent's data directory, for [`Manifests`].
@@ -34,6 +35,9 @@ const RECORDS: &str = "seeds";
 
 /// How the names of files end that are no part of a program's data.
 const SETTINGS: [&str; 6] = [".cnf", ".conf", ".md", ".toml", ".yaml", ".yml"];
+
+/// Tasks that share a path may start at once.
+static WRITER: Mutex<()> = Mutex::new(());
 
 /// How far a task has come.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,9 +57,8 @@ pub(super) async fn apply(
     let mut warnings = Vec::new();
     for (mount, reference) in spec.seeds() {
         let archive = archive_of(orders, reference)?;
-        let owner = mount.permissions().owner.map(Into::into).or(archive::owner(&spec.user));
-        let (uid, gid) = owner.filter(|_| !mount.read_only).unwrap_or_default();
-        let owner = tools.files.host(task, &tools.engine).await?.access.on_host(uid, gid);
+        // New entries are root's until they are handed over.
+        let owner = tools.files.host(task, &tools.engine).await?.access.on_host(0, 0);
         let (records, root) = (tools.local_store.beside(RECORDS), PathBuf::from(&mount.source));
         let files = tools.local_store.beside(inventory::files::LIST);
         let (mounted, is_writable) = (Mounted::by(orders), !mount.read_only);
@@ -88,68 +91,6 @@ pub(super) async fn apply(
     }
     if stage == Stage::Start && !warnings.is_empty() {
         tools.files.warn(task.id, &warnings.join("; ")).map_err(StepError::refused)?;
-    }
-    Ok(())
-}
-
-/// Gives the project's files, and the directories that were made, the owner that they have on the
-/// client. Without one they go to the container's user, who is known only once the container exists.
-pub(super) async fn hand_over(
-    tools: &WorkerTools,
-    orders: &Orders,
-    task: &TaskOrder,
-    container: &str,
-) -> Result<(), StepError> {
-    // Below feature level 4 they stay root's.
-    let spec =
-        task.spec.container_spec.as_ref().filter(|_| orders.cluster.records_anonymous_volumes);
-    let Some(spec) = spec else { return Ok(()) };
-    let mut secrets = spec.secrets.iter().filter_map(|it| orders.secrets.get(&it.secret()?));
-    let creates = |it: &&Mount| {
-        !it.read_only && it.bind_options.as_ref().is_some_and(|it| it.create_mountpoint)
-    };
-    let creating = Vec::from_iter(spec.mounts.iter().filter(creates));
-    if creating.is_empty() && !secrets.any(|it| it.templating.as_deref() == Some(archive::DRIVER)) {
-        return Ok(());
-    }
-    let user = user::of(&tools.engine, container).await?;
-    let access = tools.files.query_host(spec, &tools.engine).await?.access;
-    if let Some((uid, gid)) = user {
-        tools.files.chown_copies(task.id, access.on_host(uid, gid)).map_err(StepError::refused)?;
-    }
-
-    // An empty directory may have been made for another service, which has started first.
-    let mut trees = Vec::from_iter(creating.into_iter().map(|it| (it, None)));
-    for (mount, seed) in spec.seeds().filter(|it| !it.0.read_only) {
-        let mut names =
-            Vec::from_iter(archive_of(orders, seed)?.entries().map(|it| it.0.to_owned()));
-        // An entrypoint's `chmod -R` would fail on it.
-        names.push(manifest::name_in(mount.source.as_ref()));
-        trees.push((mount, Some(names)));
-    }
-    for (mount, names) in trees {
-        let granted = mount.permissions();
-        let given = granted.owner.map(<(u32, u32)>::from);
-        let owner = given.or(user).map(|(uid, gid)| access.on_host(uid, gid));
-        if owner.is_none() && granted.write_mode == 0 {
-            continue;
-        }
-        // An entrypoint or another service may have taken the rest.
-        let mut ours = vec![0];
-        ours.extend(given.map(|it| it.0).into_iter().chain(granted.former_owner));
-        // Where it may write anyway, the user's files are of its own making.
-        ours.extend(user.filter(|_| granted.write_mode == 0).map(|it| it.0));
-        let ours = Vec::from_iter(ours.into_iter().map(|it| access.on_host(it, 0).0));
-        let (root, name) = (mount.source.clone(), VolumeName(mount.source.clone()));
-        let work = move || {
-            let is_empty = || matches!(inventory::has_content(root.as_ref()), Ok(false));
-            let names = names.unwrap_or_else(|| Vec::from_iter(is_empty().then(String::new)));
-            Tree::at(root.as_ref())?.hand_over(&names, &ours, owner, granted)
-        };
-        // A file server may forbid it, and the program may only read.
-        if let Err(error) = on_thread(&name, work).await? {
-            tracing::warn!(%error, path = name.0, "cannot change the owner");
-        }
     }
     Ok(())
 }
@@ -230,7 +171,6 @@ fn merge(
     &Delivery { service: (service, id), archive, owner, stage }: &Delivery<'_>,
     mounted: &Mounted,
 ) -> anyhow::Result<Vec<Conflict>> {
-    static WRITER: Mutex<()> = Mutex::new(());
     let _guard = WRITER.lock();
     let entries = || archive.entries().filter(|(name, _)| !name.contains(MANIFEST_PREFIX));
     let after = |old: &Manifest| {

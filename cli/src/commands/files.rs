@@ -221,6 +221,31 @@ fn shown(path: &Path, cwd: &Path) -> String {
     path.strip_prefix(cwd).unwrap_or(path).display().to_string()
 }
 
+/// Windows' drives below WSL, and other foreign file systems, let everybody write everywhere.
+#[cfg(unix)]
+fn has_modes(path: &str) -> bool {
+    #[cfg(target_os = "linux")]
+    if let Ok(found) = nix::sys::statfs::statfs(path) {
+        // 9p, FAT, exFAT, NTFS, FUSE, VirtualBox and the two of SMB.
+        const FOREIGN: [u32; 8] = [
+            0x0102_1997,
+            0x4d44,
+            0x2011_bab0,
+            0x7366_746e,
+            0x6573_5546,
+            0x786f_4256,
+            0xff53_4d42,
+            0xfe53_4d42,
+        ];
+        return !u32::try_from(found.filesystem_type().0).is_ok_and(|it| FOREIGN.contains(&it));
+    }
+    // Without the type, the directory above is the only hint.
+    Path::new(path)
+        .parent()
+        .and_then(|it| it.metadata().ok())
+        .is_some_and(|it| std::os::unix::fs::MetadataExt::mode(&it) & 0o002 == 0)
+}
+
 /// Reads local files.
 struct DiskReader;
 
@@ -262,7 +287,7 @@ impl FileReader for DiskReader {
         let found = std::fs::metadata(path).ok()?;
         // Elsewhere the engine runs in a VM, which shows containers other owners.
         let owner = if cfg!(target_os = "linux") { [found.uid(), found.gid()] } else { [0, 0] };
-        Some((owner, found.mode()))
+        (found.mode() & 0o777 != 0o777 || has_modes(path)).then(|| (owner, found.mode()))
     }
 
     fn archive(&self, path: &str) -> Result<model::archive::Archive, ReadError> {

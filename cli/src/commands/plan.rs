@@ -190,7 +190,12 @@ impl CurrentObjects {
         }
         let new = wanted.services.iter().find(|s| s.name == out.name);
         if let (StackAction::Update, Some(new)) = (out.action, new) {
-            out.keys = self.keys(&old.spec, new, &change.fields);
+            let mut new = new.clone();
+            for mount in new.task_template.container_spec.iter_mut().flat_map(|it| &mut it.mounts) {
+                let decided = change.bind_options.get(&mount.target).cloned();
+                mount.bind_options = decided.or(mount.bind_options.take());
+            }
+            out.keys = self.keys(&old.spec, &new, &change.fields);
             let replaced = change.replaced_tasks.unwrap_or_default();
             let replaced: BTreeSet<&str> = replaced.iter().map(String::as_str).collect();
             out.tasks = self.tasks_of(old, |task| replaced.contains(&*task.id));

@@ -196,14 +196,14 @@ fn policy(
 fn permissions(input: &SpecSource<'_>, path: &str, project: &str) -> Permissions {
     let found = input.reader.ownership(path).zip(input.reader.ownership(project));
     let found = found.filter(|_| !is_on_every_host(path));
-    found.map_or_else(Permissions::default, |((owner, mode), (usual_owner, usual_mode))| {
+    found.map_or_else(Permissions::default, |((owner, mode), (usual_owner, _))| {
         // Root's say nothing: the engine makes missing directories that way.
         let owner = Some(owner).filter(|it| *it != [0, 0]);
         Permissions {
             owner,
-            // A file system without modes lets all write everywhere.
-            write_mode: mode & 0o022 & !(usual_mode & 0o002),
-            is_chosen: owner.is_some_and(|it| it != usual_owner) || mode & !usual_mode & 0o022 != 0,
+            write_mode: mode & 0o022,
+            // The group's access depends on the umask.
+            is_chosen: owner.is_some_and(|it| it != usual_owner) || mode & 0o002 != 0,
             ..Permissions::default()
         }
     })

@@ -4,10 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::spec::{ContainerSpec, DIALECT_LABEL, FileTarget, ServiceSpec};
+use model::exclusive::image_name;
+use model::spec::{
+    ContainerSpec, DIALECT_LABEL, DependencyCondition, FileTarget, HealthConfig, ServiceSpec,
+};
 
 use super::{SpecSource, Specs, network};
 use crate::yaml::Node;
+
+/// These images become healthy only after a set-up through their published port.
+const SET_UP_IN_BROWSER: [&str; 2] = ["graylog", "graylog-enterprise"];
 
 /// The two readings of a service for which they differ.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,15 +28,26 @@ pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<Strin
     let configs = specs.configs.iter().map(|it| (&it.name, &it.data));
     let files = configs.chain(specs.secrets.iter().map(|it| (&it.name, &it.data)));
     let scripts = BTreeSet::from_iter(files.filter(|it| is_script(it.1)).map(|it| it.0));
+    let services = BTreeMap::from_iter(specs.services.iter().map(|it| (it.name.as_str(), it)));
+    let awaited = specs.services.iter().flat_map(|it| &it.depends_on);
+    let checked = awaited.filter(|it| it.condition == DependencyCondition::Healthy);
+    let checked = BTreeSet::from_iter(checked.map(|it| it.service.as_str()));
     let found = source.file.entries("services").filter_map(|(key, entry)| {
         let clears = entry.node.get("entrypoint").is_some_and(Node::is_empty);
         let is_closed = has_closed_ports(source.file, &entry.node);
-        let name = (clears || is_closed || !scripts.is_empty()).then(|| source.scoped(key))?;
-        let swarm = specs.services.iter().find(|it| it.name == name)?.clone();
+        let name = source.scoped(key);
+        let swarm = services.get(name.as_str())?;
+        let skips_check = !checked.contains(name.as_str()) && needs_set_up(swarm);
+        let swarm = (clears || is_closed || skips_check || !scripts.is_empty())
+            .then(|| (*swarm).clone())?;
         let mut compose = swarm.clone();
         if let Some(container) = &mut compose.task_template.container_spec {
             if clears {
                 container.command = vec![String::new()];
+            }
+            if skips_check {
+                let test = vec!["NONE".to_owned()];
+                container.healthcheck = Some(HealthConfig { test, ..HealthConfig::default() });
             }
             let runnable = targets(container).filter(|it| scripts.contains(it.0));
             runnable.filter(|it| it.1.mode == 0o444).for_each(|it| it.1.mode = 0o555);
@@ -41,6 +58,12 @@ pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<Strin
         Some((name, Readings { swarm, compose }))
     });
     found.collect()
+}
+
+/// Compose opens the ports of an unhealthy container too.
+fn needs_set_up(spec: &ServiceSpec) -> bool {
+    let mut containers = spec.task_template.container_spec.iter();
+    containers.any(|it| it.healthcheck.is_none() && SET_UP_IN_BROWSER.contains(&image_name(it)))
 }
 
 /// Any container can join a network of Compose. A service that has the Docker socket may start some
@@ -79,6 +102,7 @@ impl Readings {
         let containers = spec.task_template.container_spec.iter_mut();
         for (own, chosen) in containers.zip(&chosen.task_template.container_spec) {
             own.command.clone_from(&chosen.command);
+            own.healthcheck.clone_from(&chosen.healthcheck);
             own.configs.clone_from(&chosen.configs);
             own.secrets.clone_from(&chosen.secrets);
         }

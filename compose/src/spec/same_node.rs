@@ -6,7 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use model::spec::{ContainerSpec, DIALECT_LABEL, EXPOSE_LABEL, Mount, ServiceSpec, VolumeOptions};
+use model::spec::{
+    ContainerSpec, DIALECT_LABEL, EXPOSE_LABEL, LOCAL_VOLUMES_LABEL, Mount, ServiceSpec,
+    VolumeOptions,
+};
 use model::storage::{SAME_NODE_TARGET, directory};
 
 use super::{SpecSource, full_name, is_plain};
@@ -142,6 +145,17 @@ fn members(services: &[&ServiceSpec]) -> BTreeSet<String> {
             own.any(|it| Path::new(&it.source).starts_with(path) || path.starts_with(&it.source))
         });
         join(users.clone(), users);
+    }
+    // Placement follows a directory's data, but not that of another inside of it.
+    let local = services.iter().filter(|it| !it.labels.contains_key(LOCAL_VOLUMES_LABEL));
+    let binds = local.filter(|it| it.mode.replicated.is_some()).flat_map(|spec| {
+        let own = spec.task_template.mounts().filter(|it| it.r#type == "bind");
+        own.filter_map(|it| Some((&spec.name, directory(&it.source)?, it.read_only)))
+    });
+    let binds = Vec::from_iter(binds);
+    for (writer, inner, _) in binds.iter().filter(|(_, _, is_read_only)| !is_read_only) {
+        let around = binds.iter().filter(|(_, outer, _)| outer != inner && outer.contains(inner));
+        join([(*writer).clone()].into(), around.map(|it| it.0.clone()).collect());
     }
     all
 }

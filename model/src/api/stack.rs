@@ -8,7 +8,7 @@ use serde_with::apply;
 
 use super::{Impact, Moment};
 pub use crate::spec::StackRequest;
-use crate::spec::nullable;
+use crate::spec::{BindOptions, nullable};
 
 /// The response: what was, or with `dryRun` would be, done.
 #[apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
@@ -62,6 +62,9 @@ pub struct StackChange {
     /// The targets among those whose mounts stay, and are filled from the secret.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub seeds: Vec<String>,
+    /// For a service update: the options that its bind mounts get, by target.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub bind_options: BTreeMap<String, BindOptions>,
 }
 
 /// What happens to an object of a stack.

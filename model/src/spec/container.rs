@@ -222,7 +222,7 @@ pub struct Mount {
 
 /// Options of a bind mount.
 #[apply(_ => #[serde(skip_serializing_if = "is_zero")])]
-#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BindOptions {
     pub propagation: String,
@@ -257,10 +257,8 @@ pub struct Permissions {
     pub write_mode: u32,
     /// Those that all files in a directory have.
     pub file_write_mode: u32,
-    /// They differ from those of the project's directory, which no other checkout does by chance.
+    /// The owner is not that of the project's directory, or all may write. No checkout is so by chance.
     pub is_chosen: bool,
-    /// The user who has had the path so far.
-    pub former_owner: Option<u32>,
 }
 
 /// Options of a volume mount.

@@ -44,6 +44,7 @@ deploy_with_file() { # stack, the content of a project file to which a task appe
 
 deploy_with_directory() { # stack, flags...
   echo "{services: {app: {image: 'swarm-demo/python:1', init: true, volumes: ['${FROM:-.}/$1.d:/data:${MODE:-rw}'], command: [sleep, '1000'],
+    ${RUN_AS:+user: \"$RUN_AS\",}
     deploy: {placement: {constraints: [node.hostname==m1]}}}}}" >"../$1.yml"
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:2}"
 }

@@ -10,11 +10,13 @@ use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
 use model::archive::{Entry, Kind, MAX_BYTES};
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, XattrFlags, lgetxattr, lsetxattr};
 use sha2::{Digest as _, Sha256};
 
 use super::manifest::Manifest;
+use super::owners::{Applied, Transfer};
 
+const APPLIED: &str = "trusted.swarmctl.owner";
 const TEMPORARY: &str = ".swarmctl-new";
 
 /// A container may have the file mounted or open, and after a rename its writes would be lost.
@@ -89,24 +91,37 @@ impl Tree {
         }
     }
 
-    /// Changes the owner of what belongs to one of `from`, and grants writing unless that is private.
-    pub(super) fn hand_over(
-        &self,
-        names: &[String],
-        from: &[u32],
-        owner: Option<(u32, u32)>,
-        granted: model::spec::Permissions,
-    ) -> io::Result<()> {
-        for (_open, path) in names.iter().filter_map(|it| self.find(it, false).ok()) {
-            let found = path.symlink_metadata().ok().filter(|it| from.contains(&it.uid()));
-            let Some(found) = found else { continue };
+    pub(super) fn applied(&self, name: &str) -> Option<Applied> {
+        let ((_open, path), mut buffer) = (self.find(name, false).ok()?, [0; 2048]);
+        let length = lgetxattr(&path, APPLIED, &mut buffer[..]).ok()?;
+        serde_json::from_slice(&buffer[..length]).ok()
+    }
+
+    pub(super) fn set_applied(&self, applied: &Applied) -> io::Result<()> {
+        let (_open, path) = self.find("", false)?;
+        Ok(lsetxattr(&path, APPLIED, &serde_json::to_vec(applied)?, XattrFlags::empty())?)
+    }
+
+    /// Leaves out the sources of other mounts, which have their own permissions.
+    pub(super) fn hand_over(&self, names: &[String], transfer: &Transfer) -> io::Result<()> {
+        let inner = names.iter().filter(|it| !it.is_empty() && self.applied(it).is_some());
+        let inner = Vec::from_iter(inner);
+        let own =
+            names.iter().filter(|name| !inner.iter().any(|it| Path::new(name).starts_with(it)));
+        for (_open, path) in own.filter_map(|it| self.find(it, false).ok()) {
+            let Ok(found) = path.symlink_metadata() else { continue };
+            let is_fresh = found.uid() == transfer.root;
+            let owner = transfer.owner.filter(|_| is_fresh || transfer.takes_all);
             if let Some((uid, gid)) = owner.filter(|it| *it != (found.uid(), found.gid())) {
                 lchown(&path, Some(uid), Some(gid))?;
             }
-            let added = if found.is_dir() { granted.write_mode } else { granted.file_write_mode };
-            let mode = found.mode() & 0o777 | added & 0o022;
-            if mode != found.mode() & 0o777 && mode & 0o004 != 0 {
-                open(&path, OFlags::NONBLOCK)?.set_permissions(Permissions::from_mode(mode))?;
+            let granted = transfer.granted;
+            let granted = if found.is_dir() { granted.write_mode } else { granted.file_write_mode };
+            // Who may not read an entry does not get to write it.
+            let added = granted & (found.mode() & 0o044) >> 1 & !found.mode();
+            if added != 0 && (is_fresh || transfer.opens_all) {
+                let mode = Permissions::from_mode(found.mode() & 0o777 | added);
+                open(&path, OFlags::NONBLOCK)?.set_permissions(mode)?;
             }
         }
         Ok(())

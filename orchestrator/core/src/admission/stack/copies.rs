@@ -100,6 +100,12 @@ impl DryRun {
             change.copies = copies.remove(&change.name);
             let own = seeds.iter().filter(|(service, _)| *service == change.name);
             change.seeds = own.map(|(_, target)| target.clone()).collect();
+            let updated =
+                self.state.service_named(&change.name).filter(|_| !change.fields.is_empty());
+            let mounts = updated.iter().flat_map(|it| it.task().mounts());
+            change.bind_options = mounts
+                .filter_map(|it| Some((it.target.clone(), it.bind_options.clone()?)))
+                .collect();
         }
     }
 

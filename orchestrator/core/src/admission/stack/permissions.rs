@@ -72,10 +72,7 @@ impl DryRun {
                             ));
                             had
                         } else if is_meant {
-                            Permissions {
-                                former_owner: had.owner.map(|it| it[0]),
-                                ..source.permissions
-                            }
+                            source.permissions
                         } else {
                             had
                         }

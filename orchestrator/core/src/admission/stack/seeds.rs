@@ -11,7 +11,7 @@ use model::api::StackRequest;
 use model::exclusive::exclusive_mounts;
 use model::object::{Node, StackData, VolumeContent};
 use model::spec::{BindSource, BindUse, CopyPolicy, Mount, Project, ServiceSpec};
-use model::storage::VolumeName;
+use model::storage::{SAME_NODE_TARGET, VolumeName};
 use model::wire::agent_call::{OldPath, PathComparison};
 
 use super::copies::{OPT_OUT, find_mount, has_copy, obstacle, runs_with};
@@ -198,9 +198,21 @@ impl DryRun {
         };
         let all = candidates(state, data, project, request);
         let why_not = |it: &Candidate<'_>| {
+            // Only a directory around a writable mount is filled for a reader's sake. The tie
+            // keeps it on the writer's node.
+            let is_around_writer =
+                it.spec.task_template.mounts().any(|it| it.target == SAME_NODE_TARGET)
+                    && request.services.iter().flat_map(|it| it.task_template.mounts()).any(
+                        |inner| {
+                            !inner.read_only
+                                && inner.source != it.mount.source
+                                && contains(&it.mount.source, &inner.source)
+                        },
+                    );
             let only_read = || "it overlaps a writable mount, so remove its `:ro`".to_owned();
             let is_new_reader = it.mount.read_only && it.history != History::Seeded;
-            obstacle(state, &data.stack, it.source).or(is_new_reader.then(only_read))
+            obstacle(state, &data.stack, it.source)
+                .or((is_new_reader && !is_around_writer).then(only_read))
         };
         let (mut seeded, others): (Vec<_>, Vec<_>) = all.iter().partition(|it| {
             why_not(it).is_none()
