@@ -247,8 +247,11 @@ fn merge(
     let differing = Vec::from_iter(entries().filter(|(name, _)| old.get(*name) != new.get(*name)));
     for (name, entry) in differing {
         let found = tree.digest(name).with_context(|| format!("cannot read {}", shown(name)))?;
-        // It may have been delivered as a single file.
-        let single = manifests.outside(&path(name)).unwrap_or_default();
+        // It may have been delivered as a single file, or with a directory inside of this one.
+        let single = manifests.outside(&path(name));
+        let single =
+            single.or_else(|| manifest::of_inner(&tree, root, name).filter(|_| found.is_some()));
+        let single = single.unwrap_or_default();
         let was = old.get(name).or(single.files.get("")).map(|it| &it.digest);
         let Some(wanted) = new.get_mut(name) else { continue };
         let is_written = found.is_some() && found.as_ref() != was;
@@ -439,6 +442,17 @@ mod tests {
         host.merge("conf", &[("a", "1"), ("b", "1")], Stage::Create)?;
         host.merge("conf/a", &[("", "2")], Stage::Start)?;
         assert_eq!([host.read("conf/a"), host.read("conf/b")], ["2", "1"]);
+        Ok(())
+    }
+
+    #[test]
+    fn file_is_changed_while_its_mount_is_widened() -> anyhow::Result<()> {
+        let host = Host::new();
+        host.merge("app/conf", &[("a", "1"), ("b", "1")], Stage::Start)?;
+        fs::write(host.path("app/conf/b"), "task")?;
+        let found = host.merge("app", &[("conf/a", "2"), ("conf/b", "1")], Stage::Start)?;
+        assert_eq!(found, []);
+        assert_eq!([host.read("app/conf/a"), host.read("app/conf/b")], ["2", "task"]);
         Ok(())
     }
 

@@ -76,6 +76,7 @@ pub(crate) fn collect(
                 "it is no part of the project"
             };
             problem.clone_into(&mut source.problem);
+            source.inode = input.reader.inode(path).filter(|_| path == project);
         } else if wants_copy || is_written {
             source.inode = input.reader.inode(path).filter(|_| is_written);
             let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);
@@ -197,8 +198,9 @@ fn permissions(input: &SpecSource<'_>, path: &str, project: &str) -> Permissions
     let found = input.reader.ownership(path).zip(input.reader.ownership(project));
     let found = found.filter(|_| !is_on_every_host(path));
     found.map_or_else(Permissions::default, |((owner, mode), (usual_owner, _))| {
-        // Root's say nothing: the engine makes missing directories that way.
-        let owner = Some(owner).filter(|it| *it != [0, 0]);
+        // Root says nothing in its own project, nor of an empty directory, which the engine may have made.
+        let is_meant = usual_owner != [0, 0] && input.reader.has_content(path);
+        let owner = Some(owner).filter(|it| *it != [0, 0] || is_meant);
         Permissions {
             owner,
             write_mode: mode & 0o022,

@@ -12,5 +12,7 @@ show() { inside app 'stat -c "%n %u:%g %a" /empty /filled /filled/app.yaml /late
 up
 show
 chown -R 994:994 "$project"/{filled,late}
+chown 0:0 "$project/open.log"
+chmod 644 "$project/open.log"
 up
 show

@@ -49,6 +49,14 @@ deploy_with_directory() { # stack, flags...
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:2}"
 }
 
+deploy_mounts() { # stack, the project's directory, and for each service: NAME=MOUNT
+  local service
+  for service in "${@:3}"; do
+    echo "${service%%=*}: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['${service#*=}'], command: [sleep, '1000']}"
+  done | sed '1s/^/services:\n  /; 2,$s/^/  /' >"$2/compose.yml"
+  swarmctl deploy "$1" -c "$2/compose.yml" --resolve-image never --timeout 150s --prune
+}
+
 deploy_by_absolute_path() { FROM=$(realpath ..) deploy_with_directory "$@"; }
 
 create_saved() { # service, volume or options of a mount, flags...

@@ -169,3 +169,13 @@ pub(super) fn part_of_parent(root: &Path) -> Option<Manifest> {
         (!files.is_empty()).then(|| Manifest { files, ..Manifest::default() })
     })
 }
+
+/// What was delivered at `name` along with a directory between the root and it.
+pub(super) fn of_inner(tree: &Tree, root: &Path, name: &str) -> Option<Manifest> {
+    let mut between = Path::new(name).ancestors().skip(1).filter(|it| !it.as_os_str().is_empty());
+    let found = between.find_map(|inner| {
+        let mut all = tree.manifest(inner.join(name_in(&root.join(inner))).to_str()?)?;
+        all.files.remove(Path::new(name).strip_prefix(inner).ok()?.to_str()?)
+    })?;
+    Some(Manifest { files: [(String::new(), found)].into(), ..Manifest::default() })
+}

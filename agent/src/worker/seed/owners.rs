@@ -106,6 +106,8 @@ pub(in crate::worker) async fn hand_over(
                 takes_all: is_new_owner,
                 opens_all: old.as_ref().is_none_or(|it| it.permissions != granted),
                 granted,
+                revoked: old.as_ref().map_or(0, |it| it.permissions.write_mode)
+                    & !granted.write_mode,
             };
             tree.hand_over(&names, &transfer)?;
             if old.as_ref() == Some(&new) || old.is_none() && owner.is_none() {
@@ -131,6 +133,8 @@ pub(super) struct Transfer {
     /// They get the write access too.
     pub(super) opens_all: bool,
     pub(super) granted: Permissions,
+    /// The write bits that were granted until now.
+    pub(super) revoked: u32,
 }
 
 #[cfg(test)]

@@ -119,8 +119,9 @@ impl Tree {
             let granted = if found.is_dir() { granted.write_mode } else { granted.file_write_mode };
             // Who may not read an entry does not get to write it.
             let added = granted & (found.mode() & 0o044) >> 1 & !found.mode();
-            if added != 0 && (is_fresh || transfer.opens_all) {
-                let mode = Permissions::from_mode(found.mode() & 0o777 | added);
+            let removed = transfer.revoked & !granted & found.mode();
+            if added | removed != 0 && (is_fresh || transfer.opens_all) && !found.is_symlink() {
+                let mode = Permissions::from_mode(found.mode() & 0o777 & !removed | added);
                 open(&path, OFlags::NONBLOCK)?.set_permissions(mode)?;
             }
         }

@@ -54,7 +54,9 @@ pub fn paths_to_compare(
     let project = project_of(request);
     let (data, _) = super::found_directories::record(state, stack, &project, request);
     let mut pairs: BTreeMap<NodeId, Vec<PathPair>> = BTreeMap::new();
-    for relative in displaced(&data, &project, &relative_mounts(&project, request)).keys() {
+    for relative in
+        displaced(&data, &project, &relative_mounts(state, &data, &project, request)).keys()
+    {
         let known = &data.directories[relative];
         let pair = PathPair {
             old: fixed_part(&known.path).to_owned(),
@@ -106,7 +108,8 @@ impl DryRun {
         seeds: &Seeds,
         options: &DeployOptions,
     ) -> StackData {
-        let (mut data, mounts) = (before.clone(), relative_mounts(project, request));
+        let mut data = before.clone();
+        let mounts = relative_mounts(&self.state, before, project, request);
         self.relocate(&mut data, project, &mounts, &options.comparisons);
         let seeded = mounts
             .iter()
@@ -426,9 +429,16 @@ impl DryRun {
 }
 
 /// Those that the nodes get a copy of are left out: they come from the client.
-fn relative_mounts<'a>(project: &Project, request: &'a StackRequest) -> Vec<RelativeMount<'a>> {
+fn relative_mounts<'a>(
+    state: &State,
+    data: &StackData,
+    project: &Project,
+    request: &'a StackRequest,
+) -> Vec<RelativeMount<'a>> {
+    let of_hosts = seeds::candidates(state, data, project, request);
     let sent = request.bind_sources.iter().filter(|it| !it.data.is_empty());
-    let copied = Vec::from_iter(sent.flat_map(|it| &it.mounts).filter(|it| it.copy.wants_copy()));
+    let copied = sent.flat_map(|it| &it.mounts).filter(|it| it.copy.wants_copy());
+    let copied = Vec::from_iter(copied.filter(|used| of_hosts.iter().all(|it| it.used != *used)));
     let mut found = Vec::new();
     for spec in &request.services {
         for mount in spec.task_template.mounts() {

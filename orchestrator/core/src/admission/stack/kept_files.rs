@@ -1,9 +1,13 @@
-//! Keeps the delivered files that a checkout lacks in the seeds of writable mounts.
+//! Keeps the seeds of writable mounts from changing the data there.
 //!
-//! Such a path is data. A clean clone lacks what Git ignores, so a missing file is no wish to delete it.
+//! A clean clone lacks what Git ignores, so a missing file is no wish to delete it. And a checkout
+//! may have the data of a local run.
+
+use std::path::Path;
 
 use data_encoding::BASE64;
 use model::archive::{Archive, Kind};
+use model::object::StackData;
 use model::spec::{BindSource, BindUse, SecretReference, SecretSpec, ServiceSpec};
 
 use super::copies::{OPT_OUT, secret};
@@ -53,6 +57,32 @@ impl DryRun {
                 )
             }));
             source.data = BASE64.encode(&archive.encode());
+        }
+    }
+}
+
+/// Drops the content of the stack's directories that began empty from the seeds around them.
+pub(super) fn leave_out_data(sources: &mut [BindSource], seeds: &Seeds, data: &StackData) {
+    let is_seeded = |it: &BindUse| seeds.contains(&(it.service.clone(), it.target.clone()));
+    let own = data.directories.iter().filter(|(_, it)| it.since.is_none() && !it.has_seed);
+    for source in sources.iter_mut().filter(|it| it.mounts.iter().any(is_seeded)) {
+        let inner = own.clone().filter_map(|it| Path::new(it.0).strip_prefix(&source.path).ok());
+        let inner = Vec::from_iter(inner.filter(|it| !it.as_os_str().is_empty()));
+        let Some(whole) = (!inner.is_empty()).then(|| unpack(&source.data)).flatten() else {
+            continue;
+        };
+        let mut rest = Archive::default();
+        let is_data = |name: &str| {
+            Path::new(name)
+                .parent()
+                .is_some_and(|parent| inner.iter().any(|it| parent.starts_with(it)))
+        };
+        let mut kept = whole.entries().filter(|it| !is_data(it.0));
+        if kept
+            .try_for_each(|(name, it)| rest.add(name, it.kind, it.mode, it.content.clone()))
+            .is_ok()
+        {
+            source.data = BASE64.encode(&rest.encode());
         }
     }
 }

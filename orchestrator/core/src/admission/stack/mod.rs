@@ -143,6 +143,7 @@ pub fn deploy(
     let taken = run.claim_directories((&before, &mut data), &project, &written);
     run.claim_volumes(&mut data, &project, &request);
     data.spelled_out = sharing::spelled_out(&data, &project, &request);
+    kept_files::leave_out_data(&mut request.bind_sources, &seeds, &data);
     if !options.prunes_files {
         run.keep_files(name, &mut request.bind_sources, &seeds);
     }
@@ -160,7 +161,8 @@ pub fn deploy(
             .is_empty()
             .then(|| unmet_needs::problems(state, &run.state, &request, context.now));
         run.problems = [routers.problems, changes.problems, unmet.unwrap_or(split)].concat();
-        run.warnings.extend([routers.warnings, changes.warnings].concat());
+        let held = split_data::held_by_orphans(&run.state, name, &request);
+        run.warnings.extend([routers.warnings, changes.warnings, held].concat());
     }
     run.refuse_withdrawn(state, name, &deployed);
     run.succeed_project(state, name, &request, options);

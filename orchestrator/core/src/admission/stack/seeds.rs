@@ -41,7 +41,7 @@ pub(super) enum History {
 /// A mount that may get a seed.
 pub(super) struct Candidate<'a> {
     source: &'a BindSource,
-    used: &'a BindUse,
+    pub(super) used: &'a BindUse,
     spec: &'a ServiceSpec,
     mount: &'a Mount,
     /// On the hosts.
@@ -196,28 +196,27 @@ impl DryRun {
             }
             Vec::from_iter(nodes.into_iter().map(|node| comparisons.get(&(node, it.path.clone()))))
         };
+        // A node has made it along with a directory inside, so it lacks the project's files.
+        let is_only_parent = |it: &Candidate<'_>| {
+            let mut known = data.directories.values();
+            let is_other = |found: &Option<&PathComparison>| {
+                found.is_some_and(|found| found.inode != it.source.inode)
+            };
+            it.source.inode.is_some()
+                && known.any(|inner| inner.path != it.path && contains(&it.path, &inner.path))
+                && answers(it).iter().all(is_other)
+        };
         let all = candidates(state, data, project, request);
         let why_not = |it: &Candidate<'_>| {
-            // Only a directory around a writable mount is filled for a reader's sake. The tie
-            // keeps it on the writer's node.
-            let is_around_writer =
-                it.spec.task_template.mounts().any(|it| it.target == SAME_NODE_TARGET)
-                    && request.services.iter().flat_map(|it| it.task_template.mounts()).any(
-                        |inner| {
-                            !inner.read_only
-                                && inner.source != it.mount.source
-                                && contains(&it.mount.source, &inner.source)
-                        },
-                    );
             let only_read = || "it overlaps a writable mount, so remove its `:ro`".to_owned();
             let is_new_reader = it.mount.read_only && it.history != History::Seeded;
             obstacle(state, &data.stack, it.source)
-                .or((is_new_reader && !is_around_writer).then(only_read))
+                .or((is_new_reader && !is_around_writer(request, it)).then(only_read))
         };
         let (mut seeded, others): (Vec<_>, Vec<_>) = all.iter().partition(|it| {
             why_not(it).is_none()
                 && match it.history {
-                    History::Unused => is_absent(&it.path, true),
+                    History::Unused => is_absent(&it.path, true) || is_only_parent(it),
                     History::Seeded => true,
                     History::BeganEmpty => {
                         !has_database(request, it) && is_still_empty(state, it, &answers(it))
@@ -247,7 +246,9 @@ impl DryRun {
             } else if it.mount.read_only && is_empty_on_some(&answers(it)) {
                 // Nodes report the content of a path that they may make, and placement follows it.
                 made.push(it.used.clone());
-            } else if !is_absent(&it.path, false) {
+            } else if !(is_absent(&it.path, false)
+                || it.path == project.directory && is_only_parent(it))
+            {
                 let is_compared = it.source.inode.is_some() && !answers(it).contains(&None);
                 self.warnings
                     .extend(left_out(request, it, None, &answers(it)).filter(|_| is_compared));
@@ -325,6 +326,17 @@ fn emptied(state: &State, request: &StackRequest) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// Whether it mounts a directory around a writable one, and runs on the node of that.
+fn is_around_writer(request: &StackRequest, it: &Candidate<'_>) -> bool {
+    let is_tied = it.spec.task_template.mounts().any(|it| it.target == SAME_NODE_TARGET);
+    let near = request.services.iter().filter(|other| is_tied || other.name == it.spec.name);
+    near.flat_map(|it| it.task_template.mounts()).any(|inner| {
+        !inner.read_only
+            && inner.source != it.mount.source
+            && contains(&it.mount.source, &inner.source)
+    })
 }
 
 /// Whether one node has content and another an empty directory, as with an unused mount point.
