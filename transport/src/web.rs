@@ -33,6 +33,8 @@ pub struct SiteCertificate {
     pub key: Arc<CertifiedKey>,
     /// The authority's key identifier and the serial number, which name it for ARI (RFC 9773).
     pub renewal_id: Option<(Vec<u8>, Vec<u8>)>,
+    /// Another has signed it, whose certificate does not follow.
+    pub lacks_issuer: bool,
 }
 
 impl SiteCertificate {
@@ -70,8 +72,9 @@ impl SiteCertificate {
             _ => None,
         });
         let renewal_id = authority.map(|id| (id.0.to_vec(), leaf.raw_serial().to_vec()));
+        let lacks_issuer = chain.len() == 1 && leaf.subject() != leaf.issuer();
         let key = Arc::new(CertifiedKey::new(chain, key));
-        Ok(SiteCertificate { renewal_id, hosts, valid_from, valid_to, key })
+        Ok(SiteCertificate { lacks_issuer, renewal_id, hosts, valid_from, valid_to, key })
     }
 }
 

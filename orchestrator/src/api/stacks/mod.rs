@@ -93,6 +93,7 @@ pub(super) async fn deploy(
     let plan = |state: &State| -> Result<StackPlan, Refusal> {
         caller::current().authorizer(state).deploy(&name, &request)?;
         let mut plan = stack::deploy(state, &name, &request, &options, context())?;
+        crate::site_certificates::check_change(state, &plan.after, context().now)?;
         plan.warnings.extend_from_slice(&unpinned);
         Ok(plan)
     };
