@@ -51,7 +51,7 @@ impl Service {
 
     /// Counts the guards' `response` if it leaves the visitor no way in.
     pub fn note_refusal(&self, rule: &str, request: &Parts, response: &Reply) {
-        let answer = Answer::of(request, response, false);
+        let answer = Answer::of(request, response, false, None);
         if !matches!(answer, Answer::Page(_)) {
             let mut state = self.state.lock();
             let is_dead_end = state.routes.count_answer(Some(rule), answer);

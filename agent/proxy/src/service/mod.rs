@@ -177,7 +177,8 @@ impl PendingRequest<'_> {
                 state.outcomes.served += u64::from(!in_flight.is_undecided);
                 state.uncounted += u64::from(in_flight.is_undecided);
                 if let Some(Wait { head, began, .. }) = wait {
-                    let answer = pages::Answer::of(head, response, self.lacks_tls);
+                    let port = Some(in_flight.lease.pool.backend.port);
+                    let answer = pages::Answer::of(head, response, self.lacks_tls, port);
                     let is_dead_end = state.routes.count_answer(self.rule, answer);
                     state.dead_ends += u64::from(is_dead_end);
                     state.long_polls.learn(head, began.elapsed(), self.service.shared.now());

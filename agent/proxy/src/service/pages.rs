@@ -25,7 +25,13 @@ pub(super) enum Answer {
 
 impl Answer {
     /// `lacks_tls` says that the route has no certificate, so a redirect to HTTPS leads nowhere.
-    pub(super) fn of<B>(request: &Parts, response: &Response<B>, lacks_tls: bool) -> Answer {
+    /// `port` is the task's, which visitors cannot reach.
+    pub(super) fn of<B>(
+        request: &Parts,
+        response: &Response<B>,
+        lacks_tls: bool,
+        port: Option<u16>,
+    ) -> Answer {
         // As the visitor has asked for it.
         let prefix = request.headers.get("x-forwarded-prefix").and_then(|it| it.to_str().ok());
         let whole = prefix.map(|it| [it.trim_end_matches('/'), request.uri.path()].concat());
@@ -35,6 +41,9 @@ impl Answer {
             (400 | 403 | 404, _) => Answer::Refusal(from),
             _ if lacks_tls && leads_to_https(request, response) => Answer::Refusal(from),
             _ if leads_to_loopback(request, response) => Answer::Refusal(from),
+            _ if port.is_some_and(|it| leads_to_own_port(request, response, it)) => {
+                Answer::Refusal(from)
+            }
             (_, Some(path)) => {
                 // A loop that puts a prefix before every path never repeats one.
                 let grows = path.strip_suffix(own).is_some_and(|prefix| own.starts_with(prefix));
@@ -43,6 +52,18 @@ impl Answer {
             (_, None) => Answer::Page(from),
         }
     }
+}
+
+/// As nginx does by default if it listens on another `port` than 80.
+fn leads_to_own_port<B>(request: &Parts, response: &Response<B>, port: u16) -> bool {
+    let authority = |header: Option<&HeaderValue>| Uri::try_from(header?.as_bytes()).ok();
+    response.status().is_redirection()
+        && ![80, 443].contains(&port)
+        && authority(response.headers().get(LOCATION))
+            .zip(authority(request.headers.get(HOST)))
+            .is_some_and(|(to, own)| {
+                to.host() == own.host() && to.port_u16() == Some(port) && own.port() != to.port()
+            })
 }
 
 fn hash(path: &str) -> u64 {
@@ -142,7 +163,7 @@ mod tests {
                 http::Request::get(path).header(HOST, "a.org").header("x-forwarded-proto", "http");
             let (request, ()) = request.body(()).expect("valid").into_parts();
             let response = Response::builder().status(status).header(LOCATION, location).body(());
-            let answer = Answer::of(&request, &response.expect("valid"), false);
+            let answer = Answer::of(&request, &response.expect("valid"), false, None);
             assert_eq!(paths.is_dead_end(answer), is_dead_end, "{path} {status} {location}");
         }
     }
@@ -158,15 +179,19 @@ mod tests {
     }
 
     #[test]
-    fn redirect_to_localhost_is_a_refusal_for_visitors_from_elsewhere() {
+    fn redirect_to_localhost_or_the_tasks_port_is_a_refusal_for_visitors_from_elsewhere() {
         for (host, location, is_refusal) in [
             ("a.org", "http://localhost:8000/", true),
             ("a.org", "https://login.b.org/", false),
+            ("a.org", "http://a.org:8080/app/", true),
+            ("a.org", "http://a.org:8443/app/", false),
+            ("a.org:8080", "http://a.org:8080/app/", false),
             ("localhost:80", "http://localhost:8000/", false),
         ] {
             let request = http::Request::get("/").header(HOST, host).body(()).expect("valid");
             let response = Response::builder().status(302).header(LOCATION, location).body(());
-            let answer = Answer::of(&request.into_parts().0, &response.expect("valid"), false);
+            let answer =
+                Answer::of(&request.into_parts().0, &response.expect("valid"), false, Some(8080));
             assert_eq!(matches!(answer, Answer::Refusal(_)), is_refusal, "{host} {location}");
         }
     }
@@ -177,7 +202,7 @@ mod tests {
         let (request, ()) = request.into_parts();
         for (location, is_refusal) in [("https://a.org/", true), ("https://a.org.uk/", false)] {
             let response = Response::builder().status(301).header(LOCATION, location).body(());
-            let answer = Answer::of(&request, &response.expect("valid"), true);
+            let answer = Answer::of(&request, &response.expect("valid"), true, None);
             assert_eq!(matches!(answer, Answer::Refusal(_)), is_refusal, "{location}");
         }
     }

@@ -16,6 +16,13 @@ pub(super) const DEAD_ROUTE: u64 = 10;
 pub(super) const PAGES: u64 = 10;
 /// So many dead ends without a page are no restart, even if the visitors then leave.
 pub(super) const LOST_PAGES: u64 = 20;
+/// With more dead ends for each page, the pages may be only the checks of a monitor.
+const DEAD_ENDS_PER_PAGE: u64 = 5;
+
+/// Whether dead ends count as errors. Among enough pages they were removed on purpose.
+pub(super) fn lacks_pages(pages: u64, dead_ends: u64) -> bool {
+    pages < PAGES && pages * DEAD_ENDS_PER_PAGE < dead_ends
+}
 
 /// Which nodes to ask about which services.
 #[derive(Clone, Debug, Default)]

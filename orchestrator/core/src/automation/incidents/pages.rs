@@ -1,12 +1,12 @@
 //! Follows the pages of a service after its deploy: whether they are back if that has failed for
-//! their loss, and whether they are there if it has ended without a page being requested.
+//! their loss, and whether they are there if it has ended without showing them.
 
 use std::collections::BTreeMap;
 
 use model::ServiceId;
-use model::object::{AnswerVerdict, RouteAnswers, Service};
+use model::object::{AnswerBaseline, AnswerVerdict, DeployOutcome, RouteAnswers, Service};
 
-use crate::automation::traffic::{LOST_PAGES, PAGES, Traffic};
+use crate::automation::traffic::{LOST_PAGES, PAGES, Traffic, lacks_pages};
 use crate::outcomes::lost_pages;
 use crate::{Command, State};
 
@@ -46,9 +46,12 @@ impl Pages {
 impl Tally {
     fn verdict(&self, route: &RouteAnswers) -> Option<RouteAnswers> {
         let (mut next, is_lost) = (route.clone(), route.answers.are_worse());
-        if self.lead >= PAGES || !is_lost && self.pages > 0 {
+        if self.lead >= PAGES || !is_lost && self.pages >= PAGES {
             next.has_recovered = true;
-        } else if !is_lost && self.dead_ends >= LOST_PAGES {
+        } else if !is_lost
+            && self.dead_ends >= LOST_PAGES
+            && lacks_pages(self.pages, self.dead_ends)
+        {
             next.answers.verdict = AnswerVerdict::Worse;
             (next.answers.requests, next.answers.errors) = (self.dead_ends, self.dead_ends);
             next.dead_ends = self.dead_ends;
@@ -63,8 +66,20 @@ impl Tally {
 fn followed<'a>(state: &'a State, service: &Service) -> Option<(u64, &'a RouteAnswers)> {
     let revision = state.stack(service.spec.stack()?)?.newest()?;
     let unseen = revision.terms.routes.get(&service.spec.name).filter(|it| {
-        revision.may_have_served()
-            && it.answers.verdict == AnswerVerdict::Unobserved
+        let is_unproven = match it.answers.verdict {
+            AnswerVerdict::Unobserved | AnswerVerdict::Poor => revision.may_have_served(),
+            // The update has gone back to a release that had not passed either.
+            AnswerVerdict::Doubtful => {
+                matches!(revision.outcome, Some(DeployOutcome::Failed | DeployOutcome::RolledBack))
+                    && !it.is_retried
+                    && it.answers.baseline == AnswerBaseline::Inherited
+            }
+            AnswerVerdict::Good => {
+                revision.may_have_served() && 2 * it.answers.old_errors > it.answers.old_requests
+            }
+            AnswerVerdict::Worse => false,
+        };
+        is_unproven
             && it.usage.is_some_and(|it| it.has_pages)
             && !it.has_recovered
             && service.spec.effective_update().failure_action != "continue"

@@ -109,6 +109,7 @@ impl Updates {
                 let (history, served) =
                     last_requests(state, service, &nodes, stored.baseline, started_at);
                 window.learn(history, served, stored);
+                window.past = window.past.take().map(|it| no_better_than_route(state, service, it));
                 window.recent = requests_before(&nodes, started_at, RECENT);
             }
             window.measure(state, service, traffic, now);
@@ -196,6 +197,17 @@ fn last_requests(
     // Retries count as errors, but not as requests.
     sum.errors = sum.errors.min(sum.requests);
     (sum, served)
+}
+
+/// A release that has lost its pages has had no errors, and must not look better than its fix.
+fn no_better_than_route(state: &State, service: &Service, past: RequestStats) -> RequestStats {
+    let revision = service.spec.stack().and_then(|it| state.stack(it)?.newest());
+    let witnesses = state.witnesses(service).into_iter().filter_map(|it| state.service(it));
+    let routes = witnesses.filter_map(|it| revision?.terms.routes.get(&it.spec.name));
+    let inherited =
+        routes.map(|it| it.answers).filter(|it| it.baseline == AnswerBaseline::Inherited);
+    let earlier = inherited.map(|it| figures(it.old_requests, it.old_errors));
+    earlier.fold(past, |past, it| if error_rate(&it) > error_rate(&past) { it } else { past })
 }
 
 fn requests_before(nodes: &[&TrafficSteps], until: Timestamp, span: Millis) -> RequestStats {

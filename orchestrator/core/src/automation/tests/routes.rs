@@ -83,7 +83,7 @@ fn visit(world: &mut TestCluster, before: Round, rounds: &[Round]) -> DeployOutc
         }
         findings.traffic.push((node, counted.clone()));
         if crate::outcomes::lost_pages(&world.state, &service(world)).is_some()
-            || newest(world).outcome == Some(Served)
+            || newest(world).outcome != Some(Pending)
         {
             control(
                 world,
@@ -453,6 +453,40 @@ fn neither_a_lost_dependency_nor_an_outage_excuses_lost_pages() {
 }
 
 #[test]
+fn monitor_hides_no_pages_that_are_lost_during_an_outage() {
+    let rounds = [[(1, 0, 0)].as_slice(), &[(1, 1, 0); 9]].concat().repeat(8);
+    assert_eq!(visit(&mut without_app(), (1, 0, 99), &rounds), Failed);
+}
+
+#[test]
+fn fix_after_lost_pages_is_held_to_the_errors_from_before_them() {
+    let mut world = without_app();
+    assert_eq!(visit(&mut world, (2, 0, 1), &[MISSING; 45]), Failed);
+    deploy_with(&mut world, 0, |it| {
+        it[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("web:2")
+    });
+    super::answers::serve(&mut world, 0, &[33; 30]);
+    assert!(!service(&world).has_open_rollout(), "{:?}", service(&world).rollout);
+}
+
+#[test]
+fn pages_are_missed_again_when_an_update_goes_back_to_the_release_that_lost_them() {
+    let mut world = without_app();
+    assert_eq!(visit(&mut world, GOOD, &[MISSING; 36]), Failed);
+    deploy_with(&mut world, 0, |it| {
+        it[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("web:2");
+        it[0]["UpdateConfig"] = json!({"FailureAction": "rollback", "Parallelism": 1});
+    });
+    super::answers::serve(&mut world, 0, &[100; 18]);
+    let outcome = crate::outcomes::of_revision(&world.state, newest(&world), world.now);
+    let (stack, number) = ("shop".to_owned(), newest(&world).number);
+    let record = crate::Command::RecordOutcome { stack, number, outcome: outcome.expect("ended") };
+    world.propose(record).expect("recorded");
+    visit(&mut world, GOOD, &[MISSING; 10]);
+    assert!(crate::outcomes::lost_pages(&world.state, &service(&world)).is_some(), "{outcome:?}");
+}
+
+#[test]
 fn deploy_that_brings_a_removed_service_back_is_judged() {
     let mut world = TestCluster::with_workers(0);
     deploy(&mut world, 1);
@@ -489,7 +523,7 @@ fn pages_that_nobody_requested_during_the_deploy_are_missed_later() {
         let (stack, number) = ("shop".to_owned(), newest(&world).number);
         let record = crate::Command::RecordOutcome { stack, number, outcome: Served };
         world.propose(record).expect("recorded");
-        visit(&mut world, GOOD, &[[first; 3].as_slice(), &[MISSING; 20]].concat());
+        visit(&mut world, GOOD, &[[first; 5].as_slice(), &[MISSING; 20]].concat());
         let lost =
             |it: &TestCluster| crate::outcomes::lost_pages(&it.state, &service(it)).is_some();
         assert_eq!(lost(&world), is_lost);

@@ -16,10 +16,11 @@ use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
 use super::losses::{DependencyLoss, is_down};
 use super::{
-    GAP, QUIET, RECENT, Window, has_found_outage, last_requests, overdue, requests_before, retried,
+    GAP, QUIET, RECENT, Window, error_rate, has_found_outage, last_requests, overdue,
+    requests_before, retried,
 };
 use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
-use crate::automation::traffic::{DEAD_ROUTE, LOST_PAGES, PAGES, Traffic};
+use crate::automation::traffic::{DEAD_ROUTE, LOST_PAGES, PAGES, Traffic, lacks_pages};
 use crate::command::{Batch, Command};
 use crate::{State, outcomes};
 
@@ -27,8 +28,6 @@ use crate::{State, outcomes};
 const PATIENCE: Millis = Millis::from_secs(15);
 /// The longest wait for one of several routes of a service.
 const MAX_RULE_DOUBT: Millis = Millis::from_secs(120);
-/// With more dead ends for each page, the pages may be only the checks of a monitor.
-const DEAD_ENDS_PER_PAGE: u64 = 5;
 
 /// What was measured of each route, by its service and the revision. A new leader measures again.
 #[derive(Debug, Default)]
@@ -80,11 +79,6 @@ impl Tally {
         }
         self.streak = if outcomes.failed() > 0 { 0 } else { self.streak + outcomes.served };
     }
-}
-
-/// Whether dead ends count as errors. Among enough pages they were removed on purpose.
-fn lacks_pages(pages: u64, dead_ends: u64) -> bool {
-    pages < PAGES && pages * DEAD_ENDS_PER_PAGE < dead_ends
 }
 
 /// A revision that is being judged.
@@ -449,9 +443,18 @@ impl Watch {
             route.dead_ends = lost.map_or(0, |it| it.dead_ends.min(seen.errors));
             (new, route.rule) = (seen, Some(rule.clone()));
         }
-        // Neither an outage nor a lost node turns pages into dead ends.
-        if verdict == AnswerVerdict::Poor && self.pages == 0 && self.dead_ends >= PAGES {
-            verdict = AnswerVerdict::Worse;
+        // An outage excuses any errors, but turns no pages into dead ends.
+        let follows_outage = error_rate(&old) >= 0.5 && verdict != AnswerVerdict::Doubtful;
+        let dead_ends = self.begun_dead_ends;
+        if follows_outage && dead_ends >= PAGES && lacks_pages(self.pages, dead_ends) {
+            (verdict, new) = (AnswerVerdict::Worse, figures(dead_ends + self.pages, dead_ends));
+            (route.dead_ends, route.rule, self.dead_ends) = (dead_ends, None, dead_ends);
+        } else if follows_outage
+            && dead_ends > self.pages
+            && self.pages < PAGES
+            && now < start + GAP
+        {
+            verdict = AnswerVerdict::Doubtful;
         }
         let are_strays =
             !route.is_retried && new.errors == self.dead_ends && self.dead_ends < PAGES;
