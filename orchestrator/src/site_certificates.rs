@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use data_encoding::BASE64;
 use model::Timestamp;
 use model::routing::{CERTIFICATE_LABEL, IngressSecret, Tls, host_matches};
-use model::spec::Labels;
+use model::spec::{Labels, SecretSpec};
 use orchestrator_core::State;
 use orchestrator_core::admission::{Context, Refusal};
 use orchestrator_core::automation::acme::{Coverage, certificates};
@@ -40,14 +40,27 @@ pub(crate) fn check_change(before: &State, after: &State, now: Timestamp) -> Res
     if ids(before) == ids(after) {
         return Ok(());
     }
-    let [old, new] = [before, after].map(|state| {
-        let all = certificates(state).filter_map(|it| decode(&it.spec.data).ok());
-        Vec::from_iter(all.filter(|it| it.valid_to > now))
-    });
-    let table = after.route_table();
+    check(after, &valid(before, now), &valid(after, now))
+}
+
+/// The same for a new secret, which serves in the place of older ones.
+pub(crate) fn check_new(state: &State, spec: &SecretSpec, now: Timestamp) -> Result<(), Refusal> {
+    let is_certificate = IngressSecret::of(&spec.labels) == Some(IngressSecret::Certificate);
+    let Some(Ok(added)) = is_certificate.then(|| decode(&spec.data)) else { return Ok(()) };
+    let old = valid(state, now);
+    check(state, &old, &[old.clone(), vec![added]].concat())
+}
+
+fn valid(state: &State, now: Timestamp) -> Vec<SiteCertificate> {
+    let all = certificates(state).filter_map(|it| decode(&it.spec.data).ok());
+    all.filter(|it| it.valid_to > now).collect()
+}
+
+fn check(state: &State, old: &[SiteCertificate], new: &[SiteCertificate]) -> Result<(), Refusal> {
+    let table = state.route_table();
     let own = table.routes().iter().filter(|it| it.tls == Tls::Secret && it.is_served());
     let hosts = BTreeSet::from_iter(own.flat_map(|it| it.rule.named_hosts()));
-    let problems = Vec::from_iter(hosts.into_iter().filter_map(|host| harm(&old, &new, host)));
+    let problems = Vec::from_iter(hosts.into_iter().filter_map(|host| harm(old, new, host)));
     if problems.is_empty() { Ok(()) } else { Err(Refusal::Invalid(problems.join("\n"))) }
 }
 
@@ -59,10 +72,12 @@ fn harm(old: &[SiteCertificate], new: &[SiteCertificate], host: &str) -> Option<
             "{host} would lose its valid certificate; deploy one that has this name and has not \
              expired, or change its route"
         )),
-        Some(next) if next.lacks_issuer && had.key.cert.len() > 1 => Some(format!(
-            "the new certificate for {host} lacks its chain, which the present one has; add that \
+        Some(next) if next.lacks_issuer && !had.lacks_issuer && had.key.cert.len() > 1 => {
+            Some(format!(
+                "the new certificate for {host} lacks its chain, which the present one has; add that \
              of its issuer after it, as in fullchain.pem"
-        )),
+            ))
+        }
         Some(_) => None,
     }
 }

@@ -72,7 +72,7 @@ impl SiteCertificate {
             _ => None,
         });
         let renewal_id = authority.map(|id| (id.0.to_vec(), leaf.raw_serial().to_vec()));
-        let lacks_issuer = chain.len() == 1 && leaf.subject() != leaf.issuer();
+        let lacks_issuer = certificate::trust_of(&chain, &chain[..1]).issuer.is_empty();
         let key = Arc::new(CertifiedKey::new(chain, key));
         Ok(SiteCertificate { lacks_issuer, renewal_id, hosts, valid_from, valid_to, key })
     }

@@ -53,6 +53,9 @@ impl Api {
             if let Request::Write(command, _) = &request {
                 caller::current().authorizer(&state).request(command)?;
             }
+            if let Request::Write(Command::CreateSecret { spec }, _) = &request {
+                crate::site_certificates::check_new(&state, spec, clock())?;
+            }
             let (admitted, warnings) = admission::admit(&state, request.clone(), context())?;
             // An old state holds memory for as long as the log takes.
             drop(state);
