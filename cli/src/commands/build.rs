@@ -79,7 +79,10 @@ impl BuildArgs {
         let stack = name.as_str();
         let builders = Builder::all(&document, stack);
         if builders.is_empty() {
-            anyhow::ensure!(!self.build, "no service of the files has a build section");
+            anyhow::ensure!(!self.push, "no service of the files has a build section");
+            if self.build {
+                eprintln!("note: no service of the files has a build section");
+            }
             return files.load(&input);
         }
         let running = super::stack::services_of(client, stack).await?;
@@ -89,7 +92,9 @@ impl BuildArgs {
             input.files.extend(changes(&kept(&builders, stack, &running, purpose)));
             return files.load(&input);
         }
-        let specs = BuildSpec::all(&document, &builders, Path::new(&input.project_dir))?;
+        let mut specs = BuildSpec::all(&document, &builders, Path::new(&input.project_dir))?;
+        let variables = super::files::variables(&input);
+        specs.iter_mut().for_each(|it| it.fill_in(&variables));
         let nodes: Vec<Node> = client.get("/nodes").await?;
         let architectures =
             Vec::from_iter(nodes.iter().map(|it| it.description.platform.architecture.as_str()));

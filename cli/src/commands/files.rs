@@ -211,6 +211,12 @@ fn variable_files(dir: &Path, named: &[InputFile]) -> Vec<Vec<u8>> {
     }
 }
 
+/// The environment, and below it the project's variables.
+pub(super) fn variables(input: &Input<'_>) -> BTreeMap<String, String> {
+    let files = variable_files(Path::new(&input.project_dir), &input.env_files);
+    compose::env_file::variables(&input.environment, &files)
+}
+
 /// `COMPOSE_PROJECT_NAME` for a project in `dir`.
 fn project_name(dir: &Path, env_files: &[InputFile]) -> Option<String> {
     compose::env_file::variables(&environment(), &variable_files(dir, env_files))

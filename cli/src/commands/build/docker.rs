@@ -1,5 +1,6 @@
 //! Builds with the docker CLI, translating a `build` section into `docker build` arguments.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -45,6 +46,8 @@ pub(super) struct BuildSpec {
     arguments: Vec<String>,
     /// Build arguments with their values: these are not shown to other users of the machine.
     variables: Vec<(String, String)>,
+    /// The variables from which arguments without a value and secrets take theirs.
+    unset: Vec<String>,
     /// The Dockerfile's text, when the Compose file has it.
     inline: Option<String>,
 }
@@ -87,15 +90,14 @@ impl BuildSpec {
             (None, None) => {}
         }
         for (name, value) in object(build, "args") {
-            let is_read_by_cli = CLI_VARIABLES.contains(&name.as_str())
-                || CLI_PREFIXES.iter().any(|prefix| name.starts_with(*prefix));
-            if is_read_by_cli && !value.is_null() {
+            if is_read_by_cli(name) && !value.is_null() {
                 self.add("--build-arg", format!("{name}={}", shown(value)));
                 continue;
             }
             self.add("--build-arg", name.clone());
-            // An argument without a value is taken from the environment.
-            if !value.is_null() {
+            if value.is_null() {
+                self.unset.push(name.clone());
+            } else {
                 self.variables.push((name.clone(), shown(value)));
             }
         }
@@ -118,7 +120,10 @@ impl BuildSpec {
             let defined = &document["secrets"][source];
             let from = match (defined["file"].as_str(), defined["environment"].as_str()) {
                 (Some(file), _) => format!("src={file}"),
-                (None, Some(variable)) => format!("env={variable}"),
+                (None, Some(variable)) => {
+                    self.unset.push(variable.to_owned());
+                    format!("env={variable}")
+                }
                 (None, None) => {
                     anyhow::bail!("secret {source:?} has neither `file` nor `environment`")
                 }
@@ -177,6 +182,13 @@ impl BuildSpec {
         Ok(self)
     }
 
+    /// The docker CLI sees the environment, but not the project's `.env`.
+    pub(super) fn fill_in(&mut self, variables: &BTreeMap<String, String>) {
+        let unset = self.unset.drain(..).filter(|it| !is_read_by_cli(it));
+        self.variables
+            .extend(unset.filter_map(|name| Some((name.clone(), variables.get(&name)?.clone()))));
+    }
+
     fn add(&mut self, flag: &str, value: String) {
         self.arguments.extend([flag.to_owned(), value]);
     }
@@ -204,6 +216,10 @@ impl BuildSpec {
         anyhow::ensure!(status.success(), "building {} failed: nothing was changed", self.service);
         Ok(std::fs::read_to_string(&id)?.trim().to_owned())
     }
+}
+
+fn is_read_by_cli(name: &str) -> bool {
+    CLI_VARIABLES.contains(&name) || CLI_PREFIXES.iter().any(|prefix| name.starts_with(*prefix))
 }
 
 const NO_DOCKER: &str = "--build needs the docker CLI on this machine";
@@ -319,6 +335,25 @@ mod tests {
         let document = json!({"services": {"web": service}});
         let specs = BuildSpec::all(&document, &Builder::all(&document, "shop"), Path::new("/p"));
         specs.expect("valid").pop().expect("one image")
+    }
+
+    #[test]
+    fn argument_without_a_value_gets_the_projects_variable() {
+        let mut spec = spec_of(&json!({"build": {"args": {"A": null, "B": null, "PATH": null}}}));
+        spec.fill_in(&["A", "C", "PATH"].map(|it| (it.to_owned(), "1".to_owned())).into());
+        assert_eq!(spec.variables, [("A".to_owned(), "1".to_owned())]);
+    }
+
+    #[test]
+    fn dependencies_are_built_first() {
+        let document = json!({"services": {
+            "app": {"build": {}, "depends_on": {"db": {}}},
+            "base": {"build": {}},
+            "cron": {"build": {}},
+            "db": {"depends_on": {"base": {}}},
+        }});
+        let order = Vec::from_iter(Builder::all(&document, "s").into_iter().map(|it| it.service));
+        assert_eq!(order, ["base", "cron", "app"]);
     }
 
     #[test]

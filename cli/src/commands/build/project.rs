@@ -26,7 +26,7 @@ pub(super) struct Builder {
 }
 
 impl Builder {
-    /// Those of a normalised file.
+    /// Those of a normalised file. Dependencies come first, because an image may be built from theirs.
     pub(super) fn all(document: &Value, stack: &str) -> Vec<Builder> {
         let builders = object(document, "services").filter_map(|(name, service)| {
             let build = service.get("build")?;
@@ -51,7 +51,9 @@ impl Builder {
                 tag,
             })
         });
-        builders.collect()
+        let (mut builders, depths) = (Vec::from_iter(builders), depths(document));
+        builders.sort_by_key(|it| depths.get(it.service.as_str()).copied());
+        builders
     }
 
     /// Gives the image to this service and to those that share it.
@@ -113,6 +115,21 @@ impl Builder {
         (is_local && id.bytes().all(|b| b.is_ascii_hexdigit()) && is_same(&name, image))
             .then_some(name)
     }
+}
+
+/// For each service, the length of its longest chain of dependencies.
+fn depths(document: &Value) -> BTreeMap<&str, usize> {
+    let mut depths = BTreeMap::new();
+    for _ in object(document, "services") {
+        let next = BTreeMap::from_iter(object(document, "services").map(|(name, service)| {
+            let below = object(service, "depends_on").filter_map(|it| depths.get(it.0.as_str()));
+            (name.as_str(), below.max().map_or(0, |it| it + 1))
+        }));
+        if std::mem::replace(&mut depths, next) == depths {
+            break;
+        }
+    }
+    depths
 }
 
 /// Jobs, services that are not restarted, and those whose completion others wait for.
