@@ -54,7 +54,7 @@ deploy_mounts() { # stack, the project's directory, and for each service: NAME=M
   for service in "${@:3}"; do
     echo "${service%%=*}: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['${service#*=}'], command: [sleep, '1000']}"
   done | sed '1s/^/services:\n  /; 2,$s/^/  /' >"$2/compose.yml"
-  swarmctl deploy "$1" -c "$2/compose.yml" --resolve-image never --timeout 150s --prune
+  swarmctl deploy "$1" -c "$2/compose.yml" --resolve-image never --timeout 150s --prune ${PRUNE:+--prune-files}
 }
 
 deploy_by_absolute_path() { FROM=$(realpath ..) deploy_with_directory "$@"; }

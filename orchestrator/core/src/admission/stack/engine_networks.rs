@@ -1,4 +1,4 @@
-//! Refuses a plain file's subnet that an engine has given to one of its own networks.
+//! Refuses a plain file's subnet that is too small, or that an engine has given to one of its own networks.
 //!
 //! That engine would reject every task. The usual holder is the Compose project that the stack succeeds.
 
@@ -37,6 +37,24 @@ struct Ipam {
 #[serde(default, rename_all = "PascalCase")]
 struct Range {
     subnet: String,
+}
+
+/// The first two addresses of a subnet and its last, and the gateway of one node.
+const RESERVED: u64 = 4;
+
+/// Unlike under Compose, each service takes an address besides those of its containers.
+pub(super) fn too_small(state: &State, request: &StackRequest) -> Vec<String> {
+    let found = new_subnets(state, request).filter_map(|(name, subnet)| {
+        let members = request.services.iter();
+        let members = members.filter(|it| it.task_template.networks.iter().any(|it| it.target == name));
+        let needed = RESERVED + members.map(|it| 1 + crate::specs::replicas(it).unwrap_or(1)).sum::<u64>();
+        (needed > subnet.size().into()).then(|| {
+            format!(
+                "network {name}: its subnet {subnet} is too small. It needs {needed} addresses, and more for each further node, because services have their own; choose a larger one"
+            )
+        })
+    });
+    found.collect()
 }
 
 /// The subnets that a plain file chooses for its new networks, each after the network's name.
@@ -80,6 +98,21 @@ mod tests {
 
     use super::*;
     use crate::test_kit::TestCluster;
+
+    #[test]
+    fn subnet_needs_room_for_services_and_their_tasks() {
+        let world = TestCluster::with_workers(1);
+        for (names, expected) in [(&["a", "b"][..], 0), (&["a", "b", "c"], 1)] {
+            let services = Vec::from_iter(names.iter().map(|name| {
+                let task = json!({"Networks": [{"Target": "net"}]});
+                json!({"Name": name, "Labels": {DIALECT_LABEL: "compose"}, "TaskTemplate": task})
+            }));
+            let network = json!({"Name": "net", "IPAM": {"Config": [{"Subnet": "172.20.1.0/29"}]}});
+            let request = json!({"Services": services, "Networks": [network]});
+            let request = serde_json::from_value(request).expect("a stack");
+            assert_eq!(too_small(&world.state, &request).len(), expected);
+        }
+    }
 
     #[test]
     fn only_an_engines_own_network_holds_a_subnet() {

@@ -18,8 +18,16 @@ use crate::admission::versions::versions_of;
 use crate::english::few;
 
 impl DryRun {
-    /// Adds them to the sources' archives, and says so.
-    pub(super) fn keep_files(&mut self, stack: &str, sources: &mut [BindSource], seeds: &Seeds) {
+    /// Adds the delivered files that a checkout lacks to the sources' archives, and says so.
+    /// A deploy that `prunes` keeps only those of an inner mount for which the checkout has nothing.
+    pub(super) fn keep_files(
+        &mut self,
+        data: &StackData,
+        sources: &mut [BindSource],
+        seeds: &Seeds,
+        prunes: bool,
+    ) {
+        let stack = data.stack.as_str();
         for source in sources {
             let mut uses = source
                 .mounts
@@ -31,9 +39,28 @@ impl DryRun {
                 continue;
             };
             let Some(mut archive) = unpack(&source.data) else { continue };
+            let inner = data
+                .directories
+                .keys()
+                .filter_map(|it| Path::new(it).strip_prefix(&source.path).ok());
+            let is_absent = |inner: &&Path| {
+                !archive.entries().any(|(name, it)| {
+                    it.kind != Kind::Directory && Path::new(name).starts_with(inner)
+                })
+            };
+            let absent =
+                Vec::from_iter(inner.filter(|it| !it.as_os_str().is_empty()).filter(is_absent));
+            let is_kept = |name: &str| {
+                !prunes
+                    || absent
+                        .iter()
+                        .any(|it| it.starts_with(name) || Path::new(name).starts_with(it))
+            };
             // What has come with a release that never served may be what has broken it.
             let lacked = Vec::from_iter(served.as_ref().unwrap_or(&delivered).entries().filter(
-                |(name, _)| archive.kind(name).is_none() && delivered.kind(name).is_some(),
+                |(name, _)| {
+                    archive.kind(name).is_none() && delivered.kind(name).is_some() && is_kept(name)
+                },
             ));
             if lacked.is_empty() {
                 continue;
@@ -50,7 +77,7 @@ impl DryRun {
                 ));
                 continue;
             }
-            self.warnings.extend((!files.is_empty()).then(|| {
+            self.warnings.extend((!files.is_empty() && !prunes).then(|| {
                 format!(
                     "{path} here lacks {}; the node keeps that, because it may be data. To delete it, deploy with --prune-files",
                     few(&files)

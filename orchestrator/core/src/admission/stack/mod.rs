@@ -144,9 +144,7 @@ pub fn deploy(
     run.claim_volumes(&mut data, &project, &request);
     data.spelled_out = sharing::spelled_out(&data, &project, &request);
     kept_files::leave_out_data(&mut request.bind_sources, &seeds, &data);
-    if !options.prunes_files {
-        run.keep_files(name, &mut request.bind_sources, &seeds);
-    }
+    run.keep_files(&data, &mut request.bind_sources, &seeds, options.prunes_files);
     let copies = run.copy_mounts(name, &project, &mut request, &seeds);
     run.set_permissions(&mut request.services, sources, &seeds, &options.comparisons);
     let deployed = run.deploy(name, &request, options);
@@ -166,6 +164,7 @@ pub fn deploy(
     }
     run.refuse_withdrawn(state, name, &deployed);
     run.succeed_project(state, name, &request, options);
+    run.problems.extend(engine_networks::too_small(state, &request));
     run.problems.extend(engine_networks::overlaps(state, &request, &options.engine_networks));
     if !options.accepts_data_loss {
         run.keep_data(state, name, &deployed, &project);

@@ -239,7 +239,8 @@ impl DryRun {
             let (name, why) = (&it.spec.name, why_not(it).unwrap_or_default());
             if it.history == History::BeganEmpty {
                 self.warnings.extend(left_out(request, it, why_not(it), &answers(it)));
-            } else if it.history == History::Seeded && !it.mount.read_only {
+            } else if it.history == History::Seeded && (!it.mount.read_only || has_seed(state, it))
+            {
                 let path = &it.source.path;
                 self.problems
                     .push(format!("service {name}: {path} cannot be copied: {why}; {OPT_OUT}"));
@@ -326,6 +327,11 @@ fn emptied(state: &State, request: &StackRequest) -> Vec<String> {
         }
     }
     warnings
+}
+
+fn has_seed(state: &State, it: &Candidate<'_>) -> bool {
+    let old = state.service_named(&it.spec.name).and_then(|it| it.task().container_spec.as_ref());
+    old.is_some_and(|old| old.seeds().any(|(mount, _)| mount.target == it.mount.target))
 }
 
 /// Whether it mounts a directory around a writable one, and runs on the node of that.
