@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use model::ServiceId;
-use model::object::{AnswerBaseline, AnswerVerdict, DeployOutcome, RouteAnswers, Service};
+use model::object::{
+    AnswerBaseline, AnswerVerdict, DeployOutcome, RolloutState, RouteAnswers, Service,
+};
 
 use crate::automation::traffic::{LOST_PAGES, PAGES, Traffic, lacks_pages};
 use crate::outcomes::lost_pages;
@@ -30,6 +32,9 @@ impl Pages {
             let Some(service) = state.service(*id) else { continue };
             let Some((number, route)) = followed(state, service) else { continue };
             let mut tally = before.remove(&(*id, number)).unwrap_or_default();
+            if tally.pages >= PAGES {
+                (tally.pages, tally.dead_ends) = (0, 0);
+            }
             let is_meant = |rule: &String| route.rule.as_ref().is_none_or(|own| own == rule);
             for (_, it) in counted.routes.iter().filter(|it| is_meant(it.0)) {
                 tally.lead = (tally.lead + it.pages).saturating_sub(it.dead_ends * PAGES);
@@ -46,12 +51,13 @@ impl Pages {
 impl Tally {
     fn verdict(&self, route: &RouteAnswers) -> Option<RouteAnswers> {
         let (mut next, is_lost) = (route.clone(), route.answers.are_worse());
-        if self.lead >= PAGES || !is_lost && self.pages >= PAGES {
+        if !route.has_recovered && (self.lead >= PAGES || !is_lost && self.pages >= PAGES) {
             next.has_recovered = true;
-        } else if !is_lost
+        } else if (!is_lost || route.has_recovered)
             && self.dead_ends >= LOST_PAGES
             && lacks_pages(self.pages, self.dead_ends)
         {
+            next.has_recovered = false;
             next.answers.verdict = AnswerVerdict::Worse;
             (next.answers.requests, next.answers.errors) = (self.dead_ends, self.dead_ends);
             next.dead_ends = self.dead_ends;
@@ -62,15 +68,24 @@ impl Tally {
     }
 }
 
-/// The service's newest revision and its answers, while their pages are lost or unseen.
+/// The service's newest revision and its answers, while their pages are or were lost, or are unseen.
 fn followed<'a>(state: &'a State, service: &Service) -> Option<(u64, &'a RouteAnswers)> {
     let revision = state.stack(service.spec.stack()?)?.newest()?;
-    let unseen = revision.terms.routes.get(&service.spec.name).filter(|it| {
+    let route = revision.terms.routes.get(&service.spec.name);
+    let is_paused = service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Paused);
+    // What has passed for their return may have been the checks of a monitor.
+    let regained =
+        route.filter(|it| it.answers.are_worse() && it.has_recovered && it.dead_ends > 0);
+    let unseen = route.filter(|it| {
         let is_unproven = match it.answers.verdict {
             AnswerVerdict::Unobserved | AnswerVerdict::Poor => revision.may_have_served(),
-            // The update has gone back to a release that had not passed either.
+            // The update has left or brought back a release that had not passed either.
             AnswerVerdict::Doubtful => {
-                matches!(revision.outcome, Some(DeployOutcome::Failed | DeployOutcome::RolledBack))
+                (is_paused
+                    || matches!(
+                        revision.outcome,
+                        Some(DeployOutcome::Failed | DeployOutcome::RolledBack)
+                    ))
                     && !it.is_retried
                     && it.answers.baseline == AnswerBaseline::Inherited
             }
@@ -85,7 +100,7 @@ fn followed<'a>(state: &'a State, service: &Service) -> Option<(u64, &'a RouteAn
             && service.spec.effective_update().failure_action != "continue"
     });
     let lost = lost_pages(state, service).filter(|it| it.answers.are_worse());
-    Some((revision.number, lost.or(unseen)?))
+    Some((revision.number, lost.or(regained).or(unseen)?))
 }
 
 fn record(state: &State, service: &Service, route: RouteAnswers) -> Option<Command> {

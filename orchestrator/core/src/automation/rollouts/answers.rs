@@ -50,6 +50,8 @@ struct Window {
     has_outage: bool,
     /// Every request has failed since some time after its start.
     has_new_outage: bool,
+    /// The old tasks answer without errors only because they never ask their lost dependency.
+    hides_outage: bool,
     old_overdue_percent: u64,
     /// Requests that were served around a gap. They show that the service worked, but not how well.
     served: u64,
@@ -109,7 +111,7 @@ impl Updates {
                 let (history, served) =
                     last_requests(state, service, &nodes, stored.baseline, started_at);
                 window.learn(history, served, stored);
-                window.past = window.past.take().map(|it| no_better_than_route(state, service, it));
+                window.inherit_from_route(state, service, now);
                 window.recent = requests_before(&nodes, started_at, RECENT);
             }
             window.measure(state, service, traffic, now);
@@ -197,17 +199,6 @@ fn last_requests(
     // Retries count as errors, but not as requests.
     sum.errors = sum.errors.min(sum.requests);
     (sum, served)
-}
-
-/// A release that has lost its pages has had no errors, and must not look better than its fix.
-fn no_better_than_route(state: &State, service: &Service, past: RequestStats) -> RequestStats {
-    let revision = service.spec.stack().and_then(|it| state.stack(it)?.newest());
-    let witnesses = state.witnesses(service).into_iter().filter_map(|it| state.service(it));
-    let routes = witnesses.filter_map(|it| revision?.terms.routes.get(&it.spec.name));
-    let inherited =
-        routes.map(|it| it.answers).filter(|it| it.baseline == AnswerBaseline::Inherited);
-    let earlier = inherited.map(|it| figures(it.old_requests, it.old_errors));
-    earlier.fold(past, |past, it| if error_rate(&it) > error_rate(&past) { it } else { past })
 }
 
 fn requests_before(nodes: &[&TrafficSteps], until: Timestamp, span: Millis) -> RequestStats {
@@ -340,6 +331,21 @@ impl Window {
         (self.old_overdue_percent, self.past) = (percent, Some(past));
     }
 
+    /// A release that has lost its pages has had no errors, and must not look better than its fix.
+    fn inherit_from_route(&mut self, state: &State, service: &Service, now: Timestamp) {
+        let revision = service.spec.stack().and_then(|it| state.stack(it)?.newest());
+        let witnesses = state.witnesses(service).into_iter().filter_map(|it| state.service(it));
+        let routes =
+            witnesses.filter_map(|it| Some(revision?.terms.routes.get(&it.spec.name)?.answers));
+        for route in routes.filter(|it| it.baseline == AnswerBaseline::Inherited) {
+            let earlier = figures(route.old_requests, route.old_errors);
+            if self.past.as_ref().is_some_and(|it| error_rate(&earlier) > error_rate(it)) {
+                self.past = Some(earlier);
+                self.hides_outage = losses::last_loss(state, service, now).is_some();
+            }
+        }
+    }
+
     fn measure(&mut self, state: &State, service: &Service, traffic: &Traffic, now: Timestamp) {
         let (mut old, mut new) = (RequestStats::default(), Round::default());
         let stored = recorded(service).unwrap_or_default();
@@ -425,6 +431,9 @@ impl Window {
             self.past.clone().unwrap_or_else(|| figures(stored.old_requests, stored.old_errors));
         if self.has_outage && past.errors < past.requests.max(OUTAGE_ERRORS) {
             past = figures(OUTAGE_ERRORS, OUTAGE_ERRORS);
+        }
+        if self.hides_outage {
+            return past;
         }
         // The history is too coarse to show that an outage had just ended.
         let served = self.old.requests.saturating_sub(self.old.errors);

@@ -155,6 +155,8 @@ fn lost_pages_are_one_problem_until_they_are_back() {
     assert_eq!(reports(&world), (1, 1, false));
     visit(&mut world, MISSING, &[(4, 0, 0); 20]);
     assert_eq!(reports(&world), (0, 0, true));
+    visit(&mut world, MISSING, &[MISSING; 10]);
+    assert_eq!(reports(&world), (1, 1, false));
 }
 
 #[test]

@@ -28,11 +28,7 @@ impl DependencyLoss {
         began: Timestamp,
         now: Timestamp,
     ) -> DependencyLoss {
-        let required = transitive(state, service).into_iter().filter(|it| !it.optional);
-        let named = required.filter_map(|it| state.service_named(&it.service)).map(|it| &**it);
-        // Files for Swarm name no dependencies.
-        let possible = state.siblings(service).filter(|_| service.spec.depends_on.is_empty());
-        let last = named.chain(possible).filter_map(|it| lost_at(state, it, now)).max();
+        let last = last_loss(state, service, now);
         DependencyLoss {
             follows_baseline: last
                 .is_some_and(|at| stored.predates_loss || at + BASELINE_LAG >= began),
@@ -48,6 +44,15 @@ impl DependencyLoss {
             && (error_rate(last_old) >= 0.5 || error_rate(new) <= allowed(last_old));
         self.follows_baseline && (error_rate(new) < 0.5 || is_shared)
     }
+}
+
+/// When the last of its dependencies that are down was lost.
+pub(super) fn last_loss(state: &State, service: &Service, now: Timestamp) -> Option<Timestamp> {
+    let required = transitive(state, service).into_iter().filter(|it| !it.optional);
+    let named = required.filter_map(|it| state.service_named(&it.service)).map(|it| &**it);
+    // Files for Swarm name no dependencies.
+    let possible = state.siblings(service).filter(|_| service.spec.depends_on.is_empty());
+    named.chain(possible).filter_map(|it| lost_at(state, it, now)).max()
 }
 
 pub(super) fn is_down(state: &State, service: &Service, now: Timestamp) -> bool {
