@@ -3,6 +3,7 @@
 //! A full name wins over a short one, and a short one over the beginning of an id. Commands that
 //! remove something take no short names: `service rm web || true` must not find another `web`.
 
+use anyhow::Context as _;
 use compose::spec::service_name;
 use http::StatusCode;
 use model::api::Service;
@@ -16,8 +17,8 @@ const SHORT_ID: usize = 12;
 /// The full name for a short one. Any other word is returned as it is.
 ///
 /// # Errors
-/// When several stacks have such a service and `COMPOSE_PROJECT_NAME` chooses none, or the cluster
-/// does not answer.
+/// When several stacks have such a service, or only others than `COMPOSE_PROJECT_NAME`, or the
+/// cluster does not answer.
 pub async fn resolve(client: &Client, name: &str) -> anyhow::Result<String> {
     resolve_among(client, &["service"], name).await
 }
@@ -52,11 +53,18 @@ pub(crate) async fn resolve_among(
     {
         found = full_names(&services, service).iter().map(|it| format!("{it}.{slot}")).collect();
     }
-    if found.len() > 1
-        && let Ok(project) = std::env::var("COMPOSE_PROJECT_NAME")
-        && let Some(own) = found.iter().find(|it| **it == format!("{project}_{name}"))
+    if let Ok(project) = std::env::var("COMPOSE_PROJECT_NAME")
+        && !project.is_empty()
+        && found.iter().any(|it| it != name)
     {
-        return Ok(own.clone());
+        let is_own =
+            |it: &&String| [format!("{project}_{name}"), service_name(&project, name)].contains(it);
+        return found.iter().find(is_own).cloned().with_context(|| {
+            format!(
+                "COMPOSE_PROJECT_NAME is {project}, which has no service {name}; did you mean {}?",
+                found.join(" or ")
+            )
+        });
     }
     anyhow::ensure!(found.len() < 2, "{name} is ambiguous: use {}", found.join(" or "));
     match (found.pop(), refusal) {

@@ -167,4 +167,8 @@ async fn project_name_is_the_default_stack() {
     let shell = [("COMPOSE_PROJECT_NAME", "shop")];
     let done = world.with_input(&["ps", "front-end"], "", &shell).await;
     assert!(done.out.contains("shop_front-end.1"), "{done:?}");
+    world.write("compose.yml", "services: {cache: {image: 'demo/web:1'}}\n");
+    world.ok("deploy prod -d").await;
+    let done = world.with_input(&["restart", "cache"], "", &shell).await;
+    assert!(done.code == 1 && done.err.contains("did you mean prod_cache"), "{done:?}");
 }
