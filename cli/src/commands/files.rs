@@ -228,28 +228,31 @@ fn shown(path: &Path, cwd: &Path) -> String {
 }
 
 /// Windows' drives below WSL, and other foreign file systems, let everybody write everywhere.
-#[cfg(unix)]
+#[cfg(target_os = "linux")]
 fn has_modes(path: &str) -> bool {
-    #[cfg(target_os = "linux")]
-    if let Ok(found) = nix::sys::statfs::statfs(path) {
-        // 9p, FAT, exFAT, NTFS, FUSE, VirtualBox and the two of SMB.
-        const FOREIGN: [u32; 8] = [
-            0x0102_1997,
-            0x4d44,
-            0x2011_bab0,
-            0x7366_746e,
-            0x6573_5546,
-            0x786f_4256,
-            0xff53_4d42,
-            0xfe53_4d42,
-        ];
-        return !u32::try_from(found.filesystem_type().0).is_ok_and(|it| FOREIGN.contains(&it));
-    }
-    // Without the type, the directory above is the only hint.
-    Path::new(path)
-        .parent()
-        .and_then(|it| it.metadata().ok())
-        .is_some_and(|it| std::os::unix::fs::MetadataExt::mode(&it) & 0o002 == 0)
+    // 9p, FAT, exFAT, NTFS, FUSE, VirtualBox and the two of SMB.
+    const FOREIGN: [u32; 8] = [
+        0x0102_1997,
+        0x4d44,
+        0x2011_bab0,
+        0x7366_746e,
+        0x6573_5546,
+        0x786f_4256,
+        0xff53_4d42,
+        0xfe53_4d42,
+    ];
+    let found = nix::sys::statfs::statfs(path).ok();
+    found
+        .and_then(|it| u32::try_from(it.filesystem_type().0).ok())
+        .is_some_and(|it| !FOREIGN.contains(&it))
+}
+
+/// Elsewhere the directory above is the only hint.
+#[cfg(unix)]
+#[cfg(not(target_os = "linux"))]
+fn has_modes(path: &str) -> bool {
+    let parent = Path::new(path).parent().and_then(|it| it.metadata().ok());
+    parent.is_some_and(|it| std::os::unix::fs::MetadataExt::mode(&it) & 0o002 == 0)
 }
 
 /// Reads local files.

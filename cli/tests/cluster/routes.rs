@@ -82,7 +82,7 @@ async fn the_certificate_in_use_is_that_of_the_last_deploy() {
     let pem = |host| transport::web::self_signed(host, Vec::new()).expect("a certificate");
     world.write("site.pem", pem("a.org").split("-----BEGIN PRIVATE").next().expect("a chain"));
     expect(&world, "deploy shop -d", false, &["append the key"]).await;
-    for host in ["a.org", "b.org"] {
+    for host in ["b.org", "a.org"] {
         world.write("site.pem", &pem(host));
         world.ok("deploy shop -d").await;
         expect(&world, "ingress certificates", true, &[host]).await;
@@ -91,6 +91,9 @@ async fn the_certificate_in_use_is_that_of_the_last_deploy() {
         let ingress = world.get("/ingress").await.to_string();
         assert_eq!(ingress.contains("UncertifiedURLs"), host == "b.org", "{ingress}");
     }
+    assert!(!world.ok("ingress certificates").await.contains("b.org"));
+    world.write("site.pem", &pem("b.org"));
+    expect(&world, "deploy shop -d", false, &["a.org would lose its valid certificate"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

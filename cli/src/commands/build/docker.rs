@@ -346,12 +346,18 @@ mod tests {
 
     #[test]
     fn dependencies_are_built_first() {
-        let document = json!({"services": {
-            "app": {"build": {}, "depends_on": {"db": {}}},
-            "base": {"build": {}},
-            "cron": {"build": {}},
-            "db": {"depends_on": {"base": {}}},
-        }});
+        let text = "services: {app: {build: ., depends_on: {db: {condition: service_healthy}}}, \
+                    base: {build: .}, cron: {build: .}, db: {image: x, depends_on: [base]}}";
+        let input = compose::Input {
+            files: vec![compose::InputFile { name: "compose.yml".into(), bytes: text.into() }],
+            project_dir: "/project".into(),
+            environment: BTreeMap::new(),
+            reader: &compose::MemoryReader::default(),
+            stack: "s".into(),
+            profiles: Vec::new(),
+            env_files: Vec::new(),
+        };
+        let document = compose::normalise(&input).expect("valid").document.to_json();
         let order = Vec::from_iter(Builder::all(&document, "s").into_iter().map(|it| it.service));
         assert_eq!(order, ["base", "cron", "app"]);
     }

@@ -122,7 +122,10 @@ fn depths(document: &Value) -> BTreeMap<&str, usize> {
     let mut depths = BTreeMap::new();
     for _ in object(document, "services") {
         let next = BTreeMap::from_iter(object(document, "services").map(|(name, service)| {
-            let below = object(service, "depends_on").filter_map(|it| depths.get(it.0.as_str()));
+            let listed =
+                service["depends_on"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let named = listed.chain(object(service, "depends_on").map(|it| it.0.as_str()));
+            let below = named.filter_map(|it| depths.get(it));
             (name.as_str(), below.max().map_or(0, |it| it + 1))
         }));
         if std::mem::replace(&mut depths, next) == depths {

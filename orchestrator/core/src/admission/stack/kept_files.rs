@@ -9,6 +9,7 @@ use data_encoding::BASE64;
 use model::archive::{Archive, Kind};
 use model::object::StackData;
 use model::spec::{BindSource, BindUse, SecretReference, SecretSpec, ServiceSpec};
+use model::storage::is_content;
 
 use super::copies::{OPT_OUT, secret};
 use super::dry_run::DryRun;
@@ -45,7 +46,9 @@ impl DryRun {
                 .filter_map(|it| Path::new(it).strip_prefix(&source.path).ok());
             let is_absent = |inner: &&Path| {
                 !archive.entries().any(|(name, it)| {
-                    it.kind != Kind::Directory && Path::new(name).starts_with(inner)
+                    it.kind != Kind::Directory
+                        && Path::new(name).starts_with(inner)
+                        && name.rsplit('/').next().is_some_and(is_content)
                 })
             };
             let absent =
