@@ -25,6 +25,7 @@ mod restore;
 mod retention;
 pub(crate) mod rivals;
 mod rsync;
+pub(crate) mod sqlite_journals;
 mod staging;
 mod stamper;
 mod survey;

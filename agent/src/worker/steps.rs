@@ -21,7 +21,7 @@ use crate::engine::resources::{self, KnownTasks};
 use crate::engine::{ContainerState, Docker, EngineError, ImageRequest};
 use crate::volumes::anonymous::{SlotVolumes, set_aside};
 use crate::volumes::first_use::{self, Owners};
-use crate::volumes::{data_directory, rivals};
+use crate::volumes::{data_directory, rivals, sqlite_journals};
 
 /// Why a step did not succeed.
 pub(super) enum StepError {
@@ -116,6 +116,7 @@ async fn act(
             super::data_check::run(tools, orders, mounted).await?;
             super::bind_devices::check(engine, orders, mounted).await?;
             data_directory::check(engine, orders, mounted, container).await?;
+            sqlite_journals::pass_on(engine, mounted, container).await?;
             // The order may have got more of them since its own image was pulled.
             pull_fills(tools, mounted).await?;
             first_use::fill(engine, mounted).await?;
@@ -134,6 +135,7 @@ async fn act(
             // The container has never run, so another can replace it.
             engine.remove(container).await?;
             let created = make(tools, orders, &order).await?;
+            sqlite_journals::pass_on(engine, &order, &created.container.id).await?;
             start(tools, &order, &created.container.id).await
         }
         TaskStep::Hook { container, hook } => {
@@ -170,6 +172,7 @@ async fn act(
                 if order().ok().is_none_or(|it| it.labels.contains_key(DIALECT_LABEL)) {
                     set_aside(&tools.engine, container).await?;
                 }
+                sqlite_journals::keep(engine, order().ok(), container).await?;
                 engine.remove(container).await?;
             }
             tools.files.remove(task).map_err(|e| StepError::Unknown(error_chain(&e)))?;
