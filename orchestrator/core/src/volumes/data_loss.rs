@@ -165,6 +165,32 @@ fn frozen_copies(
     found
 }
 
+/// Whether it has yet to write to the data that it mounts.
+pub(crate) fn has_never_started(state: &State, service: &Service) -> bool {
+    let name = &service.spec.name;
+    let mut claims =
+        state.claiming_slots(name).into_iter().flat_map(|it| state.claims_of(name, it));
+    mounts::of_service(service).values().any(|it| it.writes)
+        && claims.all(|(_, it)| it.since.is_none())
+        && state.tasks_of(service.id).all(|it| !it.has_run())
+}
+
+/// The copies that the slot would go on with, and that only removed services have written to.
+fn inherited_copies(
+    state: &State,
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+) -> Vec<(VolumeName, NodeId)> {
+    let names = volumes::names(service, template, slot, None);
+    let left = names.iter().flat_map(|it| state.volumes_named(it)).filter(|copy| {
+        copy.holds_data()
+            && copy.last_written.is_some()
+            && state.services_mounting(&copy.name).iter().all(|it| !it.1 || it.0.id == service.id)
+    });
+    left.map(|it| (it.name.clone(), it.node)).collect()
+}
+
 /// Fills in the placeholders that are the same for all of the service's tasks.
 fn with_service(text: &str, service: &Service) -> String {
     let value = |word: &str| {
@@ -573,9 +599,11 @@ impl MountChange<'_> {
         };
         let mut written = frozen_copies(state, old, self.mount);
         for slot in slots {
-            written.extend(
-                volumes::written_by(state, old, &own, slot).into_iter().map(|it| (slot, it)),
-            );
+            let mut found = volumes::written_by(state, old, &own, slot);
+            if found.is_empty() && has_never_started(state, old) {
+                found = inherited_copies(state, old, &own, slot);
+            }
+            written.extend(found.into_iter().map(|it| (slot, it)));
         }
         for copy in global::copies(state, old, None) {
             let (slot, node) = (Slot::Node(copy.node), state.node(copy.node).map(AsRef::as_ref));

@@ -34,7 +34,9 @@ impl DryRun {
         };
         let removed = former::of_stack(before, stack);
         let newcomers = Vec::from_iter(request.services.iter().filter(|new| {
-            before.service_named(&new.name).is_none()
+            before
+                .service_named(&new.name)
+                .is_none_or(|it| data_loss::has_never_started(before, it))
                 && removed.iter().all(|it| it.is_settled || it.spec.name != new.name)
         }));
         let revived = Vec::from_iter(removed.iter().map(|it| former::revived(before, it)));

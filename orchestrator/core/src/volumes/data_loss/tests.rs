@@ -323,6 +323,27 @@ fn rename_that_is_pruned_later_counts_as_one() {
 }
 
 #[test]
+fn renamed_service_that_has_not_started_yet_needs_the_data_too() {
+    let pruning = DeployOptions { prune: Prune::Services, ..DeployOptions::default() };
+    let stuck = |line: &str| {
+        let mut spec = spec("store", line);
+        spec["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.hostname==typo"]});
+        spec
+    };
+    for first in [&pruning, &DeployOptions::default()] {
+        let mut world = running(FeatureLevel::LATEST, "app a:/d");
+        deploy(&mut world, &[stuck("app a:/d")], first).expect("renamed");
+        let refusal =
+            deploy(&mut world, &[spec("store", "app b:/d")], &pruning).expect_err("empty");
+        assert!(refusal.contains("store would start without the data in volume a"), "{refusal}");
+        deploy(&mut world, &[spec("store", "app a:/d")], &pruning).expect("the same data");
+    }
+    let (mut world, db) = (running(FeatureLevel::LATEST, "app a:/d"), spec("db", "app a:/d"));
+    deploy(&mut world, &[db.clone(), stuck("app a:/d")], &pruning).expect("a second one");
+    deploy(&mut world, &[db, spec("store", "app b:/d")], &pruning).expect("its own volume");
+}
+
+#[test]
 fn removed_service_leaves_no_secret() {
     let mut new = spec("db", "redis a:/d PASSWORD=hunter2");
     new["TaskTemplate"]["ContainerSpec"]["Args"] =
