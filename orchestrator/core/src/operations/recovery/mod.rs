@@ -293,7 +293,10 @@ fn inherit_backups(state: &State, source: Source<'_>) -> Step<()> {
     let mut found = Vec::new();
     for target in backups::all_targets(state).filter(|it| it.last_success(state).is_none()) {
         let all = snapshots_of(state, &target, source)?.unwrap_or_default();
-        let own = all.iter().filter(|it| it.cluster_id == source.backup.cluster_id);
+        let restored = source.backup.restored.get(&target.replica.to_string()).map(|it| &it.id);
+        let own = all
+            .iter()
+            .filter(|it| it.cluster_id == source.backup.cluster_id || Some(&it.id) == restored);
         let newest = own.filter(|it| target.is_saved_in(state, it)).map(|it| it.time.0).max();
         found.extend(newest.map(|at| (target.replica, at)));
     }
@@ -486,7 +489,7 @@ fn add_strays(found: &mut Survey, state: &State, source: Source<'_>) -> Step<()>
     }
     for target in backups::all_targets(state) {
         let all = snapshots_of(state, &target, source)?.unwrap_or_default();
-        planned.extend(restores::last_snapshot(&all, &target.replica, &backup.cluster_id).cloned());
+        planned.extend(recovery::planned_snapshot(backup, &all, &target.replica).cloned());
     }
     snapshots.planned = planned.iter().collect();
     for Stray { problem, holds } in snapshots.problems(state, backup).into_iter().rev() {

@@ -322,6 +322,19 @@ fn is_left_to_another(
     })
 }
 
+/// The snapshot that [`plan`] restores, or compares the replica's copies with.
+pub(crate) fn planned_snapshot<'a>(
+    backup: &Backup,
+    snapshots: &'a [BackupSnapshot],
+    replica: &Replica,
+) -> Option<&'a BackupSnapshot> {
+    let last = last_snapshot(snapshots, replica, &backup.cluster_id)?;
+    // One that another cluster has made since is neither restored nor declined.
+    let since = backup.restored.get(&replica.to_string()).is_some_and(|it| it.at < last.time.0);
+    let restored = restored_snapshot(backup, snapshots, replica).and_then(Result::ok);
+    restored.filter(|_| since).or(Some(last))
+}
+
 /// The snapshot that the replica had gone back to, if it has made none since.
 fn restored_snapshot<'a>(
     backup: &Backup,

@@ -624,6 +624,24 @@ fn older_snapshot_is_not_restored_while_a_later_cluster_has_a_newer_one() {
 }
 
 #[test]
+fn snapshot_that_the_lost_cluster_had_restored_does_not_hide_that_of_a_later_one() {
+    let mut disaster = Disaster::of(&[]);
+    let at = disaster.saved.created_at.0;
+    disaster.saved.cluster_id = "second".into();
+    let record = model::object::RestoredSnapshot { id: snapshot().id, at, volumes: vec![name()] };
+    disaster.saved.restored.insert("db.1".into(), record);
+    disaster.foreign = Some(BackupSnapshot {
+        id: "newer".into(),
+        cluster_id: "third".into(),
+        time: Moment(at + model::Millis(1)),
+        generations: [(name().0, restored(first(5)))].into(),
+        ..snapshot()
+    });
+    let outcome = disaster.recover();
+    assert!(outcome.as_ref().is_err_and(|it| it.contains("--snapshot newer")), "{outcome:?}");
+}
+
+#[test]
 fn restored_copy_does_not_hide_a_newer_snapshot_in_another_repository() {
     let copies = [("w1", Some(restored(first(5))))];
     let (disaster, old) = (Disaster::recovered(&copies), snapshot());
