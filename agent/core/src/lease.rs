@@ -42,8 +42,7 @@ pub fn request(orders: &Orders, now: Timestamp) -> Option<Renewal> {
 pub fn deadlines(orders: &Orders, renewal: &Renewal) -> Vec<(TaskId, Deadline)> {
     let deadline = |task: &TaskId| {
         let spec = &orders.tasks.get(task)?.spec;
-        let grace = spec.container_spec.as_ref()?.stop_grace_period;
-        let grace = grace.map_or(model::exclusive::DEFAULT_GRACE, Millis::from_nanos);
+        let grace = model::exclusive::stop_grace_period(spec);
         Some((*task, Deadline::new(renewal.sent_at, lease::of(spec)?, grace)))
     };
     renewal.tasks.iter().filter_map(deadline).collect()

@@ -12,6 +12,8 @@ use model::wire::volumes::Comparison;
 
 /// Smaller losses are usual, as in a directory of settings.
 pub(super) const MIN_LOSS: u64 = 32 << 10;
+/// More than the log of a database without keys has, with its manifest and a snapshot.
+const EMPTY_LOG: u64 = 1 << 10;
 /// How long a snapshot stays that was asked for, or is the last of a timeline, whatever follows it.
 const MANUAL_LIFETIME: Millis = Millis::from_secs(7 * 86_400);
 
@@ -43,9 +45,14 @@ pub(super) fn suspicion(
         if had_files && generations.is_some_and(|(now, before)| now.data != before.data) {
             return Some(format!("{name} has other data than it had in snapshot {:.8}", last.id));
         }
-        shrunk(name, size(last, former)?, size(new, name)?)
+        let now = size(new, name)?;
+        if now >= EMPTY_LOG && comparison.compacted.iter().any(|it| it.0 == *name) {
+            return None;
+        }
+        shrunk(name, size(last, former)?, now)
     };
-    new.volumes.keys().find_map(of_volume).or_else(|| shrunk("it", last.bytes, new.bytes))
+    let of_all = || shrunk("it", last.bytes, new.bytes).filter(|_| comparison.compacted.is_empty());
+    new.volumes.keys().find_map(of_volume).or_else(of_all)
 }
 
 /// A snapshot of a single volume records only its total.
@@ -163,6 +170,7 @@ fn by_policy<'a>(all: &[&'a BackupSnapshot], keep: Retention, zone: &TimeZone) -
 mod tests {
     use model::api::Moment;
     use model::object::generation::Generation;
+    use model::storage::VolumeName;
     use model::{Id, Timestamp};
 
     use super::*;
@@ -232,7 +240,7 @@ mod tests {
     }
 
     fn within(max_shrink: u8) -> Comparison {
-        Comparison { max_shrink, restored: None }
+        Comparison { max_shrink, compacted: Vec::new(), restored: None }
     }
 
     /// Each volume has a name, an id of its data, and a size. They are mounted in that order.
@@ -261,6 +269,18 @@ mod tests {
         ] {
             let new = of("new", &[db, ("files", 2, 900_000)]);
             assert_eq!(suspicion(&new, &earlier, &within(50)).is_some(), is_suspect, "{db:?}");
+        }
+    }
+
+    #[test]
+    fn compacted_log_may_shrink_but_hides_no_other_loss() {
+        let earlier = [of("a", &[("log", 1, 9_000_000), ("files", 2, 900_000)])];
+        let comparison = Comparison { compacted: vec![VolumeName("log".into())], ..within(50) };
+        for (log, files, is_suspect) in
+            [(5_000, 900_000, false), (300, 900_000, true), (9_000_000, 5_000, true)]
+        {
+            let new = of("a", &[("log", 1, log), ("files", 2, files)]);
+            assert_eq!(suspicion(&new, &earlier, &comparison).is_some(), is_suspect, "{log}");
         }
     }
 
@@ -322,8 +342,8 @@ mod tests {
     #[test]
     fn own_cluster_and_restored_snapshot_come_before_the_newest() {
         let all = [of("own", &[("db", 1, 9)]), of("staging", &[("db", 2, 9)])];
-        let restored = Comparison { max_shrink: 50, restored: Some("staging".into()) };
-        let gone = Comparison { max_shrink: 50, restored: Some("gone".into()) };
+        let restored = Comparison { restored: Some("staging".into()), ..within(50) };
+        let gone = Comparison { restored: Some("gone".into()), ..within(50) };
         for (data, comparison, is_suspect) in [
             (2, &gone, true),
             (1, &within(50), false),

@@ -16,7 +16,6 @@ const KEEP: [&str; 4] = ["keep_last", "keep_daily", "keep_weekly", "keep_monthly
 /// The keys that say which backups count as good.
 pub(crate) const CHECKS: [&str; 3] = ["verify", "verify_every", "max_shrink"];
 const VERIFY_EVERY: Millis = Millis::from_secs(30 * 86_400);
-const MAX_SHRINK: u8 = 50;
 
 /// The backups of a service.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,8 +31,8 @@ pub struct BackupPolicy {
     pub verify: Option<String>,
     /// `None` if backups are verified only on request.
     pub verify_every: Option<Millis>,
-    /// By how many percent a backup may be smaller than the last good one.
-    pub max_shrink: u8,
+    /// By how many percent a backup may be smaller than the last good one, if the user says.
+    pub max_shrink: Option<u8>,
 }
 
 /// What makes a backup consistent.
@@ -127,7 +126,7 @@ impl BackupPolicy {
             timeout: timeout.unwrap_or(Millis::from_secs(hours * 3_600)),
             verify,
             verify_every: Some(verify_every.unwrap_or(VERIFY_EVERY)).filter(|it| it.0 > 0),
-            max_shrink: max_shrink.unwrap_or(MAX_SHRINK),
+            max_shrink,
         })
     }
 }

@@ -23,7 +23,7 @@ use crate::spec::{ContainerSpec, Mount, TaskSpec};
 use crate::storage::{VolumeName, data_path};
 
 /// Docker's default time between the stop signal and the kill.
-pub const DEFAULT_GRACE: Millis = Millis::from_secs(10);
+const DEFAULT_GRACE: Millis = Millis::from_secs(10);
 /// The default for a server that loses its last writes if it is killed while it saves them.
 const SAVING_GRACE: Millis = Millis::from_secs(60);
 
@@ -182,6 +182,13 @@ pub fn database_files(task: &TaskSpec, mount: &Mount) -> Vec<PathBuf> {
 pub fn saves_on_exit(task: &TaskSpec) -> bool {
     let saves = |it| matches!(redis_file(it), Some(RedisFile::Snapshot(_))) && has_save_points(it);
     task.container_spec.as_ref().is_some_and(saves) && exclusive_mounts(task).next().is_some()
+}
+
+/// Whether Redis has its append-only file at that mount point. It compacts one that has doubled.
+#[must_use]
+pub fn is_compacted(task: &TaskSpec, target: &str) -> bool {
+    matches!(task.container_spec.as_ref().and_then(redis_file), Some(RedisFile::AppendOnly(_)))
+        && exclusive_mounts(task).any(|it| it.target == target)
 }
 
 /// The time between the stop signal and the kill.

@@ -139,6 +139,9 @@ pub enum VolumeJob {
 pub struct Comparison {
     /// In percent.
     pub max_shrink: u8,
+    /// Volumes with a log that its server compacts, so that only their being emptied counts.
+    #[serde(default)]
+    pub compacted: Vec<VolumeName>,
     /// The snapshot that takes its place, because the service has gone back to it.
     pub restored: Option<String>,
 }

@@ -13,6 +13,7 @@ use super::{describe, ports, tunnels};
 use crate::State;
 use crate::port_check::{self, evidence};
 use crate::progress::{created_directories, judge, warnings};
+use crate::volumes::unclean_stops;
 
 /// The most failures reported.
 const MAX_FAILURES: usize = 5;
@@ -104,6 +105,7 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         warnings: [
             warnings(state, service),
             if is_of_last_deploy { created_directories(state, service) } else { Vec::new() },
+            unclean_stops::warnings(state, service, now),
             tunnels::between_tasks(state, service),
             ports::unchecked(state, service),
             Vec::from_iter(surplus),

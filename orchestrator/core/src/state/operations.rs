@@ -271,7 +271,10 @@ impl Transaction<'_> {
             ) {
                 self.put_task(task);
             }
-            let users = new.spec.volumes.iter().flat_map(|name| self.state.services_mounting(name));
+            let users = self
+                .state
+                .held_names(&new.spec)
+                .flat_map(|name| self.state.services_mounting(name));
             for service in Vec::from_iter(users.map(|(it, _)| Service::clone(it))) {
                 self.put_service(service);
             }

@@ -123,7 +123,7 @@ impl BackupTarget<'_> {
     /// Whether its dumps have to bring back the files of the volume.
     pub(crate) fn is_compared(&self) -> bool {
         self.dumps()
-            && self.policy.max_shrink < 100
+            && self.policy.max_shrink != Some(100)
             && self.policy.mounts.iter().all(|it| may_have_other_files(self.service.task(), it))
     }
 

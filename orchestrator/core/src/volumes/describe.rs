@@ -7,7 +7,7 @@ use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
 use super::backups::restore_advice;
-use super::{generations, has_vanished, location, mounts};
+use super::{Policy, generations, has_vanished, location, mounts};
 use crate::State;
 use crate::english::few;
 use crate::released::{level2, task_volumes};
@@ -152,7 +152,10 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
         }
         None => {}
     }
-    text.extend(worst.filter(|it| !is_ready(it.node)).map(|it| old_copy_advice(state, it)));
+    if let Some(lost) = worst.filter(|it| !is_ready(it.node)) {
+        text.extend(inner_copy_advice(state, lost));
+        text.push_str(&old_copy_advice(state, lost));
+    }
     if let Some(volume) = worst.filter(is_own).or(copies.iter().find(is_own).filter(|_| is_split)) {
         let is_common = volume.writers().any(|it| it.service != *service);
         let scope = if is_common { " for all services that use it" } else { "" };
@@ -210,10 +213,50 @@ pub fn conflicts(state: &State, service: &Service) -> Vec<(String, String)> {
     let own = copies
         .filter(|it| it.writers().any(|claim| claim.in_use && claim.owner == Some(service.id)));
     let describe = |it: &Volume| {
-        let (text, remedy) = conflict(state, it).filter(|_| it.is_intact())?;
+        let found = conflict(state, it).or_else(|| apart_from_parent(state, service, it));
+        let (text, remedy) = found.filter(|_| it.is_intact())?;
         Some((format!("{}: {text}. It runs on {}.", service.spec.name, it.hostname), remedy))
     };
     own.filter_map(|it| describe(it)).collect()
+}
+
+/// A directory whose stack writes to one around it only on another node, although it could run there.
+fn apart_from_parent(state: &State, service: &Service, own: &Volume) -> Option<(String, String)> {
+    let stack =
+        service.spec.stack().filter(|_| Policy::of(&service.spec.labels) == Some(Policy::Stay))?;
+    let is_of_stack = |it: &&Volume| {
+        let mut writers = it.writers().filter_map(|it| state.service_named(&it.service));
+        it.name != own.name && writers.any(|it| it.spec.stack() == Some(stack))
+    };
+    let around = Vec::from_iter(location::written_around(state, &own.name).filter(is_of_stack));
+    let outer = around.first().filter(|_| around.iter().all(|it| it.node != own.node))?;
+    location::requirements_of(state, service)?.selects(state.node(outer.node)?).then(|| {
+        (
+            format!("{} is not a part of {}, which is on {}", own.name, outer.name, outer.hostname),
+            format!(
+                "To bring them together: {}. If they are meant to be apart, give {} a constraint.",
+                move_command(state, own, outer.node),
+                service.spec.name
+            ),
+        )
+    })
+}
+
+/// A sentence to append if a lost directory has come back as a part of the one around it.
+fn inner_copy_advice(state: &State, lost: &Volume) -> Option<String> {
+    location::written_around(state, &lost.name).find_map(|outer| {
+        let copy = state.volume(&lost.name, outer.node).filter(|it| it.is_spare())?;
+        (outer.name != lost.name && state.is_installed(outer) && copy.claims.is_empty()).then(
+            || {
+                format!(
+                    " {} has an earlier copy of it, which came with {}. To go on with that: {}.",
+                    outer.hostname,
+                    outer.name,
+                    generations::use_command(state, copy)
+                )
+            },
+        )
+    })
 }
 
 /// The way back to the copy that a restore has replaced, while nothing has run on the restored one.
@@ -239,8 +282,12 @@ fn old_copy_advice(state: &State, lost: &Volume) -> String {
     let old =
         state.volumes_named(&lost.name).filter(|it| it.superseded).max_by_key(|it| it.last_written);
     String::from_iter(old.map(|it| {
-        let until =
-            it.last_written.map(|at| format!(" of {}", model::api::Moment(at).for_people()));
+        // A recovery dates the copies that the lost cluster was using with its own time.
+        let is_dated = it.generation.as_ref().is_none_or(|it| state.is_written_here(it));
+        let until = it
+            .last_written
+            .filter(|_| is_dated)
+            .map(|at| format!(" of {}", model::api::Moment(at).for_people()));
         format!(
             " To go back to its old copy{}: {}.",
             until.unwrap_or_default(),

@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use model::NodeId;
 use model::object::{
-    Operation, OperationPhase, OperationSpec, Service, Slot, Task, Template, TemplateVersion,
-    Volume, VolumeContent,
+    Operation, OperationKind, OperationPhase, OperationSpec, Service, Slot, Task, Template,
+    TemplateVersion, Volume, VolumeContent,
 };
 use model::reason::Reason;
+use model::storage::VolumeName;
 
 use crate::State;
 use crate::node_filter::TaskRequirements;
-use crate::volumes::{self, mounts};
+use crate::released::level3;
+use crate::volumes::mounts::{self, DataMount};
+use crate::volumes::{self, location};
 
 impl State {
     fn holds(&self) -> impl Iterator<Item = &Arc<Operation>> {
@@ -27,8 +30,34 @@ impl State {
 
     fn is_user(&self, task: &Task, spec: &OperationSpec) -> bool {
         !task.status.state.is_terminal()
-            && spec.nodes().any(|node| task.node == Some(node))
-            && mounts::of_task(self, task).iter().any(|it| spec.volumes.contains(&it.name))
+            && task.node.is_some_and(|node| {
+                spec.nodes().any(|it| it == node)
+                    && mounts::of_task(self, task).iter().any(|it| self.covers(spec, node, it))
+            })
+    }
+
+    /// Whether the operation holds what is mounted on one of its nodes.
+    fn covers(&self, spec: &OperationSpec, node: NodeId, mount: &DataMount) -> bool {
+        spec.volumes.contains(&mount.name)
+            || mount.writes
+                && node == spec.node
+                && self.replaced_inside(spec).any(|it| mount.name.contains(it))
+    }
+
+    /// The directories that a restore replaces below the writers of those around them.
+    fn replaced_inside<'a>(&self, spec: &'a OperationSpec) -> impl Iterator<Item = &'a VolumeName> {
+        let is_restore = matches!(spec.kind, OperationKind::Restore { rehearsal: None, .. })
+            && !level3::omits_generations(self);
+        spec.volumes.iter().filter(move |it| is_restore && it.is_directory())
+    }
+
+    /// The operation's volumes, and the directories around them whose writers it stops too.
+    pub(crate) fn held_names<'a>(
+        &'a self,
+        spec: &'a OperationSpec,
+    ) -> impl Iterator<Item = &'a VolumeName> {
+        let around = self.replaced_inside(spec).flat_map(|it| location::written_around(self, it));
+        spec.volumes.iter().chain(around.filter(|it| it.node == spec.node).map(|it| &it.name))
     }
 
     /// A task that may still write to the data. Those of a lost source do not count if nothing is
@@ -72,7 +101,7 @@ impl State {
         service.task().mounts().next().is_some()
             && self
                 .holds()
-                .flat_map(|it| &it.spec.volumes)
+                .flat_map(|it| self.held_names(&it.spec))
                 .any(|name| self.services_mounting(name).iter().any(|it| it.0.id == service.id))
     }
 
@@ -95,6 +124,11 @@ impl State {
                 .iter()
                 .chain(own.map(|(copy, _)| &copy.name))
                 .any(|name| it.spec.volumes.contains(name))
+                || claims.iter().any(|(copy, claim)| {
+                    claim.writes
+                        && copy.node == it.spec.node
+                        && self.replaced_inside(&it.spec).any(|it| copy.name.contains(it))
+                })
         });
         hold.map(|it| Reason::VolumeOperation { number: it.number })
     }
@@ -108,12 +142,13 @@ impl State {
         node: NodeId,
     ) -> Option<Reason> {
         template.task.mounts().next()?;
-        let names = volumes::names(service, template, slot, self.node(node).map(AsRef::as_ref));
-        let own = names.into_iter().find_map(|name| {
+        let all = mounts::of(service, template, slot, self.node(node).map(AsRef::as_ref));
+        let own = all.into_iter().find_map(|mount| {
             let mut holds = self.holds().filter(|it| it.spec.nodes().any(|held| held == node));
-            if let Some(hold) = holds.find(|it| it.spec.volumes.contains(&name)) {
+            if let Some(hold) = holds.find(|it| self.covers(&it.spec, node, &mount)) {
                 return Some(Reason::VolumeOperation { number: hold.number });
             }
+            let name = mount.name;
             self.volume(&name, node)?.superseded.then_some(Reason::SupersededVolume { name })
         });
         own.or_else(|| super::global::obstacle(self, service, node))

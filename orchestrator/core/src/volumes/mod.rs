@@ -31,6 +31,7 @@ pub mod restores;
 pub(crate) mod shared_writers;
 pub(crate) mod slots;
 pub(crate) mod stack_data;
+pub(crate) mod unclean_stops;
 
 use std::sync::Arc;
 

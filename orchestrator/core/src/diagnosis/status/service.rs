@@ -159,7 +159,8 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         found.iter().all(|it| it.remedy != *remedy || it.severity != Critical)
     });
     found.extend(vanished.into_iter().map(|(summary, remedy)| problem(Critical, summary, remedy)));
-    let warnings = warnings(state, service).into_iter().take(3);
+    let killed = volumes::unclean_stops::warnings(state, service, now);
+    let warnings = killed.into_iter().chain(warnings(state, service)).take(3);
     found.extend(warnings.map(|text| problem(Warning, format!("{name}: {text}."), "")));
     found
 }

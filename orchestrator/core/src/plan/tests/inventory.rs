@@ -20,7 +20,7 @@ const ON_W1: &[Found] = &[("w1", "data", Data)];
 /// A host, and the name and content of something on it.
 pub(crate) type Found = (&'static str, &'static str, VolumeContent);
 
-pub(super) fn cluster() -> TestCluster {
+pub(crate) fn cluster() -> TestCluster {
     let mut world = TestCluster::with_workers(2);
     scan(&mut world, &[]);
     world
@@ -54,7 +54,7 @@ pub(crate) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     assert_eq!(world.state.inventory_changes(node, &inventory), None, "written once");
 }
 
-pub(super) fn scan(world: &mut TestCluster, found: &[Found]) {
+pub(crate) fn scan(world: &mut TestCluster, found: &[Found]) {
     for host in HOSTS {
         report(world, host, found);
     }
@@ -65,7 +65,7 @@ pub(super) fn volume(read_only: bool) -> Value {
     json!({"Type": "volume", "Source": "data", "Target": "/d", "ReadOnly": read_only})
 }
 
-pub(super) fn directory() -> Value {
+pub(crate) fn directory() -> Value {
     json!({"Type": "bind", "Source": "/shop", "Target": "/d", "BindOptions": {"CreateMountpoint": true}})
 }
 

@@ -378,3 +378,28 @@ fn deploy_starts_a_plain_server_that_has_ended_but_no_script() {
         assert_eq!(world.running("s_app").is_empty(), ports == json!([]));
     }
 }
+
+#[test]
+fn status_names_a_directory_that_is_apart_from_its_parent_for_no_reason() {
+    for (host, pinned, is_named) in
+        [("w2", None, true), ("w2", Some("w2"), false), ("w1", None, false)]
+    {
+        let mut world = cluster();
+        let outer = spec("s_app", &["/shop"], Some("w1"));
+        deploy(&mut world, &[outer, spec("s_worker", &["/shop/up"], Some(host))]);
+        scan(&mut world, &[]);
+        scan(&mut world, &[("w1", "/shop", Data), (host, "/shop/up", Data)]);
+        world.update("s_worker", |it| {
+            let wanted = spec("s_worker", &[], pinned)["TaskTemplate"]["Placement"].take();
+            it.task_template.placement = serde_json::from_value(wanted).expect("a placement");
+        });
+        scan(&mut world, &[("w1", "/shop", Data), (host, "/shop/up", Data)]);
+        let worker = world.state.service_named("s_worker").expect("a service");
+        let found = crate::volumes::conflicts(&world.state, worker);
+        assert_eq!(
+            found.iter().any(|it| it.1.contains("move /shop/up w1`")),
+            is_named,
+            "{found:?}"
+        );
+    }
+}

@@ -1,12 +1,10 @@
-//! Which backups count as good, how they share a repository, and which snapshot a restore takes.
+//! Which backups count as good, and how they share a repository.
 
-use model::api::{BackupSnapshot, Moment, VolumeRestoreRequest};
+use model::api::{BackupSnapshot, Moment};
 use model::object::OperationPhase::{
     self, Checking, Completing, Done, Dumping, Failed, Queued, Verifying,
 };
-use model::object::{
-    BackupOptions, Operation, OperationKind, OperationOutcome, OperationSpec, SnapshotState,
-};
+use model::object::{BackupOptions, Operation, OperationKind, OperationOutcome, SnapshotState};
 use model::wire::volumes::{JobStatus, VolumeJob};
 use model::{Millis, Timestamp};
 use serde_json::json;
@@ -16,7 +14,7 @@ use super::{describe, jobs, schedule};
 use crate::command::{Command, ServiceStep, StepAction, StepResult, VolumeChange};
 use crate::operations::{Answer, Facts, Pending, transfer};
 use crate::test_kit::{SECOND, TestCluster};
-use crate::volumes::{requests, restores};
+use crate::volumes::{requests, restores, unclean_stops};
 
 const DAY: u64 = 24 * HOUR.0;
 
@@ -201,88 +199,6 @@ fn of_two_dumps_that_end_at_once_one_gets_the_repository() {
     assert_eq!(applied, [true, false]);
     world.advance(Millis(DAY));
     assert_eq!(finish(&mut world, 2, 1), Dumping, "waiting has no time limit");
-}
-
-/// Each word has an id, a cluster and a state. The first is the oldest.
-fn snapshots(words: &str) -> Vec<BackupSnapshot> {
-    let all = words.split(' ').zip(0..).map(|(word, time)| BackupSnapshot {
-        id: word[..1].to_owned(),
-        cluster_id: word[1..2].to_owned(),
-        state: if word.ends_with('!') { SnapshotState::Suspect } else { SnapshotState::Uploaded },
-        subject: "db.1".to_owned(),
-        time: Moment(Timestamp(time * SECOND.0)),
-        ..BackupSnapshot::default()
-    });
-    all.collect()
-}
-
-#[test]
-fn restore_takes_the_newest_snapshot_only_if_that_is_the_plain_choice() {
-    for (words, id, expected) in [
-        ("1A 2A 3B", "", Ok("2")),
-        ("1A 2A! 3A", "", Ok("3")),
-        ("1B 2B", "", Ok("2")),
-        ("1A 2A!", "2", Ok("2")),
-        ("1B 2C", "latest", Ok("2")),
-        ("1A 2A! 3A!", "", Err(["1", "3"])),
-        ("1A 2A!", "latest", Err(["1", "2"])),
-        ("1B 2C", "", Err(["2", "1"])),
-    ] {
-        let all = snapshots(words);
-        match (restores::choose_snapshot(&all, "db.1", id, "A"), expected) {
-            (Ok(chosen), Ok(id)) => assert_eq!(chosen.id, id),
-            (Err(refusal), Err(ids)) => {
-                let text = refusal.to_string();
-                let offered = text.split("--snapshot ").skip(1).map(|it| &it[..1]);
-                assert_eq!(Vec::from_iter(offered), ids, "{text}");
-            }
-            (found, _) => panic!("{words}: {found:?}"),
-        }
-    }
-    let refusal = restores::choose_snapshot(&snapshots("1A"), "new.1", "1", "A").map(drop);
-    assert!(refusal.is_err_and(|it| it.to_string().contains("--from db.1")));
-}
-
-/// What a restore of volumes with these mount points fills, or its refusal.
-fn restored(saved: &[(&str, &str)], has_target: bool, request: &VolumeRestoreRequest) -> String {
-    let world = cluster();
-    let mount_points = saved.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
-    let volumes = saved.iter().map(|it| (it.0.to_owned(), String::new())).collect();
-    let snapshot =
-        BackupSnapshot { subject: "old.1".into(), volumes, mount_points, ..Default::default() };
-    let targets = requests::targets(&world.state, "db").expect("a target");
-    let target = targets.first().filter(|_| has_target);
-    let names = |it: OperationSpec| {
-        let all = jobs::destinations(&it).into_iter();
-        Vec::from_iter(all.map(|(from, to)| format!("{}>{}", from.0, to.0))).join(" ")
-    };
-    let spec = restores::to_restore(&world.state, target, "vault", &snapshot, request);
-    spec.map_or_else(|it| it.to_string(), names)
-}
-
-#[test]
-fn restore_fills_the_volumes_at_the_same_mount_points_or_nothing() {
-    let from = VolumeRestoreRequest { from: "old".into(), ..Default::default() };
-    let named = |name: &str| VolumeRestoreRequest { name: name.into(), ..Default::default() };
-    for (saved, request, expected) in [
-        (&[("a", "/wal"), ("b", "/data")][..], &from, "b>data a>wal"),
-        (&[("a", "/wal"), ("b", "/elsewhere")], &from, "nothing up at /elsewhere"),
-        (&[("/a", "/wal"), ("/a/b", "/data")], &from, "nested otherwise"),
-        (&[("wal", "/wal"), ("b", "/data")], &named("db"), "add --from db.1"),
-        (&[("a", "/elsewhere")], &named("db"), "mounts none"),
-        (&[("wal", "/wal"), ("data", "/data")], &named("db"), "data>data wal>wal"),
-        (&[("wal", "/wal"), ("data", "/data")], &named("wal"), "also replace data"),
-    ] {
-        let found = restored(saved, true, request);
-        assert!(found.contains(expected), "{saved:?}: {found}");
-    }
-}
-
-#[test]
-fn snapshot_of_a_removed_service_fills_only_new_volumes() {
-    assert!(restored(&[("a", "/a")], false, &Default::default()).contains("--into VOLUME"));
-    let into = VolumeRestoreRequest { rehearsal: Some("new".into()), ..Default::default() };
-    assert_eq!(restored(&[("a", "/a")], false, &into), "a>new");
 }
 
 fn job_at(world: &mut TestCluster, phase: OperationPhase) -> VolumeJob {
@@ -489,6 +405,30 @@ fn operations_stop_and_take_along_the_users_of_inner_directories() {
 }
 
 #[test]
+fn only_the_volume_of_an_append_only_file_may_shrink_and_only_by_default() {
+    for (limit, expected) in [(None, json!(["data"])), (Some("50%"), json!([]))] {
+        let mut world = cluster();
+        world.update("db", |spec| {
+            spec.labels.extend(limit.map(|it| ("swarmctl.backup.max_shrink".into(), it.into())));
+            spec.labels.insert(model::spec::ACCEPT_DATA_LOSS_LABEL.into(), "data".into());
+            let container = spec.task_template.container_spec.as_mut().expect("a container");
+            container.args = ["redis-server", "--appendonly", "yes"].map(String::from).into();
+        });
+        world.advance(Millis::from_secs(30));
+        begin(&mut world, backup);
+        let keys = jobs::Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) };
+        let mut operation = last(&world);
+        operation.step.phase = Completing;
+        let Ok(VolumeJob::Complete { comparison: Some(it), .. }) =
+            jobs::build(&world.state, &operation, keys)
+        else {
+            panic!("another job")
+        };
+        assert_eq!((it.max_shrink, json!(it.compacted)), (50, expected));
+    }
+}
+
+#[test]
 fn request_joins_only_a_backup_that_has_not_begun() {
     let mut world = cluster();
     for _ in 0..2 {
@@ -498,43 +438,6 @@ fn request_joins_only_a_backup_that_has_not_begun() {
     run_until(&mut world, Verifying);
     begin(&mut world, backup);
     assert_eq!(finish(&mut world, 2, 1), Queued);
-}
-
-#[test]
-fn restore_of_a_service_spares_the_subpath_of_another() {
-    let mut world = cluster();
-    for name in ["db", "reader"] {
-        world.update(name, |spec| {
-            spec.labels.insert(model::spec::ACCEPT_DATA_LOSS_LABEL.into(), "wal".into());
-            let container = spec.task_template.container_spec.as_mut().expect("a container");
-            let mount = container.mounts.last_mut().expect("wal");
-            mount.volume_options.get_or_insert_default().subpath = name.into();
-        });
-    }
-    let volumes = [("wal".to_owned(), String::new())].into();
-    let snapshot = BackupSnapshot { volumes, ..Default::default() };
-    let targets = requests::targets(&world.state, "db").expect("a target");
-    let [of_service, of_volume] = ["db", "wal"].map(|name| {
-        let request = VolumeRestoreRequest { name: name.into(), ..Default::default() };
-        restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request)
-    });
-    assert!(of_service.is_err_and(|it| it.to_string().contains("what reader keeps")));
-    of_volume.expect("all of it was asked for");
-}
-
-#[test]
-fn restore_must_fill_the_directory_in_which_the_database_looks() {
-    let mut world = cluster();
-    begin(&mut world, |it| restore(it, &["data", "wal"]));
-    world.update("db", |spec| {
-        let container = spec.task_template.container_spec.as_mut().expect("a container");
-        container.env = vec!["PGDATA=/data/pg".into()];
-    });
-    let keys = jobs::Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) };
-    let Ok(VolumeJob::Fetch(job)) = jobs::build(&world.state, &last(&world), keys) else {
-        panic!("another job")
-    };
-    assert_eq!(json!(job.database_files), json!({"data": ["pg"]}));
 }
 
 #[test]
@@ -672,6 +575,9 @@ fn stop_backup_is_suspect_if_it_has_killed_a_server_that_saves_on_exit() {
         let job = jobs::build(&world.state, &last(&world), keys).expect("a job");
         let VolumeJob::Complete { outcome, .. } = job else { panic!("another job") };
         assert_eq!(outcome.state.is_good(), is_good, "{command}");
+        let db = world.state.service_named("db").expect("db");
+        let warns = |now| !unclean_stops::warnings(&world.state, db, now).is_empty();
+        assert_eq!([world.now, world.now + HOUR].map(warns), [!is_good, false], "{command}");
     }
 }
 

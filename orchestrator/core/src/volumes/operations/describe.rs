@@ -111,9 +111,12 @@ pub(crate) fn stopped_services<'a>(
     spec: &OperationSpec,
 ) -> Vec<&'a Arc<Service>> {
     let stopped =
-        spec.volumes.iter().filter(|_| spec.kind.phases().contains(&OperationPhase::Stopping));
+        state.held_names(spec).filter(|_| spec.kind.phases().contains(&OperationPhase::Stopping));
     let copies = stopped.flat_map(|name| spec.nodes().filter_map(|node| state.volume(name, node)));
-    let names = BTreeSet::from_iter(copies.flat_map(|it| &it.claims).map(|it| &it.service));
+    let claims = copies.flat_map(|copy| {
+        copy.claims.iter().filter(|it| it.writes || spec.volumes.contains(&copy.name))
+    });
+    let names = BTreeSet::from_iter(claims.map(|it| &it.service));
     let users = names.into_iter().filter_map(|it| state.service_named(it));
     // One that shares a restored volume, and has lost another too, needs a restore of its own.
     let lacks_more = |it: &Service| {

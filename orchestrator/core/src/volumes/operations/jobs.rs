@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::automation::{BackupMode, BackupPolicy, Retention};
-use model::exclusive::{RedisFile, database_files, redis_file, saves_on_exit};
+use model::exclusive::{database_files, is_compacted};
 use model::object::OperationPhase::{
     Checking, Completing, Dumping, Installing, Syncing, Verifying,
 };
@@ -21,12 +21,12 @@ use model::{Millis, NodeId, TaskState};
 
 use super::{is_ready, obstacles};
 use crate::released::level3;
-use crate::volumes::{backups, mounts};
+use crate::volumes::{backups, mounts, unclean_stops};
 use crate::{State, placeholders};
 
 const CHANGED: &str = "its x-backup was changed meanwhile";
-const KILLED: &str = "the server was killed before it had saved its memory; let it get the stop \
-    signal (`exec` it in a shell), raise `stop_grace_period`, or use `mode: dump`";
+/// In percent.
+const MAX_SHRINK: u8 = 50;
 const DAY: Millis = Millis::from_secs(86_400);
 /// A backup's own limit may be short, to bound its service's pause. A verification reads all data.
 const MIN_VERIFY_TIMEOUT: Millis = Millis::from_secs(12 * 3_600);
@@ -174,11 +174,18 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
         }
         (OperationKind::Backup { replica, stops, .. }, Completing) => {
             let (service, policy) = policy(state, replica)?;
-            let is_judged = *stops && checks_loss && outcome.state.is_good();
-            let outcome = if is_judged && was_killed_unsaved(state, service, replica) {
+            let is_judged = *stops
+                && checks_loss
+                && outcome.state.is_good()
+                && !level3::has_loose_backups(state);
+            let killed = unclean_stops::last(state, service, Slot::Replica(replica.slot));
+            let outcome = if is_judged && killed.is_some() {
                 OperationOutcome {
                     state: SnapshotState::Suspect,
-                    reason: KILLED.to_owned(),
+                    reason: format!(
+                        "the server was killed before it had saved its memory; use `mode: dump`, {}",
+                        unclean_stops::REMEDY
+                    ),
                     ..outcome
                 }
             } else {
@@ -193,12 +200,9 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                     let record =
                         target(state, &spec.kind).and_then(|it| it.data_record(state)).or(record);
                     let restored = record.and_then(|it| Some(it.restored.as_ref()?.id.clone()));
-                    // Redis compacts its append-only file whenever that has doubled.
-                    let file = service.task().container_spec.as_ref().and_then(redis_file);
-                    let compacts = matches!(file, Some(RedisFile::AppendOnly(_)))
-                        && !matches!(policy.mode, BackupMode::Dump { .. });
                     Comparison {
-                        max_shrink: if compacts { 100 } else { policy.max_shrink },
+                        max_shrink: policy.max_shrink.unwrap_or(MAX_SHRINK),
+                        compacted: compacted(state, &spec.kind).unwrap_or_default(),
                         restored,
                     }
                 }),
@@ -267,17 +271,6 @@ fn saved_subjects(state: &State, repository: &str) -> Vec<String> {
             BackupSubject::Check => None,
         });
     subjects.collect()
-}
-
-/// Whether the task that was stopped for the backup has lost the writes since its last save.
-fn was_killed_unsaved(state: &State, service: &Service, of: &Replica) -> bool {
-    let tasks = state.tasks_in(service.id, Slot::Replica(of.slot));
-    let ended =
-        tasks.filter(|it| it.status.state.is_terminal() && it.status.running_since.is_some());
-    let container = ended.last().and_then(|it| it.status.container.as_ref());
-    !level3::has_loose_backups(state)
-        && saves_on_exit(service.task())
-        && container.and_then(|it| it.exit_code).is_some_and(|code| code != 0)
 }
 
 /// The names under which a restore must find no content. A recovery replaces only old copies.
@@ -367,6 +360,14 @@ fn target<'a>(state: &'a State, kind: &OperationKind) -> Option<backups::BackupT
     };
     let targets = backups::targets(state, state.service_named(&replica.service)?);
     targets.into_iter().find(|it| it.replica == *replica)
+}
+
+/// The saved volumes that shrink by themselves, unless the user has set a limit for them.
+fn compacted(state: &State, kind: &OperationKind) -> Option<Vec<VolumeName>> {
+    let target = target(state, kind).filter(|it| !it.dumps() && it.policy.max_shrink.is_none())?;
+    let mut all = target.mount_points(state);
+    all.retain(|_, point| is_compacted(target.service.task(), point));
+    Some(all.into_keys().collect())
 }
 
 fn expected_files(state: &State, kind: &OperationKind, of: &Replica) -> DatabaseFiles {

@@ -10,6 +10,8 @@ pub mod blockers;
 pub mod describe;
 pub mod jobs;
 pub(crate) mod obstacles;
+#[cfg(test)]
+mod restore_tests;
 pub mod schedule;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,0 +1,205 @@
+//! Which snapshot a restore takes, what it fills, and whom it stops.
+
+use model::api::{BackupSnapshot, Moment, VolumeRestoreRequest};
+use model::object::OperationPhase::{Done, Installing};
+use model::object::{OperationSpec, SnapshotState};
+use model::wire::volumes::VolumeJob;
+use model::{Millis, Timestamp};
+use serde_json::json;
+
+use super::tests::{begin, cluster, last, restore, run_until};
+use super::{describe, jobs};
+use crate::command::VolumeChange;
+use crate::test_kit::{SECOND, TestCluster};
+use crate::volumes::{requests, restores};
+
+/// Each word has an id, a cluster and a state. The first is the oldest.
+fn snapshots(words: &str) -> Vec<BackupSnapshot> {
+    let all = words.split(' ').zip(0..).map(|(word, time)| BackupSnapshot {
+        id: word[..1].to_owned(),
+        cluster_id: word[1..2].to_owned(),
+        state: if word.ends_with('!') { SnapshotState::Suspect } else { SnapshotState::Uploaded },
+        subject: "db.1".to_owned(),
+        time: Moment(Timestamp(time * SECOND.0)),
+        ..BackupSnapshot::default()
+    });
+    all.collect()
+}
+
+#[test]
+fn restore_takes_the_newest_snapshot_only_if_that_is_the_plain_choice() {
+    for (words, id, expected) in [
+        ("1A 2A 3B", "", Ok("2")),
+        ("1A 2A! 3A", "", Ok("3")),
+        ("1B 2B", "", Ok("2")),
+        ("1A 2A!", "2", Ok("2")),
+        ("1B 2C", "latest", Ok("2")),
+        ("1A 2A! 3A!", "", Err(["1", "3"])),
+        ("1A 2A!", "latest", Err(["1", "2"])),
+        ("1B 2C", "", Err(["2", "1"])),
+    ] {
+        let all = snapshots(words);
+        match (restores::choose_snapshot(&all, "db.1", id, "A"), expected) {
+            (Ok(chosen), Ok(id)) => assert_eq!(chosen.id, id),
+            (Err(refusal), Err(ids)) => {
+                let text = refusal.to_string();
+                let offered = text.split("--snapshot ").skip(1).map(|it| &it[..1]);
+                assert_eq!(Vec::from_iter(offered), ids, "{text}");
+            }
+            (found, _) => panic!("{words}: {found:?}"),
+        }
+    }
+    let refusal = restores::choose_snapshot(&snapshots("1A"), "new.1", "1", "A").map(drop);
+    assert!(refusal.is_err_and(|it| it.to_string().contains("--from db.1")));
+}
+
+/// What a restore of volumes with these mount points fills, or its refusal.
+fn restored(saved: &[(&str, &str)], has_target: bool, request: &VolumeRestoreRequest) -> String {
+    let world = cluster();
+    let mount_points = saved.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
+    let volumes = saved.iter().map(|it| (it.0.to_owned(), String::new())).collect();
+    let snapshot =
+        BackupSnapshot { subject: "old.1".into(), volumes, mount_points, ..Default::default() };
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let target = targets.first().filter(|_| has_target);
+    let names = |it: OperationSpec| {
+        let all = jobs::destinations(&it).into_iter();
+        Vec::from_iter(all.map(|(from, to)| format!("{}>{}", from.0, to.0))).join(" ")
+    };
+    let spec = restores::to_restore(&world.state, target, "vault", &snapshot, request);
+    spec.map_or_else(|it| it.to_string(), names)
+}
+
+#[test]
+fn restore_fills_the_volumes_at_the_same_mount_points_or_nothing() {
+    let from = VolumeRestoreRequest { from: "old".into(), ..Default::default() };
+    let named = |name: &str| VolumeRestoreRequest { name: name.into(), ..Default::default() };
+    for (saved, request, expected) in [
+        (&[("a", "/wal"), ("b", "/data")][..], &from, "b>data a>wal"),
+        (&[("a", "/wal"), ("b", "/elsewhere")], &from, "nothing up at /elsewhere"),
+        (&[("/a", "/wal"), ("/a/b", "/data")], &from, "nested otherwise"),
+        (&[("wal", "/wal"), ("b", "/data")], &named("db"), "add --from db.1"),
+        (&[("a", "/elsewhere")], &named("db"), "mounts none"),
+        (&[("wal", "/wal"), ("data", "/data")], &named("db"), "data>data wal>wal"),
+        (&[("wal", "/wal"), ("data", "/data")], &named("wal"), "also replace data"),
+    ] {
+        let found = restored(saved, true, request);
+        assert!(found.contains(expected), "{saved:?}: {found}");
+    }
+}
+
+#[test]
+fn snapshot_of_a_removed_service_fills_only_new_volumes() {
+    assert!(restored(&[("a", "/a")], false, &Default::default()).contains("--into VOLUME"));
+    let into = VolumeRestoreRequest { rehearsal: Some("new".into()), ..Default::default() };
+    assert_eq!(restored(&[("a", "/a")], false, &into), "a>new");
+}
+
+#[test]
+fn restore_of_a_service_spares_the_subpath_of_another() {
+    let mut world = cluster();
+    for name in ["db", "reader"] {
+        world.update(name, |spec| {
+            spec.labels.insert(model::spec::ACCEPT_DATA_LOSS_LABEL.into(), "wal".into());
+            let container = spec.task_template.container_spec.as_mut().expect("a container");
+            let mount = container.mounts.last_mut().expect("wal");
+            mount.volume_options.get_or_insert_default().subpath = name.into();
+        });
+    }
+    let volumes = [("wal".to_owned(), String::new())].into();
+    let snapshot = BackupSnapshot { volumes, ..Default::default() };
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let [of_service, of_volume] = ["db", "wal"].map(|name| {
+        let request = VolumeRestoreRequest { name: name.into(), ..Default::default() };
+        restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request)
+    });
+    assert!(of_service.is_err_and(|it| it.to_string().contains("what reader keeps")));
+    of_volume.expect("all of it was asked for");
+}
+
+#[test]
+fn restore_must_fill_the_directory_in_which_the_database_looks() {
+    let mut world = cluster();
+    begin(&mut world, |it| restore(it, &["data", "wal"]));
+    world.update("db", |spec| {
+        let container = spec.task_template.container_spec.as_mut().expect("a container");
+        container.env = vec!["PGDATA=/data/pg".into()];
+    });
+    let keys = jobs::Keys { node_password: str::to_owned, seal: &|_, _| Ok(String::new()) };
+    let Ok(VolumeJob::Fetch(job)) = jobs::build(&world.state, &last(&world), keys) else {
+        panic!("another job")
+    };
+    assert_eq!(json!(job.database_files), json!({"data": ["pg"]}));
+}
+
+#[test]
+fn restore_of_an_inner_directory_pauses_the_writers_around_it() {
+    let mut world = cluster();
+    let labels = json!(world.state.service_named("db").expect("db").spec.labels);
+    for (name, labels, path, reads) in [
+        ("inner", labels, "/s/up", false),
+        ("outer", json!({}), "/s", false),
+        ("viewer", json!({}), "/s", true),
+        ("beside", json!({}), "/s/upper", false),
+    ] {
+        let mount = json!({"Type": "bind", "Source": path, "Target": "/d", "ReadOnly": reads, "BindOptions": {"CreateMountpoint": true}});
+        let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": ["node.hostname==w1"]}});
+        world.create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+        world.advance(Millis::from_secs(30));
+    }
+    begin(&mut world, |world| {
+        let volumes = [("/s/up".to_owned(), String::new())].into();
+        let snapshot = BackupSnapshot { volumes, ..Default::default() };
+        let targets = requests::targets(&world.state, "inner").expect("a target");
+        restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &Default::default())
+            .expect("a node")
+    });
+    let named = describe::planned(&world.state, &last(&world).spec).services;
+    assert_eq!(Vec::from_iter(named.iter().map(|it| &it.name)), ["inner", "outer"]);
+    let running = |world: &TestCluster| {
+        ["inner", "outer", "viewer", "beside"].map(|it| world.running(it).contains("running"))
+    };
+    run_until(&mut world, Installing);
+    world.advance(Millis::from_secs(30));
+    assert_eq!(running(&world), [false, false, true, true]);
+    run_until(&mut world, Done);
+    world.advance(Millis::from_secs(30));
+    assert_eq!(running(&world), [true; 4]);
+}
+
+#[test]
+fn writer_of_a_lost_inner_directory_is_offered_the_one_that_came_with_its_parent() {
+    use model::object::VolumeContent::Data;
+
+    use crate::plan::tests::inventory::{self, directory, scan};
+
+    let mut world = inventory::cluster();
+    let saved = cluster();
+    let repository = saved.state.repository("vault").expect("a repository").spec.clone();
+    world.client(VolumeChange::SetRepository(repository).into()).expect("added");
+    let labels = json!(saved.state.service_named("db").expect("db").spec.labels);
+    for (name, labels, path) in [("outer", labels, "/s"), ("inner", json!({}), "/s/up")] {
+        let mut mount = directory();
+        mount["Source"] = json!(path);
+        let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}});
+        world.create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+        scan(&mut world, &[("w1", "/s", Data), ("w1", "/s/up", Data)]);
+    }
+    world.silence("w1");
+    world.advance(Millis::from_secs(60));
+    begin(&mut world, |world| {
+        let volumes = [("/s".to_owned(), String::new())].into();
+        let snapshot = BackupSnapshot { volumes, ..Default::default() };
+        let request = VolumeRestoreRequest { node: "w2".into(), ..Default::default() };
+        let targets = requests::targets(&world.state, "outer").expect("a target");
+        restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request)
+            .expect("a node")
+    });
+    run_until(&mut world, Done);
+    scan(
+        &mut world,
+        &[("w1", "/s", Data), ("w1", "/s/up", Data), ("w2", "/s", Data), ("w2", "/s/up", Data)],
+    );
+    let remedy = crate::volumes::remedy(&world.state, &world.newest("inner", 1)).expect("it waits");
+    assert!(remedy.contains("`swarmctl volume use /s/up --node w2`"), "{remedy}");
+}

@@ -1,0 +1,96 @@
+//! Refuses a restore that would pass over later data, unless a user has chosen the snapshot.
+
+use model::api::BackupSnapshot;
+use model::object::{Volume, VolumeContent};
+
+use crate::refusal::Refusal;
+use crate::volumes::backups::{BackupTarget, target_of};
+use crate::volumes::operations::is_ready;
+use crate::{State, volumes};
+
+/// Keeps a restore of lost data from passing over a copy on a ready node, as a move leaves one.
+///
+/// # Errors
+/// If that has writes which the snapshot lacks. Neither has all, so a person chooses.
+pub(crate) fn check_old_copies(
+    state: &State,
+    target: &BackupTarget<'_>,
+    snapshot: &BackupSnapshot,
+) -> Result<(), String> {
+    let newer = target.volumes.iter().filter_map(|name| {
+        let own = target.node.and_then(|it| state.volume(name, it));
+        let saved = snapshot.generations.get(&name.0);
+        let saved = saved.filter(|_| own.is_none_or(|it| !is_at_hand(state, it)))?;
+        let old = state.volumes_named(name).filter(|copy| {
+            let Some(found) = &copy.generation else { return false };
+            let is_left = if copy.superseded || copy.is_retired() {
+                let last = own.and_then(|it| it.expected());
+                last.is_none_or(|it| it.passes_through(found.timeline.id))
+            } else {
+                copy.is_spare() && copy.claims.is_empty() && found.writer.owner == target.replica
+            };
+            is_left
+                && copy.content == VolumeContent::Data
+                && is_ready(state, copy.node)
+                && found.includes(saved)
+                && !saved.has_writes_of(found)
+        });
+        old.max_by_key(|it| it.generation.as_ref().map(|it| it.ancestors.len()))
+    });
+    let newer = Vec::from_iter(newer);
+    let Some(first) = newer.first() else { return Ok(()) };
+    let commands =
+        Vec::from_iter(newer.iter().map(|it| volumes::describe::old_copy_command(state, it)));
+    Err(format!(
+        "{} still has a copy of {} that is later than the snapshot of {}. To go back to that copy: {}. For the snapshot: `swarmctl volume restore {} --snapshot {:.8}`",
+        first.hostname,
+        first.name,
+        snapshot.time.for_people(),
+        commands.join(", "),
+        target.replica,
+        snapshot.id
+    ))
+}
+
+/// A restore also retires the copies among which a user has yet to choose.
+pub(super) fn check_rivals(state: &State, target: &BackupTarget<'_>) -> Result<(), Refusal> {
+    let own = target.volumes.iter().filter_map(|it| state.volume(it, target.node?));
+    let mut rivals = own
+        .filter(|it| is_at_hand(state, it))
+        .flat_map(|it| volumes::generations::rivals(state, it));
+    rivals.next().map_or(Ok(()), |it| {
+        Err(Refusal::Conflict(format!(
+            "{} has a different copy of {}, which the restore would give up too. `swarmctl status` compares the copies. To restore all the same, add `--snapshot latest`",
+            it.hostname, it.name
+        )))
+    })
+}
+
+/// Keeps a shared volume that is lost, or was just restored, from the older of two services' backups.
+pub(super) fn check_other_writers(state: &State, target: &BackupTarget<'_>) -> Result<(), Refusal> {
+    let own = target.last_success(state);
+    let copies = target.volumes.iter().filter_map(|it| state.volume(it, target.node?));
+    for (copy, other) in copies.filter_map(|it| Some((it, target_of(state, it)?))) {
+        let restored = other.data_record(state).and_then(|it| it.restored.as_ref());
+        let is_at_stake = !is_at_hand(state, copy) || restored.is_some_and(|it| Some(it.at) > own);
+        if other.replica.service != target.replica.service
+            && other.last_success(state) > own
+            && is_at_stake
+        {
+            let first = if is_at_hand(state, copy) {
+                "It has been restored from that".to_owned()
+            } else {
+                format!("Restore that first: `swarmctl volume restore {}`", other.replica)
+            };
+            return Err(Refusal::Conflict(format!(
+                "{} has a later backup of {}. {first}. To use that of {} all the same, add `--snapshot latest`",
+                other.replica, copy.name, target.replica
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn is_at_hand(state: &State, copy: &Volume) -> bool {
+    is_ready(state, copy.node) && copy.is_intact()
+}

@@ -1,0 +1,236 @@
+//! Turns a request for a restore into an operation on a node.
+
+mod contents;
+mod guards;
+mod snapshots;
+
+use std::collections::BTreeMap;
+
+use contents::{has_new_names, replaced, saved_volumes};
+pub(crate) use guards::check_old_copies;
+use guards::{check_other_writers, check_rivals, is_at_hand};
+use model::NodeId;
+use model::api::{BackupSnapshot, VolumeRestoreRequest};
+use model::object::{Node, OperationKind, OperationSpec, Replica, Slot, Volume};
+use model::storage::VolumeName;
+pub use snapshots::{check_newest, check_unreadable, choose_snapshot, is_named, subject_named};
+pub(crate) use snapshots::{last_snapshot, newest_snapshot, replica_of};
+
+use crate::State;
+use crate::node_filter::TaskRequirements;
+use crate::refusal::Refusal;
+use crate::volumes::backups::{BackupTarget, target_of};
+use crate::volumes::location;
+use crate::volumes::operations::{hostname, is_ready};
+use crate::volumes::requests::{named_node, on_best_node};
+
+/// A restore from `repository`. Without a target it fills new volumes.
+///
+/// # Errors
+/// If the snapshot is of other volumes, or no node is found.
+pub fn to_restore(
+    state: &State,
+    target: Option<&BackupTarget<'_>>,
+    repository: &str,
+    snapshot: &BackupSnapshot,
+    request: &VolumeRestoreRequest,
+) -> Result<OperationSpec, Refusal> {
+    // Whoever has the data at hand may want to go forward again.
+    let lost = target.filter(|it| it.node.is_none_or(|node| !is_ready(state, node)));
+    let restored = lost.and_then(|it| it.data_record(state)?.restored.as_ref());
+    if let Some(it) = restored.filter(|it| it.id != snapshot.id && snapshot.time.0 < it.at)
+        && request.snapshot.is_empty()
+        && request.from.is_empty()
+    {
+        return Err(Refusal::Conflict(format!(
+            "it has gone back to snapshot {0:.8} since its last backup, so choose one. For that: `--snapshot {0:.8}`. For its newest: `--snapshot {1:.8}`",
+            it.id, snapshot.id
+        )));
+    }
+    let mut request = request.clone();
+    if let Some(target) = lost.filter(|_| request.node.is_empty() && request.rehearsal.is_none()) {
+        request.node.extend(node_of_outer_directory(state, target)?.map(|it| it.to_string()));
+    }
+    let request = &request;
+    let is_unchosen =
+        request.snapshot.is_empty() && request.from.is_empty() && request.rehearsal.is_none();
+    if let Some(target) = target.filter(|_| is_unchosen) {
+        if restored.is_none_or(|it| it.id != snapshot.id) {
+            check_old_copies(state, target, snapshot).map_err(Refusal::Conflict)?;
+        }
+        check_rivals(state, target)?;
+        let part = lost_part(state, target);
+        check_other_writers(state, part.as_ref().map_or(target, |it| &it.0))?;
+        if let Some((rest, beside)) = part {
+            let node =
+                if request.node.is_empty() { beside.to_string() } else { request.node.clone() };
+            let request = VolumeRestoreRequest { node, ..request.clone() };
+            return to_restore_among(state, &rest, repository, snapshot, &request, |_| true);
+        }
+    }
+    match target {
+        Some(target) if request.from.is_empty() && has_new_names(state, target, snapshot) => {
+            let request =
+                VolumeRestoreRequest { from: snapshot.subject.clone(), ..request.clone() };
+            to_restore_among(state, target, repository, snapshot, &request, |_| true)
+        }
+        Some(target) => to_restore_among(state, target, repository, snapshot, request, |_| true),
+        None => to_restore_unowned(state, repository, snapshot, request),
+    }
+}
+
+/// Where the stack now has a directory around the target's lost ones, which belong inside of it.
+///
+/// # Errors
+/// If that has yet to be restored, which would replace what is inside.
+fn node_of_outer_directory(
+    state: &State,
+    target: &BackupTarget<'_>,
+) -> Result<Option<NodeId>, Refusal> {
+    let is_neighbour = |service: &str| {
+        state.service_named(service).is_some_and(|it| {
+            it.id != target.service.id && it.spec.stack() == target.service.spec.stack()
+        })
+    };
+    let around = target.volumes.iter().flat_map(|it| location::written_around(state, it));
+    let mut around = Vec::from_iter(around.filter(|it| {
+        !target.volumes.contains(&it.name) && it.writers().any(|it| is_neighbour(&it.service))
+    }));
+    around.sort_by_key(|it| &it.name);
+    for outer in around {
+        if is_ready(state, outer.node) {
+            return Ok(Some(outer.node));
+        }
+        if let Some(other) = target_of(state, outer).filter(|it| it.last_success(state).is_some()) {
+            return Err(Refusal::Conflict(format!(
+                "{} has its data inside of {}. Restore that first: `swarmctl volume restore {}`. To put this part on a node of its own instead, add --node",
+                target.replica, outer.name, other.replica
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// The target's lost volumes, and the node of its others, if other services go on with all of those.
+/// One of them has restored these already.
+fn lost_part<'a>(state: &State, target: &BackupTarget<'a>) -> Option<(BackupTarget<'a>, NodeId)> {
+    let Replica { service, slot } = &target.replica;
+    let (template, slot) =
+        (target.service.templates.get(&target.service.template)?, Slot::Replica(*slot));
+    let own =
+        location::own_claims(state, target.service, template, slot).into_iter().map(|it| it.0);
+    let (kept, lost): (Vec<&Volume>, Vec<&Volume>) =
+        own.filter(|it| target.volumes.contains(&it.name)).partition(|it| is_at_hand(state, it));
+    let is_shared = |copy: &&Volume| copy.writers().any(|it| it.service != *service);
+    let (beside, node) = (kept.first()?.node, Some(lost.first()?.node));
+    let volumes = lost.iter().map(|it| it.name.clone()).collect();
+    let rest = BackupTarget { volumes, node, replica: target.replica.clone(), ..*target };
+    kept.iter().all(is_shared).then_some((rest, beside))
+}
+
+/// That of a service, where only some nodes may stand in for one that is gone.
+pub(crate) fn to_restore_among(
+    state: &State,
+    target: &BackupTarget<'_>,
+    repository: &str,
+    snapshot: &BackupSnapshot,
+    request: &VolumeRestoreRequest,
+    is_allowed: impl Fn(&Node) -> bool,
+) -> Result<OperationSpec, Refusal> {
+    let replica = &target.replica;
+    if snapshot.bytes == 0 && target.is_database() {
+        return Err(Refusal::Conflict(format!(
+            "snapshot {:.8} is empty, so it has no database; choose another with --snapshot (swarmctl volume snapshots {replica})",
+            snapshot.id
+        )));
+    }
+    let (mut volumes, saved_as) = match request.rehearsal {
+        Some(_) => (saved_volumes(snapshot), BTreeMap::new()),
+        None => replaced(state, target, snapshot, request).map_err(Refusal::Conflict)?,
+    };
+    let node = target.node.filter(|_| request.rehearsal.is_none());
+    let inner = node.into_iter().flat_map(|it| super::inner_copies(state, &volumes, it));
+    let read = Vec::from_iter(inner.filter(|it| it.writers().next().is_none()));
+    volumes.extend(read.iter().map(|it| it.name.clone()));
+    let kind = OperationKind::Restore {
+        repository: repository.to_owned(),
+        replica: replica.clone(),
+        snapshot: snapshot.id.clone(),
+        rehearsal: request.rehearsal.clone(),
+        saved_as,
+    };
+    // Without a copy to relocate, no later check asks whether the service can follow.
+    let template = target.service.templates.get(&target.service.template);
+    let template = template.filter(|_| target.node.is_none() && request.rehearsal.is_none());
+    let requirements = template.map(|it| TaskRequirements::of(state, it));
+    let is_mounted = |node: &Node| request.rehearsal.is_some() || target.mounts_on(node, &volumes);
+    let is_wished =
+        |node: &Node| named_node(state, &request.node).ok().is_none_or(|it| it == node.id);
+    if !state.nodes().any(|it| (request.node.is_empty() || is_wished(it)) && is_mounted(it)) {
+        return Err(Refusal::Conflict(format!(
+            "the names of the volumes of {replica} depend on its node, so only a host with the former name can take the data. Otherwise --into NAME restores the snapshot into new volumes"
+        )));
+    }
+    let is_suited = |node: &Node| {
+        is_allowed(node)
+            && is_mounted(node)
+            && requirements.as_ref().is_none_or(|it| it.unsuited(node).is_none())
+    };
+    let spec = place(state, &kind, &volumes, target.node, &request.node, is_suited)?;
+    // What another service writes there is not this one's to replace.
+    let inner = super::inner_copies(state, &volumes, spec.node).into_iter();
+    let mut replaced = inner.filter(|it| node.is_some() && it.is_spare());
+    match replaced.find_map(|it| Some((it, &it.writers().next()?.service))) {
+        Some((copy, other)) => Err(Refusal::Conflict(format!(
+            "that would also replace {}, which {other} writes to. --into NAME restores the snapshot into new volumes. To set that back too, scale {other} to 0 and run {} first",
+            copy.name.0,
+            super::describe::forget_command(state, copy)
+        ))),
+        None => Ok(spec),
+    }
+}
+
+/// For a service that is gone, or has no `x-backup` now.
+fn to_restore_unowned(
+    state: &State,
+    repository: &str,
+    snapshot: &BackupSnapshot,
+    request: &VolumeRestoreRequest,
+) -> Result<OperationSpec, Refusal> {
+    let (Some(replica), Some(_)) = (replica_of(snapshot), &request.rehearsal) else {
+        let name = &request.name;
+        return Err(Refusal::Invalid(format!(
+            "{name} has snapshots, but is no service with x-backup now. To fill a new volume: `swarmctl volume restore {name} --into VOLUME`. To fill a service that has x-backup: `swarmctl volume restore SERVICE --from {name}`"
+        )));
+    };
+    let kind = OperationKind::Restore {
+        repository: repository.to_owned(),
+        replica,
+        snapshot: snapshot.id.clone(),
+        rehearsal: request.rehearsal.clone(),
+        saved_as: BTreeMap::new(),
+    };
+    place(state, &kind, &saved_volumes(snapshot), None, &request.node, |_| true)
+}
+
+/// On the node that was asked for, or that has the data, or else on the best one.
+fn place(
+    state: &State,
+    kind: &OperationKind,
+    volumes: &[VolumeName],
+    home: Option<NodeId>,
+    wished: &str,
+    is_allowed: impl Fn(&Node) -> bool,
+) -> Result<OperationSpec, Refusal> {
+    let spec_for = |node| OperationSpec {
+        kind: kind.clone(),
+        node,
+        source: home.filter(|it| *it != node && kind.relocates()),
+        volumes: volumes.to_vec(),
+    };
+    match home {
+        _ if !wished.is_empty() => named_node(state, wished).map(spec_for),
+        Some(home) if is_ready(state, home) => Ok(spec_for(home)),
+        _ => on_best_node(state, home.map_or("", |it| hostname(state, it)), is_allowed, spec_for),
+    }
+}

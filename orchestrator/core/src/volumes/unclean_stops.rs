@@ -1,0 +1,41 @@
+//! Finds servers that were killed before they had saved what they keep in memory.
+
+use model::api::Moment;
+use model::exclusive::saves_on_exit;
+use model::object::{Service, Slot, Task};
+use model::{Millis, TaskState, Timestamp};
+
+use crate::State;
+use crate::english::slot_name;
+
+pub(crate) const REMEDY: &str =
+    "let it get the stop signal (`exec` it in a shell), or raise `stop_grace_period`";
+const REPORTED_FOR: Millis = Millis::from_secs(3_600);
+
+/// The slot's last task that ran, if it has lost the writes since its last save.
+pub(crate) fn last<'a>(state: &'a State, service: &Service, slot: Slot) -> Option<&'a Task> {
+    let tasks = state.tasks_in(service.id, slot);
+    let ended =
+        tasks.filter(|it| it.status.state.is_terminal() && it.status.running_since.is_some());
+    let task = ended.last()?;
+    let spec = service.templates.get(&task.template).map_or(service.task(), |it| &it.task);
+    (task.status.container.as_ref()?.exit_code? != 0 && saves_on_exit(spec)).then_some(&**task)
+}
+
+/// One for each recent stop that the cluster has ordered. Crashes have their own report.
+pub(crate) fn warnings(state: &State, service: &Service, now: Timestamp) -> Vec<String> {
+    if !saves_on_exit(service.task()) {
+        return Vec::new();
+    }
+    let killed = state.wanted_tasks(service.id).filter_map(|it| last(state, service, it.slot));
+    let recent = killed.filter(|it| {
+        it.status.state == TaskState::Shutdown && now.since(it.status.since) < REPORTED_FOR
+    });
+    Vec::from_iter(recent.map(|it| {
+        format!(
+            "{} was killed at {} and has lost the writes since its last save; {REMEDY}",
+            slot_name(state, it),
+            Moment(it.status.since).for_people()
+        )
+    }))
+}
