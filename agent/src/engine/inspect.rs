@@ -55,9 +55,12 @@ impl ContainerState {
             decode_warning(typed.unwrap_or_default(), label(labels::WARNING).unwrap_or(""));
         let warnings = Some(warning).filter(|it| !it.is_empty()).into_iter();
         let warning = Vec::from_iter(warnings.chain(shadowed_mount(document))).join("; ");
+        let phase = phase(document.get("State")?, began);
         let container = ObservedContainer {
+            may_have_journal: matches!(phase, ContainerPhase::Ended(_))
+                && !crate::volumes::sqlite_journals::databases(document).is_empty(),
             id: document.get("Id")?.as_str()?.to_owned(),
-            phase: phase(document.get("State")?, began),
+            phase,
             ports: ports(document),
             failing: is_failing(document),
             warning,

@@ -1,12 +1,13 @@
 //! Keeps the journal of an SQLite database that is mounted as a single file.
 //!
 //! SQLite puts it beside the database, which is then in the container's own layer. It has committed
-//! writes, or what undoes half a transaction. So it waits beside the host's file for the next
-//! container, under a name that SQLite on the host ignores.
+//! writes, or what undoes half a transaction. So between two containers it lies beside the host's
+//! file, where backups and other programs expect it. It gets that file's time of modification,
+//! because it would corrupt a database that was replaced meanwhile.
 
-use std::fs::{self, File};
-use std::io::{self, Read as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,152 +15,168 @@ use http::Method;
 use jiff::Timestamp;
 use model::wire::orders::TaskOrder;
 use model::wire::volumes::JobError;
-use serde_json::{Value, json};
+use serde_json::Value;
 use transport::client::{encoded, full};
+use transport::image_archive::streamed;
 
 use super::engine::Engine;
-use super::error::{Result, permanent, transient};
-use super::relay::{body_of, reader_of};
+use super::error::{Result, blocking, permanent};
+use super::relay::reader_of;
 use crate::disk;
-use crate::engine::{Docker, labels};
+use crate::engine::Docker;
 
 const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 const SUFFIXES: [&str; 2] = ["-wal", "-journal"];
-/// An archive of an empty file has a header and two closing blocks.
-const EMPTY_ARCHIVE: u64 = 3 * 512;
+
+/// Journals that a container has got. The host's are out of date once it has started.
+#[derive(Default)]
+pub(crate) struct Given(Vec<PathBuf>);
+
+impl Given {
+    pub(crate) fn remove_from_host(self) {
+        for (path, error) in self.0.iter().filter_map(|it| Some((it, disk::remove(it).err()?))) {
+            tracing::warn!(path = %path.display(), %error, "cannot remove an SQLite journal");
+        }
+    }
+}
 
 /// Gives a container that is about to start the journals of its databases.
-pub(crate) async fn pass_on(
+pub(crate) async fn give(
     engine: &Arc<Docker>,
     order: &TaskOrder,
     id: &str,
-) -> std::result::Result<(), JobError> {
-    if !mounts_database(order) {
-        return Ok(());
+) -> std::result::Result<Given, JobError> {
+    if !order.spec.mounts().filter_map(|it| it.host_path()).any(|it| is_database(it.as_ref())) {
+        return Ok(Given::default());
     }
-    fill(&Engine(engine.clone()), id).await.map_err(|it| it.0)
+    upload(&Engine(engine.clone()), id).await.map_err(|it| it.0)
 }
 
-/// Saves those that would be removed with the container.
-pub(crate) async fn keep(
-    engine: &Arc<Docker>,
-    order: Option<&TaskOrder>,
-    id: &str,
-) -> std::result::Result<(), JobError> {
-    if !order.is_none_or(mounts_database) {
-        return Ok(());
-    }
-    let engine = Engine(engine.clone());
-    for (file, _) in databases(&engine.inspect(id).await.map_err(|it| it.0)?) {
-        save(&engine, &file).await.map_err(|it| it.0)?;
-    }
-    Ok(())
+/// Takes them from a container that has ended.
+pub(crate) async fn keep(engine: &Arc<Docker>, id: &str) -> std::result::Result<(), JobError> {
+    download(&Engine(engine.clone()), id).await.map_err(|it| it.0)
 }
 
-/// Fails unless the file can be copied by itself.
-pub(super) async fn check_complete(engine: &Engine, file: &Path) -> Result<()> {
-    if !is_database(file) {
-        return Ok(());
-    }
-    save(engine, file).await?;
-    if archives(file)?.is_empty() {
+/// Fails if the file cannot be copied by itself.
+pub(super) fn check_complete(file: &Path) -> Result<()> {
+    if kept(file).next().is_none() {
         return Ok(());
     }
     Err(permanent(format!(
-        "{} lacks what is in its SQLite journal, because its program did not close it. Let that end cleanly, or run `PRAGMA wal_checkpoint(TRUNCATE)` in its container",
+        "{} lacks what is in its SQLite journal, because its program did not close it. Mount its directory instead, and move that",
         file.display()
     )))
 }
 
-async fn fill(engine: &Engine, id: &str) -> Result<()> {
+async fn upload(engine: &Engine, id: &str) -> Result<Given> {
+    let (container, mut given) = (engine.inspect(id).await?, Given::default());
+    for (file, target) in databases(&container) {
+        let (directory, name) = target.rsplit_once('/').unwrap_or_default();
+        let path = format!("/containers/{id}/archive?path={}/", encoded(directory));
+        for suffix in Vec::from_iter(kept(&file)) {
+            given.0.push(journal(&file, suffix));
+            // An earlier start has gone unanswered.
+            if container["State"]["Status"] != "created" {
+                continue;
+            }
+            let (mut source, name) = (File::open(journal(&file, suffix))?, [name, suffix].concat());
+            let body = streamed(move |out| {
+                let mut archive = tar::Builder::new(out);
+                archive.append_file(name, &mut source)?;
+                archive.finish()
+            });
+            engine.open(Method::PUT, &path, body).await?;
+            // The engine leaves it unsynced, and it is about to be the only copy.
+            tokio::task::spawn_blocking(rustix::fs::sync).await.map_err(permanent)?;
+        }
+    }
+    Ok(given)
+}
+
+async fn download(engine: &Engine, id: &str) -> Result<()> {
     let container = engine.inspect(id).await?;
-    let all =
-        databases(&container).into_iter().filter(|_| container["State"]["Status"] == "created");
-    for (file, target) in all {
-        // A journal belongs to one process, which may still be running.
-        if !save(engine, &file).await? {
+    for (file, target) in databases(&container) {
+        let found = fs::metadata(&file)?;
+        let at = |time: io::Result<_>| time.ok().and_then(|it| Timestamp::try_from(it).ok());
+        if at(found.created()) > time(&container, "StartedAt")
+            || time(&container, "FinishedAt").is_some_and(|end| at(found.modified()) > Some(end))
+        {
             continue;
         }
-        let directory = target.rsplit_once('/').map_or("", |it| it.0);
-        let path = format!("/containers/{}/archive?path={}/", encoded(id), encoded(directory));
-        for archive in archives(&file)? {
-            engine.open(Method::PUT, &path, body_of(tokio::fs::File::open(archive).await?)).await?;
+        let path = |suffix| format!("/containers/{id}/archive?path={}{suffix}", encoded(&target));
+        // The engine finds no file while the source of any mount is gone, as secrets are after a boot.
+        let (paths, name) = match engine.open(Method::HEAD, &path(""), full("")).await {
+            Ok(_) => (Vec::from(SUFFIXES.map(path)), target.rsplit('/').next().unwrap_or_default()),
+            Err(_) => (vec![format!("/containers/{id}/export")], target.trim_start_matches('/')),
+        };
+        for path in paths {
+            let response = match engine.open(Method::GET, &path, full("")).await {
+                Err(error) if error.is_not_found() => continue,
+                response => response?,
+            };
+            let ((mut archive, pipe), name, file) = (io::pipe()?, name.to_owned(), file.clone());
+            let read = blocking(move || {
+                unpack(&mut archive, &name, &file)?;
+                io::copy(&mut archive, &mut io::sink())
+            });
+            let written = async move {
+                let mut pipe = tokio::net::unix::pipe::Sender::from_owned_fd(pipe.into())?;
+                tokio::io::copy_buf(&mut reader_of(response.into_body()), &mut pipe).await
+            };
+            let (read, written) = tokio::join!(read, written);
+            read?;
+            written?;
         }
     }
     Ok(())
 }
 
-/// Updates the archives from the last container that has had the file. False if that still runs.
-async fn save(engine: &Engine, file: &Path) -> Result<bool> {
-    let Some((container, target)) = last_user(engine, file).await? else { return Ok(true) };
-    if container["State"]["Running"] == true {
-        return Ok(false);
-    }
-    // A journal would corrupt a database that was replaced or written to since.
-    let is_current = time(&container, "FinishedAt")
-        .is_none_or(|end| changed(file).is_ok_and(|it| it <= end))
-        && fs::metadata(file)?.created().ok().and_then(|it| it.try_into().ok())
-            <= time(&container, "StartedAt");
-    let id = container["Id"].as_str().unwrap_or_default();
-    for suffix in SUFFIXES.into_iter().filter(|_| is_current) {
-        let path = format!("/containers/{id}/archive?path={}{suffix}", encoded(&target));
-        let archive = archive_of(file, suffix);
-        // It is this container's, or that of a later one which has been removed.
-        if changed(&archive).ok() > time(&container, "StartedAt") {
+/// Puts the journals of the archive's database `name` beside `file`.
+fn unpack(archive: impl Read, name: &str, file: &Path) -> io::Result<()> {
+    let directory = file.parent().unwrap_or(file);
+    for entry in tar::Archive::new(archive).entries()? {
+        let mut entry = entry?;
+        let header = entry.header().clone();
+        let is_it = |suffix: &&str| *entry.path_bytes() == *[name, suffix].concat().as_bytes();
+        let suffix = SUFFIXES.into_iter().find(is_it);
+        let Some(suffix) = suffix.filter(|_| header.entry_type().is_file() && entry.size() > 0)
+        else {
             continue;
+        };
+        let mut new = tempfile::NamedTempFile::new_in(directory)?;
+        if io::copy(&mut entry, &mut new)? < entry.size() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        match engine.open(Method::GET, &path, full("")).await {
-            Ok(response) => {
-                let new = tempfile::NamedTempFile::new_in(file.parent().unwrap_or(file))?;
-                let mut writer = tokio::fs::File::from_std(new.reopen()?);
-                let mut reader = reader_of(response.into_body());
-                tokio::io::copy_buf(&mut reader, &mut writer).await.map_err(transient)?;
-                writer.sync_all().await?;
-                new.persist(&archive).map_err(permanent)?;
-            }
-            Err(error) if error.is_not_found() => disk::remove(&archive)?,
-            Err(error) => return Err(error.into()),
+        let written = new.as_file();
+        fchown(written, header.uid()?.try_into().ok(), header.gid()?.try_into().ok())?;
+        written.set_permissions(Permissions::from_mode(header.mode()? & 0o666))?;
+        written.set_modified(fs::metadata(file)?.modified()?)?;
+        written.sync_all()?;
+        let path = journal(file, suffix);
+        if kept(file).all(|it| it != suffix) {
+            disk::if_found(fs::rename(&path, journal(&path, ".old")))?;
         }
-        File::open(file.parent().unwrap_or(file))?.sync_all()?;
+        new.persist(path)?;
+        File::open(directory)?.sync_all()?;
     }
-    Ok(true)
+    Ok(())
 }
 
-/// The task's container that was the last to start on the file, and where it has it.
-async fn last_user(engine: &Engine, file: &Path) -> Result<Option<(Value, String)>> {
-    let filters = json!({"label": [labels::TASK], "volume": [file]}).to_string();
-    let listed =
-        engine.get(&format!("/containers/json?all=1&filters={}", encoded(&filters))).await?;
-    let mut users = Vec::new();
-    for id in listed.as_array().into_iter().flatten().filter_map(|it| it["Id"].as_str()) {
-        let container = engine.inspect(id).await?;
-        let found = databases(&container).into_iter().find(|it| it.0 == file);
-        users.extend(
-            found.filter(|_| time(&container, "StartedAt").is_some()).map(|it| (container, it.1)),
-        );
-    }
-    Ok(users
-        .into_iter()
-        .max_by_key(|it| (it.0["State"]["Running"] == true, time(&it.0, "StartedAt"))))
+/// The suffixes of the journals that were kept for the file as it is.
+fn kept(file: &Path) -> impl Iterator<Item = &'static str> {
+    let modified = |it: fs::Metadata| it.is_file().then(|| (it.mtime(), it.mtime_nsec()));
+    let own = fs::metadata(file).ok().and_then(modified);
+    SUFFIXES.into_iter().filter(move |suffix| {
+        own.is_some() && own == fs::symlink_metadata(journal(file, suffix)).ok().and_then(modified)
+    })
 }
 
-/// The saved journals that have content, and that fit the file as it is.
-fn archives(file: &Path) -> io::Result<Vec<PathBuf>> {
-    let since = changed(file)?;
-    let all = SUFFIXES.into_iter().map(|it| archive_of(file, it));
-    let fits = |it: &PathBuf| {
-        fs::metadata(it).is_ok_and(|it| it.len() > EMPTY_ARCHIVE)
-            && changed(it).is_ok_and(|it| it >= since)
-    };
-    Ok(all.filter(fits).collect())
-}
-
-fn archive_of(file: &Path, suffix: &str) -> PathBuf {
-    format!("{}{suffix}.swarmctl.tar", file.display()).into()
+fn journal(file: &Path, suffix: &str) -> PathBuf {
+    format!("{}{suffix}", file.display()).into()
 }
 
 /// The host's files, each with its path in the container, whose directory there ends with it.
-fn databases(container: &Value) -> Vec<(PathBuf, String)> {
+pub(crate) fn databases(container: &Value) -> Vec<(PathBuf, String)> {
     let mounts = || container["Mounts"].as_array().into_iter().flatten();
     let anonymous = model::anonymous::of_container(container);
     let lasts = |directory: &Path| {
@@ -177,21 +194,20 @@ fn databases(container: &Value) -> Vec<(PathBuf, String)> {
     found.collect()
 }
 
-fn mounts_database(order: &TaskOrder) -> bool {
-    order.spec.mounts().filter_map(|it| it.host_path()).any(|it| is_database(it.as_ref()))
+/// Whether the file has a journal here, or is in WAL mode and so may have one in a container.
+pub(crate) fn may_have_one(file: &Path) -> bool {
+    write_version(file) == Some(2) || kept(file).next().is_some()
 }
 
 fn is_database(file: &Path) -> bool {
-    let mut start = [0; MAGIC.len()];
-    file.is_file()
-        && File::open(file).and_then(|mut it| it.read_exact(&mut start)).is_ok()
-        && start == *MAGIC
+    write_version(file).is_some()
 }
 
-/// Unlike the time of modification, `cp -p` cannot set it back.
-fn changed(file: &Path) -> io::Result<Timestamp> {
-    let found = fs::metadata(file)?;
-    Timestamp::new(found.ctime(), found.ctime_nsec() as i32).map_err(io::Error::other)
+/// From the header of a database: 1 for a rollback journal, and 2 for WAL.
+fn write_version(file: &Path) -> Option<u8> {
+    let mut start = [0; 19];
+    file.is_file().then(|| File::open(file)?.read_exact(&mut start))?.ok()?;
+    start.starts_with(MAGIC).then_some(start[18])
 }
 
 /// `None` if that has not happened, or a power loss left no record.
@@ -202,13 +218,17 @@ fn time(container: &Value, key: &str) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    const HEADER: &str = "SQLite format 3\0\x10\0\x02";
 
     #[test]
     fn only_a_writable_database_without_its_directory_needs_its_journal_kept() -> io::Result<()> {
         let home = tempfile::tempdir()?;
         let [database, text] = ["app.db", "notes"].map(|it| home.path().join(it));
-        fs::write(&database, MAGIC)?;
+        fs::write(&database, HEADER)?;
         fs::write(&text, "SQLite format 3 is described elsewhere")?;
         let bind = |source: &Path, target: &str, writes: bool| json!({"Type": "bind", "Source": source, "Destination": target, "RW": writes});
         let mounts = [
@@ -219,6 +239,36 @@ mod tests {
             bind(&database, "/whole/app.db", true),
         ];
         assert_eq!(databases(&json!({"Mounts": mounts})), [(database, "/alone/app.db".into())]);
+        Ok(())
+    }
+
+    #[test]
+    fn journal_is_kept_only_for_the_file_as_it_was() -> io::Result<()> {
+        let home = tempfile::tempdir()?;
+        let (file, wal) = (home.path().join("app.db"), home.path().join("app.db-wal"));
+        let set_back = |path: &Path| File::open(path)?.set_modified(std::time::UNIX_EPOCH);
+        fs::write(&file, HEADER)?;
+        fs::write(&wal, "another program's")?;
+        set_back(&wal)?;
+        assert_eq!(kept(&file).count(), 0);
+        let mut archive = tar::Builder::new(Vec::new());
+        for (name, text) in [("d/main-wal", "rows"), ("d/main-journal", ""), ("e/main-wal", "no")] {
+            let mut header = tar::Header::new_gnu();
+            header.set_metadata(&fs::metadata(&file)?);
+            header.set_size(text.len() as u64);
+            archive.append_data(&mut header, name, text.as_bytes())?;
+        }
+        let archive = archive.into_inner()?;
+        for _ in 0..2 {
+            unpack(&archive[..], "d/main", &file)?;
+        }
+        assert_eq!(fs::read_to_string(&wal)?, "rows");
+        assert_eq!(fs::read_to_string(journal(&wal, ".old"))?, "another program's");
+        fs::set_permissions(&file, Permissions::from_mode(0o600))?;
+        assert_eq!(Vec::from_iter(kept(&file)), ["-wal"]);
+        assert!(check_complete(&file).is_err());
+        set_back(&wal)?;
+        assert!(check_complete(&file).is_ok());
         Ok(())
     }
 }

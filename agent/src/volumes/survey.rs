@@ -30,7 +30,7 @@ pub(super) async fn of_source(
     let at = jiff::Timestamp::now().as_second() - 1;
     if is_final {
         engine.check_unused(name).await?;
-        super::sqlite_journals::check_complete(engine, &volume.path).await?;
+        super::sqlite_journals::check_complete(&volume.path)?;
     } else {
         engine.check_only_tasks_use(name).await?;
         // A write through a memory map changes the file's times only if the page was clean.

@@ -557,6 +557,16 @@ mod tests {
     }
 
     #[test]
+    fn single_sqlite_file_is_not_replaced_below_its_write_ahead_log() -> anyhow::Result<()> {
+        let (host, first) = (Host::new(), "SQLite format 3\0\x10\0\x02 first");
+        host.merge("single", &[("", first)], Stage::Create)?;
+        assert_eq!(host.merge("single", &[("", first)], Stage::Start)?, []);
+        assert_ne!(host.merge("single", &[("", "second")], Stage::Start)?, []);
+        assert_eq!(host.read("single"), first);
+        Ok(())
+    }
+
+    #[test]
     fn sqlite_files_of_two_histories_are_not_mixed() -> anyhow::Result<()> {
         let host = Host::new();
         host.merge("d", &[("app.db", "1")], Stage::Create)?;

@@ -116,7 +116,6 @@ async fn act(
             super::data_check::run(tools, orders, mounted).await?;
             super::bind_devices::check(engine, orders, mounted).await?;
             data_directory::check(engine, orders, mounted, container).await?;
-            sqlite_journals::pass_on(engine, mounted, container).await?;
             // The order may have got more of them since its own image was pulled.
             pull_fills(tools, mounted).await?;
             first_use::fill(engine, mounted).await?;
@@ -135,7 +134,6 @@ async fn act(
             // The container has never run, so another can replace it.
             engine.remove(container).await?;
             let created = make(tools, orders, &order).await?;
-            sqlite_journals::pass_on(engine, &order, &created.container.id).await?;
             start(tools, &order, &created.container.id).await
         }
         TaskStep::Hook { container, hook } => {
@@ -163,7 +161,10 @@ async fn act(
             Ok(After::Inspected(engine.inspect(container).await?))
         }
         TaskStep::KeepData { container } => {
-            SlotVolumes::of(&tools.engine, order()?).keep(container).await?;
+            sqlite_journals::keep(engine, container).await?;
+            if let Ok(order) = order() {
+                SlotVolumes::of(engine, order).keep(container).await?;
+            }
             Ok(After::NotLooked)
         }
         TaskStep::Remove { container } => {
@@ -172,7 +173,6 @@ async fn act(
                 if order().ok().is_none_or(|it| it.labels.contains_key(DIALECT_LABEL)) {
                     set_aside(&tools.engine, container).await?;
                 }
-                sqlite_journals::keep(engine, order().ok(), container).await?;
                 engine.remove(container).await?;
             }
             tools.files.remove(task).map_err(|e| StepError::Unknown(error_chain(&e)))?;
@@ -194,7 +194,9 @@ async fn start(
         tools.files.allow_start(order.id, &seen.stop_signal).map_err(StepError::refused)?;
     }
     container_name::take(engine, order, container).await?;
+    let journals = sqlite_journals::give(engine, order, container).await?;
     engine.start(container).await?;
+    journals.remove_from_host();
     let seen = engine.inspect(container).await?;
     check_addresses(order, seen.as_ref())?;
     Ok(After::Inspected(seen))

@@ -30,7 +30,8 @@ pub enum TaskStep {
     Stop { container: String, grace: Option<Millis> },
     /// Kill at once: stopping has not helped.
     Kill { container: String },
-    /// Move the data of a database from the anonymous volumes of its ended container to named ones.
+    /// Move the data of a database from the anonymous volumes of its ended container to named ones,
+    /// and the journals of SQLite files to the host.
     KeepData { container: String },
     /// Remove the container, its anonymous volumes and its secret and config files.
     Remove { container: Option<String> },

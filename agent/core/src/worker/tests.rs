@@ -58,6 +58,7 @@ fn container(phase: ContainerPhase) -> ObservedContainer {
         lacks_changes: false,
         writable_mounts: Vec::new(),
         anonymous_volumes: Vec::new(),
+        may_have_journal: false,
     }
 }
 
@@ -151,6 +152,19 @@ fn end_of_a_database_is_reported_only_after_its_data_is_kept() {
     one.take("stop", StepOutcome::Done(Some(ended)));
     one.take("keep-data", StepOutcome::Refused(String::from("disk full")));
     assert!(!one.state().is_terminal() && one.report().message.contains("disk full"));
+    one.now = one.now + Millis(1_000);
+    one.take("keep-data", StepOutcome::Done(None));
+    one.take("remove", StepOutcome::Done(None));
+}
+
+#[test]
+fn end_is_reported_only_after_a_journal_is_kept() {
+    let mut one = One::started(running(ContainerHealth::Unchecked));
+    one.order().desired = Desired::Remove;
+    let ended = ObservedContainer { may_have_journal: true, ..container(exit(0)) };
+    one.take("stop", StepOutcome::Done(Some(Observed::Present(ended))));
+    one.take("keep-data", StepOutcome::Refused(String::from("disk full")));
+    assert!(!one.state().is_terminal());
     one.now = one.now + Millis(1_000);
     one.take("keep-data", StepOutcome::Done(None));
     one.take("remove", StepOutcome::Done(None));

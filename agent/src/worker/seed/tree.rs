@@ -133,6 +133,9 @@ impl Tree {
         let exists = |name: &str| {
             self.find(name, false).is_ok_and(|(_open, it)| it.symlink_metadata().is_ok())
         };
+        if name.is_empty() {
+            return crate::volumes::sqlite_journals::may_have_one(&self.parent.join(&self.name));
+        }
         model::storage::SQLITE_JOURNALS.iter().any(|suffix| {
             name.strip_suffix(suffix).is_some_and(exists) || exists(&format!("{name}{suffix}"))
         })

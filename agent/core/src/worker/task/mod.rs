@@ -227,7 +227,10 @@ impl TaskProgress {
                 // Before the end is reported, which lets successors, backups and removal go ahead.
                 let database =
                     container.anonymous_volumes.iter().find_map(|it| order?.database_volume(it));
-                if !ended && !self.has_kept_data && database.is_some() {
+                if !ended
+                    && !self.has_kept_data
+                    && (database.is_some() || container.may_have_journal)
+                {
                     return NextAction::Step(TaskStep::KeepData { container: id });
                 }
                 self.has_exited = true;

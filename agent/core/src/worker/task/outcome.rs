@@ -68,7 +68,7 @@ impl TaskProgress {
             }
             TaskStep::Drain { .. } => self.drained = true,
             TaskStep::KeepData { .. } => {
-                self.note(&format!("cannot keep the data of its anonymous volume: {why}"));
+                self.note(&format!("cannot keep the data of its container: {why}"));
                 self.try_later(now);
             }
             // A failed farewell does not keep a container alive.
