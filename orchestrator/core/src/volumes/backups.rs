@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{BackupSnapshot, Moment};
 use model::automation::{BackupMode, BackupPolicy};
-use model::exclusive::{exclusive_mounts, may_have_other_files};
+use model::exclusive::{exclusive_mounts, is_server, may_have_other_files, redis_file};
 use model::object::{
     BackupOptions, BackupRecord, BackupSubject, Node, OperationKind, OperationPhase, OperationSpec,
     Replica, Service, Slot, Template, Volume, VolumeContent,
@@ -135,8 +135,20 @@ impl BackupTarget<'_> {
         volumes.iter().all(|it| there.contains(it) || !self.volumes.contains(it))
     }
 
+    /// Whether a database's files are read while they change, and no command tries the result. That
+    /// they come back then proves nothing. Redis replaces its files whole, or appends to them.
+    pub(crate) fn may_be_torn(&self) -> bool {
+        let server = self.service.task().container_spec.as_ref();
+        self.policy.mode == BackupMode::Live
+            && self.policy.verify.is_none()
+            && self.is_database()
+            && server.is_some_and(|it| is_server(it) && redis_file(it).is_none())
+    }
+
     fn is_verification_due(&self, state: &State, now: Timestamp) -> bool {
-        let Some(interval) = self.policy.verify_every else { return false };
+        let Some(interval) = self.policy.verify_every.filter(|_| !self.may_be_torn()) else {
+            return false;
+        };
         // A new snapshot shares its data with the old ones, and so any damage.
         let check = state
             .repository(&self.policy.repository)

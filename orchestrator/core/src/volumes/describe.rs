@@ -139,7 +139,12 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     match worst.filter(|_| matches!(task.slot, Slot::Replica(_))) {
         Some(it) if is_ready(it.node) && it.content != VolumeContent::Missing => {
             text.extend(copies.iter().filter_map(|it| replaced_copy_advice(state, it)));
-            text = format!("{text} To take the data along: `swarmctl volume move {}`.", it.name.0);
+            // A name that depends on the node would not follow.
+            let template = owner.templates.get(&task.template)?;
+            if super::names(owner, template, task.slot, None).contains(&it.name) {
+                text =
+                    format!("{text} To take the data along: `swarmctl volume move {}`.", it.name.0);
+            }
         }
         Some(it) => {
             let unless = if has_serving_members(state, owner, it.node) {

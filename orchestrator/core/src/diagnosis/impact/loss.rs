@@ -12,6 +12,7 @@ use super::{Scope, ServiceView, assess, hostname, only_copies};
 use crate::State;
 use crate::command::{Batch, Command};
 use crate::diagnosis::managers::{Members, Reachability};
+use crate::volumes::generations::rivals;
 use crate::volumes::{self, Policy, backups};
 
 /// What it costs if the node fails now, in addition to those that are down.
@@ -102,11 +103,23 @@ fn data_on(state: &State, node: NodeId) -> Vec<DataAtRisk> {
             written.filter(|(_, on)| *on == node).map(|(name, _)| (&service.spec.name, name)),
         );
     }
-    Vec::from_iter(found.into_iter().map(|(service, name)| {
+    // It may be the one that a user has yet to choose.
+    let mut undecided = Vec::new();
+    for copy in state.volumes_on(node) {
+        let others = state.volumes_named(&copy.name);
+        let rivalled = others.filter(|it| rivals(state, it).iter().any(|it| it.node == node));
+        undecided.extend(rivalled.filter_map(|it| it.writers().next()).map(|claim| DataAtRisk {
+            service: claim.service.clone(),
+            volume: copy.name.0.clone(),
+            last_backup: None,
+        }));
+    }
+    let own = found.into_iter().map(|(service, name)| {
         let copy = state.volume(&name, node);
         let last_backup = copy
             .and_then(|it| backups::target_of(state, it)?.last_success_of(state, it))
             .map(Moment);
         DataAtRisk { service: service.clone(), volume: name.0, last_backup }
-    }))
+    });
+    own.chain(undecided).collect()
 }

@@ -356,6 +356,13 @@ fn diverged_copy_leaves_the_running_task_and_holds_the_next() {
     let db = world.state.service_named("db").expect("db").clone();
     assert!(volumes::conflicts(&world.state, &db)[0].1.contains("volume use data --node w2"));
     assert!(generations::check_choice(&world.state, &name(), world.node("w2")).is_err());
+    let members = Default::default();
+    let loss =
+        crate::diagnosis::impact::of_loss(&world.state, &members, world.node("w2"), world.now);
+    assert_eq!(
+        Vec::from_iter(loss.data.iter().map(|it| (&*it.volume, it.last_backup))),
+        [("data", None)]
+    );
     let backup = requests::targets(&world.state, "db").expect("a target")[0].backup(
         &world.state,
         Default::default(),

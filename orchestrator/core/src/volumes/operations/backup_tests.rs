@@ -75,6 +75,26 @@ fn backups_are_verified_until_one_passes_and_then_monthly() {
 }
 
 #[test]
+fn live_backup_of_a_database_is_a_problem_and_does_not_pass_for_verified() {
+    for (image, mode, is_sound) in [
+        ("postgres:17", "live", false),
+        ("postgres:17", "stop", true),
+        ("redis", "live", true),
+        ("app", "live", true),
+    ] {
+        let mut world = cluster();
+        world.update("db", |spec| {
+            spec.labels.insert("swarmctl.backup.mode".into(), mode.into());
+            spec.task_template.container_spec.as_mut().expect("a container").image = image.into();
+        });
+        world.advance(Millis::from_secs(30));
+        let db = world.state.service_named("db").expect("db");
+        let problems = describe::service_problems(&world.state, db, world.now);
+        assert_eq!([verifies(&world, 0), problems.is_empty()], [is_sound; 2], "{image} {mode}");
+    }
+}
+
+#[test]
 fn backup_after_a_broken_one_counts_only_if_it_is_verified() {
     for (before, expected) in [(SnapshotState::Uploaded, false), (SnapshotState::Broken, true)] {
         let mut world = cluster();

@@ -263,6 +263,14 @@ pub(crate) fn service_problems(
         let record = target.record(state);
         let what = format!("backup of {replica}");
         let Some(summary) = trouble(&what, record, target.due_at(state), now) else {
+            if target.may_be_torn() {
+                return Some((
+                    format!(
+                        "The {what} may not restore: it reads a database's files while they change."
+                    ),
+                    "Use `mode: dump` or `mode: stop` in x-backup.".to_owned(),
+                ));
+            }
             return target.unsaved_file(state).map(|file| {
                 let remedy = "If it is data, mount its directory instead. Otherwise name only the other mounts in `paths` of x-backup.";
                 (format!("The {what} leaves out {}, because it is a single file.", file.0), remedy.to_owned())
