@@ -26,6 +26,8 @@ use crate::disk;
 use crate::engine::Docker;
 
 const MAGIC: &[u8; 16] = b"SQLite format 3\0";
+/// The write version of a database with a write-ahead log.
+const WAL: u8 = 2;
 const SUFFIXES: [&str; 2] = ["-wal", "-journal"];
 
 /// Journals that a container has got. The host's are out of date once it has started.
@@ -70,13 +72,18 @@ pub(super) fn check_complete(file: &Path) -> Result<()> {
 
 async fn upload(engine: &Engine, id: &str) -> Result<Given> {
     let (container, mut given) = (engine.inspect(id).await?, Given::default());
+    let is_new = container["State"]["Status"] == "created";
     for (file, target) in databases(&container) {
+        if is_new {
+            check_journals_fit(&file)?;
+            check_alone(&file, &engine.get("/containers/json").await?)?;
+        }
         let (directory, name) = target.rsplit_once('/').unwrap_or_default();
         let path = format!("/containers/{id}/archive?path={}/", encoded(directory));
         for suffix in Vec::from_iter(kept(&file)) {
             given.0.push(journal(&file, suffix));
             // An earlier start has gone unanswered.
-            if container["State"]["Status"] != "created" {
+            if !is_new {
                 continue;
             }
             let (mut source, name) = (File::open(journal(&file, suffix))?, [name, suffix].concat());
@@ -93,6 +100,31 @@ async fn upload(engine: &Engine, id: &str) -> Result<Given> {
     Ok(given)
 }
 
+/// Only a person knows whether such a journal has the last writes, or belongs to other data.
+fn check_journals_fit(file: &Path) -> Result<()> {
+    let others = SUFFIXES.into_iter().filter(|suffix| kept(file).all(|it| it != *suffix));
+    let mut others = others.map(|it| journal(file, it));
+    others.find(|it| fs::metadata(it).is_ok_and(|it| it.len() > 0)).map_or(Ok(()), |it| {
+        let (file, journal) = (file.display(), it.display());
+        Err(permanent(format!(
+            "{file} was changed or copied apart from its SQLite journal. If you have put another database there, remove {journal}. If the two belong together, run `touch -r {file} {journal}`"
+        )))
+    })
+}
+
+/// Two containers would have a write-ahead log each, and overwrite each other's commits.
+fn check_alone(file: &Path, running: &Value) -> Result<()> {
+    let mut all =
+        running.as_array().into_iter().flatten().filter(|_| write_version(file) == Some(WAL));
+    all.find(|it| databases(it).iter().any(|it| it.0 == file)).map_or(Ok(()), |other| {
+        Err(permanent(format!(
+            "container {} uses {}, an SQLite file in WAL mode that two containers cannot share; mount its directory instead",
+            other["Names"][0].as_str().unwrap_or_default().trim_start_matches('/'),
+            file.display()
+        )))
+    })
+}
+
 async fn download(engine: &Engine, id: &str) -> Result<()> {
     let container = engine.inspect(id).await?;
     for (file, target) in databases(&container) {
@@ -103,6 +135,9 @@ async fn download(engine: &Engine, id: &str) -> Result<()> {
         {
             continue;
         }
+        // A container that has written the file but not its journal has put another database there.
+        let start = time(&container, "StartedAt").filter(|it| at(found.modified()) > Some(*it));
+        let since = start.map_or(0, |it| it.as_second().unsigned_abs());
         let path = |suffix| format!("/containers/{id}/archive?path={}{suffix}", encoded(&target));
         // The engine finds no file while the source of any mount is gone, as secrets are after a boot.
         let (paths, name) = match engine.open(Method::HEAD, &path(""), full("")).await {
@@ -116,7 +151,7 @@ async fn download(engine: &Engine, id: &str) -> Result<()> {
             };
             let ((mut archive, pipe), name, file) = (io::pipe()?, name.to_owned(), file.clone());
             let read = blocking(move || {
-                unpack(&mut archive, &name, &file)?;
+                unpack(&mut archive, &name, &file, since)?;
                 io::copy(&mut archive, &mut io::sink())
             });
             let written = async move {
@@ -131,8 +166,9 @@ async fn download(engine: &Engine, id: &str) -> Result<()> {
     Ok(())
 }
 
-/// Puts the journals of the archive's database `name` beside `file`.
-fn unpack(archive: impl Read, name: &str, file: &Path) -> io::Result<()> {
+/// Puts the journals of the archive's database `name` beside `file`, if they were written in the
+/// second `since` or later.
+fn unpack(archive: impl Read, name: &str, file: &Path, since: u64) -> io::Result<()> {
     let directory = file.parent().unwrap_or(file);
     for entry in tar::Archive::new(archive).entries()? {
         let mut entry = entry?;
@@ -143,6 +179,9 @@ fn unpack(archive: impl Read, name: &str, file: &Path) -> io::Result<()> {
         else {
             continue;
         };
+        if header.mtime()? < since {
+            continue;
+        }
         let mut new = tempfile::NamedTempFile::new_in(directory)?;
         if io::copy(&mut entry, &mut new)? < entry.size() {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -196,14 +235,14 @@ pub(crate) fn databases(container: &Value) -> Vec<(PathBuf, String)> {
 
 /// Whether the file has a journal here, or is in WAL mode and so may have one in a container.
 pub(crate) fn may_have_one(file: &Path) -> bool {
-    write_version(file) == Some(2) || kept(file).next().is_some()
+    write_version(file) == Some(WAL) || kept(file).next().is_some()
 }
 
 fn is_database(file: &Path) -> bool {
     write_version(file).is_some()
 }
 
-/// From the header of a database: 1 for a rollback journal, and 2 for WAL.
+/// From the header of a database.
 fn write_version(file: &Path) -> Option<u8> {
     let mut start = [0; 19];
     file.is_file().then(|| File::open(file)?.read_exact(&mut start))?.ok()?;
@@ -238,7 +277,10 @@ mod tests {
             bind(home.path(), "/whole", true),
             bind(&database, "/whole/app.db", true),
         ];
-        assert_eq!(databases(&json!({"Mounts": mounts})), [(database, "/alone/app.db".into())]);
+        let running = json!([{"Mounts": mounts}, {"Mounts": mounts[1..]}]);
+        assert_eq!(databases(&running[0]), [(database.clone(), "/alone/app.db".into())]);
+        assert!(check_alone(&database, &running).is_err());
+        assert!(check_alone(&database, &json!([running[1]])).is_ok());
         Ok(())
     }
 
@@ -259,16 +301,18 @@ mod tests {
             archive.append_data(&mut header, name, text.as_bytes())?;
         }
         let archive = archive.into_inner()?;
+        unpack(&archive[..], "d/main", &file, u64::MAX)?;
+        assert_eq!(kept(&file).count(), 0);
         for _ in 0..2 {
-            unpack(&archive[..], "d/main", &file)?;
+            unpack(&archive[..], "d/main", &file, 0)?;
         }
         assert_eq!(fs::read_to_string(&wal)?, "rows");
         assert_eq!(fs::read_to_string(journal(&wal, ".old"))?, "another program's");
         fs::set_permissions(&file, Permissions::from_mode(0o600))?;
         assert_eq!(Vec::from_iter(kept(&file)), ["-wal"]);
-        assert!(check_complete(&file).is_err());
+        assert!(check_complete(&file).is_err() && check_journals_fit(&file).is_ok());
         set_back(&wal)?;
-        assert!(check_complete(&file).is_ok());
+        assert!(check_journals_fit(&file).is_err());
         Ok(())
     }
 }
