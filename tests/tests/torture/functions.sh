@@ -229,6 +229,11 @@ add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file
 newest_snapshot() { # `cluster`, or a replica
   restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag "of=$1,complete" | jq -r 'last.id'
 }
+forget_cluster_snapshots_after() { # id
+  local restic=(restic --no-cache -r "$REPOSITORY" -p ../password)
+  "${restic[@]}" unlock --remove-all &&
+    "${restic[@]}" snapshots --no-lock --json --tag of=cluster | jq -r '.[].id' | sed "0,/$1/d" | xargs -r "${restic[@]}" forget
+}
 forget_snapshots() { # replica
   local restic=(restic --no-cache -r "$REPOSITORY" -p ../password)
   "${restic[@]}" snapshots --no-lock --json --tag "of=$1" | jq -r '.[].id' | xargs -r "${restic[@]}" forget

@@ -103,6 +103,17 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
         return Some(remedy);
     }
     let is_ready = |id| state.node(id).is_some_and(|it| it.status.takes_orders());
+    let tie = mounts::tie(owner.task());
+    let (ties, data): (Vec<&Volume>, Vec<&Volume>) =
+        copies.iter().partition(|it| Some(&it.name) == tie.as_ref());
+    let lost_tie = ties.first().filter(|it| !is_ready(it.node));
+    if let Some(advice) = lost_tie.and_then(|it| partner_advice(state, service, it, &[]))
+        && data.iter().all(|it| is_ready(it.node))
+    {
+        return Some(advice);
+    }
+    // A tie has no data to give up.
+    let copies = if lost_tie.is_some() && !data.is_empty() { data } else { copies };
     let is_split = copies.iter().any(|it| it.node != *node);
     let worst = copies.iter().max_by_key(|it| {
         (it.content == VolumeContent::Missing, !is_ready(it.node), it.node != *node)
@@ -247,6 +258,31 @@ fn apart_from_parent(state: &State, service: &Service, own: &Volume) -> Option<(
     })
 }
 
+/// Which service holds the [tie](mounts::tie) on a lost node with data other than the `restored`,
+/// and the ways out.
+fn partner_advice(
+    state: &State,
+    service: &str,
+    tie: &Volume,
+    restored: &[VolumeName],
+) -> Option<String> {
+    state.services_mounting(&tie.name).into_iter().find_map(|(partner, _)| {
+        let (name, template) = (&partner.spec.name, partner.templates.get(&partner.template)?);
+        let claims = location::data_claims(state, partner, template, Slot::Replica(1));
+        let (lost, _) = claims.into_iter().find(|(it, claim)| {
+            name != service && claim.writes && it.node == tie.node && !restored.contains(&it.name)
+        })?;
+        let restore = restore_advice(state, lost).map(|it| format!(" {it}")).unwrap_or_default();
+        Some(format!(
+            "{service} runs on one node with {name}, whose {} is on {}. Make that node available.{restore}{} Only if you can do without that data, give it up: {}.",
+            lost.name,
+            lost.hostname,
+            inner_copy_advice(state, lost).unwrap_or_default(),
+            forget_command(state, lost)
+        ))
+    })
+}
+
 /// A sentence to append if a lost directory has come back as a part of the one around it.
 fn inner_copy_advice(state: &State, lost: &Volume) -> Option<String> {
     location::written_around(state, &lost.name).find_map(|outer| {
@@ -371,9 +407,14 @@ pub(crate) fn left_waiting(state: &State, spec: &OperationSpec) -> Option<String
         )
     };
     let tie = mounts::tie(&template.task);
-    let lacking =
-        lacking.filter(|it| !spec.volumes.contains(&it.name) && Some(&it.name) != tie.as_ref());
-    let lines = Vec::from_iter(lacking.map(describe));
+    let lines = lacking.filter(|it| !spec.volumes.contains(&it.name)).filter_map(|it| {
+        if Some(&it.name) == tie.as_ref() {
+            partner_advice(state, &replica.service, it, &spec.volumes)
+        } else {
+            Some(describe(it))
+        }
+    });
+    let lines = Vec::from_iter(lines);
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 

@@ -41,14 +41,20 @@ impl State {
         spec.volumes.contains(&mount.name)
             || mount.writes
                 && node == spec.node
-                && self.replaced_inside(spec).any(|it| mount.name.contains(it))
+                && self.held_directories(spec).any(|it| mount.name.contains(it))
     }
 
-    /// The directories that a restore replaces below the writers of those around them.
-    fn replaced_inside<'a>(&self, spec: &'a OperationSpec) -> impl Iterator<Item = &'a VolumeName> {
-        let is_restore = matches!(spec.kind, OperationKind::Restore { rehearsal: None, .. })
-            && !level3::omits_generations(self);
-        spec.volumes.iter().filter(move |it| is_restore && it.is_directory())
+    /// Those that a restore replaces or a backup reads, which the writers around them could change.
+    fn held_directories<'a>(
+        &self,
+        spec: &'a OperationSpec,
+    ) -> impl Iterator<Item = &'a VolumeName> {
+        let holds = matches!(
+            spec.kind,
+            OperationKind::Restore { rehearsal: None, .. }
+                | OperationKind::Backup { stops: true, .. }
+        ) && !level3::omits_generations(self);
+        spec.volumes.iter().filter(move |it| holds && it.is_directory())
     }
 
     /// The operation's volumes, and the directories around them whose writers it stops too.
@@ -56,7 +62,7 @@ impl State {
         &'a self,
         spec: &'a OperationSpec,
     ) -> impl Iterator<Item = &'a VolumeName> {
-        let around = self.replaced_inside(spec).flat_map(|it| location::written_around(self, it));
+        let around = self.held_directories(spec).flat_map(|it| location::written_around(self, it));
         spec.volumes.iter().chain(around.filter(|it| it.node == spec.node).map(|it| &it.name))
     }
 
@@ -127,7 +133,7 @@ impl State {
                 || claims.iter().any(|(copy, claim)| {
                     claim.writes
                         && copy.node == it.spec.node
-                        && self.replaced_inside(&it.spec).any(|it| copy.name.contains(it))
+                        && self.held_directories(&it.spec).any(|it| copy.name.contains(it))
                 })
         });
         hold.map(|it| Reason::VolumeOperation { number: it.number })

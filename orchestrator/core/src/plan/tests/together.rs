@@ -242,6 +242,14 @@ fn tied_services_leave_a_lost_node_together_unless_one_has_data_there() {
         };
         assert_eq!(node(&world, "s_proxy").is_some(), sources.is_empty());
         assert_eq!(node(&world, "s_proxy"), node(&world, "s_app"));
+        for name in ["s_proxy", "s_app"].into_iter().filter(|_| !sources.is_empty()) {
+            let remedy =
+                crate::volumes::remedy(&world.state, &world.newest(name, 1)).expect("it waits");
+            assert!(
+                remedy.contains("forget data --node") && !remedy.contains("same-node"),
+                "{remedy}"
+            );
+        }
         world.hear(lost);
         world.advance(Millis::from_secs(60));
         assert!(node(&world, "s_app").is_some_and(|it| node(&world, "s_proxy") == Some(it)));

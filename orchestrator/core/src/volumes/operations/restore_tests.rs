@@ -133,7 +133,7 @@ fn restore_must_fill_the_directory_in_which_the_database_looks() {
 }
 
 #[test]
-fn restore_of_an_inner_directory_pauses_the_writers_around_it() {
+fn backup_or_restore_of_an_inner_directory_pauses_the_writers_around_it() {
     let mut world = cluster();
     let labels = json!(world.state.service_named("db").expect("db").spec.labels);
     for (name, labels, path, reads) in [
@@ -147,6 +147,9 @@ fn restore_of_an_inner_directory_pauses_the_writers_around_it() {
         world.create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
         world.advance(Millis::from_secs(30));
     }
+    let target = &requests::targets(&world.state, "inner").expect("a target")[0];
+    let backup = target.backup(&world.state, Default::default(), world.now).expect("data");
+    assert_eq!(world.state.volume_users(&backup).len(), 2);
     begin(&mut world, |world| {
         let volumes = [("/s/up".to_owned(), String::new())].into();
         let snapshot = BackupSnapshot { volumes, ..Default::default() };
