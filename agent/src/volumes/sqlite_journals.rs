@@ -7,7 +7,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -186,7 +186,12 @@ fn unpack(archive: impl Read, name: &str, file: &Path, since: u64) -> io::Result
         if io::copy(&mut entry, &mut new)? < entry.size() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let written = new.as_file();
+        let (written, mut start) = (new.as_file(), [0]);
+        written.read_exact_at(&mut start, 0)?;
+        // `journal_mode=PERSIST` zeroes the header of one that is done with.
+        if start == [0] {
+            continue;
+        }
         fchown(written, header.uid()?.try_into().ok(), header.gid()?.try_into().ok())?;
         written.set_permissions(Permissions::from_mode(header.mode()? & 0o666))?;
         written.set_modified(fs::metadata(file)?.modified()?)?;
@@ -294,7 +299,8 @@ mod tests {
         set_back(&wal)?;
         assert_eq!(kept(&file).count(), 0);
         let mut archive = tar::Builder::new(Vec::new());
-        for (name, text) in [("d/main-wal", "rows"), ("d/main-journal", ""), ("e/main-wal", "no")] {
+        for (name, text) in [("d/main-wal", "rows"), ("d/main-journal", "\0"), ("e/main-wal", "no")]
+        {
             let mut header = tar::Header::new_gnu();
             header.set_metadata(&fs::metadata(&file)?);
             header.set_size(text.len() as u64);
