@@ -137,16 +137,22 @@ impl BackupTarget<'_> {
 
     /// Whether a database's files are read while they change, and no command tries the result. That
     /// they come back then proves nothing. Redis replaces its files whole, or appends to them.
-    pub(crate) fn may_be_torn(&self) -> bool {
-        let server = self.service.task().container_spec.as_ref();
-        self.policy.mode == BackupMode::Live
-            && self.policy.verify.is_none()
-            && self.is_database()
-            && server.is_some_and(|it| is_server(it) && redis_file(it).is_none())
+    pub(crate) fn may_be_torn(&self, state: &State) -> bool {
+        let is_live = self.policy.mode == BackupMode::Live && self.policy.verify.is_none();
+        let Some(node) = self.node.filter(|_| is_live) else { return false };
+        let own = self.volumes.iter().filter_map(|it| state.volume(it, node)).map(AsRef::as_ref);
+        // One that has a backup of its own is restored from that.
+        let inner = super::inner_copies(state, &self.volumes, node);
+        let inner = inner.into_iter().filter(|it| target_of(state, it).is_none());
+        own.chain(inner).filter(|it| mounts::is_exclusive(state, it)).any(|copy| {
+            let writers = copy.writers().filter_map(|it| state.service_named(&it.service));
+            let mut programs = writers.filter_map(|it| it.task().container_spec.as_ref());
+            programs.any(|it| is_server(it) && redis_file(it).is_none())
+        })
     }
 
     fn is_verification_due(&self, state: &State, now: Timestamp) -> bool {
-        let Some(interval) = self.policy.verify_every.filter(|_| !self.may_be_torn()) else {
+        let Some(interval) = self.policy.verify_every.filter(|_| !self.may_be_torn(state)) else {
             return false;
         };
         // A new snapshot shares its data with the old ones, and so any damage.

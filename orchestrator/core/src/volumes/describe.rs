@@ -112,6 +112,10 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     {
         return Some(advice);
     }
+    let apart = ties.first().zip(data.first()).filter(|(tie, own)| tie.node != own.node);
+    if let Some((tie, own)) = apart.filter(|(tie, own)| is_ready(tie.node) && is_ready(own.node)) {
+        return Some(reunion_advice(state, service, own, tie));
+    }
     // A tie has no data to give up.
     let copies = if lost_tie.is_some() && !data.is_empty() { data } else { copies };
     let is_split = copies.iter().any(|it| it.node != *node);
@@ -258,6 +262,11 @@ fn apart_from_parent(state: &State, service: &Service, own: &Volume) -> Option<(
     })
 }
 
+fn reunion_advice(state: &State, service: &str, own: &Volume, tie: &Volume) -> String {
+    let (host, command) = (&tie.hostname, move_command(state, own, tie.node));
+    format!("{service} runs on one node with services that are on {host}. To join them: {command}.")
+}
+
 /// Which service holds the [tie](mounts::tie) on a lost node with data other than the `restored`,
 /// and the ways out.
 fn partner_advice(
@@ -307,7 +316,7 @@ fn replaced_copy_advice(state: &State, own: &Volume) -> Option<String> {
         let timeline = it.generation.as_ref().map(|it| it.timeline.id);
         it.superseded
             && it.content == VolumeContent::Data
-            && own.replaces.iter().any(|it| Some(it.id) == timeline)
+            && own.replaces.last().is_some_and(|it| Some(it.id) == timeline)
     })?;
     Some(format!(
         " {} on {} is from a backup, and {} still has the copy that was last in use. To go on with that: {}.",
@@ -408,10 +417,13 @@ pub(crate) fn left_waiting(state: &State, spec: &OperationSpec) -> Option<String
     };
     let tie = mounts::tie(&template.task);
     let lines = lacking.filter(|it| !spec.volumes.contains(&it.name)).filter_map(|it| {
-        if Some(&it.name) == tie.as_ref() {
-            partner_advice(state, &replica.service, it, &spec.volumes)
-        } else {
+        if Some(&it.name) != tie.as_ref() {
             Some(describe(it))
+        } else if super::operations::is_ready(state, it.node) {
+            let own = state.volume(spec.volumes.first()?, spec.node)?;
+            Some(reunion_advice(state, &replica.service, own, it))
+        } else {
+            partner_advice(state, &replica.service, it, &spec.volumes)
         }
     });
     let lines = Vec::from_iter(lines);

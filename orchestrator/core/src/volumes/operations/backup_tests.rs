@@ -95,6 +95,21 @@ fn live_backup_of_a_database_is_a_problem_and_does_not_pass_for_verified() {
 }
 
 #[test]
+fn live_backup_of_another_services_database_is_a_problem_too() {
+    let mut world = cluster();
+    world.update("db", |spec| {
+        drop(spec.labels.insert("swarmctl.backup.mode".into(), "live".into()))
+    });
+    assert!(verifies(&world, 0));
+    world.update("reader", |spec| {
+        let container = spec.task_template.container_spec.as_mut().expect("a container");
+        (container.image, container.env) = ("postgres:17".into(), vec!["PGDATA=/wal".into()]);
+    });
+    world.advance(Millis::from_secs(30));
+    assert!(!verifies(&world, 0));
+}
+
+#[test]
 fn backup_after_a_broken_one_counts_only_if_it_is_verified() {
     for (before, expected) in [(SnapshotState::Uploaded, false), (SnapshotState::Broken, true)] {
         let mut world = cluster();

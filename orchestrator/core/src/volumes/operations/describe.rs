@@ -263,7 +263,7 @@ pub(crate) fn service_problems(
         let record = target.record(state);
         let what = format!("backup of {replica}");
         let Some(summary) = trouble(&what, record, target.due_at(state), now) else {
-            if target.may_be_torn() {
+            if target.may_be_torn(state) {
                 return Some((
                     format!(
                         "The {what} may not restore: it reads a database's files while they change."

@@ -206,3 +206,45 @@ fn writer_of_a_lost_inner_directory_is_offered_the_one_that_came_with_its_parent
     let remedy = crate::volumes::remedy(&world.state, &world.newest("inner", 1)).expect("it waits");
     assert!(remedy.contains("`swarmctl volume use /s/up --node w2`"), "{remedy}");
 }
+
+#[test]
+fn restores_keep_services_together_that_must_share_a_node() {
+    for first in ["m1", "w2"] {
+        let mut world = cluster();
+        let labels = json!(world.state.service_named("db").expect("db").spec.labels);
+        for name in ["a", "b"] {
+            let mounts = [(name, "/d"), ("tie", model::storage::SAME_NODE_TARGET)].map(
+                |(source, target)| json!({"Type": "volume", "Source": source, "Target": target}),
+            );
+            let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": mounts}, "Placement": {"Constraints": ["node.hostname==w1"]}});
+            world
+                .create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+            world.settle();
+            world.update(name, |spec| spec.task_template.placement = None);
+            world.advance(Millis::from_secs(30));
+        }
+        world.silence("w1");
+        world.advance(Millis::from_secs(60));
+        for (name, node) in [("a", first), ("b", "")] {
+            begin(&mut world, |world| {
+                let volumes = [(name.to_owned(), String::new())].into();
+                let snapshot = BackupSnapshot { volumes, ..Default::default() };
+                let request = VolumeRestoreRequest { node: node.into(), ..Default::default() };
+                let targets = requests::targets(&world.state, name).expect("a target");
+                restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request)
+                    .expect("a node")
+            });
+            run_until(&mut world, Done);
+            let status = describe::planned(&world.state, &last(&world).spec);
+            assert_eq!(status.leaves_service_waiting, name == "a", "{status:?}");
+        }
+        world.advance(Millis::from_secs(60));
+        for name in ["a", "b"] {
+            assert!(
+                world.running(name).contains(&format!("running {first}")),
+                "{}",
+                world.show(name)
+            );
+        }
+    }
+}

@@ -20,9 +20,9 @@ use crate::State;
 use crate::node_filter::TaskRequirements;
 use crate::refusal::Refusal;
 use crate::volumes::backups::{BackupTarget, target_of};
-use crate::volumes::location;
 use crate::volumes::operations::{hostname, is_ready};
 use crate::volumes::requests::{named_node, on_best_node};
+use crate::volumes::{location, mounts};
 
 /// A restore from `repository`. Without a target it fills new volumes.
 ///
@@ -49,7 +49,9 @@ pub fn to_restore(
     }
     let mut request = request.clone();
     if let Some(target) = lost.filter(|_| request.node.is_empty() && request.rehearsal.is_none()) {
-        request.node.extend(node_of_outer_directory(state, target)?.map(|it| it.to_string()));
+        let node =
+            node_of_outer_directory(state, target)?.or_else(|| node_of_partner(state, target));
+        request.node.extend(node.map(|it| it.to_string()));
     }
     let request = &request;
     let is_unchosen =
@@ -109,6 +111,20 @@ fn node_of_outer_directory(
         }
     }
     Ok(None)
+}
+
+/// Where a service that must share its node has its data now, or is getting it.
+fn node_of_partner(state: &State, target: &BackupTarget<'_>) -> Option<NodeId> {
+    let partners = state.services_mounting(&mounts::tie(target.service.task())?);
+    partners.into_iter().filter(|it| it.0.id != target.service.id).find_map(|(partner, _)| {
+        let restoring = state.active_operations().find(|it| {
+            matches!(&it.spec.kind, OperationKind::Restore { replica, rehearsal: None, .. } if replica.service == partner.spec.name)
+        });
+        let template = partner.templates.get(&partner.template)?;
+        let claims = location::data_claims(state, partner, template, Slot::Replica(1)).into_iter();
+        let mut written = claims.filter(|it| it.1.writes).map(|it| it.0.node);
+        restoring.map(|it| it.spec.node).or_else(|| written.find(|it| is_ready(state, *it)))
+    })
 }
 
 /// The target's lost volumes, and the node of its others, if other services go on with all of those.
