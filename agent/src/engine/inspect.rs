@@ -58,7 +58,7 @@ impl ContainerState {
         let phase = phase(document.get("State")?, began);
         let container = ObservedContainer {
             may_have_journal: matches!(phase, ContainerPhase::Ended(_))
-                && !crate::volumes::sqlite_journals::databases(document).is_empty(),
+                && !super::sqlite_files::databases(document).is_empty(),
             id: document.get("Id")?.as_str()?.to_owned(),
             phase,
             ports: ports(document),

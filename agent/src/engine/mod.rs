@@ -27,6 +27,7 @@ mod logins;
 pub mod pulled;
 pub mod resources;
 pub mod security;
+pub(crate) mod sqlite_files;
 mod unpack;
 pub(crate) mod user;
 mod volumes;

@@ -24,10 +24,8 @@ use super::error::{Result, blocking, permanent};
 use super::relay::reader_of;
 use crate::disk;
 use crate::engine::Docker;
+use crate::engine::sqlite_files::{WAL, databases, is_database, write_version};
 
-const MAGIC: &[u8; 16] = b"SQLite format 3\0";
-/// The write version of a database with a write-ahead log.
-const WAL: u8 = 2;
 const SUFFIXES: [&str; 2] = ["-wal", "-journal"];
 
 /// Journals that a container has got. The host's are out of date once it has started.
@@ -219,39 +217,9 @@ fn journal(file: &Path, suffix: &str) -> PathBuf {
     format!("{}{suffix}", file.display()).into()
 }
 
-/// The host's files, each with its path in the container, whose directory there ends with it.
-pub(crate) fn databases(container: &Value) -> Vec<(PathBuf, String)> {
-    let mounts = || container["Mounts"].as_array().into_iter().flatten();
-    let anonymous = model::anonymous::of_container(container);
-    let lasts = |directory: &Path| {
-        let mut points =
-            mounts().filter(|it| it["Type"] != "tmpfs").filter_map(|it| it["Destination"].as_str());
-        points.any(|point| {
-            directory.starts_with(point) && anonymous.iter().all(|it| it.path != point)
-        })
-    };
-    let found = mounts().filter(|it| it["Type"] == "bind" && it["RW"] == true).filter_map(|it| {
-        let (file, target) = (Path::new(it["Source"].as_str()?), it["Destination"].as_str()?);
-        (!lasts(Path::new(target).parent()?) && is_database(file))
-            .then(|| (file.to_owned(), target.to_owned()))
-    });
-    found.collect()
-}
-
 /// Whether the file has a journal here, or is in WAL mode and so may have one in a container.
 pub(crate) fn may_have_one(file: &Path) -> bool {
     write_version(file) == Some(WAL) || kept(file).next().is_some()
-}
-
-fn is_database(file: &Path) -> bool {
-    write_version(file).is_some()
-}
-
-/// From the header of a database.
-fn write_version(file: &Path) -> Option<u8> {
-    let mut start = [0; 19];
-    file.is_file().then(|| File::open(file)?.read_exact(&mut start))?.ok()?;
-    start.starts_with(MAGIC).then_some(start[18])
 }
 
 /// `None` if that has not happened, or a power loss left no record.
