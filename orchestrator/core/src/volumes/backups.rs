@@ -137,7 +137,8 @@ impl BackupTarget<'_> {
 
     /// Whether a database's files are read while they change, and no command tries the result. That
     /// they come back then proves nothing. Redis replaces its files whole, or appends to them.
-    pub(crate) fn may_be_torn(&self, state: &State) -> bool {
+    #[must_use]
+    pub fn may_be_torn(&self, state: &State) -> bool {
         let is_live = self.policy.mode == BackupMode::Live && self.policy.verify.is_none();
         let Some(node) = self.node.filter(|_| is_live) else { return false };
         let own = self.volumes.iter().filter_map(|it| state.volume(it, node)).map(AsRef::as_ref);
