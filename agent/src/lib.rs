@@ -27,6 +27,7 @@ pub mod probes;
 pub mod session;
 pub mod shutdown;
 pub mod socket;
+mod sqlite_files;
 pub mod supervise;
 pub mod task_logs;
 pub mod traces;

@@ -55,12 +55,9 @@ impl ContainerState {
             decode_warning(typed.unwrap_or_default(), label(labels::WARNING).unwrap_or(""));
         let warnings = Some(warning).filter(|it| !it.is_empty()).into_iter();
         let warning = Vec::from_iter(warnings.chain(shadowed_mount(document))).join("; ");
-        let phase = phase(document.get("State")?, began);
         let container = ObservedContainer {
-            may_have_journal: matches!(phase, ContainerPhase::Ended(_))
-                && !super::sqlite_files::databases(document).is_empty(),
             id: document.get("Id")?.as_str()?.to_owned(),
-            phase,
+            phase: phase(document.get("State")?, began),
             ports: ports(document),
             failing: is_failing(document),
             warning,

@@ -27,7 +27,6 @@ mod logins;
 pub mod pulled;
 pub mod resources;
 pub mod security;
-pub(crate) mod sqlite_files;
 mod unpack;
 pub(crate) mod user;
 mod volumes;

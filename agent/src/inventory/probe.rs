@@ -17,10 +17,13 @@ use walkdir::WalkDir;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::mount_table::MountTable;
+use crate::sqlite_files::is_database;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Entries of a directory whose times are read.
 const MAX_ENTRIES: usize = 64;
+/// Apps keep their database at the top, or in a directory such as `db`.
+const SQLITE_DEPTH: usize = 2;
 /// Bounds on the search for a changed file.
 const MAX_SEARCHED: usize = 10_000;
 const SEARCH_TIME: Duration = Duration::from_secs(1);
@@ -97,7 +100,7 @@ fn look(mounts: &MountTable, path: &Path) -> io::Result<VolumeReport> {
         return Ok(VolumeContent::Shared.into());
     }
     let content = if has_content(path)? { VolumeContent::Data } else { VolumeContent::Empty };
-    let mut report = VolumeReport::from(content);
+    let mut report = VolumeReport { has_sqlite: has_sqlite(path), ..content.into() };
     for entry in std::fs::read_dir(path)?.take(MAX_ENTRIES) {
         let entry = entry?;
         let time = entry.metadata().and_then(|metadata| metadata.modified()).ok();
@@ -109,6 +112,15 @@ fn look(mounts: &MountTable, path: &Path) -> io::Result<VolumeReport> {
         report.modified = report.modified.max(time.map(Timestamp::from));
     }
     Ok(report)
+}
+
+fn has_sqlite(path: &Path) -> bool {
+    // The top comes first, so that a directory of uploads does not use up the search.
+    (1..=SQLITE_DEPTH).any(|depth| {
+        let level = WalkDir::new(path).min_depth(depth).max_depth(depth).same_file_system(true);
+        let mut entries = level.into_iter().take(MAX_ENTRIES).flatten();
+        entries.any(|it| it.file_type().is_file() && is_database(it.path()))
+    })
 }
 
 /// Whether there is more in a directory than a checkout, an image or `mkfs` leaves in an empty one:

@@ -104,6 +104,7 @@ impl Listed {
             subject: text("of="),
             volumes: paths("volume="),
             dump_owner: text("owner=").split(':').map(|it| it.parse().ok()).collect(),
+            restore_digest: text("restore="),
             generations: values("generation=")
                 .filter_map(|it| {
                     serde_json::from_slice(&BASE64URL_NOPAD.decode(it.as_bytes()).ok()?).ok()
@@ -197,6 +198,7 @@ pub(super) async fn save_dump(context: &Context, dump: &DumpCommand) -> Result<(
     let mut tags = Vec::from_iter(generation_tag(context, &dump.volume, path).await);
     tags.push(volume_tag("volume", name, DUMP));
     tags.push(format!("owner={}:{}:{}", root.uid(), root.gid(), root.mode() & 0o7777));
+    tags.push(format!("restore={}", dump.restore_digest));
     commands::dump(context, &dump.container, &dump.command, &directory.join(DUMP)).await?;
     blocking(move || {
         std::fs::File::open(directory.join(DUMP))?.sync_all()?;

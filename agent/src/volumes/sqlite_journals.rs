@@ -24,7 +24,7 @@ use super::error::{Result, blocking, permanent};
 use super::relay::reader_of;
 use crate::disk;
 use crate::engine::Docker;
-use crate::engine::sqlite_files::{WAL, databases, is_database, write_version};
+use crate::sqlite_files::{WAL, is_database, write_version};
 
 const SUFFIXES: [&str; 2] = ["-wal", "-journal"];
 
@@ -46,7 +46,7 @@ pub(crate) async fn give(
     order: &TaskOrder,
     id: &str,
 ) -> std::result::Result<Given, JobError> {
-    if !order.spec.mounts().filter_map(|it| it.host_path()).any(|it| is_database(it.as_ref())) {
+    if order.spec.mounts().all(|it| it.read_only || it.host_path().is_none()) {
         return Ok(Given::default());
     }
     upload(&Engine(engine.clone()), id).await.map_err(|it| it.0)
@@ -68,10 +68,39 @@ pub(super) fn check_complete(file: &Path) -> Result<()> {
     )))
 }
 
+async fn inspect(engine: &Engine, id: &str) -> Result<(Value, Vec<(PathBuf, String)>)> {
+    let container = engine.inspect(id).await?;
+    // A mount may be on a file server that does not answer.
+    blocking(move || {
+        let found = databases(&container);
+        Ok((container, found))
+    })
+    .await
+}
+
+/// The host's files, each with its path in the container, whose directory there ends with it.
+fn databases(container: &Value) -> Vec<(PathBuf, String)> {
+    let mounts = || container["Mounts"].as_array().into_iter().flatten();
+    let anonymous = model::anonymous::of_container(container);
+    let lasts = |directory: &Path| {
+        let mut points =
+            mounts().filter(|it| it["Type"] != "tmpfs").filter_map(|it| it["Destination"].as_str());
+        points.any(|point| {
+            directory.starts_with(point) && anonymous.iter().all(|it| it.path != point)
+        })
+    };
+    let found = mounts().filter(|it| it["Type"] == "bind" && it["RW"] == true).filter_map(|it| {
+        let (file, target) = (Path::new(it["Source"].as_str()?), it["Destination"].as_str()?);
+        (!lasts(Path::new(target).parent()?) && is_database(file))
+            .then(|| (file.to_owned(), target.to_owned()))
+    });
+    found.collect()
+}
+
 async fn upload(engine: &Engine, id: &str) -> Result<Given> {
-    let (container, mut given) = (engine.inspect(id).await?, Given::default());
+    let ((container, found), mut given) = (inspect(engine, id).await?, Given::default());
     let is_new = container["State"]["Status"] == "created";
-    for (file, target) in databases(&container) {
+    for (file, target) in found {
         if is_new {
             check_journals_fit(&file)?;
             check_alone(&file, &engine.get("/containers/json").await?)?;
@@ -124,8 +153,8 @@ fn check_alone(file: &Path, running: &Value) -> Result<()> {
 }
 
 async fn download(engine: &Engine, id: &str) -> Result<()> {
-    let container = engine.inspect(id).await?;
-    for (file, target) in databases(&container) {
+    let (container, files) = inspect(engine, id).await?;
+    for (file, target) in files {
         let found = fs::metadata(&file)?;
         let at = |time: io::Result<_>| time.ok().and_then(|it| Timestamp::try_from(it).ok());
         if at(found.created()) > time(&container, "StartedAt")

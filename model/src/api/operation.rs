@@ -44,6 +44,9 @@ pub struct VolumeRestoreRequest {
     /// The service or `SERVICE.SLOT` whose snapshot it is, if that is another or was removed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub from: String,
+    /// Load a dump although it was saved for another `restore` command.
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
+    pub force: bool,
 }
 
 /// Asks to move all data off nodes, and to drain them.
@@ -193,6 +196,9 @@ pub struct BackupSnapshot {
     pub volumes: BTreeMap<String, String>,
     /// Of a dump: the user, group and mode of the volume's directory.
     pub dump_owner: Option<Vec<u32>>,
+    /// Of a dump since 0.3.0: identifies the `restore` command that the service had then.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub restore_digest: String,
     /// By volume. Snapshots of releases before 0.3.0 have none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub generations: BTreeMap<String, crate::object::generation::Generation>,

@@ -25,6 +25,9 @@ pub struct Volume {
     /// It is a single file, which has no generation and is not backed up.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub is_file: bool,
+    /// An SQLite database was once seen in this directory.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub has_sqlite: bool,
     /// When a task last started or ended with it.
     pub last_used: Option<Timestamp>,
     /// The same, for replicas that can write to it.

@@ -85,10 +85,13 @@ pub struct VolumeReport {
     pub digest: Option<u64>,
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub is_file: bool,
+    /// There is an SQLite database near its top.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub has_sqlite: bool,
 }
 
 impl From<VolumeContent> for VolumeReport {
     fn from(content: VolumeContent) -> VolumeReport {
-        VolumeReport { content, modified: None, digest: None, is_file: false }
+        VolumeReport { content, modified: None, digest: None, is_file: false, has_sqlite: false }
     }
 }

@@ -208,6 +208,9 @@ pub struct DumpCommand {
     pub volume: VolumeName,
     pub container: String,
     pub command: String,
+    /// Goes into [`BackupSnapshot::restore_digest`](crate::api::BackupSnapshot::restore_digest).
+    #[serde(default)]
+    pub restore_digest: String,
 }
 
 /// An image that the node needs before a service is stopped for it.

@@ -139,7 +139,6 @@ impl SimEngine {
                     lacks_changes: false,
                     writable_mounts: volumes.into_iter().map(WritableMount::Volume).collect(),
                     anonymous_volumes: Vec::new(),
-                    may_have_journal: false,
                 });
             }
             TaskStep::Start { .. } => {

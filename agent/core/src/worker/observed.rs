@@ -37,8 +37,6 @@ pub struct ObservedContainer {
     pub writable_mounts: Vec<WritableMount>,
     /// The paths of its [anonymous volumes](model::anonymous).
     pub anonymous_volumes: Vec<String>,
-    /// It has ended, and may have the journal of an SQLite file that it has mounted.
-    pub may_have_journal: bool,
 }
 
 /// Where a container is in its life.

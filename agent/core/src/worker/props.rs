@@ -135,7 +135,6 @@ impl SimHost {
                     lacks_changes: false,
                     writable_mounts,
                     anonymous_volumes: Vec::new(),
-                    may_have_journal: false,
                 });
             }
             TaskStep::Start { container } => {

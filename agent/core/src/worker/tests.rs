@@ -58,7 +58,6 @@ fn container(phase: ContainerPhase) -> ObservedContainer {
         lacks_changes: false,
         writable_mounts: Vec::new(),
         anonymous_volumes: Vec::new(),
-        may_have_journal: false,
     }
 }
 
@@ -161,7 +160,8 @@ fn end_of_a_database_is_reported_only_after_its_data_is_kept() {
 fn end_is_reported_only_after_a_journal_is_kept() {
     let mut one = One::started(running(ContainerHealth::Unchecked));
     one.order().desired = Desired::Remove;
-    let ended = ObservedContainer { may_have_journal: true, ..container(exit(0)) };
+    let writable_mounts = vec![WritableMount::Bind("/srv/app.db".into())];
+    let ended = ObservedContainer { writable_mounts, ..container(exit(0)) };
     one.take("stop", StepOutcome::Done(Some(Observed::Present(ended))));
     one.take("keep-data", StepOutcome::Refused(String::from("disk full")));
     assert!(!one.state().is_terminal());

@@ -75,10 +75,10 @@ fn of_containers(containers: &[Value]) -> Vec<Impact> {
     let mut impacts = Vec::new();
     for (service, names) in data {
         let summary = format!(
-            "{service} will be parted from its data, unless that is on shared storage: {}.",
+            "{service} will be parted from its data, unless that has moved or is on shared storage: {}.",
             Vec::from_iter(names).join(", ")
         );
-        let remedy = "Copy the data first. Named volumes and directories stay on this host.";
+        let remedy = "To move it, run `swarmctl node drain --with-data NODE` on a manager. If that has succeeded, this host has only an old copy.";
         impacts.push(Impact::new(ImpactKind::DataLeftBehind, service, summary, remedy));
     }
     if !running.is_empty() {

@@ -61,6 +61,9 @@ pub struct RestoreArgs {
     /// Restore into a new volume, and leave the service alone
     #[arg(long, value_name = "VOLUME")]
     into: Option<String>,
+    /// Load a dump although it was saved for another `restore` command
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     detach: DetachArgs,
 }
@@ -120,6 +123,7 @@ pub(super) async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Resu
         node: args.node.clone().unwrap_or_default(),
         rehearsal: args.into.clone(),
         from: args.from.clone().unwrap_or_default(),
+        force: args.force,
     };
     if args.from.is_some() {
         require_new_managers(client, "--from").await?;

@@ -13,6 +13,7 @@ use model::object::{
 use model::spec::Mount;
 use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{location, mounts, slots};
 use crate::State;
@@ -62,6 +63,13 @@ fn with_mounts(service: &Service, mounts: &[Mount]) -> Option<Template> {
     let mut template = Template::clone(service.templates.get(&service.template)?);
     template.task.container_spec.as_mut()?.mounts = mounts.to_vec();
     Some(template)
+}
+
+/// Identifies a `restore` command, whatever its layout. It is short, because the command may have a
+/// password.
+pub(crate) fn restore_digest(command: &str) -> String {
+    let words = Vec::from_iter(command.split_whitespace()).join(" ");
+    format!("{:06x}", xxh3_64(words.as_bytes()) >> 40)
 }
 
 fn can_verify(state: &State, node: NodeId) -> bool {

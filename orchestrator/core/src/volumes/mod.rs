@@ -2,13 +2,14 @@
 //!
 //! The state has a record for each copy, from agents' inventories and from the tasks that were
 //! assigned (`records`). `mounts` says what a task needs, `location` where it may therefore
-//! run, `generations` which copies are stale or in conflict, and `describe` why it waits.
+//! run, `generations` which copies are stale or in conflict, `describe` why it waits, and `advice` how to go on.
 //! The planner asks `placement`, `exclusive` and `holds`; admission asks `data_loss`, `shared_writers`,
 //! `stack_data` and `requests`.
 //!
 //! Below feature level 3 there are no records, and `released::task_volumes` answers from those of
 //! tasks.
 
+mod advice;
 pub mod backups;
 pub mod catalog;
 pub(crate) mod data_loss;
@@ -40,8 +41,10 @@ use model::spec::{ACCEPT_DATA_LOSS_LABEL, LOCAL_VOLUMES_LABEL, Labels, ServiceSp
 use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
+pub(crate) use advice::{node_argument, old_copy_remedy};
+pub(crate) use describe::left_waiting;
 pub use describe::{conflicts, moved, remedy, unlisted_hosts, vanished, waiting_text, waits_for};
-pub(crate) use describe::{left_waiting, node_argument, old_copy_remedy};
+pub use former::namesake;
 pub use generations::{add_measurements, to_measure};
 pub use level2::has_records;
 
@@ -250,6 +253,7 @@ pub(crate) fn blank_volume(name: &VolumeName, node: &Node) -> Volume {
         engine_id: node.inventory.as_ref().map(|it| it.engine_id.clone()).unwrap_or_default(),
         content: VolumeContent::Unknown,
         is_file: false,
+        has_sqlite: false,
         last_used: None,
         last_written: None,
         modified: None,

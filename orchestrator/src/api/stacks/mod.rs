@@ -95,6 +95,9 @@ pub(super) async fn deploy(
         let mut plan = stack::deploy(state, &name, &request, &options, context())?;
         crate::site_certificates::check_change(state, &plan.after, context().now)?;
         plan.warnings.extend_from_slice(&unpinned);
+        let namesake = orchestrator_core::volumes::namesake(state, &plan.after, &name);
+        let visible = namesake.filter(|it| caller::current().sees_stack(Some(&it.0)));
+        plan.warnings.extend(visible.map(|it| it.1));
         Ok(plan)
     };
     run(&api, &name, &params, plan).await

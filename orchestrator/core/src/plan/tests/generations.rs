@@ -1,6 +1,7 @@
 //! Placement by the generations that nodes find on their copies.
 
 mod recovering;
+mod replaced_directories;
 
 use model::api::{Backup, BackupSnapshot};
 use model::object::Replica;

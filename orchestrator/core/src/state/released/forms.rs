@@ -48,7 +48,7 @@ without! {
     }
     it: Volume {
         level3 => (it.generation, it.lacks, it.dropped_at, it.global_claim) = (None, None, None, None);
-        level3 => (it.is_file, it.replaces) = (false, Vec::new());
+        level3 => (it.is_file, it.has_sqlite, it.replaces) = (false, false, Vec::new());
         level3 => it.claims.iter_mut().for_each(|claim| (claim.resumes, claim.former) = (false, None));
     }
 }

@@ -9,7 +9,7 @@ use super::demand::Demand;
 use super::{describe, list, node_state, user};
 use crate::english::few;
 use crate::refusal::Refusal;
-use crate::volumes::describe::{is_last_copy, old_copy_command};
+use crate::volumes::advice::{is_last_copy, old_copy_command};
 use crate::{SHORT_ID, State};
 
 /// A container that mounts the volume, as its engine lists it.

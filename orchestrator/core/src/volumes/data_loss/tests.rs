@@ -1,6 +1,7 @@
 //! Which new specs part a service from its data, through each way of writing them.
 
 use model::api::StackRequest;
+use model::object::VolumeContent;
 use model::spec::{LOCAL_VOLUMES_LABEL, STACK_LABEL};
 use model::wire::inventory::Inventory;
 use model::{FeatureLevel, Millis};
@@ -587,6 +588,46 @@ fn volume_that_is_named_after_its_service_does_not_follow_a_rename() {
         assert!(refusal.contains("`name: db-1`"), "{refusal}");
         deploy(&mut world, &[spec("store", "app db-1:/d")], &options).expect("as advised");
     }
+}
+
+#[test]
+fn renamed_worker_does_not_hide_the_empty_volume_of_a_renamed_server() {
+    let proxy = || spec("proxy", "nginx");
+    let old = [proxy(), spec("web", "app d:/d u:/uploads"), spec("worker", "app d:/d")];
+    for prune in [Prune::Nothing, Prune::Services] {
+        let options = DeployOptions { prune, ..DeployOptions::default() };
+        let mut world = TestCluster::with_workers(0);
+        deploy(&mut world, &old, &options).expect("deployed");
+        let new = |uploads| [proxy(), spec("jobs", "app d:/d"), spec("site", uploads)];
+        let refusal =
+            deploy(&mut world, &new("app d:/d u2:/uploads"), &options).expect_err("empty");
+        assert!(refusal.contains("site would start without the data in volume u on"), "{refusal}");
+        deploy(&mut world, &new("app d:/d u:/uploads"), &options).expect("the same data");
+    }
+}
+
+#[test]
+fn stack_under_a_new_name_is_told_where_the_old_one_left_its_data() {
+    let request = |stack: &str, image: &str| -> StackRequest {
+        let mut service = spec(&format!("{stack}_db"), &format!("{image} {stack}_data:/d"));
+        let labels = json!({STACK_LABEL: stack});
+        service["Labels"] = labels.clone();
+        service["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] =
+            json!({"Labels": labels});
+        serde_json::from_value(json!({"Services": [service]})).expect("valid")
+    };
+    let note = |world: &TestCluster, image| {
+        let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
+        let plan = stack::deploy(&world.state, "t", &request("t", image), &options, context);
+        volumes::namesake(&world.state, &plan.expect("valid").after, "t").map(|it| it.1)
+    };
+    let mut world = TestCluster::with_workers(0);
+    send(&mut world, json!(request("s", "app")), &DeployOptions::default()).expect("deployed");
+    report(&mut world, "s_data", VolumeContent::Data);
+    assert_eq!(note(&world, "app"), None);
+    remove(&mut world);
+    assert!(note(&world, "app").is_some_and(|it| it.contains("`name: s_data`")));
+    assert_eq!(note(&world, "other"), None);
 }
 
 #[test]

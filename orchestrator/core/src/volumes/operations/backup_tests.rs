@@ -705,3 +705,24 @@ fn repository_that_was_created_anew_has_no_backups() {
     let due = schedule::due(&world.state, world.node("m1"), world.now + HOUR + HOUR);
     assert!(due.iter().any(|it| !it.volumes.is_empty()));
 }
+
+#[test]
+fn dump_is_loaded_only_by_the_command_that_it_was_saved_for() {
+    let world = three_dumps();
+    let targets = requests::targets(&world.state, "a").expect("a target");
+    let saved_for = |command| crate::volumes::backups::restore_digest(command);
+    for (restore_digest, force, rehearsal, passes) in [
+        (saved_for(" restore\n"), false, None, true),
+        (String::new(), false, None, true),
+        (saved_for("psql"), false, None, false),
+        (saved_for("psql"), true, None, true),
+        (saved_for("psql"), false, Some("new".to_owned()), true),
+    ] {
+        let (volumes, dump_owner) = ([("a_data".into(), "dump".into())].into(), Some(vec![0; 3]));
+        let snapshot = BackupSnapshot { volumes, dump_owner, restore_digest, ..Default::default() };
+        let request = model::api::VolumeRestoreRequest { force, rehearsal, ..Default::default() };
+        let spec =
+            restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request);
+        assert_eq!(spec.is_ok(), passes, "{request:?}: {spec:?}");
+    }
+}

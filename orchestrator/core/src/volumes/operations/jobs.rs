@@ -302,7 +302,7 @@ fn content(
     let (service, policy) = policy(state, replica)?;
     match (&policy.mode, &volumes[..]) {
         (BackupMode::Live, ..) => Ok(SnapshotContent::Files { volumes, pass: FilePass::Live }),
-        (BackupMode::Dump { dump, .. }, [volume]) => {
+        (BackupMode::Dump { dump, restore }, [volume]) => {
             let tasks = state.tasks_in(service.id, Slot::Replica(replica.slot));
             let running = tasks
                 .filter(|it| it.status.state == TaskState::Running)
@@ -315,6 +315,7 @@ fn content(
                 volume: volume.clone(),
                 container: running.id.clone(),
                 command: dump.clone(),
+                restore_digest: backups::restore_digest(restore),
             }))
         }
         _ => Err(JobError::permanent(CHANGED)),

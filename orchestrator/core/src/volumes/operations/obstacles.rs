@@ -12,7 +12,7 @@ use super::{hostname, is_interruptible, is_ready};
 use crate::State;
 use crate::node_filter::TaskRequirements;
 use crate::released::level3;
-use crate::volumes::describe::is_last_copy;
+use crate::volumes::advice::is_last_copy;
 use crate::volumes::{self, Policy, generations, mounts};
 
 /// One clause for each.

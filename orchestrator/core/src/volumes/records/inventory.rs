@@ -29,8 +29,12 @@ impl State {
         let changed = inventory.volumes.iter().filter_map(|(name, report)| {
             let known = self.volume(name, node);
             let digest = report.digest.filter(|_| !level3::omits_generations(self));
+            let has_sqlite =
+                report.has_sqlite && name.is_directory() && !level3::omits_generations(self);
+            let report = &VolumeReport { has_sqlite, ..*report };
             let is_same = |it: &Arc<Volume>| {
                 (it.content, it.is_file) == (report.content, report.is_file)
+                    && (it.has_sqlite || !has_sqlite)
                     && (it.digest == digest || (it.digest.is_some() && !self.awaits_writer(name)))
             };
             let report = match (known.map(|it| it.content), report.content) {
@@ -241,6 +245,7 @@ impl State {
         volume.forgotten = old.forgotten && volume.claims.is_empty();
         (volume.superseded, volume.dropped_at) = (old.superseded, old.dropped_at);
         volume.copied_at = None;
+        volume.has_sqlite |= old.has_sqlite;
         volume.global_claim = old.global_claim.clone().or(volume.global_claim);
         volume.last_used = volume.last_used.max(old.last_used);
         volume.last_written = volume.last_written.max(old.last_written);
@@ -377,6 +382,7 @@ impl Transaction<'_> {
             volume.modified = report.modified.or(has_lost_files.then_some(self.now));
             volume.content = report.content;
             volume.digest = report.digest;
+            volume.has_sqlite |= report.has_sqlite;
             if report.content != VolumeContent::Missing {
                 volume.is_file = report.is_file;
             }

@@ -63,7 +63,7 @@ impl State {
 
     /// Gives the claims on `old` to `new`, which the caller stores.
     pub(super) fn hand_over(&mut self, old: &Volume, new: &mut Volume) {
-        new.is_file = old.is_file;
+        (new.is_file, new.has_sqlite) = (old.is_file, old.has_sqlite);
         new.claims.retain(|it| old.claim(&it.service, it.slot).is_none());
         let lasting = old.claims.iter().filter(|it| it.since.is_some()).cloned();
         new.claims.extend(lasting.map(|it| VolumeClaim {

@@ -189,7 +189,7 @@ pub(crate) fn unrecorded(state: &State) -> impl Iterator<Item = (String, String)
             ),
             format!(
                 "Deploy its current file. If that replaces other data, it needs --accept-data-loss. Only if you can do without that data: {}.",
-                crate::volumes::describe::forget_command(state, copy)
+                crate::volumes::advice::forget_command(state, copy)
             ),
         ))
     })

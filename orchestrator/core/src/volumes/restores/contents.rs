@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
+use model::automation::BackupMode;
 use model::object::Service;
 use model::storage::VolumeName;
 
 use crate::State;
 use crate::english::few;
-use crate::volumes::backups::BackupTarget;
+use crate::volumes::backups::{BackupTarget, restore_digest};
 use crate::volumes::operations::is_ready;
 
 /// Whether the target's volumes descend from the snapshot's under other names, as in a project that
@@ -45,6 +46,16 @@ pub(super) fn replaced(
     if snapshot.dump_owner.is_some() && !target.dumps() {
         return Err(format!(
             "snapshot {:.8} is a dump; to restore it, give {replica} `mode: dump` with its `dump` and `restore` commands for that time",
+            snapshot.id
+        ));
+    }
+    // Commands such as `cat` and `psql` accept a dump of another format, and leave no database.
+    if let BackupMode::Dump { restore, .. } = &target.policy.mode
+        && !["", &restore_digest(restore)].contains(&snapshot.restore_digest.as_str())
+        && !request.force
+    {
+        return Err(format!(
+            "snapshot {:.8} is a dump for another `restore` command than {replica} has now. Deploy the x-backup that it was saved with, and restore it then. If the present command loads it too, as --into NAME lets you check, add --force",
             snapshot.id
         ));
     }

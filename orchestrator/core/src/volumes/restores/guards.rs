@@ -40,7 +40,7 @@ pub(crate) fn check_old_copies(
     let newer = Vec::from_iter(newer);
     let Some(first) = newer.first() else { return Ok(()) };
     let commands =
-        Vec::from_iter(newer.iter().map(|it| volumes::describe::old_copy_command(state, it)));
+        Vec::from_iter(newer.iter().map(|it| volumes::advice::old_copy_command(state, it)));
     Err(format!(
         "{} still has a copy of {} that is later than the snapshot of {}. To go back to that copy: {}. For the snapshot: `swarmctl volume restore {} --snapshot {:.8}`",
         first.hostname,

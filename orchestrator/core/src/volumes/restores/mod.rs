@@ -200,7 +200,7 @@ pub(crate) fn to_restore_among(
         Some((copy, other)) => Err(Refusal::Conflict(format!(
             "that would also replace {}, which {other} writes to. --into NAME restores the snapshot into new volumes. To set that back too, scale {other} to 0 and run {} first",
             copy.name.0,
-            super::describe::forget_command(state, copy)
+            super::advice::forget_command(state, copy)
         ))),
         None => Ok(spec),
     }

@@ -1,0 +1,37 @@
+//! Which directories may be replaced under a running service.
+
+use model::wire::inventory::VolumeReport;
+
+use super::*;
+
+fn report(world: &mut TestCluster, has_sqlite: bool, generation: Option<Generation>) {
+    let name = VolumeName("/shop".into());
+    let inventory = Inventory {
+        missing_paths: Default::default(),
+        files: Default::default(),
+        scan: world.state.volume_scan().number,
+        engine_id: Some("w1".into()),
+        volumes: [(name.clone(), VolumeReport { has_sqlite, ..Data.into() })].into(),
+        generations: [(name, generation)].into(),
+    };
+    if let Some(command) = world.state.inventory_changes(world.node("w1"), &inventory) {
+        world.propose(command).expect("written");
+    }
+}
+
+#[test]
+fn fresh_clone_does_not_replace_a_directory_whose_sqlite_file_was_in_use() {
+    for (has_sqlite, marks, waits) in [(true, 1, true), (true, 0, false), (false, 1, false)] {
+        let mut world = cluster();
+        let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [directory()]}});
+        world.create(&json!({"Name": "db", "TaskTemplate": task}).to_string());
+        scan(&mut world, &[("w1", "/shop", Data)]);
+        let mut own = written_on(&world, "w1", begun(1, 1));
+        own.timeline.marks = marks;
+        report(&mut world, false, Some(own.clone()));
+        report(&mut world, has_sqlite, Some(own));
+        report(&mut world, false, None);
+        let db = world.state.service_named("db").expect("db");
+        assert_eq!(!volumes::vanished(&world.state, db).is_empty(), waits, "{has_sqlite} {marks}");
+    }
+}
