@@ -14,6 +14,7 @@ mod image_volumes;
 mod images;
 mod jobs;
 pub(crate) mod journal;
+mod live;
 mod mount_point;
 mod omissions;
 mod process_group;
@@ -38,7 +39,7 @@ use std::sync::Arc;
 use model::Millis;
 use model::api::TransferProgress;
 use model::object::{OperationOutcome, RepositoryAccess};
-use model::wire::volumes::{VolumeCall, VolumeJob};
+use model::wire::volumes::{FilePass, SnapshotContent, VolumeCall, VolumeJob};
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
 use tokio::sync::{Notify, watch};
@@ -214,6 +215,10 @@ impl Context {
             VolumeJob::Install { volumes, absent } => {
                 return staging::install(&self, &volumes, &absent).await;
             }
+            VolumeJob::Snapshot {
+                series,
+                content: SnapshotContent::Files { volumes, pass: FilePass::Live },
+            } => return live::snapshot(&self, &series, volumes).await,
             VolumeJob::Snapshot { series, content } => {
                 return backup::snapshot(&self, &series, content).await;
             }

@@ -24,7 +24,11 @@ pub(super) async fn run(context: &Context, job: VerifyJob) -> Result<OperationOu
     // The dump is in the repository now, and an earlier run of this job may have left files.
     let directory = empty_scratch(context, "verify").await?;
     empty_scratch(context, "files").await?;
-    if job.may_skip && !omissions::has_new_files(context, &job).await? {
+    // Only the database's own check can show that a snapshot of its changing files is sound.
+    let is_torn = !job.outcome.state.is_good();
+    if is_torn && job.check.is_none()
+        || job.may_skip && !omissions::has_new_files(context, &job).await?
+    {
         return Ok(job.outcome);
     }
     let snapshot = new_snapshot(&context.restic(&job.access)?, &job.outcome).await?;
@@ -45,6 +49,7 @@ pub(super) async fn run(context: &Context, job: VerifyJob) -> Result<OperationOu
         },
         Ok(Err(error)) if error.0.is_transient => return Err(error),
         Ok(Err(error)) => (SnapshotState::Broken, error.0.message),
+        Err(_) if is_torn => (job.outcome.state, job.outcome.reason.clone()),
         Err(why) if job.is_required => {
             let why = why.0.message;
             (

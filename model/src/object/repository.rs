@@ -113,6 +113,9 @@ impl RepositorySpec {
 pub struct Repository {
     pub spec: RepositorySpec,
     pub created_at: Timestamp,
+    /// When its password or credentials were last replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_changed_at: Option<Timestamp>,
     pub records: Vec<BackupRecord>,
 }
 

@@ -232,8 +232,13 @@ pub(crate) async fn read_backup(
     let bytes = BASE64.decode(text.as_bytes()).map_err(JobError::permanent)?;
     let plain = spawn_blocking(move || sealed::open(&bytes, &password)).await;
     let plain = plain.map_err(JobError::permanent)?;
-    let plain = plain
-        .map_err(|it| JobError::permanent(format!("cannot open the cluster's backup: {it}")))?;
+    let plain = plain.map_err(|it| {
+        JobError::permanent(match it {
+            // restic has accepted the password, and checked the file.
+            sealed::OpenError::Wrong => "this backup of the cluster needs the password that the repository had when it was made. Give the repository that one again with `restic key add`, and recover with it".to_owned(),
+            sealed::OpenError::Unknown => format!("cannot open the cluster's backup: {it}"),
+        })
+    })?;
     Ok((serde_json::from_slice(&plain).map_err(JobError::permanent)?, images))
 }
 

@@ -65,6 +65,13 @@ pub(crate) fn step(
         Queued | Stopping => OperationOutcome::default(),
         _ => facts.job(state, operation)?,
     };
+    // Managers of 0.2.0 would not know that such a backup has failed.
+    let outcome = match &spec.kind {
+        OperationKind::Backup { options: None, .. } => {
+            OperationOutcome { state: Default::default(), reason: String::new(), ..outcome }
+        }
+        _ => outcome,
+    };
     check_next_phase(state, operation, &outcome)?;
     // The record of this wait also keeps its place in the line.
     if matches!(phase, Dumping | Verifying)

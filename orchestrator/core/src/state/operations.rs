@@ -84,6 +84,7 @@ impl Transaction<'_> {
                     self.put_repository(Repository {
                         spec,
                         created_at: self.now,
+                        access_changed_at: None,
                         records: Vec::new(),
                     });
                 }
@@ -122,7 +123,11 @@ impl Transaction<'_> {
             self.state.repository(&spec.name).filter(|it| it.spec.access.url == spec.access.url);
         let (created_at, records) =
             old.map_or((self.now, Vec::new()), |it| (it.created_at, it.records.clone()));
-        self.put_repository(Repository { spec: spec.clone(), created_at, records });
+        let access_changed_at = old.filter(|_| !level3::has_loose_backups(self)).and_then(|it| {
+            if it.spec.access == spec.access { it.access_changed_at } else { Some(self.now) }
+        });
+        let spec = spec.clone();
+        self.put_repository(Repository { spec, created_at, access_changed_at, records });
     }
 
     /// Begins the operation that reports on a change of this entry.

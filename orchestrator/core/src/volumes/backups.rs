@@ -144,7 +144,7 @@ impl BackupTarget<'_> {
     }
 
     /// Whether a database's files are read while they change, and no command tries the result. That
-    /// they come back then proves nothing. Redis replaces its files whole, or appends to them.
+    /// they come back then proves nothing. For Redis and SQLite, the node tells whether they did change.
     #[must_use]
     pub fn may_be_torn(&self, state: &State) -> bool {
         let is_live = self.policy.mode == BackupMode::Live && self.policy.verify.is_none();

@@ -111,26 +111,33 @@ pub(crate) fn revived(state: &State, former: &FormerService) -> Service {
     }
 }
 
-/// A removed stack that had these services and volumes, with a note on how to go on with its data.
+/// A removed stack that has left data of one of these services, with a note on how to go on with it.
 /// A new name may be meant as a fresh start, so nothing is refused.
 #[must_use]
 pub fn namesake(before: &State, after: &State, stack: &str) -> Option<(String, String)> {
-    let new = after.stack_data(stack).filter(|_| before.stack_data(stack).is_none())?;
-    let renamed = |name: &str, old: &str| Some(format!("{stack}{}", name.strip_prefix(old)?));
+    after.stack_data(stack).filter(|_| before.stack_data(stack).is_none())?;
     let left = before.volumes().filter(|it| it.content == VolumeContent::Data && !it.superseded);
     let left = left.filter(|it| after.services_mounting(&it.name).is_empty()).filter_map(|copy| {
         let former = &notes(copy).find_map(|it| it.1)?.spec;
-        let old = former.stack().filter(|it| before.stack_data(it).is_some())?;
-        let heir = after.service_named(&renamed(&former.name, old)?)?;
-        let volume = renamed(&copy.name.0, old).filter(|it| new.volumes.contains(it))?;
-        (super::data_loss::is_same_program(heir.task(), &former.task_template)
-            && before.volumes_named(&VolumeName(volume.clone())).all(|it| !it.holds_data()))
-        .then_some((copy, old, volume))
+        let old = former.stack()?;
+        let heir = after.service_named(&[stack, former.name.strip_prefix(old)?].concat())?;
+        let target = &former.task_template.mounts().find(|it| it.source == copy.name.0)?.target;
+        let new = heir.task().mounts().find(|it| it.target == *target)?;
+        let is_new =
+            before.volumes_named(&VolumeName(new.source.clone())).all(|it| !it.holds_data());
+        (is_new && super::data_loss::is_same_program(heir.task(), &former.task_template))
+            .then_some((copy, old, &heir.spec.name))
     });
-    let (copy, old, volume) = left.max_by_key(|it| it.0.last_written)?;
-    let (name, host) = (&copy.name.0, &copy.hostname);
+    let (copy, old, service) = left.max_by_key(|it| it.0.last_written)?;
     let note = format!(
-        "{volume} starts empty, while the removed stack {old} has left its data in {name} on {host}. If this is that stack under a new name, deploy it as {old}, or declare each of its volumes as in `name: {name}` and `external: true`"
+        "{service} does not get the data that the removed stack {old} has left in {} on {}. If this is that stack under a new name, deploy it as {old} instead",
+        copy.name, copy.hostname
     );
-    Some((old.to_owned(), note))
+    let name = &copy.name.0;
+    let way = if copy.name.is_directory() {
+        "mount its directories by their absolute paths".to_owned()
+    } else {
+        format!("declare its volumes as in `name: {name}` and `external: true`")
+    };
+    Some((old.to_owned(), format!("{note}, or {way}")))
 }

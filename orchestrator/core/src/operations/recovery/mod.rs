@@ -83,6 +83,11 @@ pub fn choose_snapshot<'a>(
             String::from_iter(lines)
         )));
     }
+    if newest.is_empty() && own.is_some() && all.iter().any(|it| it.subject == CLUSTER_SUBJECT) {
+        return Err(Refusal::NotFound(
+            "the repository has only this cluster's own backups. A recovery, or a drill, runs on a new cluster".to_owned(),
+        ));
+    }
     restores::choose_snapshot(candidates, CLUSTER_SUBJECT, id, "")
 }
 

@@ -609,11 +609,12 @@ fn renamed_worker_does_not_hide_the_empty_volume_of_a_renamed_server() {
 #[test]
 fn stack_under_a_new_name_is_told_where_the_old_one_left_its_data() {
     let request = |stack: &str, image: &str| -> StackRequest {
-        let mut service = spec(&format!("{stack}_db"), &format!("{image} {stack}_data:/d"));
-        let labels = json!({STACK_LABEL: stack});
-        service["Labels"] = labels.clone();
+        let mounts = format!("{image} {stack}_data:/d /{stack}/data+:/e");
+        let (mut service, labels) =
+            (spec(&format!("{stack}_db"), &mounts), json!({STACK_LABEL: stack}));
         service["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] =
             json!({"Labels": labels});
+        service["Labels"] = labels;
         serde_json::from_value(json!({"Services": [service]})).expect("valid")
     };
     let note = |world: &TestCluster, image| {
@@ -621,13 +622,15 @@ fn stack_under_a_new_name_is_told_where_the_old_one_left_its_data() {
         let plan = stack::deploy(&world.state, "t", &request("t", image), &options, context);
         volumes::namesake(&world.state, &plan.expect("valid").after, "t").map(|it| it.1)
     };
-    let mut world = TestCluster::with_workers(0);
-    send(&mut world, json!(request("s", "app")), &DeployOptions::default()).expect("deployed");
-    report(&mut world, "s_data", VolumeContent::Data);
-    assert_eq!(note(&world, "app"), None);
-    remove(&mut world);
-    assert!(note(&world, "app").is_some_and(|it| it.contains("`name: s_data`")));
-    assert_eq!(note(&world, "other"), None);
+    for data in ["s_data", "/s/data"] {
+        let mut world = TestCluster::with_workers(0);
+        send(&mut world, json!(request("s", "app")), &DeployOptions::default()).expect("deployed");
+        report(&mut world, data, VolumeContent::Data);
+        assert_eq!(note(&world, "app"), None);
+        remove(&mut world);
+        assert!(note(&world, "app").is_some_and(|it| it.contains(data)), "{data}");
+        assert_eq!(note(&world, "other"), None);
+    }
 }
 
 #[test]

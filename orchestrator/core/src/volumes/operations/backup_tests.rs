@@ -275,7 +275,7 @@ fn next_backup_after_a_restore_is_compared_with_the_restored_snapshot() {
 
 #[test]
 fn cluster_is_backed_up_after_a_new_repository_or_a_switch_to_other_data() {
-    let switches: [fn(&mut TestCluster); 4] = [
+    let switches: [fn(&mut TestCluster); 5] = [
         |world| {
             world.advance(SECOND);
             world.update("reader", |spec| {
@@ -300,6 +300,12 @@ fn cluster_is_backed_up_after_a_new_repository_or_a_switch_to_other_data() {
                 let container = spec.task_template.container_spec.as_mut().expect("a container");
                 container.mounts[0].source = "renamed".into();
             })
+        },
+        |world| {
+            let mut spec = world.state.repository("vault").expect("there").spec.clone();
+            spec.access.password = "y".repeat(12);
+            world.advance(SECOND);
+            world.client(VolumeChange::SetRepository(spec).into()).expect("stored");
         },
     ];
     for switch in switches {

@@ -77,9 +77,10 @@ fn overtaken_at(state: &State, record: &BackupRecord, began: Timestamp) -> Optio
     Some(switched + AFTER_SWITCH).filter(|at| saved < switched && began < *at)
 }
 
-/// Since when the cluster's backup lacks a repository or a deploy's volume, or has a withdrawn spec.
+/// Since when the cluster's backup lacks a repository, its credentials or a deploy's volume, or has a
+/// withdrawn spec.
 fn outdated_at(state: &State, began: Timestamp, ended: Timestamp) -> Option<Timestamp> {
-    let added = state.repositories().map(|it| it.created_at);
+    let added = state.repositories().map(|it| it.access_changed_at.unwrap_or(it.created_at));
     let mounted = state.volumes().flat_map(|it| it.writers()).filter_map(|claim| {
         let service = state.service_named(&claim.service)?;
         let is_new =
