@@ -196,7 +196,8 @@ impl<'a> SlotVolumes<'a> {
     }
 
     async fn keep_all(&self, container: &str) -> Result<()> {
-        let own = self.engine.inspect(container).await?;
+        let path = format!("/containers/{container}/json");
+        let own = self.engine.find(Method::GET, &path).await?.unwrap_or_default();
         for volume in of_container(&own) {
             let Some(name) =
                 self.order.database_volume(&volume.path).filter(|_| !volume.is_named())

@@ -27,6 +27,7 @@ use super::data_check::on_thread;
 use super::steps::StepError;
 use crate::engine::files::LateWarning;
 use crate::inventory::{self, files::Access};
+use crate::sqlite_files::is_database;
 use manifest::{Delivered, Deliverer, Manifest, Manifests};
 pub(super) use owners::hand_over;
 use tree::{Tree, digest, overwrite};
@@ -265,6 +266,10 @@ fn merge(
         let is_written = found.is_some() && found.as_ref() != was && !is_delivered;
         let is_of_database =
             is_database_file(name) && !is_setting(name) || tree.is_part_of_sqlite(name);
+        // Taking the node's database into the project does not make the next local run its successor.
+        let is_used_sqlite = (is_written || old.get(name).is_some_and(|it| it.was_found))
+            && found.as_ref() != Some(&wanted.digest)
+            && is_database(&path(name));
         if held.iter().any(|above| Path::new(name).starts_with(above)) {
             // Its directory has been named.
         } else if is_delivered && found.as_ref() != was && found.as_ref() == Some(&wanted.digest) {
@@ -283,6 +288,8 @@ fn merge(
         {
             // Many guides say `touch acme.json`, which each checkout then has.
             kept.push(Conflict::Placeholder(path(name)));
+        } else if is_used_sqlite {
+            conflicts.push(Conflict::InDatabase(path(name)));
         } else if is_written || entry.kind != Kind::Directory && has_own_files(name) {
             conflicts.push(Conflict::Changed(path(name)));
         } else if is_of_database && !old.is_empty() {
@@ -563,6 +570,21 @@ mod tests {
         assert_eq!(host.merge("single", &[("", first)], Stage::Start)?, []);
         assert_ne!(host.merge("single", &[("", "second")], Stage::Start)?, []);
         assert_eq!(host.read("single"), first);
+        Ok(())
+    }
+
+    #[test]
+    fn sqlite_file_that_a_task_has_written_is_never_replaced() -> anyhow::Result<()> {
+        let (host, rows) = (Host::new(), |it| format!("SQLite format 3\0\x10\0\x01 {it}"));
+        let deliver = |it| host.merge("d", &[("app.db", &rows(it))], Stage::Start);
+        host.merge("d", &[("app.db", &rows("first"))], Stage::Create)?;
+        assert_eq!(deliver("second")?, []);
+        fs::write(host.path("d/app.db"), rows("production"))?;
+        let conflict = [Conflict::InDatabase(host.path("d/app.db"))];
+        assert_eq!(deliver("local")?, conflict);
+        assert_eq!(deliver("production")?, []);
+        assert_eq!(deliver("fixture")?, conflict);
+        assert_eq!(host.read("d/app.db"), rows("production"));
         Ok(())
     }
 

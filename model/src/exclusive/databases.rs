@@ -341,7 +341,38 @@ pub fn redis_file(container: &ContainerSpec) -> Option<RedisFile> {
     })
 }
 
-/// The same, if its options leave no doubt: a configuration file or a variable may name others.
+/// A Redis with options for persistence in place of its configuration file, which `read` gets by its
+/// path. `None` if it has one that cannot be read or understood.
+#[must_use]
+pub fn with_redis_config(
+    container: &ContainerSpec,
+    read: impl Fn(&str) -> Option<String>,
+) -> Option<ContainerSpec> {
+    let mut new = container.clone();
+    for part in [&mut new.command, &mut new.args] {
+        let old = words(part.iter());
+        let at = old.iter().position(|it| it.ends_with(".conf"));
+        let Some(at) = at.filter(|_| redis_file(container).is_some()) else { continue };
+        let (text, mut options) = (read(old[at])?, Vec::new());
+        for line in text.lines().map(str::to_owned) {
+            let line = words([line].iter()).join(" ");
+            let (key, value) = line.split_once(' ').unwrap_or((&line, ""));
+            let option = format!("--{}", key.to_lowercase());
+            match (option.as_str(), value) {
+                ("--dir", "/data" | "/data/" | "." | "./") | ("--dbfilename", REDIS_SNAPSHOT) => {}
+                ("--dir" | "--include", _) => return None,
+                (name, _) if name == "--save" || REDIS_OPTIONS.contains(&name) => {
+                    options.push(format!("{option} {value}"));
+                }
+                _ => {}
+            }
+        }
+        *part = vec![old[..at].join(" "), options.join(" "), old[at + 1..].join(" ")];
+    }
+    Some(new)
+}
+
+/// What [`redis_file`] says, if its options leave no doubt: a configuration file or a variable may name others.
 pub(super) fn certain_redis_file(container: &ContainerSpec) -> Option<RedisFile> {
     let command = words(container.command.iter().chain(&container.args));
     let is_known = |it: &PathBuf| it.is_relative() && !it.to_string_lossy().contains(['$', '{']);

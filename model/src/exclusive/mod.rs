@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 pub use databases::{
     RedisFile, has_save_points, image_name, is_server, known_directories, may_start_server,
-    outline, redis_file,
+    outline, redis_file, with_redis_config,
 };
 pub(crate) use unnamed::lacks_database_mount;
 pub use unnamed::{is_database, with_volume};

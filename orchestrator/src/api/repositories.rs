@@ -8,7 +8,7 @@ use axum::response::Response;
 use model::api::{BackupSnapshot, Recovery};
 use model::built_image::is_built;
 use model::object::{OperationKind, RepositoryAccess, RepositorySpec};
-use model::wire::volumes::{CALL, VolumeCall};
+use model::wire::volumes::VolumeCall;
 use orchestrator_core::State;
 use orchestrator_core::command::VolumeChange;
 use orchestrator_core::operations::recovery;
@@ -20,7 +20,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use transport::sealed;
 
-use super::node_call::NodeCall;
 use super::request::{JsonBody, Params};
 use super::response::{ApiError, ApiResult, json, ok, ok_uncached};
 use super::{Api, volume_operations};
@@ -30,7 +29,7 @@ const RETIRE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// With the status of the agent's response.
 async fn ask<T: DeserializeOwned>(api: &Api, call: VolumeCall) -> ApiResult<T> {
-    let stream = NodeCall::post(CALL, &call).open(api.cluster(), api.cluster().node()).await?;
+    let stream = queries::open(api.cluster(), api.cluster().node(), &call).await?;
     Ok(queries::read(stream).await?)
 }
 

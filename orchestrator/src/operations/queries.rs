@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::http::StatusCode;
 use data_encoding::BASE64;
 use futures_util::{StreamExt as _, stream};
 use model::NodeId;
@@ -21,14 +22,17 @@ use orchestrator_core::{State, backup};
 use serde::de::DeserializeOwned;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
+use transport::backoff::Backoff;
 use transport::sealed;
 
 use super::relay::lost;
 use crate::backend::NodeStream;
 use crate::backend::node_call::{NodeCall, fetch_each};
-use crate::backend::{ClusterApi, image_transfer, image_volumes};
+use crate::backend::{ApiResult, ClusterApi, image_transfer, image_volumes};
 
 const JOB_TIMEOUT: Duration = Duration::from_secs(15);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+const SESSION_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(2));
 const PARALLEL_CALLS: usize = 16;
 /// Allows for gigabytes over a slow link.
 const COPY_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -192,10 +196,31 @@ pub(crate) async fn call<T: DeserializeOwned>(
     call: VolumeCall,
 ) -> Result<T, JobError> {
     let response = async {
-        let stream = NodeCall::post(CALL, &call).open(cluster, node).await;
+        let stream = open(cluster, node, &call).await;
         read(stream.map_err(|it| JobError::transient(it.message))?).await
     };
     unless_lost(cluster, node, response).await
+}
+
+/// Waits a little for this manager's own agent, which has no session just after a start.
+pub(crate) async fn open(
+    cluster: &dyn ClusterApi,
+    node: NodeId,
+    call: &VolumeCall,
+) -> ApiResult<NodeStream> {
+    let (mut backoff, began) = (SESSION_BACKOFF, Instant::now());
+    loop {
+        match NodeCall::post(CALL, call).open(cluster, node).await {
+            Err(error)
+                if error.status == StatusCode::SERVICE_UNAVAILABLE
+                    && node == cluster.node()
+                    && began.elapsed() < SESSION_TIMEOUT =>
+            {
+                backoff.pause().await
+            }
+            result => return result,
+        }
+    }
 }
 
 pub(crate) async fn read<T: DeserializeOwned>(stream: NodeStream) -> Result<T, JobError> {

@@ -105,7 +105,7 @@ pub(super) fn keep_data(
         !is_rollback && (old.spec.stack().is_none() || options.host_ip_from == HostIpFrom::Spec);
     let new = change.spec_mut().map(|it| &*it).or(old.rollback_spec().map(|it| &**it));
     let mut losses =
-        new.map(|new| data_loss::find(state, old, new, &|_, _| false)).unwrap_or_default();
+        new.map(|new| data_loss::find((state, state), old, new, &|_, _| false)).unwrap_or_default();
     losses.retain(|it| !(it.is_dropped && may_drop));
     refuse_any(&Vec::from_iter(new.and_then(|new| image_volumes::lost_by_stop(state, old, new))))?;
     refuse_any(&data_loss::describe(&[(old.spec.name.clone(), losses)]))
@@ -129,7 +129,7 @@ pub(super) fn keep_former_data(state: &State, command: &Command) -> Result<(), R
     };
     let old =
         removed.iter().find(|it| it.spec.name == spec.name).map(|it| former::revived(state, it));
-    let losses = old.map(|old| data_loss::find(state, &old, spec, &|_, _| false));
+    let losses = old.map(|old| data_loss::find((state, state), &old, spec, &|_, _| false));
     refuse_any(&data_loss::describe(&[(spec.name.clone(), losses.unwrap_or_default())]))
 }
 

@@ -48,9 +48,9 @@ pub(crate) struct Loss {
     instead: (String, PathBuf),
 }
 
-/// What `old` has written, and would not find with the spec `new`.
+/// What `old` has written, and would not find with the spec `new`, whose files are in `after`.
 pub(crate) fn find(
-    state: &State,
+    (state, after): (&State, &State),
     old: &Service,
     new: &ServiceSpec,
     follows: Follows<'_>,
@@ -79,8 +79,16 @@ pub(crate) fn find(
     }
     let mut losses = Vec::new();
     for mount in was.task.mounts().filter(|it| is_own_data(state, old, it)) {
-        let change =
-            MountChange { state, old, mount, was, will_be: &will_be.task, is_renamed, follows };
+        let change = MountChange {
+            state,
+            after,
+            old,
+            mount,
+            was,
+            will_be: &will_be.task,
+            is_renamed,
+            follows,
+        };
         let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
         let instead = change.displacement(&str::to_owned);
         let is_excluded = instead.is_none();

@@ -29,6 +29,7 @@ mod records;
 pub mod recovery;
 pub mod requests;
 pub mod restores;
+mod server_config;
 pub(crate) mod shared_writers;
 pub(crate) mod slots;
 pub(crate) mod stack_data;

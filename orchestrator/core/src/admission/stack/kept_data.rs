@@ -50,7 +50,7 @@ impl DryRun {
             let is_settled = removed.iter().any(|it| it.is_settled && it.spec.name == *name);
             let states = (before, &self.state);
             if lists(request, name) {
-                Some((name.clone(), data_loss::find(before, old, &kept?.spec, &follows)))
+                Some((name.clone(), data_loss::find(states, old, &kept?.spec, &follows)))
             } else if !is_settled && (kept.is_none() || has_dropped(before, stack, request, name)) {
                 if kept.is_none() && (old.removed.is_none() || !newcomers.is_empty()) {
                     left.extend(data_loss::left_behind(&self.state, name));

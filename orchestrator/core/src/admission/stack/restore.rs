@@ -139,7 +139,7 @@ fn left_behind(run: &mut DryRun, before: &State, backup: &Backup) -> Vec<String>
         if let Some(stack) = spec.stack() {
             stacks.entry(stack).or_default().services.push(spec.clone());
         } else if let Some(old) = before.service_named(&spec.name) {
-            let losses = data_loss::find(before, old, spec, &|_, _| false);
+            let losses = data_loss::find((before, before), old, spec, &|_, _| false);
             found.extend(data_loss::describe(&[(spec.name.clone(), losses)]));
         }
     }

@@ -14,12 +14,14 @@ use model::storage::{VolumeName, data_path};
 use super::{Follows, frozen_copies, has_never_started};
 use crate::specs::creates_source;
 use crate::volumes::operations::hostname;
-use crate::volumes::{self, former, global, mounts};
+use crate::volumes::{self, former, global, mounts, server_config};
 use crate::{State, placeholders};
 
 /// What a new template does to one writable mount.
 pub(super) struct MountChange<'a> {
     pub state: &'a State,
+    /// With the configs and files of the new template.
+    pub after: &'a State,
     pub old: &'a Service,
     pub mount: &'a Mount,
     pub was: &'a Template,
@@ -71,9 +73,15 @@ impl MountChange<'_> {
     /// What Redis would load instead of the file that it has written.
     pub(super) fn other_file(&self) -> Option<RedisFile> {
         database_directories(&self.was.task, self.mount, self.will_be)?;
-        let before = self.was.task.container_spec.as_ref()?;
+        // The files of a removed service are no longer known.
+        let applied = server_config::applied(self.state, &self.was.task)
+            .filter(|_| self.old.removed.is_none())
+            .zip(server_config::applied(self.after, self.will_be));
+        let (was, will_be) =
+            applied.as_ref().map_or((&self.was.task, self.will_be), |it| (&it.0, &it.1));
+        let before = was.container_spec.as_ref()?;
         let old = redis_file(before)?;
-        let new = redis_file(self.will_be.container_spec.as_ref()?)?;
+        let new = redis_file(will_be.container_spec.as_ref()?)?;
         let is_saved =
             new.is_default() && matches!(old, RedisFile::AppendOnly(_)) && has_save_points(before);
         (old != new && !is_saved).then_some(new)

@@ -42,7 +42,7 @@ pub(crate) fn of_replaced(
         let shared = &paths(task) & &paths(old.task());
         let is_alike = is_same_program(task, old.task())
             || shared.iter().any(|it| !COMMON_PATHS.contains(&it.0.as_str()));
-        let mut losses = is_alike.then(|| find(state, old, heir, follows))?;
+        let mut losses = is_alike.then(|| find((state, after), old, heir, follows))?;
         let is_tool = is_tool(heir) && !is_tool(&old.spec);
         losses.retain(|it| {
             // Without other data in that place, it may be a tool or a worker of the same image.

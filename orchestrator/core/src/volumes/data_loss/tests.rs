@@ -14,6 +14,7 @@ use crate::command::{Command, RegistryAuth, ServiceChange};
 use crate::test_kit::TestCluster;
 
 mod global;
+mod redis;
 
 const PG: &str = "/var/lib/postgresql";
 const LONG: Millis = Millis::from_secs(60);
@@ -197,36 +198,6 @@ fn ordinary_changes_pass() {
     }
     update(&running(FeatureLevel::V3, "app a:/d"), spec("db", "app b:/d"), false)
         .expect("released");
-}
-
-#[test]
-fn redis_that_would_load_another_file_is_refused() {
-    let with = |line: &str, args: &str| {
-        let mut new = spec("db", line);
-        new["TaskTemplate"]["ContainerSpec"]["Args"] = json!(Vec::from_iter(args.split(' ')));
-        new
-    };
-    for line in ["redis a:/data", "redis"] {
-        let mut world = running(FeatureLevel::LATEST, line);
-        for (args, file) in [("--appendonly yes", "CONFIG SET"), ("--dbfilename b", "only b.")] {
-            let refusal = update(&world, with(line, args), false).expect_err(args);
-            assert!(refusal.contains(file), "{refusal}");
-        }
-        let mut elsewhere = spec("db", line);
-        elsewhere["TaskTemplate"]["ContainerSpec"]["Dir"] = json!("/tmp");
-        assert!(update(&world, elsewhere, false).is_err_and(|it| it.contains("/tmp/dump.rdb")));
-        update(&world, with(line, "--appendonly no --maxmemory 1g"), false).expect("the same file");
-        deploy(&mut world, &[with(line, "--appendonly yes")], &accepting()).expect("accepted");
-        update(&world, spec("db", line), false).expect("it saves a snapshot as it stops");
-        remove(&mut world);
-        deploy(&mut world, &[with(line, "--appendonly yes")], &DeployOptions::default())
-            .expect("as it was");
-        deploy(&mut world, &[with(line, "--appendonly yes --save ''")], &DeployOptions::default())
-            .expect("the same file");
-        update(&world, with(line, "--save 60 1"), false).expect_err("it saves no snapshot");
-        remove(&mut world);
-        deploy(&mut world, &[spec("db", line)], &DeployOptions::default()).expect_err("nor has it");
-    }
 }
 
 #[test]

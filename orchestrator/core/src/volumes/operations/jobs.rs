@@ -21,7 +21,7 @@ use model::{Millis, NodeId, TaskState};
 
 use super::{is_ready, obstacles};
 use crate::released::level3;
-use crate::volumes::{backups, mounts, unclean_stops};
+use crate::volumes::{backups, mounts, server_config, unclean_stops};
 use crate::{State, placeholders};
 
 const CHANGED: &str = "its x-backup was changed meanwhile";
@@ -374,6 +374,8 @@ fn compacted(state: &State, kind: &OperationKind) -> Option<Vec<VolumeName>> {
 fn expected_files(state: &State, kind: &OperationKind, of: &Replica) -> DatabaseFiles {
     let found = mount_points(state, kind).into_iter().filter_map(|(name, point)| {
         let task = state.service_named(&of.service)?.task();
+        let applied = server_config::applied(state, task);
+        let task = applied.as_ref().unwrap_or(task);
         let paths = database_files(task, task.mounts().find(|it| it.target == point)?);
         (!paths.is_empty()).then_some((name, paths))
     });

@@ -76,12 +76,10 @@ impl State {
             return (!is_chosen).then(|| Generation { is_retired: false, ..newest.clone() });
         }
         let expected = known.expected()?;
-        let is_written = expected.timeline.marks > 0;
-        let is_precious = mounts::is_exclusive(self, known)
-            || self.can_come_back(known)
-            || known.has_sqlite && is_written;
+        let is_precious =
+            mounts::is_exclusive(self, known) || self.can_come_back(known) || known.has_sqlite;
         // No pipeline replaces what a task has written by nothing, but a fresh clone does.
-        let is_wiped = known.content == VolumeContent::Empty && is_written;
+        let is_wiped = known.content == VolumeContent::Empty && expected.timeline.marks > 0;
         let is_accepted = match found {
             _ if leaves_data(self, known) => true,
             Some(found) if found.continues(expected) => {

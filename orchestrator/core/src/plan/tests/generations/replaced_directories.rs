@@ -20,18 +20,17 @@ fn report(world: &mut TestCluster, has_sqlite: bool, generation: Option<Generati
 }
 
 #[test]
-fn fresh_clone_does_not_replace_a_directory_whose_sqlite_file_was_in_use() {
-    for (has_sqlite, marks, waits) in [(true, 1, true), (true, 0, false), (false, 1, false)] {
+fn fresh_clone_does_not_replace_a_directory_with_an_sqlite_file() {
+    for has_sqlite in [true, false] {
         let mut world = cluster();
         let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [directory()]}});
         world.create(&json!({"Name": "db", "TaskTemplate": task}).to_string());
         scan(&mut world, &[("w1", "/shop", Data)]);
-        let mut own = written_on(&world, "w1", begun(1, 1));
-        own.timeline.marks = marks;
+        let own = written_on(&world, "w1", begun(1, 1));
         report(&mut world, false, Some(own.clone()));
         report(&mut world, has_sqlite, Some(own));
         report(&mut world, false, None);
         let db = world.state.service_named("db").expect("db");
-        assert_eq!(!volumes::vanished(&world.state, db).is_empty(), waits, "{has_sqlite} {marks}");
+        assert_eq!(!volumes::vanished(&world.state, db).is_empty(), has_sqlite);
     }
 }
