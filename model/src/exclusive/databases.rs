@@ -341,18 +341,22 @@ pub fn redis_file(container: &ContainerSpec) -> Option<RedisFile> {
     })
 }
 
-/// A Redis with options for persistence in place of its configuration file, which `read` gets by its
-/// path. `None` if it has one that cannot be read or understood.
+/// A Redis with values in place of variables, and options for persistence in place of its configuration
+/// file, which `read` gets by its path. `None` if it has one that cannot be read or understood.
 #[must_use]
 pub fn with_redis_config(
     container: &ContainerSpec,
     read: impl Fn(&str) -> Option<String>,
 ) -> Option<ContainerSpec> {
     let mut new = container.clone();
-    for part in [&mut new.command, &mut new.args] {
+    for part in
+        [&mut new.command, &mut new.args].into_iter().filter(|_| redis_file(container).is_some())
+    {
+        let given = words(part.iter());
+        let values = given.iter().map(|it| variable(container, it).unwrap_or(it).to_owned());
+        *part = values.collect();
         let old = words(part.iter());
-        let at = old.iter().position(|it| it.ends_with(".conf"));
-        let Some(at) = at.filter(|_| redis_file(container).is_some()) else { continue };
+        let Some(at) = old.iter().position(|it| it.ends_with(".conf")) else { continue };
         let (text, mut options) = (read(old[at])?, Vec::new());
         for line in text.lines().map(str::to_owned) {
             let line = words([line].iter()).join(" ");
@@ -370,6 +374,14 @@ pub fn with_redis_config(
         *part = vec![old[..at].join(" "), options.join(" "), old[at + 1..].join(" ")];
     }
     Some(new)
+}
+
+/// The value of a word such as `$A` or `${A:-no}`, if the spec decides it.
+fn variable<'a>(container: &'a ContainerSpec, word: &'a str) -> Option<&'a str> {
+    let name = word.strip_prefix('$')?.trim_matches(['{', '}']);
+    let (name, default) = name.split_once(":-").map_or((name, None), |it| (it.0, Some(it.1)));
+    let value = container.env.iter().rev().find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+    value.filter(|it| !it.is_empty()).or(default)
 }
 
 /// What [`redis_file`] says, if its options leave no doubt: a configuration file or a variable may name others.

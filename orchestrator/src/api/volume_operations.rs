@@ -67,7 +67,7 @@ pub(super) async fn back_up(api: Api, params: Params) -> ApiResult {
         format!("{name} can be verified once its node is upgraded, and the upgrade is finalized")
     } else if wished.verifies && targets.iter().any(|it| it.may_be_torn(&state)) {
         format!(
-            "a live backup of {name} reads a database's files while they change, so only the database can verify it; set `verify` in x-backup, or use `mode: dump` or `mode: stop`"
+            "a live backup of {name} reads the files of a running database, so only the database can verify it; set `verify` in x-backup, or use `mode: dump` or `mode: stop`"
         )
     } else {
         return begin(&api, specs, false).await;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{BackupSnapshot, Moment};
 use model::automation::{BackupMode, BackupPolicy};
-use model::exclusive::{exclusive_mounts, is_server, may_have_other_files, redis_file};
+use model::exclusive::{RedisFile, exclusive_mounts, is_server, may_have_other_files, redis_file};
 use model::object::{
     BackupOptions, BackupRecord, BackupSubject, Node, OperationKind, OperationPhase, OperationSpec,
     Replica, Service, Slot, Template, Volume, VolumeContent,
@@ -15,7 +15,7 @@ use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{location, mounts, slots};
+use super::{location, mounts, server_config, slots};
 use crate::State;
 use crate::released::level3;
 
@@ -144,7 +144,8 @@ impl BackupTarget<'_> {
     }
 
     /// Whether a database's files are read while they change, and no command tries the result. That
-    /// they come back then proves nothing. For Redis and SQLite, the node tells whether they did change.
+    /// they come back then proves nothing. For SQLite and append-only files, the node tells whether they did change.
+    /// Any other Redis has its latest writes only in memory.
     #[must_use]
     pub fn may_be_torn(&self, state: &State) -> bool {
         let is_live = self.policy.mode == BackupMode::Live && self.policy.verify.is_none();
@@ -155,8 +156,12 @@ impl BackupTarget<'_> {
         let inner = inner.into_iter().filter(|it| target_of(state, it).is_none());
         own.chain(inner).filter(|it| mounts::is_exclusive(state, it)).any(|copy| {
             let writers = copy.writers().filter_map(|it| state.service_named(&it.service));
-            let mut programs = writers.filter_map(|it| it.task().container_spec.as_ref());
-            programs.any(|it| is_server(it) && redis_file(it).is_none())
+            writers.map(|it| it.task()).any(|task| {
+                let applied = server_config::applied(state, task);
+                let file = applied.and_then(|it| redis_file(it.container_spec.as_ref()?));
+                task.container_spec.as_ref().is_some_and(is_server)
+                    && !matches!(file, Some(RedisFile::AppendOnly(_)))
+            })
         })
     }
 

@@ -9,18 +9,15 @@ use model::spec::{ContainerSpec, TaskSpec};
 
 use crate::State;
 
-/// The task as if its command had the settings of that file. `None` if they are unknown.
+/// The task as if its command had the settings of that file and of its variables. `None` if they are unknown.
 pub(crate) fn applied(state: &State, task: &TaskSpec) -> Option<TaskSpec> {
     let container = task.container_spec.as_ref()?;
     let read = |path: &str| String::from_utf8(file(state, container, Path::new(path))?).ok();
     Some(TaskSpec { container_spec: Some(with_redis_config(container, read)?), ..task.clone() })
 }
 
+/// As delivered. Of a writable mount, the node may have another version.
 fn file(state: &State, container: &ContainerSpec, path: &Path) -> Option<Vec<u8>> {
-    // The node's version of a mounted path may differ from the delivered one.
-    if container.mounts.iter().any(|it| path.starts_with(&it.target)) {
-        return None;
-    }
     let decode = |data: &str| BASE64.decode(data.as_bytes()).ok();
     let of_config = container.configs.iter().find_map(|it| {
         let is_there = Path::new("/").join(&it.file.as_ref()?.name) == path;

@@ -79,13 +79,17 @@ fn live_backup_of_a_database_is_a_problem_and_does_not_pass_for_verified() {
     for (image, mode, is_sound) in [
         ("postgres:17", "live", false),
         ("postgres:17", "stop", true),
-        ("redis", "live", true),
+        ("redis", "live", false),
+        ("redis --appendonly yes", "live", true),
         ("app", "live", true),
     ] {
         let mut world = cluster();
         world.update("db", |spec| {
             spec.labels.insert("swarmctl.backup.mode".into(), mode.into());
-            spec.task_template.container_spec.as_mut().expect("a container").image = image.into();
+            spec.labels.insert(model::spec::ACCEPT_DATA_LOSS_LABEL.into(), "data,wal".into());
+            let container = spec.task_template.container_spec.as_mut().expect("a container");
+            let mut words = image.split(' ').map(str::to_owned);
+            (container.image, container.args) = (words.next().expect("an image"), words.collect());
         });
         world.advance(Millis::from_secs(30));
         let db = world.state.service_named("db").expect("db");

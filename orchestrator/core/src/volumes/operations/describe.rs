@@ -266,7 +266,7 @@ pub(crate) fn service_problems(
             if target.may_be_torn(state) {
                 return Some((
                     format!(
-                        "The {what} may not restore: it reads a database's files while they change."
+                        "The {what} may not restore, or lack writes: it reads the files of a running database."
                     ),
                     "Use `mode: dump` or `mode: stop` in x-backup.".to_owned(),
                 ));

@@ -156,7 +156,9 @@ pub fn plan(
     }
     let is_blank = |node: &Node| {
         beside.is_none_or(|it| it == node.id)
-            && copies().all(|it| it.node != node.id || it.content != VolumeContent::Data)
+            && copies().all(|it| {
+                it.node != node.id || it.content != VolumeContent::Data || is_outdated(it)
+            })
     };
     let is_repeated =
         backup.restored.get(&replica.to_string()).is_some_and(|it| it.id == snapshot.id);

@@ -55,3 +55,17 @@ fn configuration_file_counts_as_the_command_does() {
     let refusal = with(&mut world, "c", "save 60 1\n  appendonly \"yes\"\n").expect_err("empty");
     assert!(refusal.contains("CONFIG SET"), "{refusal}");
 }
+
+#[test]
+fn variable_counts_as_the_command_does() {
+    let with = |line: &str| {
+        let mut service = spec("db", line);
+        service["TaskTemplate"]["ContainerSpec"]["Args"] =
+            json!(["sh", "-c", "exec redis-server --appendonly ${AOF:-no}"]);
+        service
+    };
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, &[with("redis a:/data")], &DeployOptions::default()).expect("deployed");
+    update(&world, with("redis a:/data AOF=no"), false).expect("the same file");
+    update(&world, with("redis a:/data AOF=yes"), false).expect_err("empty");
+}
