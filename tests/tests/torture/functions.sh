@@ -34,6 +34,12 @@ deploy_on_volume() { # stack, service, volume
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
+deploy_configured_redis() { # stack: it has ../STACK.conf, in a writable mount
+  echo "{volumes: {data: {}}, services: {db: {image: 'swarm-demo/redis:1', command: redis-server /etc/r.conf,
+    volumes: ['data:/data', './$1.conf:/etc/r.conf'], deploy: {placement: {constraints: [node.hostname==m1]}}}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
 deploy_redis() { # stack, the server's options, flags...
   echo "{volumes: {data: {}}, services: {db: {image: 'swarm-demo/redis:1', volumes: ['data:/data'], command: 'redis-server $2'}}}" >"../$1.yml"
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
