@@ -70,6 +70,12 @@ impl Engine {
         self.get(&format!("/containers/{}/json", encoded(container))).await
     }
 
+    /// Null if the container has been removed.
+    pub(super) async fn inspect_if_found(&self, container: &str) -> Result<Value> {
+        let path = format!("/containers/{}/json", encoded(container));
+        Ok(self.find(Method::GET, &path).await?.unwrap_or_default())
+    }
+
     pub(super) async fn post(&self, path: &str, body: Value) -> Result<Value> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         json_of(self.open(Method::POST, path, full(body)).await?).await

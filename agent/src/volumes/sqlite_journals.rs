@@ -70,8 +70,7 @@ pub(super) fn check_complete(file: &Path) -> Result<()> {
 
 /// The container and its [`databases`]. One that was removed has none.
 async fn inspect(engine: &Engine, id: &str) -> Result<(Value, Vec<(PathBuf, String)>)> {
-    let path = format!("/containers/{id}/json");
-    let container = engine.find(Method::GET, &path).await?.unwrap_or_default();
+    let container = engine.inspect_if_found(id).await?;
     // A mount may be on a file server that does not answer.
     blocking(move || {
         let found = databases(&container);

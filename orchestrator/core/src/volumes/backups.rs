@@ -143,9 +143,9 @@ impl BackupTarget<'_> {
         volumes.iter().all(|it| there.contains(it) || !self.volumes.contains(it))
     }
 
-    /// Whether a database's files are read while they change, and no command tries the result. That
-    /// they come back then proves nothing. For SQLite and append-only files, the node tells whether they did change.
-    /// Any other Redis has its latest writes only in memory.
+    /// Whether a running server's files are read, and no command tries the result. That they come back
+    /// then proves nothing: they may be torn, or lack what Redis has only in memory. The node judges
+    /// SQLite and append-only files itself, by whether they have changed.
     #[must_use]
     pub fn may_be_torn(&self, state: &State) -> bool {
         let is_live = self.policy.mode == BackupMode::Live && self.policy.verify.is_none();

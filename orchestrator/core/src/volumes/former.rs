@@ -111,7 +111,8 @@ pub(crate) fn revived(state: &State, former: &FormerService) -> Service {
     }
 }
 
-/// A removed stack that has left data of one of these services, with a note on how to go on with it.
+/// At the first deploy of `stack`: the name of a removed stack that has left data of the same service,
+/// and a note on how to go on with it. Only a caller who may see that stack gets the note.
 /// A new name may be meant as a fresh start, so nothing is refused.
 #[must_use]
 pub fn namesake(before: &State, after: &State, stack: &str) -> Option<(String, String)> {

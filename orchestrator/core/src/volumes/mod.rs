@@ -2,9 +2,9 @@
 //!
 //! The state has a record for each copy, from agents' inventories and from the tasks that were
 //! assigned (`records`). `mounts` says what a task needs, `location` where it may therefore
-//! run, `generations` which copies are stale or in conflict, `describe` why it waits, and `advice` how to go on.
-//! The planner asks `placement`, `exclusive` and `holds`; admission asks `data_loss`, `shared_writers`,
-//! `stack_data` and `requests`.
+//! run, `generations` which copies are stale or in conflict, `describe` why it waits, and `advice`
+//! how to go on. The planner asks `placement`, `exclusive` and `holds`; admission asks `data_loss`,
+//! `shared_writers`, `stack_data` and `requests`.
 //!
 //! Below feature level 3 there are no records, and `released::task_volumes` answers from those of
 //! tasks.
