@@ -224,6 +224,7 @@ pub(super) async fn snapshot(
     match content {
         SnapshotContent::Files { volumes, pass } => {
             file_pass = Some(pass);
+            tags.push(format!("restore={}", series.files_digest));
             for name in volumes {
                 let path =
                     context.engine.existing(&name).await?.path.to_string_lossy().into_owned();

@@ -14,6 +14,7 @@ use walkdir::WalkDir;
 use super::Context;
 use super::error::{Result, blocking};
 use super::retention::MIN_LOSS;
+use crate::sqlite_files::is_database;
 
 /// On a volume: the names at its top for which the last verified dump stood, separated by `/`.
 const ATTRIBUTE: &str = "trusted.swarmctl.dumped";
@@ -31,7 +32,7 @@ pub(super) async fn find(
     let Some((name, began)) = job.original.clone() else { return Ok(None) };
     let original = context.engine.existing(&name).await?.path;
     let missing = blocking(move || {
-        let covered = covered(&original, &loaded)?;
+        let covered = names(&loaded)?;
         let missing = left_out(&original, &covered, began)?;
         if missing.is_empty() {
             record(&original, covered);
@@ -43,7 +44,7 @@ pub(super) async fn find(
     let more =
         if missing.len() > 1 { format!(" and {} more", missing.len() - 1) } else { String::new() };
     Ok(Some(format!(
-        "the dump leaves out {first}{more} of {name}; use `mode: stop`, or `max_shrink: 100%` if you can do without"
+        "the dump leaves out {first}{more} of {name}; correct its commands, use `mode: stop`, or set `max_shrink: 100%` if you can do without"
     )))
 }
 
@@ -79,14 +80,6 @@ fn is_redis_file(name: &str) -> bool {
     is_append_only_file(name) || Path::new(name).extension().is_some_and(|it| it == "rdb")
 }
 
-/// The names for which the dump stands. All if the two have none in common, as when the program
-/// imports the dump at its start. Redis imports nothing.
-fn covered(original: &Path, loaded: &Path) -> io::Result<Names> {
-    let (all, found) = (names(original)?, names(loaded)?);
-    let is_imported = all.is_disjoint(&found) && !found.iter().any(|it| is_redis_file(it));
-    Ok(if is_imported { &all | &found } else { found })
-}
-
 /// The other entries at the top of `original`, if they had enough content `before`.
 fn left_out(original: &Path, covered: &Names, before: Timestamp) -> io::Result<Vec<String>> {
     let mut all = names(original)?;
@@ -120,7 +113,11 @@ fn left_out(original: &Path, covered: &Names, before: Timestamp) -> io::Result<V
         total += bytes;
         bytes > 0
     });
-    Ok(if total < MIN_LOSS { Vec::new() } else { missing })
+    // With no name in common, the files have come back in the wrong place.
+    let matters = total >= MIN_LOSS
+        || names(original)?.is_disjoint(covered)
+        || missing.iter().any(|it| is_database(&original.join(it)));
+    Ok(if matters { missing } else { Vec::new() })
 }
 
 #[cfg(test)]
@@ -134,12 +131,12 @@ mod tests {
         let (original, loaded) = (tempfile::tempdir()?, tempfile::tempdir()?);
         let (original, loaded) = (original.path(), loaded.path());
         let write = |name, bytes| fs::write(original.join(name), vec![0; bytes]);
-        let found = |before| left_out(original, &covered(original, loaded)?, Timestamp(before));
+        let found = |before| left_out(original, &names(loaded)?, Timestamp(before));
         fs::create_dir(original.join("uploads"))?;
         for (name, bytes) in [("app.db", 1 << 20), ("app.db-wal", 1 << 20), ("app.pid", 5)] {
             write(name, bytes)?;
         }
-        assert!(found(u64::MAX)?.is_empty(), "another layout");
+        assert_eq!(found(u64::MAX)?, ["app.db", "app.pid"]);
         fs::write(loaded.join("app.db"), "")?;
         assert!(found(u64::MAX)?.is_empty(), "a journal, and a few bytes");
         write("uploads/photo", 1 << 20)?;
@@ -148,6 +145,31 @@ mod tests {
         let tomorrow = SystemTime::now() + Duration::from_secs(86_400);
         fs::File::open(original.join("uploads/photo"))?.set_modified(tomorrow)?;
         assert_eq!(found(Timestamp::from(tomorrow).0)?, ["app.pid", "uploads"], "in use");
+        Ok(())
+    }
+
+    #[test]
+    fn sqlite_file_must_come_back_under_its_name_however_small() -> io::Result<()> {
+        for (restored, missing) in [("db.sqlite3", ""), ("app.db", "db.sqlite3")] {
+            let (original, loaded) = (tempfile::tempdir()?, tempfile::tempdir()?);
+            let (original, loaded) = (original.path(), loaded.path());
+            for file in [original.join("db.sqlite3"), loaded.join(restored)] {
+                fs::write(file, "SQLite format 3\0\x10\0\x01")?;
+            }
+            let found = left_out(original, &names(loaded)?, Timestamp(u64::MAX))?;
+            assert_eq!(found.join(" "), missing);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn archive_must_be_unpacked_at_the_right_level() -> io::Result<()> {
+        let (original, loaded) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        fs::write(original.path().join("users.json"), "[]")?;
+        fs::create_dir(loaded.path().join("data"))?;
+        fs::write(loaded.path().join("data/users.json"), "[]")?;
+        let found = left_out(original.path(), &names(loaded.path())?, Timestamp(u64::MAX))?;
+        assert_eq!(found, ["users.json"]);
         Ok(())
     }
 
@@ -169,7 +191,7 @@ mod tests {
                     fs::write(directory.join(name), vec![0; 1 << 16])?;
                 }
             }
-            let found = left_out(original, &covered(original, loaded)?, Timestamp(u64::MAX))?;
+            let found = left_out(original, &names(loaded)?, Timestamp(u64::MAX))?;
             assert_eq!(found.join(" "), missing, "{live}");
         }
         Ok(())

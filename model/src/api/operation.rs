@@ -44,7 +44,7 @@ pub struct VolumeRestoreRequest {
     /// The service or `SERVICE.SLOT` whose snapshot it is, if that is another or was removed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub from: String,
-    /// Load a dump although it was saved for another `restore` command.
+    /// Restore although the service now has another `restore` command, or reads other files.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub force: bool,
 }
@@ -196,7 +196,8 @@ pub struct BackupSnapshot {
     pub volumes: BTreeMap<String, String>,
     /// Of a dump: the user, group and mode of the volume's directory.
     pub dump_owner: Option<Vec<u32>>,
-    /// Of a dump since 0.3.0: identifies the `restore` command that the service had then.
+    /// Since 0.3.0, identifies how the service would have read it: for a dump by its `restore`
+    /// command, and for files by the place in which its database looked.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub restore_digest: String,
     /// By volume. Snapshots of releases before 0.3.0 have none.

@@ -175,8 +175,11 @@ fn mounts(spec: &ServiceSpec) -> Result<Vec<Mount>, String> {
     }
     if all.is_empty() && !awaits_volume {
         Err("nothing to back up: mount a named volume or a directory, not read-only".to_owned())
-    } else if text(spec, "dump").is_some() && (all.len() > 1 || all.iter().any(is_partial)) {
+    } else if text(spec, "dump").is_some() && all.len() > 1 {
         Err("a dump stands for one whole volume: give its mount point under `paths`".to_owned())
+    } else if text(spec, "dump").is_some() && all.iter().any(is_partial) {
+        Err("a dump stands for one whole volume: mount it without `subpath`, or use `mode: stop`"
+            .to_owned())
     } else {
         Ok(all)
     }

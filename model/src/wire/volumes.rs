@@ -260,6 +260,9 @@ pub struct SnapshotSeries {
     /// Where the service has each volume.
     #[serde(default)]
     pub mount_points: BTreeMap<VolumeName, String>,
+    /// For the [`restore_digest`](crate::api::BackupSnapshot::restore_digest) of files.
+    #[serde(default)]
+    pub files_digest: String,
 }
 
 /// What a snapshot is made of.

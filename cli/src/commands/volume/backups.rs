@@ -61,7 +61,7 @@ pub struct RestoreArgs {
     /// Restore into a new volume, and leave the service alone
     #[arg(long, value_name = "VOLUME")]
     into: Option<String>,
-    /// Load a dump although it was saved for another `restore` command
+    /// Restore although the service now has another `restore` command, or reads other files
     #[arg(long)]
     force: bool,
     #[command(flatten)]

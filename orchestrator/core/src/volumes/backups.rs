@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{BackupSnapshot, Moment};
 use model::automation::{BackupMode, BackupPolicy};
-use model::exclusive::{RedisFile, exclusive_mounts, is_server, may_have_other_files, redis_file};
+use model::exclusive::{
+    RedisFile, database_files, exclusive_mounts, is_server, may_have_other_files, redis_file,
+};
 use model::object::{
     BackupOptions, BackupRecord, BackupSubject, Node, OperationKind, OperationPhase, OperationSpec,
     Replica, Service, Slot, Template, Volume, VolumeContent,
 };
-use model::spec::Mount;
+use model::spec::{Mount, TaskSpec};
 use model::storage::VolumeName;
+use model::wire::volumes::DatabaseFiles;
 use model::{NodeId, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -192,6 +195,31 @@ impl BackupTarget<'_> {
             found.into_iter().flatten().map(|it| (it.name, mount.target.clone()))
         });
         points.filter(|(name, _)| self.volumes.contains(name)).collect()
+    }
+
+    fn configured_task(&self, state: &State) -> TaskSpec {
+        let task = self.service.task();
+        server_config::applied(state, task).unwrap_or_else(|| task.clone())
+    }
+
+    /// Where its database looks in each of the volumes, if that is known.
+    pub(crate) fn database_files(&self, state: &State) -> DatabaseFiles {
+        let task = &self.configured_task(state);
+        let found = self.mount_points(state).into_iter().filter_map(|(name, point)| {
+            let paths = database_files(task, task.mounts().find(|it| it.target == point)?);
+            (!paths.is_empty()).then_some((name, paths))
+        });
+        found.collect()
+    }
+
+    /// Identifies those places, whatever the volumes are called. Empty if none is known.
+    pub(crate) fn files_digest(&self, state: &State) -> String {
+        let mut paths = BTreeSet::from_iter(self.database_files(state).into_values().flatten());
+        // Even if its image's defaults are unknown, other options mean other files.
+        let redis = self.configured_task(state).container_spec.as_ref().and_then(redis_file);
+        paths.extend(redis.iter().flat_map(|it| it.paths().to_vec()));
+        let text = Vec::from_iter(paths.iter().map(|it| it.to_string_lossy())).join(" ");
+        if text.is_empty() { text } else { restore_digest(&text) }
     }
 
     /// Whether a database keeps its data in what is saved, so that an empty snapshot is no backup.

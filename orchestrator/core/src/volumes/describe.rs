@@ -74,7 +74,7 @@ pub fn waiting_text(state: &State, task: &Task, reason: &Reason) -> Option<Strin
     }
     if copies.iter().any(|it| it.node != *node) {
         let places: Vec<String> =
-            copies.iter().map(|it| format!("{} is on {}", it.name, it.hostname)).collect();
+            copies.iter().map(|it| format!("{} is on {}", it.name, host_of(state, it))).collect();
         return Some(format!("no node has all of its data: {}", places.join(", ")));
     }
     let why = match state.node(*node) {
@@ -82,6 +82,14 @@ pub fn waiting_text(state: &State, task: &Task, reason: &Reason) -> Option<Strin
         None => "not in the cluster".to_owned(),
     };
     Some(format!("{} ({why})", waits_for(state, task, *node)?))
+}
+
+/// Tells a lost host from the one that has its name now.
+fn host_of(state: &State, copy: &Volume) -> String {
+    let is_ready = |node| super::operations::is_ready(state, node);
+    let is_replaced = !is_ready(copy.node)
+        && state.nodes().any(|it| it.description.hostname == copy.hostname && is_ready(it.id));
+    format!("{}{}", if is_replaced { "the former " } else { "" }, copy.hostname)
 }
 
 /// The hosts whose inventories are awaited.
@@ -130,7 +138,11 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
         Some(it) if it.content == VolumeContent::Missing => generations::put_back(it),
         Some(it) if is_split && !is_ready(it.node) => {
             let other = copies.iter().find(|other| other.node != it.node).unwrap_or(it);
-            format!("Bring {} back and run {}", it.hostname, move_command(state, it, other.node))
+            format!(
+                "Bring {} back and run {}",
+                host_of(state, it),
+                move_command(state, it, other.node)
+            )
         }
         Some(_) if is_split => "Copy the data to one node and forget the old copy".to_owned(),
         _ if state.node(*node).is_none() => "Let that host join with its data".to_owned(),

@@ -234,7 +234,7 @@ fn rejection_remedy(replica: &Replica, state: SnapshotState) -> Option<String> {
     match state {
         SnapshotState::Uploaded | SnapshotState::Verified => None,
         SnapshotState::Suspect => Some(format!(
-            "If data was lost, `swarmctl volume snapshots {replica}` lists what can be restored. If the service has the data that you want: `swarmctl volume backup {replica} --accept-data-loss`."
+            "If data was lost, `swarmctl volume snapshots {replica}` lists what can be restored. If the data has shrunk or started afresh on purpose: `swarmctl volume backup {replica} --accept-data-loss`."
         )),
         SnapshotState::Broken => Some(format!(
             "Check the data, and the commands under x-backup. Then: `swarmctl volume backup {replica}`."

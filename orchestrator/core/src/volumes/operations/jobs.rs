@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::automation::{BackupMode, BackupPolicy, Retention};
-use model::exclusive::{database_files, is_compacted};
+use model::exclusive::is_compacted;
 use model::object::OperationPhase::{
     Checking, Completing, Dumping, Installing, Syncing, Verifying,
 };
@@ -21,7 +21,7 @@ use model::{Millis, NodeId, TaskState};
 
 use super::{is_ready, obstacles};
 use crate::released::level3;
-use crate::volumes::{backups, mounts, server_config, unclean_stops};
+use crate::volumes::{backups, mounts, unclean_stops};
 use crate::{State, placeholders};
 
 const CHANGED: &str = "its x-backup was changed meanwhile";
@@ -85,20 +85,20 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
         })
     };
     let series = |subject: String| {
+        let target = target(state, &spec.kind);
+        let target = target.as_ref();
         let cluster = state.cluster().map(|it| it.id.to_string()).unwrap_or_default();
         access().map(|access| SnapshotSeries {
             access,
             repository: repository.to_owned(),
             cluster,
             subject,
-            former_subjects: target(state, &spec.kind)
-                .map(|it| it.former_subjects(state))
-                .unwrap_or_default(),
-            mount_points: mount_points(state, &spec.kind),
+            former_subjects: target.map(|it| it.former_subjects(state)).unwrap_or_default(),
+            mount_points: target.map(|it| it.mount_points(state)).unwrap_or_default(),
+            files_digest: target.map(|it| it.files_digest(state)).unwrap_or_default(),
         })
     };
     let options = spec.kind.backup_options();
-    let checks_loss = options.is_some_and(|it| !it.accepts_loss);
     let outcome = operation.outcome.clone();
     let record = spec.kind.subject().and_then(|it| state.repository(repository)?.record(&it));
     Ok(match (&spec.kind, phase) {
@@ -155,8 +155,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
             let check =
                 policy.verify.as_ref().and_then(|it| command(state, replica, spec.node, it));
             let directory = service.task().container_spec.iter().map(|it| &*it.dir).collect();
-            let is_compared =
-                checks_loss && target(state, &spec.kind).is_some_and(|it| it.is_compared());
+            let is_compared = target(state, &spec.kind).is_some_and(|it| it.is_compared());
             VolumeJob::Verify(VerifyJob {
                 original: volumes
                     .into_iter()
@@ -166,7 +165,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                 outcome,
                 loader: loader(state, replica, spec.node),
                 check: check.map(|it| ContainerCommand { directory, ..it }),
-                database_files: expected_files(state, &spec.kind, replica),
+                database_files: database_files(state, &spec.kind),
                 may_skip: options.is_some_and(|it| it.may_skip),
                 is_required: record.is_some_and(|it| it.state == SnapshotState::Broken),
                 timeout: policy.timeout.max(MIN_VERIFY_TIMEOUT),
@@ -175,7 +174,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
         (OperationKind::Backup { replica, stops, .. }, Completing) => {
             let (service, policy) = policy(state, replica)?;
             let is_judged = *stops
-                && checks_loss
+                && options.is_some()
                 && outcome.state.is_good()
                 && !level3::has_loose_backups(state);
             let killed = unclean_stops::last(state, service, Slot::Replica(replica.slot));
@@ -196,7 +195,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                 outcome,
                 retention: policy.retention,
                 is_manual: options.is_some_and(|it| it.is_manual),
-                comparison: checks_loss.then(|| {
+                comparison: options.filter(|it| !it.accepts_loss).map(|_| {
                     let record =
                         target(state, &spec.kind).and_then(|it| it.data_record(state)).or(record);
                     let restored = record.and_then(|it| Some(it.restored.as_ref()?.id.clone()));
@@ -249,7 +248,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                 images: images(state, spec),
                 loader: loader(state, replica, spec.node),
                 accepts_dump_file: rehearsal.is_some(),
-                database_files: expected_files(state, &spec.kind, replica),
+                database_files: database_files(state, &spec.kind),
                 absent: absent(state, operation, &volumes),
             })
         }
@@ -350,10 +349,6 @@ fn command(
     })
 }
 
-fn mount_points(state: &State, kind: &OperationKind) -> BTreeMap<VolumeName, String> {
-    target(state, kind).map(|it| it.mount_points(state)).unwrap_or_default()
-}
-
 fn target<'a>(state: &'a State, kind: &OperationKind) -> Option<backups::BackupTarget<'a>> {
     let (OperationKind::Backup { replica, .. } | OperationKind::Restore { replica, .. }) = kind
     else {
@@ -371,15 +366,8 @@ fn compacted(state: &State, kind: &OperationKind) -> Option<Vec<VolumeName>> {
     Some(all.into_keys().collect())
 }
 
-fn expected_files(state: &State, kind: &OperationKind, of: &Replica) -> DatabaseFiles {
-    let found = mount_points(state, kind).into_iter().filter_map(|(name, point)| {
-        let task = state.service_named(&of.service)?.task();
-        let applied = server_config::applied(state, task);
-        let task = applied.as_ref().unwrap_or(task);
-        let paths = database_files(task, task.mounts().find(|it| it.target == point)?);
-        (!paths.is_empty()).then_some((name, paths))
-    });
-    found.collect()
+fn database_files(state: &State, kind: &OperationKind) -> DatabaseFiles {
+    target(state, kind).map(|it| it.database_files(state)).unwrap_or_default()
 }
 
 /// The images that the operation's node may ask for. A cluster's backup takes those that no registry

@@ -133,6 +133,41 @@ fn restore_must_fill_the_directory_in_which_the_database_looks() {
 }
 
 #[test]
+fn files_are_restored_only_for_a_database_that_reads_the_same_ones() {
+    let with = |image: &str, setting: &str| {
+        let mut world = cluster();
+        world.update("db", |spec| {
+            let container = spec.task_template.container_spec.as_mut().expect("a container");
+            container.image = image.into();
+            let list = if setting.contains('=') { &mut container.env } else { &mut container.args };
+            list.push(setting.into());
+        });
+        world
+    };
+    for (image, then, now, force, passes) in [
+        ("app:1", "PGDATA=/data/a", "PGDATA=/data/a", false, true),
+        ("app:1", "PGDATA=/data/a", "PGDATA=/data/b", false, false),
+        ("app:1", "PGDATA=/data/a", "PGDATA=/data/b", true, true),
+        ("app:1", "UNKNOWN=1", "PGDATA=/data/b", false, true),
+        ("redis:7", "--maxmemory 1g", "--maxmemory 2g", false, true),
+        ("redis:7", "--appendonly yes", "--appendonly no", false, false),
+        ("own/redis:7", "--appendonly yes", "--appendonly no", false, false),
+        ("own/redis:7", "--appendonly no", "--appendonly yes", false, false),
+    ] {
+        let (saved, world) = (with(image, then), with(image, now));
+        let restore_digest =
+            requests::targets(&saved.state, "db").expect("a target")[0].files_digest(&saved.state);
+        let volumes = ["data", "wal"].map(|it| (it.to_owned(), String::new())).into();
+        let snapshot = BackupSnapshot { volumes, restore_digest, bytes: 1, ..Default::default() };
+        let request = VolumeRestoreRequest { force, ..Default::default() };
+        let targets = requests::targets(&world.state, "db").expect("a target");
+        let found =
+            restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request);
+        assert_eq!(found.is_ok(), passes, "{image}: {then}, {now}: {found:?}");
+    }
+}
+
+#[test]
 fn backup_or_restore_of_an_inner_directory_pauses_the_writers_around_it() {
     let mut world = cluster();
     let labels = json!(world.state.service_named("db").expect("db").spec.labels);

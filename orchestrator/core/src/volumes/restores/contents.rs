@@ -49,15 +49,8 @@ pub(super) fn replaced(
             snapshot.id
         ));
     }
-    // Commands such as `cat` and `psql` accept a dump of another format, and leave no database.
-    if let BackupMode::Dump { restore, .. } = &target.policy.mode
-        && !["", &restore_digest(restore)].contains(&snapshot.restore_digest.as_str())
-        && !request.force
-    {
-        return Err(format!(
-            "snapshot {:.8} is a dump for another `restore` command than {replica} has now. Deploy the x-backup that it was saved with, and restore it then. If the present command loads it too, as --into NAME lets you check, add --force",
-            snapshot.id
-        ));
+    if !request.force {
+        check_read_alike(state, target, snapshot)?;
     }
     let mut saved_as = counterparts(state, target, snapshot);
     let by_name = |own: &&VolumeName| saved.iter().any(|it| it.contains(own));
@@ -113,6 +106,37 @@ pub(super) fn replaced(
     } else {
         Ok((volumes, saved_as))
     }
+}
+
+/// Commands such as `cat` and `psql` accept a dump of another format, and leave no database. And a
+/// volume may have stale files beside the current ones, as `dump.rdb` is beside Redis's append-only files.
+fn check_read_alike(
+    state: &State,
+    target: &BackupTarget<'_>,
+    snapshot: &BackupSnapshot,
+) -> Result<(), String> {
+    let replica = &target.replica;
+    let (digest, problem) = match &target.policy.mode {
+        BackupMode::Dump { restore, .. } if snapshot.dump_owner.is_some() => (
+            restore_digest(restore),
+            format!(
+                "is a dump for another `restore` command than {replica} has now. Deploy the x-backup that it was saved with, and restore it then. If the present command loads it too"
+            ),
+        ),
+        _ => (
+            target.files_digest(state),
+            format!(
+                "was saved while the database used other files than {replica} would read, so those may be stale or missing. Give the service the version, data directory and options that it had then, and restore it. If those files are current too"
+            ),
+        ),
+    };
+    if digest.is_empty() || ["", &digest].contains(&snapshot.restore_digest.as_str()) {
+        return Ok(());
+    }
+    Err(format!(
+        "snapshot {:.8} {problem}, as --into NAME lets you check, add --force",
+        snapshot.id
+    ))
 }
 
 /// Another service with data in the volume that the target does not mount, as with `subpath`.
