@@ -1,8 +1,8 @@
 """A web app that stores numbers in SQLite, its worker, and a site without data.
 
 POST /N queues a number, which the worker moves to another table. GET /rows lists both tables, and
-GET / gives the version. BEHAVIOUR makes a bad release: `errors`, `hang`, `truncate`, `crash`
-or `late-crash`.
+GET / gives the version. GET /status/N answers with that status. BEHAVIOUR makes a bad release:
+`errors`, `hang`, `truncate`, `crash` or `late-crash`.
 """
 
 import os
@@ -33,6 +33,8 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def do_GET(self) -> None:
+        if self.path.startswith("/status/"):
+            return self.send_error(int(self.path.removeprefix("/status/")))
         if self.path != "/rows":
             return self.answer(os.environ.get("VERSION", ""))
         with lock:

@@ -112,6 +112,12 @@ create_saved() { # service, volume or options of a mount, flags...
     "${@:3}" --init swarm-demo/python:1 sh -c 'date >>/data/starts; exec sleep 1000'
 }
 
+create_saved_redis() { # service and volume, the server's options...
+  swarmctl service create --no-resolve-image --name "$1" --mount "src=$1,dst=/data" --constraint node.hostname==m1 \
+    --label swarmctl.backup.repository=offsite --label swarmctl.backup.mode=live --label 'swarmctl.backup.schedule=@every 87600h' \
+    swarm-demo/redis:1 redis-server "${@:2}"
+}
+
 deploy_saved() { # stack, and for each service: NAME=MOUNTS. They start on the node with the label `home`
   local service
   for service in "${@:2}"; do
@@ -320,6 +326,15 @@ is_empty() { all=$(engine "$1" ps --filter label=com.docker.swarm.task.id --form
 
 other_than() { # host, 1 or 2: which of the others
   tr ' ' '\n' <<<"$HOSTS_UP" | grep -vx "$1" | sed -n "$2p"
+}
+
+browse() { # stack, seconds: of 200 requests, 30 get a 404 and one a 500
+  local deadline=$((SECONDS + $2)) site=http://${ADDRESSES_UP%% *} paths
+  while ((SECONDS < deadline)); do
+    paths=("$site/?[1-17]" "$site/status/404" "$site/status/404" "$site/status/404")
+    ((RANDOM % 10)) || paths+=("$site/status/500")
+    curl -s --noproxy '*' --max-time 10 --rate 8/s -H "Host: site.$1.test" "${paths[@]}" >/dev/null
+  done
 }
 
 serves() { # stack, version: through every host

@@ -120,6 +120,10 @@ impl Run {
                 self.check()?;
             }
             Line::Rest => self.rest(),
+            Line::Quiet => {
+                let outcome = health::check_quiet(&self.monitor.record(), self.checked_ms);
+                self.judge(Rule::Status, None, outcome);
+            }
             Line::Advice => {
                 for command in advice::commands(&std::mem::take(&mut self.error)) {
                     self.follow(&command)?;

@@ -30,6 +30,8 @@ pub enum Line<'a> {
     Check,
     /// Leaves the cluster alone for a while, after which nothing may be critical.
     Rest,
+    /// Nothing has raised an alarm since the last check.
+    Quiet,
     /// Runs what the last command advised, if it failed.
     Advice,
     /// Changes to the other checkout.
@@ -67,6 +69,7 @@ impl<'a> Line<'a> {
         match text {
             "check" => Self::Check,
             "rest" => Self::Rest,
+            "quiet" => Self::Quiet,
             "advice" => Self::Advice,
             "wait" => Self::Wait,
             _ if let Some(name) = text.strip_prefix("cd ../") => Self::Checkout(name),

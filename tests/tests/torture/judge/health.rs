@@ -71,6 +71,22 @@ pub fn check_rest(writes: &[Write], status: &Status) -> Result<()> {
     Ok(())
 }
 
+/// Since `since_ms`, every `status` has exited with 0, and the webhook has heard of no problem.
+pub fn check_quiet(record: &Record, since_ms: i64) -> Result<()> {
+    let statuses = Vec::from_iter(record.statuses.iter().filter(|it| it.at_ms >= since_ms));
+    let failed = Vec::from_iter(statuses.iter().filter(|it| !it.is_exit_code_zero));
+    ensure!(!statuses.is_empty(), "status was never asked");
+    ensure!(
+        failed.is_empty(),
+        "status failed {} of {} times, first with {:?}",
+        failed.len(),
+        statuses.len(),
+        failed[0]
+    );
+    ensure!(record.alerts_ms.iter().all(|it| *it < since_ms), "the webhook heard of a problem");
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,6 +123,14 @@ mod tests {
         assert!(passes(two_hosts_of_three, record(None, &[])));
         assert!(passes(|it| it % 3 == 0, record(Some("healthy"), &[])));
         assert!(passes(|it| (50..150).contains(&it), record(Some("healthy"), &[])));
+    }
+
+    #[test]
+    fn quiet_is_broken_by_either_status_or_webhook() {
+        assert!(check_quiet(&record(Some("healthy"), &[5]), 10).is_ok());
+        assert!(check_quiet(&record(Some("healthy"), &[15]), 10).is_err());
+        assert!(check_quiet(&record(Some("degraded"), &[]), 10).is_err());
+        assert!(check_quiet(&Record::default(), 10).is_err());
     }
 
     #[test]
