@@ -31,8 +31,12 @@ pub(super) async fn find(
 ) -> Result<Option<String>> {
     let Some((name, began)) = job.original.clone() else { return Ok(None) };
     let original = context.engine.existing(&name).await?.path;
+    let may_omit = job.may_omit;
     let missing = blocking(move || {
         let covered = names(&loaded)?;
+        if may_omit && !is_misplaced(&original, &covered)? {
+            return Ok(Vec::new());
+        }
         let missing = left_out(&original, &covered, began)?;
         if missing.is_empty() {
             record(&original, covered);
@@ -80,6 +84,11 @@ fn is_redis_file(name: &str) -> bool {
     is_append_only_file(name) || Path::new(name).extension().is_some_and(|it| it == "rdb")
 }
 
+/// Whether nothing has come back in its place, as from an archive that is unpacked a level too deep.
+fn is_misplaced(original: &Path, covered: &Names) -> io::Result<bool> {
+    Ok(names(original)?.is_disjoint(covered))
+}
+
 /// The other entries at the top of `original`, if they had enough content `before`.
 fn left_out(original: &Path, covered: &Names, before: Timestamp) -> io::Result<Vec<String>> {
     let mut all = names(original)?;
@@ -113,9 +122,8 @@ fn left_out(original: &Path, covered: &Names, before: Timestamp) -> io::Result<V
         total += bytes;
         bytes > 0
     });
-    // With no name in common, the files have come back in the wrong place.
     let matters = total >= MIN_LOSS
-        || names(original)?.is_disjoint(covered)
+        || is_misplaced(original, covered)?
         || missing.iter().any(|it| is_database(&original.join(it)));
     Ok(if matters { missing } else { Vec::new() })
 }

@@ -192,6 +192,9 @@ pub struct VerifyJob {
     /// The volume whose files a dump has to bring back, if they are older than the time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original: Option<(VolumeName, crate::Timestamp)>,
+    /// `original` is a database's own directory, whose tools decide which files matter. One is enough.
+    #[serde(default)]
+    pub may_omit: bool,
     #[serde(default)]
     pub database_files: DatabaseFiles,
     /// Nothing is tried if `original` has only what the last verified dump brought back.

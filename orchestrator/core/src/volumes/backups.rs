@@ -96,7 +96,8 @@ impl BackupTarget<'_> {
         let (repository, stops) =
             (self.policy.repository.clone(), self.policy.mode == BackupMode::Stop);
         let is_due = wished.verifies || self.is_verification_due(state, now);
-        let may_skip = !is_due && self.policy.verify_every.is_some() && self.is_compared();
+        let may_skip =
+            !is_due && self.policy.verify_every.is_some() && self.is_compared() && !self.may_omit();
         let options = can_verify(state, self.node?).then(|| BackupOptions {
             dumps: self.dumps(),
             verifies: is_due || may_skip,
@@ -131,11 +132,14 @@ impl BackupTarget<'_> {
         matches!(self.policy.mode, BackupMode::Dump { .. })
     }
 
-    /// Whether its dumps have to bring back the files of the volume.
+    /// Whether its dumps have to bring back files of the volume.
     pub(crate) fn is_compared(&self) -> bool {
-        self.dumps()
-            && self.policy.max_shrink != Some(100)
-            && self.policy.mounts.iter().all(|it| may_have_other_files(self.service.task(), it))
+        self.dumps() && self.policy.max_shrink != Some(100)
+    }
+
+    /// Whether it saves a database's own directory, whose tools decide which files matter.
+    pub(crate) fn may_omit(&self) -> bool {
+        !self.policy.mounts.iter().all(|it| may_have_other_files(self.service.task(), it))
     }
 
     /// Whether the replica would mount these there. A name may depend on the node.

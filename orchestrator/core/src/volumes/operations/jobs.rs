@@ -161,6 +161,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                     .into_iter()
                     .next()
                     .zip(is_compared.then_some(operation.created_at)),
+                may_omit: target(state, &spec.kind).is_some_and(|it| it.may_omit()),
                 access: access()?,
                 outcome,
                 loader: loader(state, replica, spec.node),
