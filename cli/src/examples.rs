@@ -82,7 +82,7 @@ const EXAMPLES: &[&str] = &[
     "swarmctl node promote w1 w2",
     "swarmctl node demote m3",
     "swarmctl node rm w2",
-    "swarmctl node rm --force w2      even if it is up",
+    "swarmctl node rm --force w2      even if it is up, and gives up its data",
     "swarmctl service ls",
     "swarmctl service ls --filter label=tier=front --format json",
     "swarmctl service ps web",

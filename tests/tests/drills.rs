@@ -181,7 +181,8 @@ mod on_real_hosts {
         cluster.run(&["start", "m3"]);
         eventually("its agent answers", SOON, || cluster.docker("m3", &["version"]));
         let (mut page, m1) = (Section::named("Losing managers"), (cluster, "m1"));
-        page.run(m1, "swarmctl node rm --force m3", &[]);
+        page.run(m1, "swarmctl node demote m3", &[]);
+        page.run(m1, "swarmctl node rm m3", &[]);
         let said = page.run(m1, "swarmctl token manager", &[]);
         run((cluster, "m3"), join_line(&said));
         well(cluster, "m1", &["m1", "m2", "m3"], &["w1"]);
@@ -195,14 +196,14 @@ mod on_real_hosts {
         cluster.run(&["kill", "w1"]);
         run(m1, "swarmctl ca --rotate --detach");
         eventually("only w1 is waited for", SOON, || {
-            let format = "{{.Hostname}} {{.TLSStatus}}";
+            let format = "{{.Hostname}} {{.Status}} {{.TLSStatus}}";
             let nodes = cluster.docker("m1", &["node", "ls", "--format", format])?;
             let behind: Vec<&str> = nodes.lines().filter(|n| !n.ends_with(" Ready")).collect();
-            ensure!(behind == ["w1 Needs Rotation"], "{nodes}");
+            ensure!(behind == ["w1 Down Needs Rotation"], "{nodes}");
             Ok(())
         });
         let old_root = run(m1, "swarmctl ca");
-        page.run(m1, "swarmctl node rm --force NAME", &[("NAME", "w1")]);
+        page.run(m1, "swarmctl node rm NAME", &[("NAME", "w1")]);
         eventually("the old authority is dropped", SOON, || {
             ensure!(cluster.swarmctl("m1", &["ca"])?.trim() != old_root, "not yet");
             Ok(())
@@ -255,7 +256,8 @@ mod on_real_hosts {
         let mut page = Section::named("Losing managers");
         cluster.run(&["kill", "m2", "m3"]);
         page.run(m1, "swarmctl init --force-new-cluster", &[]);
-        page.run(m1, "swarmctl node rm --force m2 m3", &[]);
+        page.run(m1, "swarmctl node demote m2 m3", &[]);
+        page.run(m1, "swarmctl node rm m2 m3", &[]);
         page.run(m1, "swarmctl node promote w1 w2", &[(" w2", "")]);
         well(cluster, "m1", &["m1", "w1"], &[]);
         assert_eq!(containers(cluster, stay), before, "no container was restarted");
@@ -312,7 +314,8 @@ mod on_real_hosts {
         let said = page.run(m1, force, &[]);
         assert!(said.contains("swarmctl unlock"), "{said}");
         run(m1, &unlock);
-        page.run(m1, "swarmctl node rm --force m2 m3", &[]);
+        page.run(m1, "swarmctl node demote m2 m3", &[]);
+        page.run(m1, "swarmctl node rm m2 m3", &[]);
         page.run(m1, "swarmctl node promote w1 w2", &[(" w2", "")]);
         well(cluster, "m1", &["m1", "w1"], &[]);
         assert_eq!(containers(cluster, stay), before, "no container was restarted");

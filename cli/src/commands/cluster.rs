@@ -177,7 +177,7 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<()> {
             return Ok(());
         }
         println!(
-            "This host, node {node}, is the only manager now. Next: remove the lost ones\n(swarmctl node rm --force NAME) and promote others."
+            "This host, node {node}, is the only manager now. Next: remove the lost ones\n(swarmctl node demote NAME, then swarmctl node rm NAME) and promote others."
         );
         return Ok(());
     }

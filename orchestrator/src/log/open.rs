@@ -124,7 +124,7 @@ pub enum OpenError {
     Members { source: io::Error },
     #[error(
         "{answer} of {all} managers answer (this one and {managers}): the cluster has not lost its majority, and a forced start \
-         would split it. Managers that are lost are removed with `swarmctl node rm --force NAME`; to leave running ones behind all \
+         would split it. Managers that are lost are removed with `swarmctl node demote NAME` and `swarmctl node rm NAME`; to leave running ones behind all \
          the same, stop them first (systemctl stop swarmctl-agent)"
     )]
     Majority { answer: usize, all: usize, managers: String },

@@ -278,7 +278,7 @@ pub fn targets<'a>(state: &'a State, name: &str) -> Result<Vec<BackupTarget<'a>>
     }));
     if found.is_empty() {
         return Err(Refusal::NotFound(format!(
-            "no service or volume {name} has x-backup; `swarmctl volume ls` shows those that do"
+            "no service or volume {name} has x-backup, which a restore needs too; deploy the service with it, or see in `swarmctl volume ls` which have it"
         )));
     }
     Ok(found)

@@ -10,6 +10,8 @@ use crate::english::slot_name;
 
 pub(crate) const REMEDY: &str =
     "let it get the stop signal (`exec` it in a shell), or raise `stop_grace_period`";
+/// The exit code after `SIGKILL`.
+const KILLED: i64 = 137;
 const REPORTED_FOR: Millis = Millis::from_secs(3_600);
 
 /// The slot's last task that ran, if it has lost the writes since its last save.
@@ -32,8 +34,10 @@ pub(crate) fn warnings(state: &State, service: &Service, now: Timestamp) -> Vec<
         it.status.state == TaskState::Shutdown && now.since(it.status.since) < REPORTED_FOR
     });
     Vec::from_iter(recent.map(|it| {
+        let is_killed = it.status.container.as_ref().is_some_and(|it| it.exit_code == Some(KILLED));
+        let remedy = if is_killed { REMEDY } else { "only append-only files survive a power loss" };
         format!(
-            "{} was killed at {} and has lost the writes since its last save; {REMEDY}",
+            "{} was killed at {} and has lost any writes since its last save; {remedy}",
             slot_name(state, it),
             Moment(it.status.since).for_people()
         )
