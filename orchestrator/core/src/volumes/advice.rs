@@ -75,8 +75,8 @@ pub(super) fn replaced_copy_advice(state: &State, own: &Volume) -> Option<String
 
 /// A sentence to append, or nothing.
 pub(super) fn old_copy_advice(state: &State, lost: &Volume) -> String {
-    let old =
-        state.volumes_named(&lost.name).filter(|it| it.superseded).max_by_key(|it| it.last_written);
+    let old = state.volumes_named(&lost.name).filter(|it| it.superseded);
+    let old = old.filter(|it| it.content != VolumeContent::Empty).max_by_key(|it| it.last_written);
     String::from_iter(old.map(|it| {
         // A recovery dates the copies that the lost cluster was using with its own time.
         let is_dated = it.generation.as_ref().is_none_or(|it| state.is_written_here(it));

@@ -212,7 +212,15 @@ impl DryRun {
                 && known.any(|inner| inner.path != it.path && contains(&it.path, &inner.path))
                 && answers(it).iter().all(is_other)
         };
-        let all = candidates(state, data, project, request);
+        // On a server that the data has moved away from, the project's directory is its old copy.
+        let is_old_copy = |it: &Candidate<'_>| {
+            state.volumes_named(&VolumeName(it.path.clone())).any(|copy| {
+                let inode = comparisons.get(&(copy.node, it.path.clone())).and_then(|it| it.inode);
+                copy.superseded && inode.is_some() && inode == it.source.inode
+            })
+        };
+        let mut all = candidates(state, data, project, request);
+        all.retain(|it| it.history != History::BeganEmpty || !is_old_copy(it));
         let why_not = |it: &Candidate<'_>| {
             let only_read = || "it overlaps a writable mount, so remove its `:ro`".to_owned();
             let is_new_reader = it.mount.read_only && it.history != History::Seeded;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use model::ServiceId;
-use model::object::{Node, OperationKind, OperationSpec, Service, Slot, VolumeContent};
+use model::object::{Node, OperationKind, OperationSpec, Service, Slot, Volume, VolumeContent};
 use model::reason::Objection;
 use model::storage::VolumeName;
 
@@ -67,6 +67,15 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
             ));
         }
     }
+    if spec.kind == OperationKind::Revert && !level3::omits_generations(state) {
+        found.extend(emptied(state, spec).map(|it| {
+            format!(
+                "the old copy of {} on {host} is empty. Put its files back, or restore a backup. To start on it as it is: {}",
+                it.name,
+                generations::use_command(state, it)
+            )
+        }));
+    }
     if spec.source.is_some() {
         found.extend(unplaceable(state, spec, node));
     }
@@ -78,6 +87,20 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
     }
     found.dedup();
     found
+}
+
+/// An old copy without the files that it once had. One of several may have been empty at the move.
+fn emptied<'a>(state: &'a State, spec: &OperationSpec) -> Option<&'a Volume> {
+    let old = Vec::from_iter(spec.volumes.iter().filter_map(|it| state.volume(it, spec.node)));
+    let has_nothing = old.iter().all(|it| it.content != VolumeContent::Data);
+    let found = old.into_iter().find(|it| {
+        let valid = state.volume(&it.name, spec.origin());
+        it.superseded
+            && it.content == VolumeContent::Empty
+            && valid.is_some_and(|it| it.content != VolumeContent::Empty)
+            && (has_nothing || it.generation.as_ref().is_some_and(|it| it.timeline.marks > 0))
+    });
+    found.map(AsRef::as_ref)
 }
 
 /// Nodes do not look for a path that services only read, so it has no record that could move along.

@@ -4,6 +4,7 @@ use model::api::{BackupSnapshot, MoveRequest, ProposedChange, VolumeRestoreReque
 use model::object::OperationPhase::{self, Copying, Done, Failed, Installing, Stopping, Syncing};
 use model::object::{Operation, OperationOutcome, OperationSpec, RepositoryAccess, RepositorySpec};
 use model::storage::VolumeName;
+use model::wire::inventory::Inventory;
 use model::wire::volumes::{JobError, JobStatus};
 use model::{Millis, TaskState};
 use proptest::prelude::*;
@@ -189,6 +190,25 @@ fn move_takes_related_volumes_along_and_can_be_reverted() {
     begin(&mut world, |it| move_to(it, "w1", true));
     run_until(&mut world, Done);
     assert_runs_on(&mut world, "w1");
+}
+
+#[test]
+fn emptied_old_copy_is_no_way_back() {
+    use model::object::VolumeContent::{Data, Empty};
+    for (content, is_refused) in [(Data, false), (Empty, true)] {
+        let mut world = cluster();
+        begin(&mut world, |it| move_to(it, "w2", false));
+        run_until(&mut world, Done);
+        for (host, content) in [("w2", Data), ("w1", content)] {
+            let volumes = ["data", "wal"].map(|it| (VolumeName(it.into()), content.into())).into();
+            let (scan, engine_id) = (world.state.volume_scan().number, Some(host.to_owned()));
+            let found = Inventory { scan, engine_id, volumes, ..Default::default() };
+            let command = world.state.inventory_changes(world.node(host), &found);
+            world.propose(command.expect("news")).expect("written");
+        }
+        let found = super::obstacles::find(&world.state, &move_to(&world, "w1", true));
+        assert_eq!(found.iter().any(|it| it.contains("is empty")), is_refused, "{found:?}");
+    }
 }
 
 #[test]
