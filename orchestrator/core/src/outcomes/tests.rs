@@ -500,6 +500,27 @@ fn spec_that_only_crashed_is_no_target_of_a_service_or_automatic_rollback() {
 }
 
 #[test]
+fn automatic_rollback_does_not_pass_over_the_spec_that_brought_a_volume() {
+    let with_volume = |image| {
+        let mut spec = web(image);
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+            json!([{"Type": "volume", "Source": "data", "Target": "/d"}]);
+        spec["UpdateConfig"] = json!({"FailureAction": "rollback"});
+        spec
+    };
+    let mut world = cluster();
+    deploy(&mut world, &[web("one")]);
+    deploy(&mut world, &[with_volume("two")]);
+    world.advance(Millis::from_secs(1));
+    for _ in 0..3 {
+        world.kill("web", 1, 1);
+        wait(&mut world);
+    }
+    deploy(&mut world, &[with_volume("bad")]);
+    assert_eq!(image(&world, "web"), "two");
+}
+
+#[test]
 fn unconfirmed_update_has_served_if_another_spec_follows_its_monitor_time() {
     for (seconds, scales, target) in [(60, false, "two"), (1, false, "one"), (60, true, "one")] {
         let (mut world, mut two) = (cluster(), web("two"));
