@@ -53,7 +53,7 @@ pub(super) enum Conflict {
     Changed(PathBuf),
     #[error(
         "{0} is not copied to a database's files, because it may be the data of a local run; \
-         remove it from the project, and if it is meant, write it on the node while no task runs"
+         remove it from the project, and if you need it there, write it on the node while no task runs"
     )]
     InDatabase(PathBuf),
     #[error(
