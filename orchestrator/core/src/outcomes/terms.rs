@@ -305,18 +305,7 @@ pub(super) fn has_spec_only_failed(state: &State, service: &Service, now: Timest
     // After a controller's step, the spec may be much older than the rollout.
     !level3::judges_by_convergence(state)
         && service.automation.superseded.is_empty()
-        && !has_new_data(service)
         && fails_since(state, service, since, now)
-}
-
-/// Whether a rollback past this spec would leave data behind. An automatic one is never refused.
-fn has_new_data(service: &Service) -> bool {
-    service.previous_spec.as_ref().is_some_and(|previous| {
-        service.task().mounts().filter(|it| it.is_writable_data()).any(|new| {
-            let mut old = previous.task_template.mounts();
-            old.all(|it| (&it.source, &it.target) != (&new.source, &new.target))
-        })
-    })
 }
 
 /// Whether a spec that is recorded as served has done nothing but crash or answer with errors.

@@ -3,7 +3,9 @@
 use model::FeatureLevel;
 use model::Millis;
 use model::object::DeployOutcome::{Failed, RolledBack, Served, Superseded};
-use model::object::Revision;
+use model::object::{Revision, VolumeContent};
+use model::storage::VolumeName;
+use model::wire::inventory::Inventory;
 use serde_json::{Value, json};
 
 use super::*;
@@ -500,24 +502,41 @@ fn spec_that_only_crashed_is_no_target_of_a_service_or_automatic_rollback() {
 }
 
 #[test]
-fn automatic_rollback_does_not_pass_over_the_spec_that_brought_a_volume() {
-    let with_volume = |image| {
+fn automatic_rollback_pauses_instead_of_passing_over_a_spec_that_wrote_to_a_new_volume() {
+    let with_volume = |image, action| {
         let mut spec = web(image);
         spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
             json!([{"Type": "volume", "Source": "data", "Target": "/d"}]);
-        spec["UpdateConfig"] = json!({"FailureAction": "rollback"});
+        spec["UpdateConfig"] = json!({"FailureAction": action});
         spec
     };
-    let mut world = cluster();
-    deploy(&mut world, &[web("one")]);
-    deploy(&mut world, &[with_volume("two")]);
-    world.advance(Millis::from_secs(1));
-    for _ in 0..3 {
-        world.kill("web", 1, 1);
-        wait(&mut world);
+    // The spec in between crashes after its deploy, or during it, or there is none.
+    for (between, end) in [(Some(20), "bad"), (Some(2), "bad"), (None, "one")] {
+        let mut world = cluster();
+        deploy(&mut world, &[web("one")]);
+        if let Some(seconds) = between {
+            submit(&mut world, &[with_volume("two", "pause")]);
+            world.advance(Millis::from_secs(seconds));
+            for _ in 0..3 {
+                world.kill("web", 1, 1);
+                wait(&mut world);
+            }
+            let volumes = [(VolumeName("data".into()), VolumeContent::Data.into())].into();
+            let (scan, engine_id) = (world.state.volume_scan().number, Some("m1".to_owned()));
+            let found = Inventory { scan, engine_id, volumes, ..Inventory::default() };
+            let command = world.state.inventory_changes(world.node("m1"), &found);
+            world.propose(command.expect("news")).expect("written");
+        }
+        deploy(&mut world, &[with_volume("bad", "rollback")]);
+        assert_eq!(image(&world, "web"), end, "{between:?}");
+        let rollout = world.state.service_named("web").and_then(|it| it.rollout.as_ref());
+        let message = &rollout.expect("it has begun").message;
+        assert_eq!(
+            message.contains("would lack the data in volume data on"),
+            end == "bad",
+            "{message}"
+        );
     }
-    deploy(&mut world, &[with_volume("bad")]);
-    assert_eq!(image(&world, "web"), "two");
 }
 
 #[test]

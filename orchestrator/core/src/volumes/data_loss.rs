@@ -1,7 +1,7 @@
 //! Refuses a new spec with which a service would start on empty or other data.
 //!
-//! Updates, deploys and the rollbacks that users ask for come here. Automatic rollbacks and
-//! aborted trials do not: they return to what was serving.
+//! Updates, deploys and rollbacks come here. An aborted trial does not, nor does an automatic
+//! rollback of a single update: they return to what was serving.
 
 mod mount_change;
 mod renames;
@@ -127,6 +127,15 @@ pub(crate) fn find(
         }
     }
     losses
+}
+
+/// Names the data that an automatic rollback would leave, if it passes over another spec. Such a spec
+/// has not served, but its tasks may have taken writes for days.
+pub(crate) fn of_automatic_rollback(state: &State, service: &Service) -> Option<String> {
+    let (_, until) = service.outcomes.withdrawn?;
+    service.rollout.as_ref().filter(|it| it.started_at <= until)?;
+    let losses = find((state, state), service, service.previous_spec.as_ref()?, &|_, _| false);
+    (!losses.is_empty()).then(|| few(&Vec::from_iter(losses.iter().map(Loss::data))))
 }
 
 fn is_own_data(state: &State, service: &Service, mount: &Mount) -> bool {
@@ -264,10 +273,13 @@ impl Loss {
             && self.instead.1.parent().is_some_and(|it| it.starts_with(&self.mount.target))
     }
 
+    fn data(&self) -> String {
+        few(&Vec::from_iter(self.copies.iter().map(|(name, host)| format!("{name} on {host}"))))
+    }
+
     fn describe(&self, service: &str) -> String {
         let (target, (source, path)) = (&self.mount.target, &self.instead);
-        let copies = self.copies.iter().map(|(name, host)| format!("{name} on {host}"));
-        let (data, path) = (few(&Vec::from_iter(copies)), path.display());
+        let (data, path) = (self.data(), path.display());
         if self.is_excluded {
             return format!(
                 "{service} would run without the data in {data}, because its placement excludes that node. To keep it, leave the constraints and that node's labels as they were"

@@ -13,6 +13,7 @@ use crate::plan::failover;
 use crate::plan::restart::{RestartDecision, was_interrupted};
 use crate::plan::service_plan::ServicePlan;
 use crate::released::level1;
+use crate::volumes::data_loss;
 
 /// Up to here a node is believed that a task ended earlier. Beyond it, its clock is more likely wrong.
 const MAX_REPORT_DELAY: Millis = Millis::from_secs(30);
@@ -96,8 +97,8 @@ impl RolloutEngine {
         if let Some(why) = why.filter(|_| self.config.failure_action != "continue") {
             let back =
                 self.config.failure_action == "rollback" && rollout.kind == RolloutKind::Update;
-            let spares_data = back && failed.is_none() && may_be_database(work);
-            if back && !spares_data && can_go_back(work) {
+            let spared = back.then(|| objection_to_rollback(work, failed.is_some())).flatten();
+            if back && spared.is_none() && can_go_back(work) {
                 work.roll_back(format!("{word} rolled back {why}"));
                 return RolloutDecision::Back;
             }
@@ -105,9 +106,9 @@ impl RolloutEngine {
             next.state = RolloutState::Paused;
             let name = &work.service.spec.name;
             let spared =
-                if spares_data { "; it writes data, so it is not rolled back" } else { "" };
+                String::from_iter(spared.map(|it| format!("; {it}, so it is not rolled back")));
             next.message = match failed {
-                Some(_) => format!("{word} paused {why}"),
+                Some(_) => format!("{word} paused {why}{spared}"),
                 None => format!(
                     "{word} paused {why}{spared}; to go on: `swarmctl rollout resume {name}`"
                 ),
@@ -130,6 +131,14 @@ impl RolloutEngine {
             work.plan_builder.push(Command::SetWaiting { task, waiting });
         }
         course
+    }
+}
+
+/// Why an automatic rollback would endanger the service's data.
+fn objection_to_rollback(work: &ServicePlan<'_, '_>, has_failed_tasks: bool) -> Option<String> {
+    match data_loss::of_automatic_rollback(work.state, work.service) {
+        Some(data) => Some(format!("the last version that served would lack the data in {data}")),
+        None => (!has_failed_tasks && may_be_database(work)).then(|| "it writes data".to_owned()),
     }
 }
 
