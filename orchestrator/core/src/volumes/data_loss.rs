@@ -307,7 +307,7 @@ impl Loss {
                 "{service} would start without the data in {data}: it would load only {file}. To keep it, {way}"
             );
         }
-        if *source != self.mount.source && self.is_covered() {
+        if self.is_covered() && (*source != self.mount.source || !self.is_database) {
             return format!(
                 "{service} would no longer see what {data} has at {path}, because {source} covers that. To keep it, copy those files into {source} first"
             );

@@ -57,17 +57,22 @@ impl MountChange<'_> {
         {
             return Some(("a volume of a file server or driver".to_owned(), from));
         }
-        let before = places(&self.was.task, &from, expand);
-        // An engine keeps a volume's first device, so the same name does not make another one right.
-        let mut after = candidates.iter().filter_map(|it| places(self.will_be, it, expand).pop());
-        if after.any(|new| before.iter().any(|old| *old == new || (self.follows)(old, &new))) {
+        if candidates.iter().any(|it| self.is_same_place(&from, it, expand)) {
             let ignored = self.other_file().map(|_| (self.mount.source.clone(), from));
-            return ignored.or_else(|| self.cover());
+            return ignored.or_else(|| self.cover(expand));
         }
         let path = candidates.into_iter().next().unwrap_or(from);
         let same = || self.will_be.mounts().find(|it| it.source == self.mount.source);
         let source = innermost_mount(self.will_be, &path).or_else(same).map(|it| it.source.clone());
         Some((source.unwrap_or_default(), path))
+    }
+
+    /// Whether the new container has at `to` what the old one has at `from`.
+    fn is_same_place(&self, from: &Path, to: &Path, expand: &dyn Fn(&str) -> String) -> bool {
+        let before = places(&self.was.task, from, expand);
+        // An engine keeps a volume's first device, so the same name does not make another one right.
+        let after = places(self.will_be, to, expand).pop();
+        after.is_some_and(|new| before.iter().any(|old| *old == new || (self.follows)(old, &new)))
     }
 
     /// What Redis would load instead of the file that it has written.
@@ -122,15 +127,16 @@ impl MountChange<'_> {
     }
 
     /// A new volume or empty directory inside of the mount, which hides what the service has written there.
-    fn cover(&self) -> Option<(String, PathBuf)> {
+    fn cover(&self, expand: &dyn Fn(&str) -> String) -> Option<(String, PathBuf)> {
         let new = self.will_be.mounts().find(|it| {
+            let target = Path::new(&it.target);
             (it.is_local_volume() || creates_source(it))
                 && it.is_writable_data()
-                && !Path::new(&it.source).starts_with(&self.mount.source)
+                && !self.is_same_place(target, target, expand)
                 && model::anonymous::parse(&it.source).is_none()
                 && mounts::directory(&it.target).is_some()
-                && Path::new(&it.target) != Path::new(&self.mount.target)
-                && innermost_mount(&self.was.task, Path::new(&it.target)) == Some(self.mount)
+                && target != Path::new(&self.mount.target)
+                && innermost_mount(&self.was.task, target) == Some(self.mount)
         })?;
         Some((new.source.clone(), PathBuf::from(&new.target)))
     }
