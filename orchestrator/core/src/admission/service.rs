@@ -152,7 +152,9 @@ fn roll_back(
     *change = rollouts::rollback(state, old, now)?;
     let spec: &ServiceSpec = if let Some(spec) = change.spec_mut() { spec } else { previous };
     // It may refer to an object that has been removed.
-    Ok(Notes { warnings: check::service(state, spec, Some(old))?.warnings, ..Notes::default() })
+    let mut warnings = check::service(state, spec, Some(old))?.warnings;
+    warnings.extend(ended_backups(old, spec));
+    Ok(Notes { warnings, ..Notes::default() })
 }
 
 /// Completes a spec and runs every check. Returns it as it would be stored, and what follows from
@@ -188,6 +190,7 @@ fn validate(
     if source != Source::Backup {
         check::exclusive_canary(&checked.spec, old)?;
         automation.warnings.extend(shared_writers::warnings(state, spec));
+        automation.warnings.extend(old.and_then(|old| ended_backups(old, spec)));
         automation
             .warnings
             .extend(old.and_then(|old| super::dependencies::moved_port(state, old, spec)));
@@ -230,6 +233,16 @@ fn backups(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
     Err(CommandError::invalid(format!(
         "x-backup: there is no repository {name}; `swarmctl repository add {name} URL` creates it"
     )))
+}
+
+/// A warning, because an older checkout or a rollback drops `x-backup` unnoticed.
+fn ended_backups(old: &Service, spec: &ServiceSpec) -> Option<String> {
+    let repository = &old.settings.backup.as_ref()?.repository;
+    model::automation::AutomationSettings::of(spec).backup.is_none().then(|| {
+        format!(
+            "this version has no x-backup, so its backups to {repository} end; the snapshots stay. To go on with them, deploy it with x-backup"
+        )
+    })
 }
 
 /// Returns warnings. The routers of a stack are judged when all its services are known.

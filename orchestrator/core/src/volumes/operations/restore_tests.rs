@@ -283,3 +283,21 @@ fn restores_keep_services_together_that_must_share_a_node() {
         }
     }
 }
+
+#[test]
+fn rollback_to_a_spec_without_backups_says_that_they_end() {
+    use crate::admission::{Context, admit};
+    use crate::command::{Command, RegistryAuth, ServiceChange};
+    let mut world = cluster();
+    let labels = world.state.service_named("db").expect("created").spec.labels.clone();
+    world.update("reader", |spec| spec.labels = labels);
+    for (name, is_warned) in [("reader", true), ("db", false)] {
+        let service = world.state.service_named(name).expect("created");
+        let (id, version, change) = (service.id, service.meta.version, ServiceChange::Rollback);
+        let command =
+            Command::UpdateService { id, version, change, registry_auth: RegistryAuth::Keep };
+        let admitted = admit(&world.state, command.into(), Context::simulated(world.now));
+        let warnings = admitted.expect("accepted").1.join("\n");
+        assert_eq!(warnings.contains("backups to vault end"), is_warned, "{name}: {warnings}");
+    }
+}
