@@ -31,13 +31,13 @@ pub(super) async fn find(
 ) -> Result<Option<String>> {
     let Some((name, began)) = job.original.clone() else { return Ok(None) };
     let original = context.engine.existing(&name).await?.path;
-    let may_omit = job.may_omit;
+    let (may_omit, omitted) = (job.may_omit, job.omitted.clone());
     let missing = blocking(move || {
         let covered = names(&loaded)?;
         if may_omit && !is_misplaced(&original, &covered)? {
             return Ok(Vec::new());
         }
-        let missing = left_out(&original, &covered, began)?;
+        let missing = left_out(&original, &covered, &omitted, began)?;
         if missing.is_empty() {
             record(&original, covered);
         }
@@ -48,7 +48,7 @@ pub(super) async fn find(
     let more =
         if missing.len() > 1 { format!(" and {} more", missing.len() - 1) } else { String::new() };
     Ok(Some(format!(
-        "the dump leaves out {first}{more} of {name}; correct its commands, use `mode: stop`, or set `max_shrink: 100%` if you can do without"
+        "the dump leaves out {first}{more} of {name}; correct its commands, use `mode: stop`, or name what you can do without in `dump_omits`"
     )))
 }
 
@@ -56,7 +56,9 @@ pub(super) async fn find(
 pub(super) async fn has_new_files(context: &Context, job: &VerifyJob) -> Result<bool> {
     let Some((name, began)) = job.original.clone() else { return Ok(false) };
     let original = context.engine.existing(&name).await?.path;
-    Ok(!blocking(move || left_out(&original, &recorded(&original), began)).await?.is_empty())
+    let omitted = job.omitted.clone();
+    let missing = blocking(move || left_out(&original, &recorded(&original), &omitted, began));
+    Ok(!missing.await?.is_empty())
 }
 
 /// Without a record, the next dump is verified again.
@@ -89,11 +91,19 @@ fn is_misplaced(original: &Path, covered: &Names) -> io::Result<bool> {
     Ok(names(original)?.is_disjoint(covered))
 }
 
-/// The other entries at the top of `original`, if they had enough content `before`.
-fn left_out(original: &Path, covered: &Names, before: Timestamp) -> io::Result<Vec<String>> {
+/// The entries at the top of `original` that are neither `covered` nor `omitted`, if they had enough
+/// content `before`.
+fn left_out(
+    original: &Path,
+    covered: &Names,
+    omitted: &[String],
+    before: Timestamp,
+) -> io::Result<Vec<String>> {
     let mut all = names(original)?;
+    all.retain(|it| !omitted.contains(it));
     // Of its files Redis loads one, and its configuration is unknown here.
-    if covered.iter().any(|it| is_redis_file(it)) {
+    let is_redis = covered.iter().any(|it| is_redis_file(it));
+    if is_redis {
         let mut own = Names::from_iter(all.extract_if(.., |it| is_redis_file(it)));
         own.retain(|it| !it.starts_with("temp-"));
         if own.iter().any(|it| is_append_only_file(it)) {
@@ -123,7 +133,7 @@ fn left_out(original: &Path, covered: &Names, before: Timestamp) -> io::Result<V
         bytes > 0
     });
     let matters = total >= MIN_LOSS
-        || is_misplaced(original, covered)?
+        || !is_redis && is_misplaced(original, covered)?
         || missing.iter().any(|it| is_database(&original.join(it)));
     Ok(if matters { missing } else { Vec::new() })
 }
@@ -139,7 +149,7 @@ mod tests {
         let (original, loaded) = (tempfile::tempdir()?, tempfile::tempdir()?);
         let (original, loaded) = (original.path(), loaded.path());
         let write = |name, bytes| fs::write(original.join(name), vec![0; bytes]);
-        let found = |before| left_out(original, &names(loaded)?, Timestamp(before));
+        let found = |before| left_out(original, &names(loaded)?, &[], Timestamp(before));
         fs::create_dir(original.join("uploads"))?;
         for (name, bytes) in [("app.db", 1 << 20), ("app.db-wal", 1 << 20), ("app.pid", 5)] {
             write(name, bytes)?;
@@ -149,6 +159,8 @@ mod tests {
         assert!(found(u64::MAX)?.is_empty(), "a journal, and a few bytes");
         write("uploads/photo", 1 << 20)?;
         assert_eq!(found(u64::MAX)?, ["app.pid", "uploads"]);
+        let omitted = ["uploads".to_owned()];
+        assert!(left_out(original, &names(loaded)?, &omitted, Timestamp(u64::MAX))?.is_empty());
         assert!(found(0)?.is_empty(), "created since");
         let tomorrow = SystemTime::now() + Duration::from_secs(86_400);
         fs::File::open(original.join("uploads/photo"))?.set_modified(tomorrow)?;
@@ -164,7 +176,7 @@ mod tests {
             for file in [original.join("db.sqlite3"), loaded.join(restored)] {
                 fs::write(file, "SQLite format 3\0\x10\0\x01")?;
             }
-            let found = left_out(original, &names(loaded)?, Timestamp(u64::MAX))?;
+            let found = left_out(original, &names(loaded)?, &[], Timestamp(u64::MAX))?;
             assert_eq!(found.join(" "), missing);
         }
         Ok(())
@@ -176,7 +188,7 @@ mod tests {
         fs::write(original.path().join("users.json"), "[]")?;
         fs::create_dir(loaded.path().join("data"))?;
         fs::write(loaded.path().join("data/users.json"), "[]")?;
-        let found = left_out(original.path(), &names(loaded.path())?, Timestamp(u64::MAX))?;
+        let found = left_out(original.path(), &names(loaded.path())?, &[], Timestamp(u64::MAX))?;
         assert_eq!(found, ["users.json"]);
         Ok(())
     }
@@ -188,6 +200,8 @@ mod tests {
             ("dump.rdb appendonlydir", "appendonlydir", ""),
             ("dump.rdb appendonlydir", "appendonly.aof", ""),
             ("", "dump.rdb", ""),
+            ("redis.log", "dump.rdb", ""),
+            ("redis.log appendonlydir", "appendonly.aof", ""),
             ("dump.rdb photo", "dump.rdb", "photo"),
             ("sessions.rdb", "dump.rdb appendonlydir", "sessions.rdb"),
             ("dump.rdb appendonlydir", "dump.rdb", "appendonlydir"),
@@ -196,10 +210,11 @@ mod tests {
             let (original, loaded) = (original.path(), loaded.path());
             for (directory, names) in [(original, live), (loaded, restored)] {
                 for name in names.split_whitespace() {
-                    fs::write(directory.join(name), vec![0; 1 << 16])?;
+                    let bytes = if name == "redis.log" { 100 } else { 1 << 16 };
+                    fs::write(directory.join(name), vec![0; bytes])?;
                 }
             }
-            let found = left_out(original, &names(loaded)?, Timestamp(u64::MAX))?;
+            let found = left_out(original, &names(loaded)?, &[], Timestamp(u64::MAX))?;
             assert_eq!(found.join(" "), missing, "{live}");
         }
         Ok(())

@@ -30,6 +30,7 @@ pub const BACKUP: ValueKind = ValueKind::Object(&shape(
         field("verify", &TEXT).to("Labels"),
         field("verify_every", &DURATION).to("Labels").keep_empty(),
         field("max_shrink", &WORD).to("Labels"),
+        field("dump_omits", &ValueKind::OneOrMore(&TEXT)).to("Labels"),
         field("paths", &ValueKind::OneOrMore(&TEXT)).to("Labels"),
         field("timeout", &DURATION).to("Labels").keep_empty(),
         field("keep_last", &COUNT).to("Labels").keep_empty(),

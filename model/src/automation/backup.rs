@@ -14,7 +14,7 @@ use crate::storage::SAME_NODE_TARGET;
 pub const BACKUP: LabelGroup = LabelGroup("swarmctl.backup.");
 const KEEP: [&str; 4] = ["keep_last", "keep_daily", "keep_weekly", "keep_monthly"];
 /// The keys that say which backups count as good.
-pub(crate) const CHECKS: [&str; 3] = ["verify", "verify_every", "max_shrink"];
+pub(crate) const CHECKS: [&str; 4] = ["verify", "verify_every", "max_shrink", "dump_omits"];
 const VERIFY_EVERY: Millis = Millis::from_secs(30 * 86_400);
 
 /// The backups of a service.
@@ -33,6 +33,8 @@ pub struct BackupPolicy {
     pub verify_every: Option<Millis>,
     /// By how many percent a backup may be smaller than the last good one, if the user says.
     pub max_shrink: Option<u8>,
+    /// The names at the top of the volume that a dump leaves out on purpose. `*` stands for all.
+    pub dump_omits: Vec<String>,
 }
 
 /// What makes a backup consistent.
@@ -112,6 +114,14 @@ impl BackupPolicy {
         let max_shrink = labels.value("max_shrink", "1% to 100%", |text| {
             text.trim_end_matches('%').trim().parse().ok().filter(|it| (1..=100).contains(it))
         });
+        let dump_omits = labels.value("dump_omits", "names at the top of the volume", |text| {
+            let names = Vec::from_iter(text.split(',').map(|it| it.trim().trim_end_matches('/')));
+            let is_name = |it: &&str| *it == "*" || !(it.is_empty() || it.contains(['/', '*']));
+            names.iter().all(is_name).then(|| Vec::from_iter(names.into_iter().map(str::to_owned)))
+        });
+        if dump_omits.is_some() && text(spec, "dump").is_none() {
+            labels.refuse("dump_omits", "it needs `mode: dump`; the other modes save every file");
+        }
         let verify = text(spec, "verify");
         if verify.is_some() && mounts.iter().flatten().any(is_partial) {
             labels.refuse("verify", "it needs whole volumes, without `subpath`");
@@ -127,6 +137,7 @@ impl BackupPolicy {
             verify,
             verify_every: Some(verify_every.unwrap_or(VERIFY_EVERY)).filter(|it| it.0 > 0),
             max_shrink,
+            dump_omits: dump_omits.unwrap_or_default(),
         })
     }
 }

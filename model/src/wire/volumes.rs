@@ -195,6 +195,9 @@ pub struct VerifyJob {
     /// `original` is a database's own directory, whose tools decide which files matter. One is enough.
     #[serde(default)]
     pub may_omit: bool,
+    /// The names in `original` that the user can do without.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
     #[serde(default)]
     pub database_files: DatabaseFiles,
     /// Nothing is tried if `original` has only what the last verified dump brought back.

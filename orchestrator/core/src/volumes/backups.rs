@@ -134,7 +134,7 @@ impl BackupTarget<'_> {
 
     /// Whether its dumps have to bring back files of the volume.
     pub(crate) fn is_compared(&self) -> bool {
-        self.dumps() && self.policy.max_shrink != Some(100)
+        self.dumps() && self.policy.dump_omits.iter().all(|it| it != "*")
     }
 
     /// Whether it saves a database's own directory, whose tools decide which files matter.

@@ -492,9 +492,13 @@ fn dump_is_compared_at_each_backup_unless_the_volume_is_the_database() {
     {
         let mut world = cluster();
         world.update("db", |spec| {
-            for (key, value) in
-                [("mode", "dump"), ("dump", "a"), ("restore", "b"), ("paths", "/data")]
-            {
+            for (key, value) in [
+                ("mode", "dump"),
+                ("dump", "a"),
+                ("restore", "b"),
+                ("paths", "/data"),
+                ("max_shrink", "100%"),
+            ] {
                 spec.labels.insert(format!("swarmctl.backup.{key}"), value.into());
             }
             spec.task_template.container_spec.as_mut().expect("a container").env =

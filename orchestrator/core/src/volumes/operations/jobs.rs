@@ -162,6 +162,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                     .next()
                     .zip(is_compared.then_some(operation.created_at)),
                 may_omit: target(state, &spec.kind).is_some_and(|it| it.may_omit()),
+                omitted: policy.dump_omits.clone(),
                 access: access()?,
                 outcome,
                 loader: loader(state, replica, spec.node),
