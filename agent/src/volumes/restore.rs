@@ -1,6 +1,7 @@
 //! Reads snapshots: the data of volumes into staging, and a cluster's backup with its images.
 
 use std::fs::{self, Permissions};
+use std::io;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
@@ -71,12 +72,26 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
                 path.display()
             )));
         }
+        for inner in &job.left_out {
+            let (data, name, inner) = (data.clone(), name.clone(), inner.clone());
+            blocking(move || leave_out(&data, &name, &inner)).await?;
+        }
         blocking(move || crate::generations::replace(&data, generation)).await?;
         flush(&staging.0).await?;
         staging.mark_ready(&Labels::new()).await?;
     }
     // Someone may have put the data back during the download.
     check_absent(context, &job.absent).await
+}
+
+/// Removes `inner` from `data`, the staged content of `outer`, unless a link leads there.
+fn leave_out(data: &Path, outer: &VolumeName, inner: &VolumeName) -> io::Result<()> {
+    let Ok(below) = Path::new(&inner.0).strip_prefix(&outer.0) else { return Ok(()) };
+    let path = data.canonicalize()?.join(below);
+    if path.canonicalize().is_ok_and(|it| it == path && it.is_dir()) {
+        remove_tree(&path)?;
+    }
+    Ok(())
 }
 
 /// Where the database would look in vain, if `data` were the volume.
@@ -165,4 +180,24 @@ async fn read_file(restic: &Restic, snapshot: &str, name: &str) -> Result<Vec<u8
         output.take(MAX_FILE).read_to_end(&mut bytes).await
     })?;
     restic.judge(&exit).map(|()| bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inner_directory_is_left_out_but_no_link_is_followed() -> io::Result<()> {
+        let (data, outside) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let (data, kept) = (data.path(), outside.path().join("db"));
+        for directory in [&data.join("db/base"), &data.join("uploads"), &kept] {
+            fs::create_dir_all(directory)?;
+        }
+        std::os::unix::fs::symlink(outside.path(), data.join("link"))?;
+        for inner in ["/s/db", "/s/link/db", "/s/absent", "/other/uploads"] {
+            leave_out(data, &VolumeName("/s".into()), &VolumeName(inner.into()))?;
+        }
+        assert!(!data.join("db").exists() && data.join("uploads").exists() && kept.exists());
+        Ok(())
+    }
 }

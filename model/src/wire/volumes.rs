@@ -177,6 +177,9 @@ pub struct FetchJob {
     pub accepts_dump_file: bool,
     #[serde(default)]
     pub database_files: DatabaseFiles,
+    /// Directories inside of the volumes that are not taken from the snapshot.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<VolumeName>,
 }
 
 /// Where in each volume the service's database looks. With none of these it would start empty.

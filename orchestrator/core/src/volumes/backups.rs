@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::api::{BackupSnapshot, Moment};
 use model::automation::{BackupMode, BackupPolicy};
 use model::exclusive::{
-    RedisFile, database_files, exclusive_mounts, is_server, may_have_other_files, redis_file,
+    RedisFile, database_directories, database_files, exclusive_mounts, may_have_other_files,
+    redis_file,
 };
 use model::object::{
     BackupOptions, BackupRecord, BackupSubject, Node, OperationKind, OperationPhase, OperationSpec,
@@ -18,6 +19,7 @@ use model::wire::volumes::DatabaseFiles;
 use model::{NodeId, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::restores::is_at_hand;
 use super::{location, mounts, server_config, slots};
 use crate::State;
 use crate::released::level3;
@@ -166,10 +168,30 @@ impl BackupTarget<'_> {
             writers.map(|it| it.task()).any(|task| {
                 let applied = server_config::applied(state, task);
                 let file = applied.and_then(|it| redis_file(it.container_spec.as_ref()?));
-                task.container_spec.as_ref().is_some_and(is_server)
+                exclusive_mounts(task).any(|it| database_directories(task, it, task).is_some())
                     && !matches!(file, Some(RedisFile::AppendOnly(_)))
             })
         })
+    }
+
+    /// The lost directories inside of its own that are to come from their own backups. Its snapshot
+    /// stands in for those only if it is later, and as consistent.
+    pub(crate) fn restored_separately(&self, state: &State) -> Vec<VolumeName> {
+        let all = self.node.into_iter().flat_map(|it| state.volumes_on(it));
+        let lost = all.filter(|copy| {
+            !self.volumes.contains(&copy.name)
+                && self.volumes.iter().any(|it| it.contains(&copy.name))
+                && !is_at_hand(state, copy)
+        });
+        let is_better = |inner: BackupTarget<'_>| {
+            let saved = inner.last_success(state);
+            let is_as_consistent =
+                self.policy.mode == BackupMode::Stop || inner.policy.mode == BackupMode::Live;
+            saved.is_some() && !(is_as_consistent && self.last_success(state) > saved)
+        };
+        lost.filter(|it| target_of(state, it).is_some_and(is_better))
+            .map(|it| it.name.clone())
+            .collect()
     }
 
     fn is_verification_due(&self, state: &State, now: Timestamp) -> bool {

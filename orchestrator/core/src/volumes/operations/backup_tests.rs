@@ -80,7 +80,10 @@ fn live_backup_of_a_database_is_a_problem_and_does_not_pass_for_verified() {
         ("postgres:17", "live", false),
         ("postgres:17", "stop", true),
         ("redis", "live", false),
+        ("redis sh -c redis-server", "live", false),
+        ("mine mongod --dbpath /data", "live", false),
         ("redis --appendonly yes", "live", true),
+        ("postgres:17 sleep 9", "live", true),
         ("app", "live", true),
     ] {
         let mut world = cluster();

@@ -252,6 +252,10 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                 accepts_dump_file: rehearsal.is_some(),
                 database_files: database_files(state, &spec.kind),
                 absent: absent(state, operation, &volumes),
+                left_out: target(state, &spec.kind)
+                    .filter(|_| rehearsal.is_none())
+                    .map(|it| it.restored_separately(state))
+                    .unwrap_or_default(),
             })
         }
     })

@@ -243,6 +243,44 @@ fn writer_of_a_lost_inner_directory_is_offered_the_one_that_came_with_its_parent
 }
 
 #[test]
+fn lost_inner_directory_comes_from_its_own_backup_unless_the_outer_one_is_as_good() {
+    // The modes, and the order of the backups.
+    for (outer, inner, saved, is_left_out) in [
+        ("live", "stop", "inner outer", true),
+        ("stop", "stop", "outer inner", true),
+        ("stop", "stop", "inner outer", false),
+        ("live", "live", "inner outer", false),
+        ("live", "stop", "outer", false),
+    ] {
+        let mut world = cluster();
+        for (name, mode, path) in [("outer", outer, "/s"), ("inner", inner, "/s/db")] {
+            let labels = json!({"swarmctl.backup.repository": "vault", "swarmctl.backup.schedule": "@yearly", "swarmctl.backup.mode": mode});
+            let mount = json!({"Type": "bind", "Source": path, "Target": "/d", "BindOptions": {"CreateMountpoint": true}});
+            let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": ["node.hostname==w2"]}});
+            world
+                .create(&json!({"Name": name, "Labels": labels, "TaskTemplate": task}).to_string());
+            world.advance(Millis::from_secs(30));
+        }
+        for name in saved.split(' ') {
+            begin(&mut world, |world| {
+                let target = &requests::targets(&world.state, name).expect("a target")[0];
+                target.backup(&world.state, Default::default(), world.now).expect("data")
+            });
+            run_until(&mut world, Done);
+            world.advance(Millis::from_secs(30));
+        }
+        let left_out = |world: &TestCluster| {
+            let targets = requests::targets(&world.state, "outer").expect("a target");
+            !targets[0].restored_separately(&world.state).is_empty()
+        };
+        assert!(!left_out(&world), "nothing is lost");
+        world.silence("w2");
+        world.advance(Millis::from_secs(60));
+        assert_eq!(left_out(&world), is_left_out, "{outer} {inner}: {saved}");
+    }
+}
+
+#[test]
 fn restores_keep_services_together_that_must_share_a_node() {
     for first in ["m1", "w2"] {
         let mut world = cluster();

@@ -91,6 +91,6 @@ pub(super) fn check_other_writers(state: &State, target: &BackupTarget<'_>) -> R
     Ok(())
 }
 
-pub(super) fn is_at_hand(state: &State, copy: &Volume) -> bool {
+pub(crate) fn is_at_hand(state: &State, copy: &Volume) -> bool {
     is_ready(state, copy.node) && copy.is_intact()
 }

@@ -7,8 +7,8 @@ mod snapshots;
 use std::collections::BTreeMap;
 
 use contents::{has_new_names, replaced, saved_volumes};
-pub(crate) use guards::check_old_copies;
-use guards::{check_other_writers, check_rivals, is_at_hand};
+pub(crate) use guards::{check_old_copies, is_at_hand};
+use guards::{check_other_writers, check_rivals};
 use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
 use model::object::{Node, OperationKind, OperationSpec, Replica, Slot, Volume};
