@@ -56,6 +56,12 @@ impl Timeline {
     pub fn new(id: Id) -> Timeline {
         Timeline { id, runs: 0, marks: 0 }
     }
+
+    /// Whether it is that timeline, at that point or later.
+    #[must_use]
+    pub fn has_reached(&self, point: Timeline) -> bool {
+        self.id == point.id && self.runs >= point.runs && self.marks >= point.marks
+    }
 }
 
 /// Who last started to write to a copy.
@@ -76,8 +82,7 @@ impl Generation {
     /// Whether this copy is at that point of a timeline, or descends from it.
     #[must_use]
     pub fn has_reached(&self, point: Timeline) -> bool {
-        let mut all = self.ancestors.iter().chain([&self.timeline]);
-        all.any(|it| it.id == point.id && it.runs >= point.runs && it.marks >= point.marks)
+        self.ancestors.iter().chain([&self.timeline]).any(|it| it.has_reached(point))
     }
 
     /// Whether this copy is on that timeline, or has branched off from it at any point.

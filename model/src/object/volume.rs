@@ -134,6 +134,15 @@ pub struct FormerService {
 impl Eq for FormerService {}
 
 impl Volume {
+    /// Whether it is a directory that came with its files, and they have not changed since.
+    #[must_use]
+    pub fn is_as_given(&self) -> bool {
+        self.name.is_directory()
+            && !self.is_file
+            && self.writers().all(|it| !it.began_empty)
+            && self.expected().is_none_or(|it| it.timeline.marks == 0 && it.ancestors.is_empty())
+    }
+
     /// Whether a task that started elsewhere would miss something.
     #[must_use]
     pub fn holds_data(&self) -> bool {

@@ -266,16 +266,16 @@ impl DryRun {
             copies.all(|it| it.content == VolumeContent::Empty)
         };
         // Neither a README nor an older copy is the moved data of a directory that is not mounted.
-        let copies =
-            state.volumes_named(&VolumeName(old.clone())).filter(|_| known.since.is_none());
+        let is_gone = found.iter().any(|it| it.old == OldPath::Missing);
+        let copies = state
+            .volumes_named(&VolumeName(old.clone()))
+            .filter(|it| !it.superseded && (known.since.is_none() || is_gone && !it.is_as_given()));
         let expected = Vec::from_iter(copies.filter_map(|it| Some(it.expected()?.timeline)));
         let has_successor = |it: &PathComparison| match (it.old, it.new) {
             (OldPath::Missing | OldPath::Unwritten, VolumeContent::Data)
                 if !expected.is_empty() =>
             {
-                it.timeline.is_some_and(|found| {
-                    expected.iter().any(|it| it.id == found.id && it.runs <= found.runs)
-                })
+                it.timeline.is_some_and(|found| expected.iter().any(|it| found.has_reached(*it)))
             }
             (OldPath::Same, _) | (_, VolumeContent::Data) => true,
             (OldPath::Missing, VolumeContent::Empty) => was_empty(),

@@ -202,7 +202,7 @@ impl MountChange<'_> {
         let is_prepared = |new: &Mount| new.r#type != "volume" && !creates_source(new);
         let record = self.old.spec.stack().and_then(|it| self.state.stack_data(it));
         let mut recorded = record.iter().flat_map(|it| it.directories.values());
-        let is_configuration = is_as_given(copy)
+        let is_configuration = copy.is_as_given()
             && !recorded.any(|it| it.path == copy.name.0 && it.since.is_none())
             && self.replacement().is_none_or(is_prepared)
             && !self.old.spec.labels.contains_key(former::REPOSITORY_LABEL)
@@ -220,17 +220,6 @@ fn places(task: &TaskSpec, path: &Path, expand: &dyn Fn(&str) -> String) -> Vec<
     let below = Path::new(subpath).join(path.strip_prefix(&mount.target).unwrap_or(path));
     let sources = [Some(mount.source.as_str()), mount.host_path()].into_iter().flatten();
     sources.filter_map(|it| Some(data_path(&expand(it))?.join(&below))).collect()
-}
-
-/// Whether it is a directory that came with its files, and they have not changed since.
-fn is_as_given(copy: &Volume) -> bool {
-    copy.name.is_directory()
-        && !copy.is_file
-        && copy.writers().all(|it| !it.began_empty)
-        && copy
-            .generation
-            .as_ref()
-            .is_none_or(|it| it.timeline.marks == 0 && it.ancestors.is_empty())
 }
 
 /// The copies that the slot would go on with, and that only removed services have written to.

@@ -315,28 +315,33 @@ fn status_names_shared_data_until_a_file_says_so() {
 
 #[test]
 fn vanished_data_is_replaced_only_by_a_directory_with_its_generation() {
-    let mut world = deployed(&["./data"]);
-    let (name, node) = (model::storage::VolumeName("/a/one/data".to_owned()), world.node("m1"));
-    let timeline = Timeline { id: model::Id(7), runs: 3, marks: 0 };
-    let generation = Generation { timeline, ..Default::default() };
-    let changes = Box::new(model::wire::inventory::Inventory {
-        missing_paths: Default::default(),
-        files: Default::default(),
-        scan: world.state.volume_scan().number,
-        engine_id: None,
-        volumes: [(name.clone(), Data.into())].into(),
-        generations: [(name, Some(generation))].into(),
-    });
-    let report = crate::Command::ReportVolumes { node, changes, is_complete: true };
-    world.propose(report).expect("written");
-    let moved = |timeline| MOVED.map(|it| PathComparison { timeline, ..it });
-    for other in [None, Some(Timeline { runs: 2, ..timeline })] {
-        let refusal =
-            plan(&world, &shop("/b/two", &["./data+"]), moved(other)).expect_err("refused");
-        assert!(refusal.to_string().contains("has older or other data"), "{refusal}");
+    // Files that came with the checkout are data once they have changed.
+    for (first, marks, is_data) in
+        [("./data", 1, true), ("./data+", 1, true), ("./data+", 0, false)]
+    {
+        let mut world = deployed(&[first]);
+        let (name, node) = (VolumeName("/a/one/data".to_owned()), world.node("m1"));
+        let timeline = Timeline { id: model::Id(7), runs: 3, marks };
+        let generation = Generation { timeline, ..Default::default() };
+        let changes = Box::new(model::wire::inventory::Inventory {
+            scan: world.state.volume_scan().number,
+            volumes: [(name.clone(), Data.into())].into(),
+            generations: [(name, Some(generation))].into(),
+            ..Default::default()
+        });
+        let report = crate::Command::ReportVolumes { node, changes, is_complete: true };
+        world.propose(report).expect("written");
+        let moved = |timeline| MOVED.map(|it| PathComparison { timeline, ..it });
+        let older = [Timeline { runs: 2, ..timeline }, Timeline { marks: 0, ..timeline }];
+        for other in older.map(Some).into_iter().chain([None]) {
+            let refusal = plan(&world, &shop("/b/two", &["./data+"]), moved(other)).err();
+            let is_refused =
+                refusal.is_some_and(|it| it.to_string().contains("older or other data"));
+            assert_eq!(is_refused, is_data, "{first} {marks} {other:?}");
+        }
+        deploy(&mut world, &shop("/b/two", &["./data+"]), moved(Some(timeline)));
+        assert_eq!(sources(&world), ["/b/two/data"]);
     }
-    deploy(&mut world, &shop("/b/two", &["./data+"]), moved(Some(timeline)));
-    assert_eq!(sources(&world), ["/b/two/data"]);
 }
 
 #[test]
