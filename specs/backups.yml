@@ -162,7 +162,7 @@ services:
         <<: *nightly
         # Outside a transaction, each write of the app would make the copy start again.
         dump: |
-          if find /data -type f ! -name 'app.db*' ! -name '.swarmctl-files*' ! -name '.git*' | grep . >&2; then echo 'the dump would lack these files' >&2; exit 1; fi
+          if find /data -type f ! -path '/data/app.db*' ! -name '.swarmctl-files*' ! -name '.git*' | grep . >&2; then echo 'the dump would lack these files' >&2; exit 1; fi
           trap 'rm -f /tmp/dump' EXIT
           sqlite3 -readonly /data/app.db '.timeout 10000' 'BEGIN; PRAGMA schema_version' '.backup /tmp/dump' >/dev/null
           cat /tmp/dump

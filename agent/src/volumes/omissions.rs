@@ -116,25 +116,26 @@ fn left_out(
             return Ok(Vec::from_iter(own));
         }
     }
-    let (mut missing, mut total) = (Vec::from_iter(&all - covered), 0);
+    let (mut missing, mut total, mut has_database) = (Vec::from_iter(&all - covered), 0, false);
     missing.retain(|name| {
         if SQLITE_JOURNALS.iter().any(|it| name.ends_with(it)) {
             return false;
         }
         let below =
             WalkDir::new(original.join(name)).follow_root_links(false).same_file_system(true);
-        let all = below.into_iter().take(MAX_MEASURED).filter_map(|it| it.ok()?.metadata().ok());
-        let files = all.filter(|it| {
-            let mut times = [it.created(), it.modified()].into_iter().flatten();
-            it.is_file() && times.any(|it| Timestamp::from(it) < before)
-        });
-        let bytes: u64 = files.map(|it| it.len()).sum();
-        total += bytes;
-        bytes > 0
+        let earlier = total;
+        for entry in below.into_iter().take(MAX_MEASURED).flatten() {
+            let Ok(found) = entry.metadata() else { continue };
+            let mut times = [found.created(), found.modified()].into_iter().flatten();
+            if found.is_file() && times.any(|it| Timestamp::from(it) < before) {
+                total += found.len();
+                has_database |= total < MIN_LOSS && is_database(entry.path());
+            }
+        }
+        total > earlier
     });
-    let matters = total >= MIN_LOSS
-        || !is_redis && is_misplaced(original, covered)?
-        || missing.iter().any(|it| is_database(&original.join(it)));
+    let matters =
+        total >= MIN_LOSS || has_database || !is_redis && is_misplaced(original, covered)?;
     Ok(if matters { missing } else { Vec::new() })
 }
 
@@ -170,10 +171,11 @@ mod tests {
 
     #[test]
     fn sqlite_file_must_come_back_under_its_name_however_small() -> io::Result<()> {
-        for (restored, missing) in [("db.sqlite3", ""), ("app.db", "db.sqlite3")] {
+        for (live, missing) in [("app.db", ""), ("db.sqlite3", "db.sqlite3"), ("a/app.db", "a")] {
             let (original, loaded) = (tempfile::tempdir()?, tempfile::tempdir()?);
             let (original, loaded) = (original.path(), loaded.path());
-            for file in [original.join("db.sqlite3"), loaded.join(restored)] {
+            fs::create_dir(original.join("a"))?;
+            for file in [original.join(live), original.join("app.db"), loaded.join("app.db")] {
                 fs::write(file, "SQLite format 3\0\x10\0\x01")?;
             }
             let found = left_out(original, &names(loaded)?, &[], Timestamp(u64::MAX))?;
