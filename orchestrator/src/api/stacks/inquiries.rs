@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use model::api::{MissingNode, StackRequest};
-use model::object::NodeState;
+use model::object::{Node, NodeState};
 use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use model::{Millis, NodeId};
 use orchestrator_core::admission::stack::{
     self, ComposeContainer, ComposeContainers, EngineNetworks, PathComparisons, new_plain_services,
 };
+use orchestrator_core::upgrade::Feature;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -39,13 +40,16 @@ pub(super) async fn compare_paths(
         tokio::time::sleep(LISTING_TIME.into()).await;
     }
     let pairs = stack::paths_to_compare(&state, name, request, context().now);
-    if !pairs.is_empty() {
-        caller::current().authorizer(&state).deploy(name, request)?;
+    if pairs.is_empty() {
+        return Ok(PathComparisons::new());
     }
-    let (nodes, call) =
-        (pairs.keys().copied().collect(), |node| NodeCall::post(COMPARE_PATHS, &pairs[&node]));
-    let (answers, _): (Vec<(_, Vec<PathComparison>)>, _) =
-        node_call::fetch_each(api.cluster(), &state, nodes, node_call::TIMEOUT, call).await;
+    caller::current().authorizer(&state).deploy(name, request)?;
+    // Agents of a release never answer. Admission decides whether it can do without an answer.
+    let patience =
+        if state.require(Feature::StackData).is_ok() { PATIENCE } else { Duration::ZERO };
+    let is_asked = |node: &Node| pairs.contains_key(&node.id) && node.status.takes_orders();
+    let call = |node| NodeCall::post(COMPARE_PATHS, &pairs[&node]);
+    let (answers, _) = ask::<Vec<PathComparison>>(api, patience, is_asked, call).await?;
     let answers = answers.into_iter().flat_map(|(node, found)| {
         pairs[&node].iter().map(move |pair| (node, pair.old.clone())).zip(found)
     });
@@ -96,25 +100,37 @@ pub(super) async fn engine_networks(
 
 /// The answers of all engines that run. The guards must not pass for lack of one.
 async fn from_all<T: DeserializeOwned>(api: &Api, path: &str) -> ApiResult<BTreeMap<NodeId, T>> {
-    let (deadline, mut backoff) = (Instant::now() + PATIENCE, BACKOFF);
+    let is_running = |node: &Node| {
+        node.status.state == NodeState::Ready && !node.description.conditions.engine_down
+    };
+    let (found, missing) = ask(api, PATIENCE, is_running, |_| NodeCall::get(path)).await?;
+    let Some(MissingNode { name, error, .. }) = missing.first() else { return Ok(found) };
+    Err(ApiError::new(
+        StatusCode::CONFLICT,
+        format!(
+            "{name} did not say whether its containers and networks conflict with the new services ({error}). Nothing was changed; see `swarmctl status`, and deploy again"
+        ),
+    ))
+}
+
+/// Repeats the call to silent nodes for that long. Returns the answers, and the nodes that gave none.
+async fn ask<T: DeserializeOwned>(
+    api: &Api,
+    patience: Duration,
+    is_asked: impl Fn(&Node) -> bool,
+    call: impl Fn(NodeId) -> NodeCall,
+) -> ApiResult<(BTreeMap<NodeId, T>, Vec<MissingNode>)> {
+    let (deadline, mut backoff) = (Instant::now() + patience, BACKOFF);
     let mut found = BTreeMap::new();
     loop {
         let state = api.read().await?;
-        let running = state.nodes().filter(|it| {
-            it.status.state == NodeState::Ready && !it.description.conditions.engine_down
-        });
-        let nodes = running.map(|it| it.id).filter(|it| !found.contains_key(it)).collect();
+        let open = state.nodes().filter(|it| is_asked(it) && !found.contains_key(&it.id));
+        let nodes = open.map(|it| it.id).collect();
         let (answers, missing) =
-            node_call::fetch(api.cluster(), &state, nodes, || NodeCall::get(path)).await;
+            node_call::fetch_each(api.cluster(), &state, nodes, node_call::TIMEOUT, &call).await;
         found.extend(answers);
-        let Some(MissingNode { name, error, .. }) = missing.first() else { return Ok(found) };
-        if Instant::now() >= deadline {
-            return Err(ApiError::new(
-                StatusCode::CONFLICT,
-                format!(
-                    "{name} did not say whether its containers and networks conflict with the new services ({error}). Nothing was changed; see `swarmctl status`, and deploy again"
-                ),
-            ));
+        if missing.is_empty() || Instant::now() >= deadline {
+            return Ok((found, missing));
         }
         backoff.pause().await;
     }

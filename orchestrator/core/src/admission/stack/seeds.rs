@@ -246,12 +246,28 @@ impl DryRun {
                 it.mount.read_only && obstacle(state, &data.stack, it.source).is_none()
             }),
         );
+        // Whether it is to be copied depends on that node alone.
+        let silent = |it: &Candidate<'_>| {
+            let answer = |node: &Node| comparisons.get(&(node.id, it.path.clone()));
+            let is_open = it.history == History::Unused
+                && why_not(it).is_none()
+                && asked_nodes(state).filter_map(answer).all(|it| it.new != VolumeContent::Data);
+            asked_nodes(state).find(|node| is_open && answer(node).is_none())
+        };
         // A node that does not answer may have the data.
         let have_all_answered = asked_nodes(state).count() == state.nodes().count();
         let (mut absent, mut made, mut new_paths) = (Vec::new(), Vec::new(), BTreeSet::new());
         for it in others {
             let (name, why) = (&it.spec.name, why_not(it).unwrap_or_default());
-            if it.history == History::BeganEmpty && is_ignored_edit(request, it, &answers(it)) {
+            if let Some(node) = silent(it) {
+                self.problems.push(format!(
+                    "service {name}: {} did not say whether it has {}, so that cannot be copied yet; \
+                     see `swarmctl status`, and deploy again",
+                    node.description.hostname, it.path
+                ));
+            } else if it.history == History::BeganEmpty
+                && is_ignored_edit(request, it, &answers(it))
+            {
                 self.problems.push(format!(
                     "{}: service {name}: the files in {} would not arrive, because the service has made \
                      its own there. To deploy without them, move them out of that directory, or set \

@@ -300,6 +300,25 @@ fn reader_of_a_delivered_path_gets_its_seed_too() {
 }
 
 #[test]
+fn new_path_is_not_deployed_without_its_files_because_a_node_was_silent() {
+    let world = TestCluster::with_workers(1);
+    let mut request = request("/a", &packed("1"), CopyPolicy::Written);
+    let container = request.services[0].task_template.container_spec.as_mut().expect("there");
+    container.mounts[0].read_only = false;
+    for (old, new, is_refused) in [
+        (OldPath::Missing, VolumeContent::Missing, true),
+        (OldPath::Same, VolumeContent::Data, false),
+    ] {
+        let answer = PathComparison { old, new, timeline: None, inode: None };
+        let comparisons = [((world.node("m1"), "/a/conf".to_owned()), answer)].into();
+        let options = DeployOptions { comparisons, ..DeployOptions::default() };
+        let plan =
+            stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now));
+        assert_eq!(plan.is_err_and(|it| it.to_string().contains("w1 did not say")), is_refused);
+    }
+}
+
+#[test]
 fn absolute_directory_is_made_only_if_every_node_lacks_it() {
     let mut request = request("/srv", "", CopyPolicy::Written);
     request.project = Some(Box::default());
