@@ -393,6 +393,19 @@ fn lost_node_does_not_explain_the_errors_of_a_later_deploy() {
     assert!(!are_errors_of_node(&world));
 }
 
+#[test]
+fn route_that_is_down_with_its_node_keeps_no_deploy_waiting() {
+    let on_lost_node = |it: &mut serde_json::Value| {
+        place(it);
+        it[0]["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.hostname==w1"]});
+        it[2]["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.hostname==m1"]});
+    };
+    let mut world = with_lost_app(on_lost_node);
+    pass(&mut world, 30);
+    deploy_with(&mut world, 0, on_lost_node);
+    assert_eq!(visit(&mut world, (2, 0, 2), &[(0, 0, 1), SILENT, SILENT].repeat(5)), Served);
+}
+
 fn needing_app(image: &'static str) -> impl FnOnce(&mut serde_json::Value) {
     move |it| {
         place(it);

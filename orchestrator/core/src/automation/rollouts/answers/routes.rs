@@ -19,7 +19,7 @@ use super::{
     GAP, RECENT, Window, error_rate, expects_requests, has_found_outage, last_requests, overdue,
     requests_before, retried,
 };
-use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures};
+use crate::automation::rollouts::evidence::{Evidence, Round, allowed, figures, grade};
 use crate::automation::traffic::{DEAD_ROUTE, LOST_PAGES, PAGES, Traffic, lacks_pages};
 use crate::command::{Batch, Command};
 use crate::{State, outcomes};
@@ -465,6 +465,10 @@ impl Watch {
                     && loss.explains(&new, &deploy.last_old(service, route, &new))))
         {
             verdict = AnswerVerdict::Poor;
+        }
+        // No further request could fail the deploy.
+        if verdict == AnswerVerdict::Doubtful && is_down(deploy.state, service, now) {
+            verdict = grade(&new);
         }
         // An update that is to blame gets its failure action first.
         if verdict == AnswerVerdict::Worse
