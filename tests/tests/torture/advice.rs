@@ -23,6 +23,8 @@ const IGNORED: &[&str] = &[
 pub fn commands(message: &str) -> Vec<String> {
     let mut commands = Vec::new();
     for line in message.lines() {
+        // A host that has been reinstalled cannot be brought back.
+        let line = line.replace("back and run `swarmctl ", "`");
         let quoted = line.split('`').skip(1).step_by(2);
         let unquoted = line.split(". ").filter_map(|it| Some(&it[it.find("swarmctl ")?..]));
         let first = quoted.chain(unquoted).find(|it| is_usable(it)).map(str::to_owned);
@@ -59,6 +61,8 @@ fn first_complete_command_of_each_line_is_taken() {
         Run `swarmctl node rm NAME`, `systemctl stop docker` or `swarmctl x; reboot`\n\
         swarmctl: refused\nTo go on: swarmctl volume restore b. Or: swarmctl node rm w2\n  swarmctl volume restore a";
     assert_eq!(commands(message), ["swarmctl volume restore a", "swarmctl volume restore b"]);
+    let message = "Bring the former w2 back and run `swarmctl volume move a w1`. Or: `swarmctl x`";
+    assert_eq!(commands(message), ["swarmctl x"]);
 }
 
 #[test]
