@@ -1,13 +1,14 @@
 //! Decides when a service is spread over the nodes again, one task at a time.
 //!
 //! A change that may have made room starts a sweep over the services once it has lasted. A service
-//! stays in the queue until no task of it has a better place (`plan::better_place`).
+//! stays in the queue until no task of it has a better place (`plan::better_place`). For a reader
+//! that is apart from its writer, that place is the writer's node.
 
 use std::collections::BTreeMap;
 
 use model::api::Verdict;
 use model::automation::may_rebalance;
-use model::object::{Node, Service};
+use model::object::{Node, Service, Template};
 use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
 
 use crate::State;
@@ -16,7 +17,7 @@ use crate::plan::better_place;
 use crate::progress::judge;
 use crate::specs::replicas;
 use crate::stateful::holds_data_or_identity;
-use crate::volumes::local_volumes;
+use crate::volumes::{local_volumes, readers};
 
 /// How long a node must be ready and unchanged before tasks move to it.
 const STEADY: Millis = Millis::from_secs(30);
@@ -110,7 +111,9 @@ impl Rebalancer {
         self.not_before = now + PACE;
         if self.sweep_at.take_if(|at| *at <= now).is_some() {
             self.moves.retain(|id, _| state.service(*id).is_some());
-            for service in state.services().filter(|s| replicas(&s.spec) > Some(1)) {
+            let may_move =
+                |it: &Service| replicas(&it.spec) > Some(1) || readers::follows_writers(it);
+            for service in state.services().filter(|it| may_move(it)) {
                 let at = self.queue.entry(service.id).or_insert(now);
                 *at = now.min(*at);
             }
@@ -143,7 +146,12 @@ impl Rebalancer {
         // Checked first, because everything else visits all its tasks.
         let is_incomplete =
             Some(state.task_counts(service).serving.into()) < replicas(&service.spec);
-        if is_incomplete || service.removed.is_some() || pinned(state, service).is_some() {
+        if is_incomplete || service.removed.is_some() {
+            return Step::Done;
+        }
+        let stray =
+            readers::find(state, service).and_then(|it| Some((it.task.id, it.destination?)));
+        if pins(state, service).any(|it| it != Pinned::LocalData || stray.is_none()) {
             return Step::Done;
         }
         let progress = judge(state, service, now);
@@ -161,7 +169,9 @@ impl Rebalancer {
             return Step::Wait(at);
         }
         self.moves.entry(service.id).and_modify(|last| last.is_open = false);
-        let Some((task, to)) = better_place(state, service, now) else { return Step::Done };
+        let Some((task, to)) = stray.or_else(|| better_place(state, service, now)) else {
+            return Step::Done;
+        };
         let (had, mut futile) = (state.tally(service.id, to.id).live, 0);
         // The last move is to be made again: its task failed there, or the node comes and goes.
         if let Some(last) = self.moves.get(&service.id) {
@@ -193,7 +203,15 @@ pub(super) fn is_on(state: &State) -> bool {
 /// Why the service is not rebalanced automatically, if it is not.
 #[must_use]
 pub fn pinned(state: &State, service: &Service) -> Option<Pinned> {
-    let template = service.templates.get(&service.template)?;
+    pins(state, service).next()
+}
+
+fn pins(state: &State, service: &Service) -> impl Iterator<Item = Pinned> {
+    let reasons = service.templates.get(&service.template).map(|it| reasons(state, service, it));
+    reasons.into_iter().flatten().filter_map(|(applies, reason)| applies.then_some(reason))
+}
+
+fn reasons(state: &State, service: &Service, template: &Template) -> [(bool, Pinned); 6] {
     let mut mounts = template.task.mounts();
     let writes_to_host = mounts.any(|m| matches!(m.r#type.as_str(), "bind" | "") && !m.read_only);
     let policy = template.task.restart_policy.as_ref();
@@ -201,13 +219,12 @@ pub fn pinned(state: &State, service: &Service) -> Option<Pinned> {
     let has_created = state.tasks_of(service.id).any(|task| crate::volumes::has_created(task));
     let mut wanted = state.wanted_tasks(service.id);
     let has_data = writes_to_host || has_created || local_volumes(template).next().is_some();
-    let reasons = [
+    [
         (has_data, Pinned::LocalData),
         (!template.host_ports.is_empty(), Pinned::HostPorts),
         (runs_once, Pinned::RunsOnce),
         (wanted.any(|task| holds_data_or_identity(service, task)), Pinned::StateOrIdentity),
         (!may_rebalance(&service.spec.labels), Pinned::ServiceSetting),
         (!is_on(state), Pinned::ClusterSetting),
-    ];
-    reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+    ]
 }

@@ -292,7 +292,8 @@ impl<'a> Search<'a, '_> {
             // A service that mounts a directory around it expects all that is inside on one node.
             let siblings = self.outermost(&mount.name).map(|it| self.nested_in_stack(&it));
             let family = if nested.is_empty() { siblings.unwrap_or_default() } else { nested };
-            self.found.preferred.extend(family.iter().map(|it| it.node));
+            let nodes = family.iter().map(|it| it.node).filter(|it| state.node(*it).is_some());
+            self.found.preferred.extend(nodes);
             self.found.preferred.extend(written_around(state, &mount.name).map(|it| it.node));
             if self.found.preferred.is_empty() && service.spec.labels.contains_key(DIALECT_LABEL) {
                 self.found.preferred.extend(written_beside(state, &mount.name).map(|it| it.node));
@@ -360,7 +361,7 @@ impl<'a> Search<'a, '_> {
     }
 
     /// The directories inside or around this one that the stack's other services use, on nodes where
-    /// the task may run.
+    /// the task may run. Those of a lost node may be restored on any.
     fn nested_in_stack(&self, name: &VolumeName) -> Vec<&'a Volume> {
         let (state, stack) = (self.state, self.service.spec.stack());
         let is_of_stack = |claim: &VolumeClaim| {
@@ -370,7 +371,7 @@ impl<'a> Search<'a, '_> {
         let nested = state.nested_volumes(name).filter(|it| {
             !state.services_mounting(&it.name).is_empty()
                 && it.claims.iter().any(is_of_stack)
-                && state.node(it.node).is_some_and(|node| self.requirements.selects(node))
+                && state.node(it.node).is_none_or(|node| self.requirements.selects(node))
         });
         nested.collect()
     }

@@ -25,6 +25,7 @@ pub(crate) mod location;
 pub(crate) mod mounts;
 pub mod operations;
 pub(crate) mod placement;
+pub(crate) mod readers;
 mod records;
 pub mod recovery;
 pub mod requests;

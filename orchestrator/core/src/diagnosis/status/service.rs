@@ -145,6 +145,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     found.extend(crate::diagnosis::dependencies::problem(state, service));
     found.extend(disruption::problem(state, &progress.waiting));
     let conflicts = volumes::conflicts(state, service).into_iter();
+    let conflicts = conflicts.chain(volumes::readers::problem(state, service));
     let backups = crate::volumes::operations::describe::service_problems(state, service, now);
     found.extend(
         conflicts.chain(backups).map(|(summary, remedy)| problem(Warning, summary, remedy)),

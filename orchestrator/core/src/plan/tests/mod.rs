@@ -15,6 +15,7 @@ mod order;
 mod overlaps;
 mod partial;
 mod places;
+mod readers;
 mod readiness;
 mod recovery;
 mod refused;
