@@ -1,7 +1,7 @@
 //! Refuses a new spec with which a service would start on empty or other data.
 //!
-//! Updates, deploys and rollbacks come here. An aborted trial does not, nor does an automatic
-//! rollback of a single update: they return to what was serving.
+//! Updates, deploys and rollbacks come here. An aborted trial does not, and an automatic rollback
+//! may leave the mounts of the update that it undoes: both return to what was serving.
 
 mod mount_change;
 mod renames;
@@ -129,12 +129,13 @@ pub(crate) fn find(
     losses
 }
 
-/// Names the data that an automatic rollback would leave, if it passes over another spec. Such a spec
-/// has not served, but its tasks may have taken writes for days.
+/// Names the data that an automatic rollback would leave. A spec that it passes over has not served,
+/// but may have taken writes for days. A Redis would load a file that it has stopped writing.
 pub(crate) fn of_automatic_rollback(state: &State, service: &Service) -> Option<String> {
-    let (_, until) = service.outcomes.withdrawn?;
-    service.rollout.as_ref().filter(|it| it.started_at <= until)?;
-    let losses = find((state, state), service, service.previous_spec.as_ref()?, &|_, _| false);
+    let both = service.outcomes.withdrawn.zip(service.rollout.as_ref());
+    let passes_over = both.is_some_and(|((_, until), rollout)| rollout.started_at <= until);
+    let mut losses = find((state, state), service, service.previous_spec.as_ref()?, &|_, _| false);
+    losses.retain(|it| passes_over || it.other_file.is_some());
     (!losses.is_empty()).then(|| few(&Vec::from_iter(losses.iter().map(Loss::data))))
 }
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use model::NodeId;
 use model::exclusive::{
     RedisFile, database_directories, exclusive_mounts, has_save_points, innermost_mount, redis_file,
 };
 use model::object::{Service, Slot, Template, Volume, VolumeContent};
 use model::spec::{Mount, TaskSpec};
 use model::storage::{VolumeName, data_path};
+use model::{NodeId, TaskState};
 
 use super::{Follows, frozen_copies, has_never_started};
 use crate::specs::creates_source;
@@ -87,8 +87,13 @@ impl MountChange<'_> {
         let before = was.container_spec.as_ref()?;
         let old = redis_file(before)?;
         let new = redis_file(will_be.container_spec.as_ref()?)?;
-        let is_saved =
-            new.is_default() && matches!(old, RedisFile::AppendOnly(_)) && has_save_points(before);
+        // It saves a snapshot only in a clean stop.
+        let mut tasks = self.state.wanted_tasks(self.old.id);
+        let is_saved = new.is_default()
+            && matches!(old, RedisFile::AppendOnly(_))
+            && has_save_points(before)
+            && tasks
+                .all(|it| it.status.state == TaskState::Running && !self.state.is_out_of_reach(it));
         (old != new && !is_saved).then_some(new)
     }
 

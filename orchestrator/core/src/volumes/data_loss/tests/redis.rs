@@ -69,3 +69,24 @@ fn variable_counts_as_the_command_does() {
     update(&world, with("redis a:/data AOF=no"), false).expect("the same file");
     update(&world, with("redis a:/data AOF=yes"), false).expect_err("empty");
 }
+
+#[test]
+fn append_only_file_is_left_only_after_a_clean_stop_and_not_returned_to_unasked() {
+    let with = |value: &str| {
+        let mut service = spec("db", "redis a:/data");
+        service["TaskTemplate"]["ContainerSpec"]["Args"] = json!(["--appendonly", value]);
+        service["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.hostname==w1"]});
+        service
+    };
+    for is_lost in [false, true] {
+        let mut world = TestCluster::with_workers(1);
+        deploy(&mut world, &[with("yes")], &DeployOptions::default()).expect("deployed");
+        if is_lost {
+            world.silence("w1");
+            world.advance(LONG);
+        }
+        assert_eq!(deploy(&mut world, &[with("no")], &DeployOptions::default()).is_err(), is_lost);
+        let db = world.state.service_named("db").expect("db");
+        assert_eq!(super::super::of_automatic_rollback(&world.state, db).is_none(), is_lost);
+    }
+}
