@@ -10,7 +10,7 @@ use transport::client::{full, read};
 
 use super::error::{Result, VolumeError, blocking, permanent, transient};
 use super::rsync::{self, Selection, Transfer};
-use super::staging::{Staging, check_kind, check_space, flush, has_content};
+use super::staging::{Staging, check_inner, check_kind, check_space, flush, has_content};
 use super::{Context, images, relay, survey};
 
 /// Has the start of the last pass by the source's clock, if that pass is complete and on disk.
@@ -70,6 +70,7 @@ async fn finish(context: &Context, job: &PullJob) -> Result<()> {
                 )));
             }
         }
+        check_inner(name, &pass.staging.data(), &job.inner)?;
         pass.staging.mark_ready(&pass.source.labels).await?;
     }
     Ok(())

@@ -126,6 +126,25 @@ pub(super) async fn check_absent(context: &Context, names: &[VolumeName]) -> Res
     Ok(())
 }
 
+/// Fails unless `root`, the content of `outer`, has the files of each of the `mounted` paths in it.
+pub(super) fn check_inner<'a>(
+    outer: &VolumeName,
+    root: &Path,
+    mounted: impl IntoIterator<Item = &'a VolumeName>,
+) -> Result<()> {
+    for inner in mounted.into_iter().filter(|it| *it != outer) {
+        let Ok(below) = Path::new(&inner.0).strip_prefix(&outer.0) else { continue };
+        let (root, found) = (root.canonicalize()?, root.join(below).canonicalize());
+        if !found.is_ok_and(|it| it.starts_with(root)) {
+            return Err(permanent(format!(
+                "{} is missing or a link out of {outer}, so its files would be left out; mount the link's target instead",
+                inner.0
+            )));
+        }
+    }
+    Ok(())
+}
+
 fn has_entries(path: &Path) -> io::Result<bool> {
     match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -262,4 +281,25 @@ pub(super) async fn remove(context: &Context, volumes: &[VolumeName]) -> Result<
 pub(super) fn remove_tree(path: &Path) -> io::Result<()> {
     fs::remove_dir_all(path)
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mounted_path_must_not_lead_out_of_the_directory_around_it() -> io::Result<()> {
+        let (root, outside) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        fs::create_dir(root.path().join("real"))?;
+        std::os::unix::fs::symlink("real", root.path().join("near"))?;
+        std::os::unix::fs::symlink(outside.path(), root.path().join("far"))?;
+        for (inner, passes) in
+            [("/s/real", true), ("/s/near", true), ("/t", true), ("/s/far", false)]
+        {
+            let found =
+                check_inner(&VolumeName("/s".into()), root.path(), [&VolumeName(inner.into())]);
+            assert_eq!(found.is_ok(), passes, "{inner}");
+        }
+        Ok(())
+    }
 }

@@ -151,6 +151,9 @@ pub struct Comparison {
 pub struct PullJob {
     pub operation: u64,
     pub volumes: Vec<VolumeName>,
+    /// The mounted paths inside of them, which have to come along.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inner: Vec<VolumeName>,
     /// Those that may have content here already.
     pub superseded: Vec<VolumeName>,
     pub images: Vec<NeededImage>,

@@ -131,6 +131,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
                 .filter(|it| state.volume(it, spec.node).is_some_and(|it| it.superseded))
                 .cloned()
                 .collect(),
+            inner: spec.volumes.iter().filter(|it| !volumes.contains(it)).cloned().collect(),
             volumes,
             images: images(state, spec),
             rate: rate.filter(|_| phase != Syncing),
