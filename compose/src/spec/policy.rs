@@ -105,10 +105,16 @@ impl<'a> OneShots<'a> {
             args: service.strings("command"),
             ..ContainerSpec::default()
         };
+        let is_single = service.get("deploy").and_then(|it| count(it, "replicas")) == Some(1);
         // Routes, scaling and the other extensions are for servers.
+        let is_for_servers = |key: &str| match key {
+            "resources" => false,
+            "replicas" => !(is_single && may_be_script),
+            _ => true,
+        };
         has("ports")
             || model::exclusive::is_server(&container)
-            || (has("deploy") && service.entries("deploy").any(|(key, _)| key != "resources"))
+            || (has("deploy") && service.entries("deploy").any(|(key, _)| is_for_servers(key)))
             || (!may_be_script
                 && (has("expose") || has("x-probes") || has_check || self.checked.contains(name)))
     }
@@ -293,8 +299,10 @@ mod tests {
             ("healthcheck: {test: ready}, command: set-up", "on-failure"),
             ("healthcheck: {disable: true}", "on-failure"),
             ("ports: ['80:80'], restart: 'no'", "none"),
+            ("deploy: {replicas: 1}", "-"),
+            ("deploy: {replicas: 1}, command: set-up", "on-failure"),
         ] {
-            let file = format!("services: {{a: {{image: i, {keys}}}}}");
+            let file = format!("services: {{a: {{image: i, container_name: a, {keys}}}}}");
             assert_eq!(conditions(&file), format!("a {condition}"), "{keys}");
         }
     }
