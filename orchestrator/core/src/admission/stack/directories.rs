@@ -319,10 +319,15 @@ impl DryRun {
                  is finalized ({steps}). {choice}"
             ));
         } else if has_content {
+            // `--relocate` copies nothing, so it helps only where a node has the checkout.
+            let way = if found.iter().any(|it| it.new != VolumeContent::Missing) {
+                format!("To use that instead, deploy with --relocate {relative}")
+            } else {
+                seeds::BY_HAND.to_owned()
+            };
             self.warnings.push(format!(
-                "{relative} stays at {old}, so what this checkout has there is not used. To use \
-                 that instead, deploy with --relocate {relative}; if services only read it, mount \
-                 it with :ro"
+                "{relative} stays at {old}, so what this checkout has there is not used. If \
+                 services only read it, mount it with :ro. {way}"
             ));
         }
     }

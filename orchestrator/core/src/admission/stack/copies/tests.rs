@@ -201,7 +201,8 @@ fn files_added_to_a_directory_that_began_empty_arrive_or_are_named() {
         ("/a", 2, false, (Same, Empty), true, ""),
         ("/b", 2, false, (Unwritten, VolumeContent::Missing), true, ""),
         ("/a", 2, false, (Same, Data), false, "its own files"),
-        ("/b", 2, false, (Written, VolumeContent::Missing), false, "is not used"),
+        ("/b", 2, false, (Written, VolumeContent::Missing), false, "stop the service"),
+        ("/b", 2, false, (Written, Data), false, "--relocate"),
         ("/a", 2, true, (Same, Empty), false, "a database"),
         // Deployed on the server.
         ("/a", 1, false, (Same, Data), false, ""),
