@@ -127,6 +127,12 @@ impl Mount {
             && self.volume_options.as_ref().is_none_or(|it| !it.no_copy && it.subpath.is_empty())
     }
 
+    /// The part of its volume that is mounted, as a relative path. Empty for all of it.
+    #[must_use]
+    pub fn subpath(&self) -> &str {
+        self.volume_options.as_ref().map_or("", |it| it.subpath.trim_matches('/'))
+    }
+
     /// The source of a bind mount, or the device of a volume that is one.
     #[must_use]
     pub fn host_path(&self) -> Option<&str> {

@@ -93,6 +93,7 @@ impl Listed {
             state: self.state().unwrap_or_default(),
             manual: self.has(MANUAL),
             mount_points: paths("mount="),
+            subpaths: paths("subpath="),
             sizes: paths("size=")
                 .into_iter()
                 .filter_map(|(name, it)| Some((name, it.parse().ok()?)))
@@ -217,6 +218,7 @@ pub(super) async fn snapshot(
     tags.extend(
         series.mount_points.iter().map(|(name, point)| volume_tag("mount", &name.0, point)),
     );
+    tags.extend(series.subpaths.iter().map(|(point, part)| volume_tag("subpath", point, part)));
     if let SnapshotContent::Dump(dump) = &content {
         save_dump(context, dump).await?;
     }

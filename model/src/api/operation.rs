@@ -210,6 +210,9 @@ pub struct BackupSnapshot {
     /// Where the service had each volume. Those snapshots do not say that either.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub mount_points: BTreeMap<String, String>,
+    /// By mount point, where the service had only a part of a volume.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub subpaths: BTreeMap<String, String>,
     /// The bytes of each volume, if it has several.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sizes: BTreeMap<String, u64>,

@@ -164,9 +164,7 @@ pub fn database_files(task: &TaskSpec, mount: &Mount) -> Vec<PathBuf> {
         let (directory, _) = database_directories(task, mount, task)?;
         let redis = databases::certain_redis_file(container)
             .filter(|_| is_certain || directory == Path::new("/data"));
-        let subpath =
-            mount.volume_options.as_ref().map_or("", |it| it.subpath.trim_start_matches('/'));
-        let below = Path::new(subpath).join(directory.strip_prefix(&mount.target).ok()?);
+        let below = Path::new(mount.subpath()).join(directory.strip_prefix(&mount.target).ok()?);
         match redis {
             Some(file) => Some(file.paths().iter().map(|it| below.join(it)).collect()),
             None => is_certain.then(|| vec![below]),
@@ -238,10 +236,7 @@ fn claim(container: &ContainerSpec, mount: &Mount) -> Option<WriteClaim> {
         _ => (PathBuf::from(&mount.source), mount.host_path().and_then(data_path)),
     };
     let volume = VolumeName(root.to_string_lossy().into_owned());
-    let mut part = PathBuf::new();
-    if let Some(options) = &mount.volume_options {
-        part.push(options.subpath.trim_start_matches('/'));
-    }
+    let mut part = PathBuf::from(mount.subpath());
     let exclusivity = match container.labels.get(&label(&mount.target)).map(String::as_str) {
         Some("true") => Exclusivity::Declared,
         Some("false") => Exclusivity::Shared,

@@ -272,6 +272,9 @@ pub struct SnapshotSeries {
     /// Where the service has each volume.
     #[serde(default)]
     pub mount_points: BTreeMap<VolumeName, String>,
+    /// By mount point, where it has only a part of one.
+    #[serde(default)]
+    pub subpaths: BTreeMap<String, String>,
     /// For the [`restore_digest`](crate::api::BackupSnapshot::restore_digest) of files.
     #[serde(default)]
     pub files_digest: String,

@@ -223,6 +223,12 @@ impl BackupTarget<'_> {
         points.filter(|(name, _)| self.volumes.contains(name)).collect()
     }
 
+    /// By mount point, where the service has only a part of a volume.
+    pub(crate) fn subpaths(&self) -> BTreeMap<String, String> {
+        let partial = self.policy.mounts.iter().filter(|it| !it.subpath().is_empty());
+        partial.map(|it| (it.target.clone(), it.subpath().to_owned())).collect()
+    }
+
     fn configured_task(&self, state: &State) -> TaskSpec {
         let task = self.service.task();
         server_config::applied(state, task).unwrap_or_else(|| task.clone())

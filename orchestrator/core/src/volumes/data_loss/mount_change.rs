@@ -221,8 +221,7 @@ impl MountChange<'_> {
 /// or both for a volume that stands for one.
 fn places(task: &TaskSpec, path: &Path, expand: &dyn Fn(&str) -> String) -> Vec<PathBuf> {
     let Some(mount) = innermost_mount(task, path) else { return Vec::new() };
-    let subpath = mount.volume_options.as_ref().map_or("", |it| it.subpath.trim_start_matches('/'));
-    let below = Path::new(subpath).join(path.strip_prefix(&mount.target).unwrap_or(path));
+    let below = Path::new(mount.subpath()).join(path.strip_prefix(&mount.target).unwrap_or(path));
     let sources = [Some(mount.source.as_str()), mount.host_path()].into_iter().flatten();
     sources.filter_map(|it| Some(data_path(&expand(it))?.join(&below))).collect()
 }

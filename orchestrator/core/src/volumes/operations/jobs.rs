@@ -95,6 +95,7 @@ pub fn build(state: &State, operation: &Operation, keys: Keys<'_>) -> Result<Vol
             subject,
             former_subjects: target.map(|it| it.former_subjects(state)).unwrap_or_default(),
             mount_points: target.map(|it| it.mount_points(state)).unwrap_or_default(),
+            subpaths: target.map(|it| it.subpaths()).unwrap_or_default(),
             files_digest: target.map(|it| it.files_digest(state)).unwrap_or_default(),
         })
     };

@@ -118,6 +118,21 @@ fn restore_of_a_service_spares_the_subpath_of_another() {
 }
 
 #[test]
+fn snapshot_of_another_subpath_needs_force() {
+    let world = cluster();
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let [volumes, mount_points, subpaths] = [("wal", ""), ("wal", "/wal"), ("/wal", "old")]
+        .map(|(key, value)| [(key.to_owned(), value.to_owned())].into());
+    let snapshot = BackupSnapshot { volumes, mount_points, subpaths, ..Default::default() };
+    let [plain, forced] = [false, true].map(|force| {
+        let request = VolumeRestoreRequest { name: "db".into(), force, ..Default::default() };
+        restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request)
+    });
+    assert!(plain.is_err_and(|it| it.to_string().contains("with the subpath old at /wal")));
+    forced.expect("the user has checked");
+}
+
+#[test]
 fn restore_must_fill_the_directory_in_which_the_database_looks() {
     let mut world = cluster();
     begin(&mut world, |it| restore(it, &["data", "wal"]));

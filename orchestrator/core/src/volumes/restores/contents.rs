@@ -51,6 +51,7 @@ pub(super) fn replaced(
     }
     if !request.force {
         check_read_alike(state, target, snapshot)?;
+        check_subpaths(target, snapshot)?;
     }
     let mut saved_as = counterparts(state, target, snapshot);
     let by_name = |own: &&VolumeName| saved.iter().any(|it| it.contains(own));
@@ -139,6 +140,23 @@ fn check_read_alike(
     ))
 }
 
+/// With another `subpath` the service would find nothing in the snapshot, or stale files.
+fn check_subpaths(target: &BackupTarget<'_>, snapshot: &BackupSnapshot) -> Result<(), String> {
+    let saved = |point: &String| {
+        let whole = snapshot.mount_points.values().any(|it| it == point).then_some("");
+        snapshot.subpaths.get(point).map(String::as_str).or(whole)
+    };
+    let mut mounts = target.policy.mounts.iter();
+    let changed =
+        mounts.find_map(|it| Some((it, saved(&it.target).filter(|old| *old != it.subpath())?)));
+    let Some((mount, old)) = changed else { return Ok(()) };
+    let old = if old.is_empty() { "no subpath".to_owned() } else { format!("the subpath {old}") };
+    Err(format!(
+        "snapshot {:.8} was saved with {old} at {}, so {} would read other files of it. Give the mount {old} again, and restore it. If those files are current too, as --into NAME lets you check, add --force",
+        snapshot.id, mount.target, target.replica
+    ))
+}
+
 /// Another service with data in the volume that the target does not mount, as with `subpath`.
 fn neighbour<'a>(
     state: &'a State,
@@ -149,9 +167,7 @@ fn neighbour<'a>(
         state.volume(name, target.node?).filter(|it| it.is_intact() && is_ready(state, it.node))?;
     let parts = |service: &Service| {
         let mounts = service.task().mounts().filter(|it| it.source == name.0);
-        Vec::from_iter(
-            mounts.map(|it| PathBuf::from(it.volume_options.as_ref().map_or("", |it| &it.subpath))),
-        )
+        Vec::from_iter(mounts.map(|it| PathBuf::from(it.subpath())))
     };
     let own = parts(target.service);
     let mut others = copy.writers().filter_map(|it| state.service_named(&it.service));
