@@ -309,8 +309,12 @@ impl Loss {
             );
         }
         if self.is_covered() && (*source != self.mount.source || !self.is_database) {
+            let (cover, way) = match source.as_str() {
+                "" => ("an anonymous volume", "leave that mount out".to_owned()),
+                name => (name, format!("copy those files into {name} first")),
+            };
             return format!(
-                "{service} would no longer see what {data} has at {path}, because {source} covers that. To keep it, copy those files into {source} first"
+                "{service} would no longer see what {data} has at {path}, because {cover} covers that. To keep it, {way}"
             );
         }
         let change = if *source == self.mount.source || source.is_empty() {

@@ -135,7 +135,8 @@ impl MountChange<'_> {
     fn cover(&self, expand: &dyn Fn(&str) -> String) -> Option<(String, PathBuf)> {
         let new = self.will_be.mounts().find(|it| {
             let target = Path::new(&it.target);
-            (it.is_local_volume() || creates_source(it))
+            let is_unnamed = it.r#type == "volume" && it.source.is_empty();
+            (it.is_local_volume() || is_unnamed || creates_source(it))
                 && it.is_writable_data()
                 && !self.is_same_place(target, target, expand)
                 && model::anonymous::parse(&it.source).is_none()

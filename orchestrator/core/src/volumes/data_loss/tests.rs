@@ -133,6 +133,7 @@ fn update_and_deploy_refuse_other_data_without_consent() {
         ("app a:/d", "app a:/d b:/d/uploads", "volume a"),
         ("app a:/d", "app a:/d /b+:/d/uploads", "volume a"),
         ("app a:/d", "app a:/d a:/d/uploads", "volume a"),
+        ("app a:/d", "app a:/d :/d/uploads", "volume a"),
         ("app /a+:/d", "app /a+:/d /a/files+:/d/uploads", "directory /a"),
         ("app a:/d", "app:2 a:/e", "volume a"),
         ("app a:/d", "app a{{.Task.Slot}}:/d", "volume a"),
