@@ -126,33 +126,42 @@ fn device_elsewhere<'a>(
     Some((device, with_it.into_iter().find(|it| is_ready(after, *it))?))
 }
 
-/// Refuses to move a service to its new partners if its anonymous volumes would stay behind.
+/// Refuses to move a service away from its anonymous volumes, as to new partners or to a new mount's
+/// data. With a new image it does not get them anywhere.
 pub(super) fn left_behind(
     before: &State,
     after: &State,
     stack: &str,
     now: Timestamp,
 ) -> Vec<String> {
-    let tied = after.stack_services(stack).filter(|it| mounts::tie(it.task()).is_some());
-    let tied = BTreeSet::from_iter(tied.map(|it| it.id));
-    let joining = tied.iter().filter_map(|id| before.service(*id));
-    let joining = joining.filter(|it| mounts::tie(it.task()).is_none());
-    let at_risk =
-        Vec::from_iter(joining.filter_map(|it| Some((it, image_volumes::node(before, it)?))));
+    let is_tied = |it: &Service| mounts::tie(it.task()).is_some();
+    let image = |it: &Service| it.task().container_spec.as_ref().map(|it| it.image.clone());
+    let at_risk = Vec::from_iter(after.stack_services(stack).filter_map(|new| {
+        let old = before.service(new.id)?;
+        let is_edited = old.spec.labels.contains_key(DIALECT_LABEL)
+            && old.template != new.template
+            && image(old) == image(new);
+        let node = image_volumes::node(before, old)?;
+        (is_edited || is_tied(new) && !is_tied(old)).then_some((new, node))
+    }));
     if at_risk.is_empty() {
         return Vec::new();
     }
-    let next = forecast(after.clone(), &tied, now).state;
-    let moved = at_risk
-        .into_iter()
-        .filter(|(service, node)| next.wanted_tasks(service.id).any(|it| it.node != Some(*node)));
-    Vec::from_iter(moved.map(|(service, _)| {
-        format!(
-            "service {}: on another node it would lose its anonymous volumes{TIED}. Copy their \
-             files into a named volume, or pass --accept-data-loss",
+    let all = BTreeSet::from_iter(after.stack_services(stack).map(|it| it.id));
+    let next = forecast(after.clone(), &all, now).state;
+    let moved = at_risk.into_iter().filter_map(|(service, node)| {
+        let mut nodes = next.wanted_tasks(service.id).filter_map(|it| it.node);
+        let (from, to) = (hostname(after, node), hostname(after, nodes.find(|it| *it != node)?));
+        let stays = next.wanted_tasks(service.id).any(|it| it.node == Some(node));
+        let why = if is_tied(service) { TIED } else { "" };
+        (!stays).then(|| format!(
+            "service {}: it would move to {to}, and lose its anonymous volumes on {from}{why}. Bring \
+             the data that it needs to {from} with `swarmctl volume move`, copy its own files into a \
+             named volume, or pass --accept-data-loss",
             service.spec.name
-        )
-    }))
+        ))
+    });
+    moved.collect()
 }
 
 /// The copies and nodes of each written directory inside of the service's mounts, or around a new

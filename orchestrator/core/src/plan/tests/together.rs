@@ -309,6 +309,33 @@ fn service_with_anonymous_volumes_draws_its_new_partners_or_is_refused() {
 }
 
 #[test]
+fn new_mount_does_not_draw_a_plain_service_from_its_anonymous_volumes() {
+    let plain = |name, sources: &[&str]| {
+        let mut spec = spec(name, sources, None);
+        spec["Labels"][DIALECT_LABEL] = json!("compose");
+        for index in 0..sources.len() {
+            spec["TaskTemplate"]["ContainerSpec"]["Mounts"][index]["VolumeOptions"] =
+                json!({"Labels": {STACK_LABEL: "s"}});
+        }
+        spec
+    };
+    for (source, is_refused) in [(&["media"], true), (&["other"], false)] {
+        let mut world = cluster();
+        deploy(&mut world, &[plain("s_files", &["media"]), plain("s_app", &[])]);
+        scan(&mut world, &[]);
+        let (task, before) = (world.newest("s_app", 1), world.running("s_app"));
+        assert_ne!(world.running("s_files"), before);
+        world.describe(&task, |it| {
+            (it.has_writable_volume, it.anonymous_volumes) = (true, vec!["/data".to_owned()]);
+        });
+        let refusal = deploy(&mut world, &[plain("s_files", &["media"]), plain("s_app", source)]);
+        assert_eq!(refusal.contains("anonymous volumes"), is_refused, "{refusal}");
+        scan(&mut world, &[]);
+        assert_eq!(world.running("s_app"), before);
+    }
+}
+
+#[test]
 fn data_is_not_moved_away_from_a_path_that_its_service_reads() {
     let mut world = cluster();
     let mut app = spec("s_app", &["data", "/media"], None);
