@@ -1,5 +1,7 @@
 show() {
   inside app 'grep -r . /conf/* /data | sort'
+  # Prometheus reads every file that `rules/*` matches, also a hidden one.
+  inside app 'find /conf -type f -exec grep -hv "^#" {} + | sort'
   inside proxy 'grep -r . /proxy.conf /site.txt /media | sort'
 }
 up

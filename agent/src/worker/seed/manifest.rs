@@ -19,6 +19,8 @@ use transport::disk::{self, Care};
 use super::tree::{Tree, digest};
 
 const ATTRIBUTE: &str = "trusted.swarmctl.files";
+/// Begins a directory's manifest, because programs such as Prometheus read every file of a directory.
+const COMMENT: &[u8] = b"# ";
 /// As many as a stack has revisions.
 const MAX_VERSIONS: usize = 20;
 /// Keeps a single file's manifest within one extended attribute.
@@ -95,6 +97,10 @@ fn append(versions: &mut Vec<String>, new: impl IntoIterator<Item = String>) {
 }
 
 impl Manifest {
+    pub(super) fn parse(text: &[u8]) -> Option<Manifest> {
+        serde_json::from_slice(text.strip_prefix(COMMENT).unwrap_or(text)).ok()
+    }
+
     /// Identifies the project's files in any cluster.
     pub(super) fn version(&self) -> String {
         let all =
@@ -144,7 +150,8 @@ impl Manifests {
         manifest: &Manifest,
         owner: (u32, u32),
     ) -> anyhow::Result<()> {
-        let entry = Entry { kind: Kind::File, mode: 0o644, content: serde_json::to_vec(manifest)? };
+        let content = [COMMENT, &serde_json::to_vec(manifest)?, b"\n"].concat();
+        let entry = Entry { kind: Kind::File, mode: 0o644, content };
         tree.write(&name_in(root), &entry, owner)
             .and_then(|()| crate::disk::if_found(fs::remove_file(self.record(root))).map(drop))
             .with_context(|| format!("cannot write to {}", root.display()))

@@ -63,8 +63,10 @@ impl Tree {
     /// A container can write to it, so its paths are not trusted.
     pub(super) fn manifest(&self, name: &str) -> Option<Manifest> {
         let (_open, path) = self.find(name, false).ok()?;
-        let file = open(&path, OFlags::NONBLOCK).ok()?.take(2 * MAX_BYTES as u64);
-        let mut manifest: Manifest = serde_json::from_reader(io::BufReader::new(file)).ok()?;
+        let mut file = open(&path, OFlags::NONBLOCK).ok()?.take(2 * MAX_BYTES as u64);
+        let mut text = Vec::new();
+        file.read_to_end(&mut text).ok()?;
+        let mut manifest = Manifest::parse(&text)?;
         manifest.files.retain(|name, _| name.split('/').all(|it| !matches!(it, "." | "..")));
         Some(manifest)
     }
