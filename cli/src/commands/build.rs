@@ -77,6 +77,16 @@ impl BuildArgs {
                        or as `name:` in the file";
         anyhow::ensure!(!name.is_empty(), UsageError(unnamed.to_owned()));
         let stack = name.as_str();
+        for file in files.newly_found(&input) {
+            if super::revisions::last_deploy_lacks(client, stack, file).await {
+                let all = Vec::from_iter(input.files.iter().map(|it| format!("-c {}", it.name)));
+                anyhow::bail!(UsageError(format!(
+                    "{stack} was last deployed without {file}, which `docker compose` would read. \
+                     Name the files that you mean; Compose's choice is `{}`",
+                    all.join(" ")
+                )));
+            }
+        }
         let builders = Builder::all(&document, stack);
         if builders.is_empty() {
             anyhow::ensure!(!self.push, "no service of the files has a build section");

@@ -44,12 +44,14 @@ pub struct ComposeFiles {
 #[error("nothing was changed")]
 pub struct InvalidFiles;
 
-/// The default file names in search order, each with its override file.
-const DEFAULTS: [(&str, &str); 4] = [
-    ("compose.yml", "compose.override.yml"),
-    ("compose.yaml", "compose.override.yaml"),
-    ("docker-compose.yml", "docker-compose.override.yml"),
-    ("docker-compose.yaml", "docker-compose.override.yaml"),
+/// The default names of the file and of its override, in the order in which Compose looks for them.
+const DEFAULTS: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
 ];
 
 /// The maximum size of a referenced file in bytes; above the limit for secrets.
@@ -123,18 +125,23 @@ impl ComposeFiles {
         if !set.is_empty() {
             return Ok(set.iter().map(|name| shown(&dir.join(name), cwd)).collect());
         }
-        for (file, over) in DEFAULTS {
-            if dir.join(file).is_file() {
-                let both = [file, over].map(|name| dir.join(name));
-                let there = both.iter().filter(|path| path.is_file());
-                return Ok(there.map(|path| shown(path, cwd)).collect());
-            }
+        let found = default_files(|name| dir.join(name).is_file());
+        if !found.is_empty() {
+            return Ok(found.iter().map(|name| shown(&dir.join(name), cwd)).collect());
         }
-        let searched = DEFAULTS.map(|(file, _)| file).join(", ");
+        let searched = DEFAULTS.join(", ");
         let dir = dir.display();
         let text =
             format!("no Compose file in {dir}: looked for {searched} (another file: -c FILE)");
         Err(UsageError(text).into())
+    }
+
+    /// The input's files that were found by their names, and that releases before 0.3.0 passed over.
+    pub(super) fn newly_found(&self, input: &Input<'_>) -> Vec<&'static str> {
+        if !self.compose_file.is_empty() || variables(input).contains_key("COMPOSE_FILE") {
+            return Vec::new();
+        }
+        newly_found(|name| Path::new(&input.project_dir).join(name).is_file())
     }
 
     fn project_directory(&self, cwd: &Path, named: &[String]) -> anyhow::Result<PathBuf> {
@@ -195,6 +202,21 @@ impl ComposeFiles {
             eprintln!("{}, {warnings}: nothing was changed", counted(errors, "error"));
         }
     }
+}
+
+/// The first default file that exists, and the first override.
+fn default_files(exists: impl Fn(&str) -> bool) -> Vec<&'static str> {
+    let [file, over] = [DEFAULTS, OVERRIDES].map(|all| all.into_iter().find(|it| exists(it)));
+    file.into_iter().chain(file.and(over)).collect()
+}
+
+/// Earlier releases preferred `compose.yml`, and read only the override with the file's own name.
+fn newly_found(exists: impl Fn(&str) -> bool) -> Vec<&'static str> {
+    let Some(file) = ["compose.yml"].into_iter().chain(DEFAULTS).find(|it| exists(it)) else {
+        return Vec::new();
+    };
+    let over = file.replace('.', ".override.");
+    default_files(exists).into_iter().filter(|it| *it != file && *it != over).collect()
 }
 
 fn environment() -> BTreeMap<String, String> {
@@ -324,5 +346,24 @@ impl FileReader for DiskReader {
 
     fn archive(&self, path: &str) -> Result<model::archive::Archive, ReadError> {
         super::copies::archive(path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{default_files, newly_found};
+
+    #[test]
+    fn files_are_found_as_by_compose() {
+        const OVER: &str = "compose.override.yml";
+        for (there, read, new) in [
+            (&["compose.yml", OVER][..], &["compose.yml", OVER][..], &[][..]),
+            (&[OVER], &[], &[]),
+            (&["docker-compose.yaml", OVER], &["docker-compose.yaml", OVER], &[OVER]),
+            (&["compose.yml", "compose.yaml"], &["compose.yaml"], &["compose.yaml"]),
+        ] {
+            let exists = |name: &str| there.contains(&name);
+            assert_eq!((&*default_files(exists), &*newly_found(exists)), (read, new));
+        }
     }
 }

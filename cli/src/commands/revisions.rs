@@ -69,6 +69,14 @@ pub(super) async fn revision(
     Ok(body.request)
 }
 
+/// Whether the stack's last deploy is known to have been made without this file.
+pub(super) async fn last_deploy_lacks(client: &Client, stack: &str, file: &str) -> bool {
+    let all = revisions(client, stack).await.unwrap_or_default();
+    let Some(last) = all.last() else { return false };
+    let source = revision(client, stack, last.revision).await.ok().and_then(|it| it.source);
+    source.is_some_and(|source| source.files.iter().all(|it| it.name != file))
+}
+
 /// The default target revision of a rollback.
 ///
 /// # Errors
