@@ -496,7 +496,7 @@ fn port_counts(loaded: &Loaded) -> Vec<usize> {
 fn three_services(a: &str, b: &str) -> Loaded {
     stack(&format!(
         "services: {{a: {{image: x, {a}}}, b: {{image: x, {b}}}, c: {{image: x}}}}\n\
-         volumes: {{t: {{driver_opts: {{type: tmpfs, device: tmpfs}}}}}}"
+         volumes: {{v: {{}}, t: {{driver_opts: {{type: tmpfs, device: tmpfs}}}}}}"
     ))
 }
 
@@ -515,6 +515,8 @@ fn services_that_count_on_one_host_share_a_volume() {
         ("labels: [a=b]", "labels: [a=b]", ""),
         ("volumes: ['t:/t']", "volumes: ['t:/t:ro']", "ab"),
         ("volumes: ['/var/log/nginx:/l']", "volumes: ['/var/log:/l:ro']", "ab"),
+        ("volumes: ['v:/d']", "volumes: ['/var/lib/docker/volumes/:/source:ro']", "ab"),
+        ("volumes: ['t:/d']", "volumes: ['/var/lib/docker/volumes:/source:ro']", ""),
         ("volumes: ['/run/dbus:/d:ro']", "volumes: ['/run/dbus:/d:ro']", ""),
         ("volumes: ['/srv/a/db:/d']", "volumes: ['/srv/a:/backup:ro']", "ab"),
         ("volumes: ['/srv/a/db:/d']", "volumes: ['/:/host:ro', '/srv/a/web:/d']", ""),
@@ -522,6 +524,15 @@ fn services_that_count_on_one_host_share_a_volume() {
     ] {
         assert_eq!(tied(&three_services(a, b)), expected, "{a} and {b}");
     }
+}
+
+#[test]
+fn secret_of_an_inactive_profile_needs_no_content() {
+    let loaded = stack(
+        "services: {a: {image: x}, b: {image: x, profiles: [mail], secrets: [s, t]}}\n\
+         secrets: {s: {file: missing}, t: {environment: UNSET}}",
+    );
+    assert_eq!(loaded.stack.specs.secrets, []);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use model::spec::{
     ConfigReference, ConfigSpec, Driver, Empty, FileTarget, SecretReference, SecretSpec,
 };
 
-use super::{MAX_CONTENT, SpecSource, Specs, is_external, string, text_map};
+use super::{MAX_CONTENT, SpecSource, Specs, is_external, is_plain, string, text_map};
 use crate::input::ReadError;
 use crate::path::KeyPath;
 use crate::problem::{Problem, Report};
@@ -62,8 +62,22 @@ pub(super) fn configs(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
 fn own<'a>(source: &'a SpecSource<'_>, section: &str) -> Vec<(&'a Text, &'a Node)> {
     let all = source.file.entries(section).map(|(key, entry)| (key, &entry.node));
     let mut all = Vec::from_iter(all.filter(|(_, it)| it.as_map().is_some() && !is_external(it)));
+    all.retain(|(key, it)| !is_dispensable(source, section, key, it));
     all.sort_by_key(|(key, _)| *key);
     all
+}
+
+/// Compose does not look for the content of one that no service uses, as in an inactive profile.
+fn is_dispensable(source: &SpecSource<'_>, section: &str, key: &str, node: &Node) -> bool {
+    let is_missing = || match (node.filled("file"), node.filled("environment")) {
+        (Some((name, _)), _) => matches!(source.reader.read(name), Err(ReadError::NotFound)),
+        (None, variable) => variable.is_some_and(|it| (source.environment)(it.0).is_none()),
+    };
+    let mut uses = source.file.entries("services").flat_map(|it| it.1.node.mappings(section));
+    uses.all(|it| it.str("source") != Some(key))
+        && !node.flag("x-certificate")
+        && is_plain(source.file)
+        && is_missing()
 }
 
 fn templating(node: &Node) -> Option<Driver> {

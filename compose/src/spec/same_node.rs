@@ -19,6 +19,8 @@ use crate::yaml::Node;
 
 /// Where programs leave sockets and logs for each other. These bind no task to a node.
 const SHARED_TREES: [&str; 5] = ["/run", "/var/run", "/tmp", "/var/tmp", "/var/log"];
+/// Backup tools mount it to read all volumes of the host.
+const VOLUMES: &str = "/var/lib/docker/volumes";
 
 /// A file for Swarm places its services itself, so it only gets a warning.
 pub(super) fn apply(
@@ -147,6 +149,10 @@ fn members(services: &[&ServiceSpec]) -> BTreeSet<String> {
         having(&|it| it.mounts.iter().any(is_socket)),
         having(&|it| is_discovered(it) || it.labels.contains_key(CONTAINER_NAME_LABEL)),
     );
+    join(
+        having(&|it| it.mounts.iter().any(|it| Path::new(&it.source) == Path::new(VOLUMES))),
+        having(&|it| it.mounts.iter().any(is_stored_there)),
+    );
     let mounts = services.iter().flat_map(|it| it.task_template.mounts());
     let written = mounts.filter(|it| !it.read_only && is_local_to_node(it));
     for path in BTreeSet::from_iter(written.map(|it| Path::new(&it.source))) {
@@ -183,6 +189,11 @@ fn calls_host(container: &ContainerSpec) -> bool {
 
 pub(super) fn is_socket(mount: &Mount) -> bool {
     mount.source.ends_with("/docker.sock")
+}
+
+/// Whether its data is below [`VOLUMES`].
+fn is_stored_there(mount: &Mount) -> bool {
+    mount.is_local_volume() && mount.host_path().is_none() && mount.target != SAME_NODE_TARGET
 }
 
 /// Whether it is marked for a proxy or a tool that lists the containers of its own node.
