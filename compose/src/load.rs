@@ -27,7 +27,7 @@ use crate::env_file::{self, Form};
 use crate::input::{Deployed, FileReader, Input, ReadError};
 use crate::interpolate::interpolate;
 use crate::locations::Locations;
-use crate::merge::merge;
+use crate::merge::Merger;
 use crate::path::{KeyPath, absolute, parent};
 use crate::problem::{Problem, Problems, Report, Severity};
 use crate::schema::top::FILE;
@@ -73,7 +73,7 @@ pub fn load_recorded(
     loaded(run(input, &reader, Some(deployed), Purpose::Record))
 }
 
-fn loaded((made, report): (Option<MergedFile>, Problems)) -> Result<Loaded, Problems> {
+fn loaded((made, report): Pass) -> Result<Loaded, Problems> {
     match made {
         Some(made) if !report.has_errors() => Ok(Loaded {
             stack: made.stack,
@@ -111,17 +111,51 @@ enum Purpose {
     Show,
 }
 
-/// Files that lack [`PROJECT_NAME`] are read a second time, because they may name the stack themselves.
+/// Only the merged files show whether they are plain, so they are merged in both ways where those differ.
 fn run<'a>(
     input: &Input<'_>,
     reader: &'a dyn FileReader,
     deployed: Option<Deployed<'a>>,
     purpose: Purpose,
-) -> (Option<MergedFile>, Problems) {
-    match run_once(input, reader, deployed, purpose, None) {
+) -> Pass {
+    let pass = |as_compose| {
+        with_project_name(|project_name| {
+            let mut loader = Loader {
+                reader,
+                deployed,
+                merger: Merger { as_compose, is_ambiguous: false },
+                record: Record::default(),
+                sources: Sources::default(),
+                problems: Vec::new(),
+                alone: input.files.len() == 1,
+                files_read: 0,
+                bytes_read: 0,
+                variable_bytes: 0,
+                open: Vec::new(),
+                trees: BTreeMap::new(),
+                relative_sources: BTreeSet::new(),
+                empty_variables: BTreeSet::new(),
+            };
+            let made = loader.stack(input, purpose, project_name);
+            (made, Problems::new(loader.problems, loader.sources))
+        })
+    };
+    let by_cli = pass(false);
+    let Some(first) = by_cli.0.as_ref().filter(|it| it.is_merge_ambiguous) else { return by_cli };
+    let ((mut made, report), (other, problems)) =
+        if first.is_plain { (pass(true), by_cli) } else { (by_cli, pass(true)) };
+    if let Some(made) = &mut made {
+        let other = other.filter(|_| !problems.has_errors());
+        made.stack.specs.alternatives.other_merge = other.map(|it| Box::new(it.stack.specs));
+    }
+    (made, report)
+}
+
+/// Files that lack [`PROJECT_NAME`] are read a second time, because they may name the stack themselves.
+fn with_project_name(pass: impl Fn(Option<String>) -> Pass) -> Pass {
+    match pass(None) {
         (Some(first), problems) if first.lacks_project_name => {
-            let (mut made, report) =
-                run_once(input, reader, deployed, purpose, Some(first.stack.name));
+            let (mut made, report) = pass(Some(first.stack.name));
             if let Some(made) = made.as_mut().filter(|_| !problems.has_errors()) {
                 made.stack.specs.alternatives.unnamed = Some(Box::new(first.stack.specs));
             }
@@ -131,31 +165,8 @@ fn run<'a>(
     }
 }
 
-fn run_once<'a>(
-    input: &Input<'_>,
-    reader: &'a dyn FileReader,
-    deployed: Option<Deployed<'a>>,
-    purpose: Purpose,
-    project_name: Option<String>,
-) -> (Option<MergedFile>, Problems) {
-    let mut loader = Loader {
-        reader,
-        deployed,
-        record: Record::default(),
-        sources: Sources::default(),
-        problems: Vec::new(),
-        alone: input.files.len() == 1,
-        files_read: 0,
-        bytes_read: 0,
-        variable_bytes: 0,
-        open: Vec::new(),
-        trees: BTreeMap::new(),
-        relative_sources: BTreeSet::new(),
-        empty_variables: BTreeSet::new(),
-    };
-    let made = loader.stack(input, purpose, project_name);
-    (made, Problems::new(loader.problems, loader.sources))
-}
+/// The result of reading the files once.
+type Pass = (Option<MergedFile>, Problems);
 
 struct MergedFile {
     stack: Stack,
@@ -165,6 +176,9 @@ struct MergedFile {
     /// No error was found before the checks across keys.
     readable: bool,
     lacks_project_name: bool,
+    is_plain: bool,
+    /// Compose and the docker CLI may merge the files differently.
+    is_merge_ambiguous: bool,
 }
 
 type Variables = BTreeMap<String, String>;
@@ -193,6 +207,7 @@ impl FileContext {
 struct Loader<'a> {
     reader: &'a dyn FileReader,
     deployed: Option<Deployed<'a>>,
+    merger: Merger,
     record: Record,
     sources: Sources,
     problems: Vec<Problem>,
@@ -235,7 +250,7 @@ impl Loader<'_> {
                     if given.name == crate::BUILD_OVERRIDE {
                         self.record.note_builds(base, &tree);
                     }
-                    merge(base, tree, &FILE);
+                    self.merger.merge(base, tree, &FILE);
                 }
                 (Some(tree), None) => file = Some(tree),
                 (None, _) => whole = false,
@@ -297,6 +312,7 @@ impl Loader<'_> {
             Purpose::Deploy | Purpose::Show => None,
         };
         let kept = std::mem::take(&mut self.record.kept);
+        let (is_plain, is_merge_ambiguous) = (spec::is_plain(&file), self.merger.is_ambiguous);
         whole.then(|| {
             let locations = Locations::of(&name, &file, &self.sources);
             let document = match purpose {
@@ -304,7 +320,16 @@ impl Loader<'_> {
                 Purpose::Show => document::shown(file, &name),
             };
             let stack = Stack { document, name, specs };
-            MergedFile { stack, source, kept, locations, readable, lacks_project_name }
+            MergedFile {
+                stack,
+                source,
+                kept,
+                locations,
+                readable,
+                lacks_project_name,
+                is_plain,
+                is_merge_ambiguous,
+            }
         })
     }
 

@@ -1,87 +1,152 @@
 //! Merges one tree into another: several files, an extended service, an included file.
 //!
 //! Both trees are in canonical form already (see [`crate::canon`]), so that ports meet ports and
-//! mounts meet mounts. An empty value overrides nothing, as in the docker CLI; `!reset` and
-//! `!override` do so explicitly.
+//! mounts meet mounts. The docker CLI and Compose differ in a few rules, above all in whether an
+//! empty value overrides another. `!reset` and `!override` work with both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::schema::{ANY, Bare, Merge, Short, ValueKind};
 use crate::yaml::{Map, MapEntry, Mark, Node, Value};
 
-/// Merges `over` into `base`, both of type `kind`.
-pub fn merge(base: &mut Node, over: Node, kind: &'static ValueKind) {
-    match (&mut base.value, over.value) {
-        _ if over.mark == Mark::Reset => base.value = Value::Null,
-        (_, value) if over.mark == Mark::Override => *base = Node::new(value, over.span),
-        (Value::Map(under), Value::Map(above)) => maps(under, above, kind),
-        (Value::List(under), Value::List(above)) => match kind {
-            ValueKind::Set(_) | ValueKind::OneOrMore(_) => {
-                let mut there: BTreeSet<String> = under.iter().map(as_key).collect();
-                under.extend(above.into_iter().filter(|item| there.insert(as_key(item))));
-            }
-            _ => under.extend(above),
-        },
-        (_, value) => {
-            let over = Node { value, span: over.span, mark: over.mark };
-            if !over.is_empty() {
-                *base = over;
+/// Merges by the rules of one of the two programs.
+#[derive(Default)]
+pub struct Merger {
+    pub as_compose: bool,
+    /// The other program's rules might have given another result.
+    pub is_ambiguous: bool,
+}
+
+impl Merger {
+    /// Merges `over` into `base`, both of type `kind`.
+    pub fn merge(&mut self, base: &mut Node, over: Node, kind: &'static ValueKind) {
+        match (&mut base.value, over.value) {
+            _ if over.mark == Mark::Reset => base.value = Value::Null,
+            (_, value) if over.mark == Mark::Override => *base = Node::new(value, over.span),
+            (Value::Map(under), Value::Map(above)) => self.maps(under, above, kind),
+            (Value::List(under), Value::List(above)) => match kind {
+                ValueKind::Set(_) | ValueKind::OneOrMore(_) => {
+                    let mut there: BTreeSet<String> = under.iter().map(as_key).collect();
+                    under.extend(above.into_iter().filter(|item| there.insert(as_key(item))));
+                }
+                _ => under.extend(above),
+            },
+            (_, value) => {
+                let over = Node { value, span: over.span, mark: over.mark };
+                if !over.is_empty() || over.as_str().is_some() && self.clears(base) {
+                    *base = over;
+                }
             }
         }
+    }
+
+    /// To be asked only where the rules differ.
+    fn follows_compose(&mut self) -> bool {
+        self.is_ambiguous = true;
+        self.as_compose
+    }
+
+    /// Whether an empty value replaces this one.
+    fn clears(&mut self, base: &Node) -> bool {
+        !base.is_empty() && self.follows_compose()
+    }
+
+    fn maps(&mut self, under: &mut Map, above: Map, kind: &'static ValueKind) {
+        for (key, entry) in above {
+            let (inner, rule) = inside(kind, &key);
+            if entry.node.mark == Mark::Reset {
+                under.shift_remove(&key);
+                continue;
+            }
+            match under.get_mut(&key) {
+                None => {
+                    let node = Node { mark: Mark::None, ..entry.node };
+                    under.insert(key, MapEntry { key: entry.key, node });
+                }
+                Some(there) => {
+                    self.one(&mut there.node, entry.node, inner, rule);
+                    there.key = entry.key;
+                }
+            }
+        }
+    }
+
+    fn one(&mut self, base: &mut Node, over: Node, kind: &'static ValueKind, rule: Merge) {
+        match rule {
+            _ if over.mark == Mark::Override => self.merge(base, over, kind),
+            Merge::Replace if matches!(kind, ValueKind::Set(_)) && self.follows_compose() => {
+                self.merge(base, over, kind);
+            }
+            // What `A: ""` means is settled after the merge, as for a single file.
+            Merge::Variable if over.as_str() == Some("") => {}
+            Merge::Replace | Merge::Variable if over.is_empty() && !self.clears(base) => {}
+            Merge::Replace | Merge::Variable | Merge::Later => *base = over,
+            Merge::Logging
+                if base
+                    .str("driver")
+                    .zip(over.str("driver"))
+                    .is_some_and(|(old, new)| old != new) =>
+            {
+                *base = over
+            }
+            Merge::Ports => self.ports(base, over),
+            Merge::Mounts => {
+                let target = |n: &Node| n.str("target").map(str::to_owned);
+                keyed(base, over, target, target);
+            }
+            Merge::FileUses => file_uses(base, over, !self.follows_compose()),
+            Merge::Health
+                if over.get("test").is_some()
+                    && base.flag("disable")
+                    && !self.follows_compose() =>
+            {
+                base.remove("disable");
+                self.merge(base, over, kind);
+            }
+            Merge::Health if over.get("test").is_none() && over.flag("disable") => *base = over,
+            Merge::Definition
+                if base.flag("external") != over.flag("external") && !over.is_empty() =>
+            {
+                self.definition(base, over, kind);
+            }
+            Merge::Deep | Merge::Logging | Merge::Health | Merge::Definition => {
+                self.merge(base, over, kind);
+            }
+        }
+    }
+
+    /// Compose keeps a port open on each of its addresses. Beside one for all addresses it could not.
+    fn ports(&mut self, base: &mut Node, over: Node) {
+        let address = |it: &Node| {
+            it.str("host_ip").filter(|it| !matches!(*it, "" | "0.0.0.0")).map(str::to_owned)
+        };
+        let all = || base.items().iter().chain(over.items());
+        let open = BTreeSet::from_iter(all().filter(|it| address(it).is_none()).map(port_key));
+        let by_address = all().any(|it| address(it).is_some()) && self.follows_compose();
+        let key = |it: &Node| {
+            let key = port_key(it);
+            let address = address(it).filter(|_| by_address && !open.contains(&key));
+            Some(key? + &address.unwrap_or_default())
+        };
+        keyed(base, over, key, |it| it.get("published").and_then(Node::as_int));
+    }
+
+    /// One of the two is external. Compose changes only what the later one sets.
+    fn definition(&mut self, base: &mut Node, over: Node, kind: &'static ValueKind) {
+        if !self.follows_compose() {
+            *base = over;
+            return;
+        }
+        if over.flag("external") {
+            base.as_map_mut().into_iter().for_each(|it| it.retain(|key, _| key == "name"));
+        }
+        self.merge(base, over, kind);
     }
 }
 
 /// The identity of a list item.
 fn as_key(item: &Node) -> String {
     item.to_json().to_string()
-}
-
-fn maps(under: &mut Map, above: Map, kind: &'static ValueKind) {
-    for (key, entry) in above {
-        let (inner, rule) = inside(kind, &key);
-        if entry.node.mark == Mark::Reset {
-            under.shift_remove(&key);
-            continue;
-        }
-        match under.get_mut(&key) {
-            None => {
-                let node = Node { mark: Mark::None, ..entry.node };
-                under.insert(key, MapEntry { key: entry.key, node });
-            }
-            Some(there) => {
-                one(&mut there.node, entry.node, inner, rule);
-                there.key = entry.key;
-            }
-        }
-    }
-}
-
-fn one(base: &mut Node, over: Node, kind: &'static ValueKind, rule: Merge) {
-    match rule {
-        _ if over.mark == Mark::Override => merge(base, over, kind),
-        Merge::Replace if over.is_empty() => {}
-        Merge::Replace | Merge::Later => *base = over,
-        Merge::Logging
-            if base.str("driver").zip(over.str("driver")).is_some_and(|(old, new)| old != new) =>
-        {
-            *base = over
-        }
-        Merge::Ports => keyed(base, over, port_key, |n| n.get("published").and_then(Node::as_int)),
-        Merge::Mounts => {
-            let target = |n: &Node| n.str("target").map(str::to_owned);
-            keyed(base, over, target, target);
-        }
-        Merge::FileUses => file_uses(base, over),
-        Merge::Health if over.get("test").is_some() => {
-            base.remove("disable");
-            merge(base, over, kind);
-        }
-        Merge::Health if over.flag("disable") => *base = over,
-        Merge::Definition if base.flag("external") != over.flag("external") && !over.is_empty() => {
-            *base = over
-        }
-        Merge::Deep | Merge::Logging | Merge::Health | Merge::Definition => merge(base, over, kind),
-    }
 }
 
 /// The identity of a port: the later one replaces the earlier. The address is not part of it, so
@@ -121,9 +186,9 @@ fn keyed<O: Ord>(
     items.sort_by_key(|n| order(n));
 }
 
-/// A use replaces one with the same target; one of the same source too, where both files use that
-/// source once.
-fn file_uses(base: &mut Node, over: Node) {
+/// A use replaces one with the same target. `by_source`, it replaces one of the same source too,
+/// where both files use that source once.
+fn file_uses(base: &mut Node, over: Node, by_source: bool) {
     let target = |n: &Node| n.str("target").or(n.str("source")).map(str::to_owned);
     let source = |n: &Node| n.str("source").map(str::to_owned);
     let (Value::List(items), Value::List(more)) = (&mut base.value, over.value) else { return };
@@ -142,7 +207,7 @@ fn file_uses(base: &mut Node, over: Node) {
     }
     for item in more {
         let name = source(&item);
-        let only = before.get(&name) == Some(&1) && after.get(&name) == Some(&1);
+        let only = by_source && before.get(&name) == Some(&1) && after.get(&name) == Some(&1);
         let place = targets.get(&target(&item)).or(sources.get(&name).filter(|_| only)).copied();
         let at = place.unwrap_or(items.len());
         targets.entry(target(&item)).or_insert(at);
@@ -163,9 +228,8 @@ fn inside(kind: &'static ValueKind, key: &str) -> (&'static ValueKind, Merge) {
         }
         ValueKind::Nullable(inner) | ValueKind::Short(_, inner) => inside(inner, key),
         ValueKind::Map(item) | ValueKind::Named(item) => (item, rule_of_item(item)),
-        // An empty variable of a later file leaves the earlier one, as in the docker CLI; an empty
-        // label does not.
-        ValueKind::Pairs(Bare::Null) => (&ANY, Merge::Deep),
+        // In the docker CLI an empty variable leaves the earlier one, and an empty label does not.
+        ValueKind::Pairs(Bare::Null) => (&ANY, Merge::Variable),
         ValueKind::Pairs(Bare::Empty) => (&ANY, Merge::Later),
         _ => (&ANY, Merge::Deep),
     }

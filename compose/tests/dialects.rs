@@ -724,3 +724,20 @@ fn named_network_of_a_service_with_the_docker_socket_is_attachable() {
         assert_eq!(stack(&text).stack.specs.networks[0].attachable, expected, "{text}");
     }
 }
+
+#[test]
+fn running_service_keeps_the_way_in_which_its_files_were_merged() {
+    let file = |more: &str| {
+        stack(&format!(
+            "services: {{a: {{image: x, user: old, {more}}}, b: {{extends: a, user: ''}}}}"
+        ))
+    };
+    let (plain, swarm) = ("init: true", "deploy: {replicas: 2}");
+    for (before, after, user) in [(swarm, plain, "old"), (plain, plain, ""), (plain, swarm, "")] {
+        let mut old = file(before);
+        old.stack.specs.keep_deployed(|_| None);
+        let (kept, notes) = redeployed(&old, file(after));
+        assert_eq!(container(&kept, "b").user, user);
+        assert_eq!(notes.iter().any(|it| it.contains("`!reset`")), before != after);
+    }
+}

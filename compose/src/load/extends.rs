@@ -1,6 +1,5 @@
 //! `extends`: a service inherits the definition of another.
 
-use crate::merge::merge;
 use crate::nearest::did_you_mean;
 use crate::path::{KeyPath, parent};
 use crate::problem::Report;
@@ -69,7 +68,7 @@ impl Loader<'_> {
         };
         let Some(service) = service_mut(tree, name) else { return };
         let over = std::mem::replace(service, base);
-        merge(service, over, &SERVICE);
+        self.merger.merge(service, over, &SERVICE);
     }
 
     /// The tree of another file, in its one form.

@@ -1,6 +1,5 @@
 //! `include`: other files that belong to the stack, each read relative to its own directory.
 
-use crate::merge::merge;
 use crate::path::{KeyPath, absolute, parent};
 use crate::problem::Report;
 use crate::schema::top::FILE;
@@ -23,7 +22,7 @@ impl Loader<'_> {
             }
         }
         // The including file overrides the included ones.
-        merge(&mut whole, tree, &FILE);
+        self.merger.merge(&mut whole, tree, &FILE);
         whole
     }
 
@@ -54,7 +53,7 @@ impl Loader<'_> {
             let bytes = self.named_file(path, item.span, key)?;
             let tree = self.file(path, path, &bytes, &place)?;
             match &mut whole {
-                Some(base) => merge(base, tree, &FILE),
+                Some(base) => self.merger.merge(base, tree, &FILE),
                 None => whole = Some(tree),
             }
         }

@@ -34,7 +34,6 @@ fn merged(files: &[&str]) -> serde_json::Value {
 fn each_key_merges_by_its_rule() {
     for (base, over, result) in [
         ("user: u", "hostname: h", r#"{"hostname":"h","user":"u"}"#),
-        ("user: u", "user: ''", r#"{"user":"u"}"#),
         ("command: [a]", "command: [b, c]", r#"{"command":["b","c"]}"#),
         ("cap_add: [A]", "cap_add: [B, A]", r#"{"cap_add":["A","B"]}"#),
         ("labels: {a: 1, b: 2}", "labels: [b=3]", r#"{"labels":{"a":"1","b":"3"}}"#),
@@ -83,4 +82,26 @@ fn each_key_merges_by_its_rule() {
         let expected: serde_json::Value = serde_json::from_str(result).expect("json");
         assert_eq!(merged(&[base, over]), expected, "{base} + {over}");
     }
+}
+
+#[test]
+fn plain_files_are_merged_as_by_compose_and_others_as_by_the_docker_cli() {
+    let aliases = |name| format!("networks: {{default: {{aliases: [{name}]}}}}");
+    let (one, two) = (aliases("one"), aliases("two"));
+    // Whether the earlier file's text is left.
+    for (base, over, earlier, by_compose) in [
+        ("user: old", "user: ''", "old", false),
+        ("command: [old]", "command: []", "old", false),
+        ("entrypoint: old", "entrypoint: ''", "old", false),
+        ("environment: {A: old}", "environment: [A]", "old", false),
+        (&one, &two, "one", true),
+        ("ports: ['127.0.0.1:80:80']", "ports: ['10.0.0.5:80:80']", "127.0.0.1", true),
+        ("healthcheck: {disable: true}", "healthcheck: {test: b}", "disable", true),
+    ] {
+        let is_left = |files: &[&str]| merged(files).to_string().contains(earlier);
+        assert_eq!(is_left(&[base, over]), by_compose, "{base} + {over}");
+        assert_eq!(is_left(&[base, over, "deploy: {replicas: 2}"]), !by_compose, "{base} + {over}");
+    }
+    let restricted = merged(&["ports: ['80:80']", "ports: ['127.0.0.1:80:80']"]);
+    assert_eq!(restricted["ports"].as_array().map(Vec::len), Some(1));
 }

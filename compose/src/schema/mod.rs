@@ -193,8 +193,11 @@ pub struct Field {
 pub enum Merge {
     /// Mappings key by key, lists one after the other, anything else: the later one.
     Deep,
-    /// The later value replaces the earlier one, unless it is empty.
+    /// The later value replaces the earlier one; in the docker CLI, unless it is empty. Compose
+    /// appends to a set.
     Replace,
+    /// The later value. In Compose, a name alone replaces it too.
+    Variable,
     /// The later one, even when it is empty.
     Later,
     /// Ports, by published port, protocol and address.
@@ -205,7 +208,7 @@ pub enum Merge {
     FileUses,
     /// Options merge only for the same driver.
     Logging,
-    /// A later test cancels an earlier `disable`, and vice versa.
+    /// A later `disable` cancels an earlier test, and in the docker CLI vice versa.
     Health,
     /// A network, volume, secret or config: the stack's own one and an external one do not mix.
     Definition,

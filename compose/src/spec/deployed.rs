@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::spec::{ContainerSpec, ServiceSpec};
+use model::spec::{ContainerSpec, DIALECT_LABEL, ServiceSpec};
 use serde_json::Value;
 
 use super::{Specs, plain, same_node};
@@ -22,6 +22,8 @@ pub struct Alternatives {
     pub(crate) is_plain: bool,
     /// The stack with `COMPOSE_PROJECT_NAME` unset, if its files use that.
     pub(crate) unnamed: Option<Box<Specs>>,
+    /// The stack by the docker CLI's rules for merging if it has Compose's, and the reverse.
+    pub(crate) other_merge: Option<Box<Specs>>,
 }
 
 impl Specs {
@@ -32,6 +34,15 @@ impl Specs {
         deployed: impl Fn(&str) -> Option<&'a ServiceSpec>,
     ) -> Vec<String> {
         let mut notes = Vec::new();
+        if let Some(other) = self.alternatives.other_merge.take()
+            && let Some(name) = self.merged_otherwise(&other, &deployed)
+        {
+            notes.push(format!(
+                "the files are merged as they were for {name}, which runs, because Compose and Swarm \
+                 differ about them. Write `!reset` or `!override` to say what you mean"
+            ));
+            *self = *other;
+        }
         if let Some(unnamed) = self.alternatives.unnamed.take()
             && shows(&unnamed, self, &deployed)
             && !shows(self, &unnamed, &deployed)
@@ -89,6 +100,18 @@ impl Specs {
         }
         notes.extend(same_node::keep_deployed(&mut self.services, &deployed));
         notes
+    }
+
+    /// A deployed service that began in the other dialect, and would be another by its rules.
+    fn merged_otherwise<'a>(
+        &self,
+        other: &Specs,
+        deployed: &impl Fn(&str) -> Option<&'a ServiceSpec>,
+    ) -> Option<&'a str> {
+        let differing = self.services.iter().filter(|it| !other.services.contains(it));
+        let mut running = differing.filter_map(|it| deployed(&it.name));
+        let is_plain = self.alternatives.is_plain;
+        running.find(|it| it.labels.contains_key(DIALECT_LABEL) != is_plain).map(|it| &*it.name)
     }
 }
 
