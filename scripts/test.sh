@@ -38,7 +38,7 @@ if [ "${1:-}" = --idle-part ]; then
   # A directory of its own, because cargo locks it. Macros and build scripts need not be built twice.
   mkdir -p target/lints && cp -an target/debug target/lints/
   # Nor need the C libraries.
-  (cd target && cp -an --parents x86_64-unknown-linux-gnu/debug/{build,.fingerprint}/{ring,*-sys}-* lints/)
+  (cd target && cp -an --parents x86_64-unknown-linux-gnu/debug/build/{ring,*-sys} lints/)
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
   step "lints of the test of Traefik" cargo clippy --workspace --test traefik --quiet --target-dir target/lints -- -D warnings
   step "fuzz targets compile" scripts/fuzz.sh check

@@ -49,7 +49,7 @@ out=$PWD/target/torture
 
 abandon() { # pid of a run
   kill "$1"
-  "${program%/deps/*}/swarmctl" lab down --name "t-torture-$1"
+  target/x86_64-unknown-linux-gnu/debug/swarmctl lab down --name "t-torture-$1"
   rm -rf {/opt,/var/tmp}/"torture-$1"-*
 }
 

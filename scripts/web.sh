@@ -7,13 +7,13 @@
 #   scripts/web.sh test       types, unit tests, and the pages in a headless Chromium
 #   scripts/web.sh pictures   retakes the screenshots in docs/pictures
 #
-# Where there is no Node and none can be installed, `build` says so and succeeds: the programs then
+# Where there is no Node, or only an old one, `build` says so and succeeds: the programs then
 # have a page that says how to build it. Exit code 75 of the others: the machine lacks what they need.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 pages=(orchestrator/dashboard sample-services/webapp)
-oldest=18
+oldest=26
 
 say() {
   echo "web: $*" >&2
@@ -40,8 +40,7 @@ try_install() { # packages...
 }
 
 need_packages() {
-  have_node || try_install nodejs npm || true
-  have_node || missing "there is no Node.js $oldest or newer with npm (Debian: apt-get install nodejs npm)"
+  have_node || missing "there is no Node.js $oldest or newer with npm (https://nodejs.org/en/download)"
   # Installed anew only when the lock file has changed.
   if [ ! -e node_modules/.lock ] || ! cmp -s package-lock.json node_modules/.lock; then
     timeout 600 npm ci --no-audit --no-fund --loglevel=error || missing "npm could not fetch the packages; is there a network, or a mirror?"

@@ -39,6 +39,9 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: rustup toolchain install
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       # The scripts get Traefik and cargo-deny through it.
       - uses: mamba-org/setup-micromamba@v2
       - name: Make room for builds and hosts
@@ -66,6 +69,9 @@ jobs:
       - name: The tag is the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: rustup toolchain install
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: sudo apt-get update && sudo apt-get install --yes conntrack nftables nginx redis-server
       - run: make web && test -s orchestrator/dashboard/dist/page/index.html
       - run: make dist

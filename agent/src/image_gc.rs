@@ -29,7 +29,7 @@ impl ImageCollector {
     /// Runs until it is dropped.
     pub async fn run(self) {
         let mut known = Vec::new();
-        for round in 1_u64.. {
+        for round in 1..u64::MAX {
             tokio::time::sleep(INTERVAL).await;
             let has_pressure = self.description.borrow().conditions.disk_pressure;
             let ids = self.images.edit(|ledger| Vec::from_iter(ledger.0.keys().cloned()));

@@ -127,7 +127,7 @@ async fn manager(ca: &Ca) -> (SocketAddr, mpsc::Receiver<Call>) {
     let (cert, key) = ca.sign(NodeId(Id(1)), "swarm-manager");
     let chain = vec![cert.der().clone(), ca.der.clone().into()];
     let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = transport::tls::provider();
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")

@@ -227,7 +227,7 @@ impl Client {
     }
 
     pub(crate) fn with_token(&self, token: Token) -> Client {
-        Client { token: Some(token).filter(|_| self.uses_tls()), ..self.clone() }
+        Client { token: self.uses_tls().then_some(token), ..self.clone() }
     }
 
     /// Sends a `GET` and parses the JSON response.

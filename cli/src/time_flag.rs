@@ -1,6 +1,6 @@
 //! Parses the times of `logs --since` and `--until`.
 
-use jiff::{SignedDuration, Span, Timestamp, Zoned, civil};
+use jiff::{SignedDuration, Span, Timestamp, ZonedDateTime, civil};
 
 use crate::UsageError;
 
@@ -8,7 +8,7 @@ use crate::UsageError;
 pub fn range(
     since: Option<&str>,
     until: Option<&str>,
-    now: &Zoned,
+    now: &ZonedDateTime,
 ) -> Result<(Option<Timestamp>, Option<Timestamp>), UsageError> {
     let read = |flag: &str, text: &str, after: Option<Timestamp>| {
         parse(text, now, after).ok_or_else(|| {
@@ -27,7 +27,7 @@ pub fn range(
 }
 
 /// A time of day is the first one from `after` on, or else the last one before now.
-fn parse(text: &str, now: &Zoned, after: Option<Timestamp>) -> Option<Timestamp> {
+fn parse(text: &str, now: &ZonedDateTime, after: Option<Timestamp>) -> Option<Timestamp> {
     let zone = now.time_zone();
     if let Ok(seconds) = text.parse::<f64>() {
         return now.timestamp().checked_sub(SignedDuration::try_from_secs_f64(seconds).ok()?).ok();
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn durations_and_local_times_are_understood() {
-        let now: Zoned = "2026-03-10T12:00+01:00[+01:00]".parse().expect("a time");
+        let now: ZonedDateTime = "2026-03-10T12:00+01:00[+01:00]".parse().expect("a time");
         let utc = |time: &str| format!("2026-03-{time}Z").parse::<Timestamp>().ok();
         for (text, time) in [
             ("60", "10T10:59"),

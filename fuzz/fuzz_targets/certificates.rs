@@ -25,7 +25,6 @@ fn known() -> &'static Known {
     static KNOWN: OnceLock<Known> = OnceLock::new();
     KNOWN.get_or_init(|| {
         // Another may have been first.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let root = new_root(NOW).expect("a root");
         let authority = Authority::new(&root).expect("its own root");
         let (key, request) = new_request().expect("a key");

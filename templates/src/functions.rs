@@ -82,14 +82,14 @@ impl Evaluation {
         let line = args.first().and_then(Value::as_int).and_then(|line| usize::try_from(line).ok());
         self.line.store(line.unwrap_or(1), Ordering::Relaxed);
         let take = |left: u32| left.checked_sub(1);
-        let left = self.steps.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let left = self.steps.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         left.map(|_| Value::String("".into())).map_err(|_| TemplateError::RangeIterLimit)
     }
 
     /// Uses up memory before it is needed.
     fn take(&self, bytes: usize) -> gotmpl::Result<()> {
         let take = |left: usize| left.checked_sub(bytes);
-        let left = self.memory.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let left = self.memory.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         left.map(|_| ()).map_err(|_| failed("it makes too much text on its way".to_owned()))
     }
 

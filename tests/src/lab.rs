@@ -214,5 +214,7 @@ pub fn program(name: &str) -> PathBuf {
 #[must_use]
 pub fn built_directory() -> PathBuf {
     let test = std::env::current_exe().expect("a test knows its own file");
-    test.parent().and_then(Path::parent).expect("two directories up").to_owned()
+    // How deep a test lies below them is Cargo's own matter.
+    let found = test.ancestors().find(|directory| directory.join("swarmctl").is_file());
+    found.expect("the programs are built: run `cargo build --workspace`").to_owned()
 }

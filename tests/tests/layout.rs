@@ -117,7 +117,7 @@ const BANNED_IN_CORES: &[(&str, &str)] = &[
     ("SystemTime::now", "time comes in as a value"),
     (".elapsed()", "time comes in as a value"),
     ("Timestamp::now", "time comes in as a value"),
-    ("Zoned::now", "time comes in as a value"),
+    ("ZonedDateTime::now", "time comes in as a value"),
     ("std::{", "import each module of std on its own line, so that it can be checked"),
     ("std::env", "settings come in as values"),
     ("std::fs", "a core does no I/O"),

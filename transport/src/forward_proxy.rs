@@ -63,7 +63,7 @@ mod tests {
     async fn tunnel_is_opened_with_credentials_unless_the_host_is_exempt() -> Result<(), BoxError> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = format!("http://ann:pw@{}", listener.local_addr()?);
-        let proxy = ForwardProxy(Matcher::builder().https(address).no(".lan.test").build());
+        let proxy = ForwardProxy(Matcher::builder().https(address).no(".lan.test").build_lossy());
         assert!(!proxy.is_for(&"https://ca.lan.test/".parse()?));
         let server = tokio::spawn(async move {
             let (mut stream, mut head) = (listener.accept().await?.0, Vec::new());

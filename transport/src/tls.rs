@@ -18,6 +18,10 @@ pub const ALPN_SESSION: &[u8] = b"swarmctl-session";
 
 /// The cryptography that all our connections use.
 #[must_use]
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but WireGuard and ACME link it too"
+)]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -43,7 +43,6 @@ pub fn run(start: impl FnOnce(OsString, Vec<OsString>) -> ExitCode) -> ExitCode 
 }
 
 /// Replaces this process with the program. If that fails, prints why and returns 126 or 127.
-#[must_use]
 pub fn exec(program: OsString, arguments: Vec<OsString>) -> ExitCode {
     let error = match gate::unblock_signals() {
         Ok(()) => Command::new(&program).args(arguments).exec(),

@@ -21,7 +21,6 @@ use crate::not_started;
 /// Starts a program in a process group of its own and returns its exit code when it has ended.
 ///
 /// All signals must be blocked: they are taken from a descriptor here.
-#[must_use]
 pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
     let signals = match SignalFd::with_flags(&SigSet::all(), flags) {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use agent_core::net::firewall::{self, Forward};
 use agent_core::net::rules::TABLE;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use nix::libc::NETLINK_NETFILTER;
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -170,8 +170,8 @@ fn repair(family: IptablesFamily, forward: Forward) -> Result<bool, KernelError>
 
 /// Sends whenever the kernel's nftables rules have changed, by whomever; ours too.
 fn changes(is_damaged: Arc<AtomicBool>) -> io::Result<mpsc::Receiver<()>> {
-    let mut socket = TokioSocket::new(NETLINK_NETFILTER)?;
-    socket.socket_mut().bind(&SocketAddr::new(0, NFTABLES_GROUP))?;
+    let socket = TokioSocket::new(NETLINK_NETFILTER)?;
+    socket.socket_ref().bind(&SocketAddr::new(0, NFTABLES_GROUP))?;
     let (changed, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         let mut transaction = SeenTransaction::default();

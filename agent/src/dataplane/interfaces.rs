@@ -8,14 +8,14 @@ use std::net::Ipv4Addr;
 
 use agent_core::net::overlay::Mac;
 use model::object::Subnet;
-use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
-};
 use nix::ifaddrs::getifaddrs;
+use nix::libc::NETLINK_ROUTE;
+use rtnetlink::packet_core::{
+    Emitable as _, NLM_F_ACK, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
+};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::route::{RouteAttribute, RouteMetric, RouteProtocol, RouteScope};
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::{LinkUnspec, RouteMessageBuilder};
 
 /// An interface that has an IPv4 address.
@@ -55,7 +55,7 @@ pub fn read() -> io::Result<BTreeMap<Ipv4Addr, Interface>> {
 /// # Errors
 /// The kernel rejected the request.
 pub fn set_mac(index: u32, mac: Mac) -> io::Result<()> {
-    let link = LinkUnspec::new_with_index(index).address(mac.to_vec()).build();
+    let link = LinkUnspec::new_with_ifindex(index).address(mac.to_vec()).build();
     request(RouteNetlinkMessage::SetLink(link), 0)
 }
 
@@ -70,7 +70,7 @@ pub fn set_route_mtu(
     subnet: Subnet,
     mtu: Option<u32>,
 ) -> io::Result<()> {
-    let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
+    let mut route = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(subnet.address, subnet.prefix)
         .output_interface(index)
         .pref_source(address)
@@ -84,16 +84,15 @@ pub fn set_route_mtu(
 fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
     let mut request = NetlinkMessage::from(message);
     request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-    request.finalize();
-    let mut bytes = vec![0; request.buffer_len()];
-    request.serialize(&mut bytes);
-    let mut socket = Socket::new(NETLINK_ROUTE)?;
+    let mut bytes = Vec::new();
+    request.emit(&mut bytes).map_err(io::Error::other)?;
+    let socket = Socket::new(NETLINK_ROUTE)?;
     socket.bind_auto()?;
     socket.send(&bytes, 0)?;
     let (answer, _) = socket.recv_from_full()?;
     let answer = NetlinkMessage::<RouteNetlinkMessage>::deserialize(&answer);
     match answer.map_err(io::Error::other)?.payload {
-        NetlinkPayload::Error(error) if error.code.is_some() => Err(error.to_io()),
+        NetlinkPayload::Error(error) if !error.is_ack() => Err(error.to_io()),
         _ => Ok(()),
     }
 }

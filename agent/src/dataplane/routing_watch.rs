@@ -4,15 +4,15 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use agent_core::net::overlay::{BRIDGE_PREFIX, VXLAN_PREFIX};
-use futures_util::StreamExt as _;
-use netlink_packet_core::NetlinkPayload;
+use futures_util::{FutureExt as _, StreamExt as _};
+use nix::libc::NETLINK_ROUTE;
 use rtnetlink::MulticastGroup;
+use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState,
 };
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute};
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -45,15 +45,15 @@ pub enum Loss {
 pub fn losses(tasks: &mut JoinSet<()>) -> io::Result<mpsc::Receiver<Loss>> {
     let groups = [MulticastGroup::Ipv4Rule, MulticastGroup::Ipv4Route, MulticastGroup::Neigh];
     let (connection, _, mut messages) = rtnetlink::new_multicast_connection(&groups)?;
-    let mut settings = TokioSocket::new(NETLINK_ROUTE)?;
-    settings.socket_mut().bind(&SocketAddr::new(0, NETCONF_GROUP))?;
+    let settings = TokioSocket::new(NETLINK_ROUTE)?;
+    settings.socket_ref().bind(&SocketAddr::new(0, NETCONF_GROUP))?;
     let (sender, receiver) = mpsc::channel(QUEUE);
-    tasks.spawn(connection);
+    tasks.spawn(connection.map(drop));
     tasks.spawn(async move {
         let mut was_off = forwarding::is_off();
         loop {
             let loss = tokio::select! {
-                Some((message, _)) = messages.next() => loss(message.payload),
+                Some(Ok((message, _))) = messages.next() => loss(message.payload),
                 Ok(_) = settings.recv_from_full() => {
                     let was_on = !std::mem::replace(&mut was_off, forwarding::is_off());
                     Some(if was_on && was_off { Loss::Forwarding } else { Loss::Settings })

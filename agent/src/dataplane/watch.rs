@@ -10,8 +10,8 @@ use std::time::Duration;
 use agent_core::net::overlay::{BRIDGE_PREFIX, ObservedLink, VXLAN_PREFIX};
 use futures_util::{FutureExt, StreamExt};
 use inotify::{EventMask, EventStream, Inotify, WatchMask};
-use netlink_packet_core::NetlinkPayload;
 use rtnetlink::MulticastGroup;
+use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressScope};
 use tokio::io::Interest;
@@ -136,7 +136,7 @@ pub fn addresses() -> io::Result<mpsc::Receiver<()>> {
     let (changed, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         let running = tokio::spawn(connection);
-        while let Some((message, _)) = messages.next().await {
+        while let Some(Ok((message, _))) = messages.next().await {
             if changed.is_closed() {
                 break;
             }
@@ -176,7 +176,7 @@ pub fn links() -> io::Result<LinkEvents> {
     tokio::spawn(async move {
         let running = tokio::spawn(connection);
         let mut known = KnownLinks::default();
-        while let Some((message, _)) = messages.next().await {
+        while let Some(Ok((message, _))) = messages.next().await {
             if on_change.is_closed() {
                 break;
             }

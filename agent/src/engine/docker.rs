@@ -18,7 +18,7 @@ use bollard::query_parameters as q;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
-use futures_util::{FutureExt, TryStreamExt};
+use futures_util::{FutureExt, TryFutureExt, TryStreamExt};
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
 use model::Millis;
@@ -131,7 +131,7 @@ impl Docker {
     pub async fn start(&self, id: &str) -> EngineResult<()> {
         let start =
             async { deadline(ACTION_TIMEOUT, self.client()?.start_container(id, None)).await };
-        timed("start", start.boxed()).await
+        timed("start", start.boxed()).await.map(drop)
     }
 
     /// # Errors
@@ -152,7 +152,7 @@ impl Docker {
         let wait = Duration::from_millis(grace.map_or(3_600_000, |g| g.0)) + STOP_MARGIN;
         let stop =
             async { deadline(wait, self.client()?.stop_container(container, options)).await };
-        timed("stop", stop.map(gone_is_done).boxed()).await
+        timed("stop", stop.map_ok(drop).map(gone_is_done).boxed()).await
     }
 
     /// # Errors
@@ -249,6 +249,7 @@ impl Docker {
         let socket = self.endpoint.socket().display().to_string();
         // Deadlines are ours: bollard has one for everything, in whole seconds.
         bollard::Docker::connect_with_unix(&socket, 86_400, bollard::API_DEFAULT_VERSION)
+            .map(|client| client.with_request_modifier(without_api_version))
             .map_err(|e| EngineError::Away { socket, why: e.to_string() })
     }
 
@@ -458,6 +459,16 @@ impl Docker {
         });
         Ok(happened.boxed())
     }
+}
+
+/// Takes bollard's `/v1.N` off the path. An engine refuses versions that are newer or much older
+/// than its own, and answers a path without one in its own, as it does our plain requests.
+fn without_api_version<B>(mut request: Request<B>) -> Request<B> {
+    let prefix = format!("/v{}/", bollard::API_DEFAULT_VERSION);
+    if let Ok(uri) = request.uri().to_string().replacen(&prefix, "/", 1).parse() {
+        *request.uri_mut() = uri;
+    }
+    request
 }
 
 /// Runs one of bollard's calls within a deadline.

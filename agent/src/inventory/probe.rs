@@ -14,6 +14,7 @@ use model::wire::inventory::VolumeReport;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::mount_table::MountTable;
@@ -132,7 +133,7 @@ pub(crate) fn has_content(path: &Path) -> io::Result<bool> {
         .into_iter()
         .filter_entry(|it| is_content(&it.file_name().to_string_lossy()));
     let is_directory =
-        |it: walkdir::Result<walkdir::DirEntry>| it.is_ok_and(|it| it.file_type().is_dir());
+        |it: Result<walkdir::DirEntry, walkdir::Error>| it.is_ok_and(|it| it.file_type().is_dir());
     Ok(below.enumerate().any(|(count, entry)| count >= MAX_ENTRIES || !is_directory(entry)))
 }
 

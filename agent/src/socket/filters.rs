@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use jiff::{SignedDuration, Timestamp, Zoned, civil};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime, civil};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -36,13 +36,13 @@ pub(super) struct PruneFilter {
 }
 
 impl PruneFilter {
-    pub(super) fn parse(path: &str, now: &Zoned) -> Result<PruneFilter, String> {
+    pub(super) fn parse(path: &str, now: &ZonedDateTime) -> Result<PruneFilter, String> {
         PruneFilter::of(parse(path)?, now)
     }
 
     pub(super) fn of(
         filters: BTreeMap<String, Vec<String>>,
-        now: &Zoned,
+        now: &ZonedDateTime,
     ) -> Result<PruneFilter, String> {
         let mut filter = PruneFilter::default();
         for (key, values) in filters {
@@ -78,7 +78,7 @@ impl PruneFilter {
     }
 }
 
-fn time(text: &str, now: &Zoned) -> Option<Timestamp> {
+fn time(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     if let Ok(seconds) = text.parse() {
         return Timestamp::from_duration(SignedDuration::try_from_secs_f64(seconds).ok()?).ok();
     }
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn prune_filter_matches_or_is_refused() {
-        let now = Timestamp::constant(7200, 0).to_zoned(jiff::tz::TimeZone::UTC);
+        let now = Timestamp::constant(7200, 0).to_zoned_datetime(jiff::tz::TimeZone::UTC);
         for created in [json!(3600), json!("1970-01-01T01:00:00Z")] {
             let object = json!({"Created": created, "Labels": {"a": "1"}});
             for (filters, expected) in [

@@ -28,7 +28,7 @@ const STOPPED: [&str; 3] = ["created", "exited", "dead"];
 impl Socket {
     pub(super) async fn prune(&self, versioned: &VersionedPath) -> Handled {
         let invalid = |why: String| message(StatusCode::BAD_REQUEST, &why);
-        let filter = || PruneFilter::parse(&versioned.path, &jiff::Zoned::now());
+        let filter = || PruneFilter::parse(&versioned.path, &jiff::ZonedDateTime::now());
         // A prune of containers would remove those that hold the images.
         let turn = self.prunes.clone().acquire_owned().await;
         let report = match route::words(&versioned.path)[..] {
@@ -128,7 +128,7 @@ impl VolumePrune {
         if !includes_named && newest >= Some(SPARES_NAMED) {
             return Ok(None);
         }
-        let filter = PruneFilter::of(filters, &jiff::Zoned::now())?;
+        let filter = PruneFilter::of(filters, &jiff::ZonedDateTime::now())?;
         Ok(Some(VolumePrune { filter, includes_named }))
     }
 }

@@ -200,7 +200,7 @@ mod tests {
         );
         assert_eq!(of("/v1.24?x").expect("spoken").path, "/?x");
         assert_eq!(of("*").expect("no version").path, "/*");
-        assert_eq!(of("://i?").expect("no version").path, "/?");
+        assert_eq!(of("x://i?").expect("no version").path, "/?");
         assert_eq!(of("/volumes/v1.41").expect("no version").version, None);
         assert_eq!(of("/version").expect("no version").path, "/version");
         let new = of("/v1.99/info").expect_err("too new").to_string();

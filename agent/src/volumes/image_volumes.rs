@@ -1,13 +1,13 @@
 //! Finds out whether a container or its predecessors have written to its anonymous volumes.
 
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use model::anonymous::of_container;
 use serde_json::{Value, json};
 use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::engine::Engine;
 use super::error::{Result, blocking};
@@ -42,7 +42,7 @@ pub(super) fn written_by(container: &Value) -> io::Result<Vec<String>> {
         let times = first_use(container, &volume.directory);
         let [created, started] =
             [0, 1].map(|at| times[at].as_str().and_then(|it| it.parse::<Timestamp>().ok()));
-        let is_written = |file: &std::fs::Metadata| {
+        let is_written = |file: &walkdir::Metadata| {
             let at = |seconds, nanos: i64| Timestamp::new(seconds, nanos as i32).ok();
             at(file.mtime(), file.mtime_nsec()) >= created
                 || at(file.ctime(), file.ctime_nsec()) > started
@@ -60,7 +60,7 @@ pub(super) fn written_by(container: &Value) -> io::Result<Vec<String>> {
 /// Whether a regular file below `root` counts. Directories alone are no data: a mount makes some.
 pub(super) fn has_file(
     root: &Path,
-    counts: impl Fn(&std::fs::Metadata) -> bool,
+    counts: impl Fn(&walkdir::Metadata) -> bool,
 ) -> io::Result<bool> {
     for entry in WalkDir::new(root) {
         match entry.and_then(|it| it.metadata()) {

@@ -4,7 +4,6 @@
 //! written meanwhile: its journal alone may grow. The same holds for the append-only files of Redis
 //! and their manifest.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,6 +11,7 @@ use model::object::{OperationOutcome, SnapshotState};
 use model::storage::VolumeName;
 use model::wire::volumes::{FilePass, SnapshotContent, SnapshotSeries};
 use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::error::{Result, blocking};
 use super::{Context, backup};

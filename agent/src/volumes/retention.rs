@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::tz::TimeZone;
 use model::Millis;
 use model::api::BackupSnapshot;
@@ -146,7 +146,7 @@ fn covers(later: &BackupSnapshot, old: &BackupSnapshot, name: &str) -> bool {
 /// As restic counts: the newest of each of the last periods that have any, and the oldest of all
 /// while periods are left. `all` is newest first.
 fn by_policy<'a>(all: &[&'a BackupSnapshot], keep: Retention, zone: &TimeZone) -> Vec<&'a str> {
-    type Period = fn(&Zoned) -> (i16, i16);
+    type Period = fn(&ZonedDateTime) -> (i16, i16);
     let periods: [(u64, Period); 3] = [
         (keep.daily, |it| (it.year(), it.day_of_year())),
         (keep.weekly, |it| {
@@ -156,7 +156,7 @@ fn by_policy<'a>(all: &[&'a BackupSnapshot], keep: Retention, zone: &TimeZone) -
     ];
     let local = |it: &BackupSnapshot| {
         let time = jiff::Timestamp::from_millisecond(it.time.0.0.cast_signed());
-        time.unwrap_or_default().to_zoned(zone.clone())
+        time.unwrap_or_default().to_zoned_datetime(zone.clone())
     };
     let mut kept = Vec::from_iter(all.iter().take(keep.last as usize));
     for (count, period) in periods {

@@ -2,11 +2,11 @@
 
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use model::storage::VolumeName;
 use model::wire::volumes::Survey;
+use walkdir::os::unix::MetadataExt as _;
 use walkdir::{DirEntry, WalkDir};
 use xxhash_rust::xxh3::xxh3_64;
 

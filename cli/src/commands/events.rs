@@ -136,7 +136,13 @@ pub(super) fn moment(text: &str) -> String {
 fn local_time(text: &str) -> Option<String> {
     let is_local = text.contains('-') && text.parse::<jiff::Timestamp>().is_err();
     let time: jiff::civil::DateTime = text.parse().ok().filter(|_| is_local)?;
-    Some(time.to_zoned(jiff::tz::TimeZone::system()).ok()?.timestamp().as_second().to_string())
+    Some(
+        time.to_zoned_datetime(jiff::tz::TimeZone::system())
+            .ok()?
+            .timestamp()
+            .as_second()
+            .to_string(),
+    )
 }
 
 /// Takes the objects that have come whole.

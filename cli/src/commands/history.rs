@@ -115,7 +115,8 @@ pub(super) async fn run(
 /// A record for people, in local time.
 pub(super) fn line(record: &HistoryRecord) -> anyhow::Result<String> {
     let time = jiff::Timestamp::from_millisecond(record.time.0.0.try_into()?)?;
-    let time = time.to_zoned(jiff::tz::TimeZone::system()).strftime("%b %d %H:%M:%S").to_string();
+    let time =
+        time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%b %d %H:%M:%S").to_string();
     let (level, colour) = match record.level {
         HistoryLevel::Info => ("info ", None),
         HistoryLevel::Warning => ("WARN ", Some(AnsiColor::Yellow)),

@@ -96,8 +96,11 @@ async fn print_log(
     id: &str,
     width: &AtomicUsize,
 ) -> anyhow::Result<()> {
-    let (since, until) =
-        crate::time_flag::range(args.since.as_deref(), args.until.as_deref(), &jiff::Zoned::now())?;
+    let (since, until) = crate::time_flag::range(
+        args.since.as_deref(),
+        args.until.as_deref(),
+        &jiff::ZonedDateTime::now(),
+    )?;
     let since = since.map(|time| time.as_second().max(0).to_string());
     let (names, positions) = (BTreeMap::new(), LogPositions::default());
     let has_colour = std::io::stdout().is_terminal();

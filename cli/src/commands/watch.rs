@@ -57,7 +57,8 @@ pub async fn repeat(
 ) -> anyhow::Result<ExitCode> {
     let _screen = AlternateScreen::enter();
     let runs = async {
-        command().await?;
+        // A problem is what one watches for, so its exit code ends nothing.
+        let _ = command().await?;
         let mut backoff = BACKOFF;
         loop {
             tokio::time::sleep(INTERVAL).await;

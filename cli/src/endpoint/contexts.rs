@@ -71,8 +71,7 @@ impl KnownCluster {
     fn load(file: PathBuf, host: &str) -> anyhow::Result<KnownCluster> {
         let saved = read::<KnownCluster>(&file)?.filter(|it| it.host == host).unwrap_or_default();
         // A socket stands for its host, whichever cluster that is in.
-        let file =
-            Some(file).filter(|_| !host.starts_with("unix://") || !saved.managers.is_empty());
+        let file = (!host.starts_with("unix://") || !saved.managers.is_empty()).then_some(file);
         Ok(KnownCluster { host: host.to_owned(), file, ..saved })
     }
 

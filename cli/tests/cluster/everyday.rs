@@ -61,7 +61,7 @@ async fn lists_events_and_top_follow_a_service_that_is_scaled() {
     events.expect("web created").await;
     // `top` prints only changes, so one shows that it is connected.
     let changes = async {
-        for number in 0.. {
+        for number in 0..u32::MAX {
             world
                 .ok(&format!("service create -d --replicas 0 --name idle{number} demo/web:1"))
                 .await;

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
+use saphyr_parser::{Event, Parser, StrInput};
 
 use super::build::{Builder, MAX_DEPTH};
 use super::repair::RepairedText;
@@ -135,11 +135,8 @@ fn attempt(
             info: error.info().to_owned(),
         })?;
         let (start, end) = (byte(marks.start.index()), byte(marks.end.index()));
-        // To the parser the blanks and the comment behind a token belong to it.
+        // To the parser the blanks and the comment behind a bracket belong to it.
         let trimmed = match event {
-            Event::Scalar(_, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted, ..) => {
-                quoted_end(text, start)
-            }
             Event::SequenceStart(..) | Event::MappingStart(..) if end > start => {
                 bracket_end(text, start)
             }
@@ -193,22 +190,6 @@ fn behind_properties(text: &str, start: usize) -> Option<usize> {
 fn bracket_end(text: &str, start: usize) -> Option<usize> {
     let at = behind_properties(text, start)?;
     text[at..].starts_with(['[', '{']).then_some(at + 1)
-}
-
-/// The end of the quoted text.
-fn quoted_end(text: &str, start: usize) -> Option<usize> {
-    let start = behind_properties(text, start)?;
-    let bytes = &text.as_bytes()[start..];
-    let quote = *bytes.first().filter(|b| matches!(b, b'"' | b'\''))?;
-    let mut at = 1;
-    loop {
-        match *bytes.get(at)? {
-            b'\\' if quote == b'"' => at += 2,
-            b'\'' if quote == b'\'' && bytes.get(at + 1) == Some(&quote) => at += 2,
-            byte if byte == quote => return Some(start + at + 1),
-            _ => at += 1,
-        }
-    }
 }
 
 #[cfg(test)]

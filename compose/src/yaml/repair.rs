@@ -1,9 +1,8 @@
 //! Repairs input that other YAML parsers accept but the underlying parser rejects.
 //!
 //! libyaml, and with it the docker CLI, lets quoted strings and `[…]`, `{…}` continue at any
-//! indent, a tab follow a colon and `#` follow a quote directly. None of these changes what the
-//! text means, so spaces are inserted and the text is read again. Offsets are mapped back to the
-//! original.
+//! indent, and `#` follow a quote directly. Neither changes what the text means, so spaces are
+//! inserted and the text is read again. Offsets are mapped back to the original.
 
 use crate::source::to_u32;
 
@@ -37,7 +36,6 @@ impl RepairedText {
     /// Tries to repair the parser error at byte `at`. Returns false if it cannot.
     pub(super) fn repair(&mut self, complaint: &str, at: usize) -> bool {
         match complaint {
-            "':' must be followed by a valid YAML whitespace" => self.tab_after_colon(at),
             "comments must be separated from other tokens by whitespace" => {
                 self.insert(&[at], 1);
                 true
@@ -61,18 +59,6 @@ impl RepairedText {
             }
         };
         to_u32(at - shift)
-    }
-
-    /// `key:<tab>value`
-    fn tab_after_colon(&mut self, at: usize) -> bool {
-        let before = &self.text[..at];
-        let blanks = before.len() - before.trim_end_matches([' ', '\t']).len();
-        let start = at - blanks;
-        if blanks == 0 || !before[start..].contains('\t') {
-            return false;
-        }
-        self.text.replace_range(start..at, &" ".repeat(blanks));
-        true
     }
 
     /// Indents the continuation lines of the quoted string at or around `at`.

@@ -8,7 +8,7 @@ use croner::{
 };
 use derive_more::Display;
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use jiff::{SignedDuration, Zoned};
+use jiff::{SignedDuration, ZonedDateTime};
 
 use crate::{Millis, Timestamp, duration};
 
@@ -100,7 +100,7 @@ impl Timetable {
 
     fn local(&self, time: Timestamp) -> Option<LocalTime> {
         let time = jiff::Timestamp::from_second(i64::try_from(time.0 / 1_000).ok()?).ok()?;
-        Some(LocalTime(time.to_zoned(self.zone.clone())))
+        Some(LocalTime(time.to_zoned_datetime(self.zone.clone())))
     }
 }
 
@@ -136,7 +136,7 @@ impl Rule {
 
 /// Connects croner to our version of jiff; its own feature would add a second one.
 #[derive(Clone)]
-struct LocalTime(Zoned);
+struct LocalTime(ZonedDateTime);
 
 impl CronDateTime for LocalTime {
     fn to_civil(&self) -> CivilDateTime {
@@ -161,7 +161,9 @@ impl CronDateTime for LocalTime {
             let time = jiff::civil::DateTime::new(year, month, day, hour, minute, second, 0)?;
             let zone = self.0.time_zone();
             let at = |offset: jiff::tz::Offset| {
-                offset.to_timestamp(time).map(|time| LocalTime(time.to_zoned(zone.clone())))
+                offset
+                    .to_timestamp(time)
+                    .map(|time| LocalTime(time.to_zoned_datetime(zone.clone())))
             };
             Ok(match zone.to_ambiguous_timestamp(time).offset() {
                 AmbiguousOffset::Unambiguous { offset } => Resolution::Single(at(offset)?),

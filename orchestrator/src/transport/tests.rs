@@ -118,7 +118,10 @@ async fn raw(
     let mut roots = RootCertStore::empty();
     let der = CertificateDer::from_pem_slice(root.roots_pem().as_bytes()).expect("a certificate");
     roots.add(der).expect("a root");
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let builder = ClientConfig::builder_with_provider(transport::tls::provider())
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_root_certificates(roots);
     let mut config = match certificate {
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {

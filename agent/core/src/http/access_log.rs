@@ -75,11 +75,17 @@ fn size(entry: &AccessLogEntry) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::RangeInclusive;
+
     use super::*;
 
     fn positions(log: &AccessLog, after: Option<u64>) -> (Vec<u64>, u64) {
-        let query =
-            AccessLogQuery { after, limit: 2, statuses: vec![500..=599], ..Default::default() };
+        let query = AccessLogQuery {
+            after,
+            limit: 2,
+            statuses: vec![RangeInclusive::new(500, 599)],
+            ..Default::default()
+        };
         let found = log.search(&query);
         (found.entries.iter().map(|(position, _)| *position).collect(), found.end)
     }

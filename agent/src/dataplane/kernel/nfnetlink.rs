@@ -73,7 +73,7 @@ pub fn dump<T>(
 pub fn request(socket: &Socket, request: &[u8]) -> io::Result<()> {
     socket.send(request, 0)?;
     let mut reply = [0; MAX_ERROR];
-    match socket.recv(&mut &mut reply[..], nix::libc::MSG_DONTWAIT) {
+    match socket.recv(&mut reply, nix::libc::MSG_DONTWAIT) {
         Ok(_) => Err(Messages(&reply)
             .next()
             .map_or(io::ErrorKind::InvalidData.into(), |(_, body)| error_of(body))),

@@ -3,8 +3,8 @@
 use std::io;
 
 use nix::libc;
+use nix::libc::NETLINK_NETFILTER;
 use nix::sys::socket::{setsockopt, sockopt};
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, TokioSocket};
 
 use super::nfnetlink::{self, MESSAGE_ERROR, Messages, REQUEST, attribute, error_of, find};
@@ -70,14 +70,14 @@ impl PacketQueues {
     /// # Errors
     /// The socket cannot be opened.
     pub fn open() -> io::Result<PacketQueues> {
-        let mut socket = TokioSocket::new(NETLINK_NETFILTER)?;
-        let inner = socket.socket_mut();
+        let socket = TokioSocket::new(NETLINK_NETFILTER)?;
+        let inner = socket.socket_ref();
         inner.bind_auto()?;
         inner.set_no_enobufs(true)?;
         // A user namespace may not exceed the host's limit.
         setsockopt(inner, sockopt::RcvBufForce, &SOCKET_BUFFER)
             .or_else(|_| setsockopt(inner, sockopt::RcvBuf, &SOCKET_BUFFER))?;
-        Ok(PacketQueues { socket, buffer: Vec::with_capacity(MAX_MESSAGE) })
+        Ok(PacketQueues { socket, buffer: vec![0; MAX_MESSAGE] })
     }
 
     /// Becomes the consumer of a queue. A rejection shows as an error of [`Self::receive`].
@@ -119,9 +119,8 @@ impl PacketQueues {
     /// The kernel has rejected a request: it has no such queues, or another program consumes them.
     pub async fn receive(&mut self) -> io::Result<Packet> {
         loop {
-            self.buffer.clear();
-            self.socket.recv(&mut self.buffer).await?;
-            if let Some(packet) = read(&self.buffer)? {
+            let length = self.socket.recv(&mut self.buffer).await?;
+            if let Some(packet) = read(&self.buffer[..length])? {
                 return Ok(packet);
             }
         }
@@ -133,12 +132,11 @@ impl PacketQueues {
     /// See [`Self::receive`].
     pub fn try_receive(&mut self) -> io::Result<Option<Packet>> {
         loop {
-            self.buffer.clear();
-            match self.socket.socket_ref().recv(&mut self.buffer, 0) {
+            let length = match self.socket.socket_ref().recv(&mut self.buffer, 0) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
                 outcome => outcome?,
             };
-            if let Some(packet) = read(&self.buffer)? {
+            if let Some(packet) = read(&self.buffer[..length])? {
                 return Ok(Some(packet));
             }
         }

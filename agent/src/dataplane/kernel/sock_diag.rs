@@ -3,8 +3,8 @@
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use nix::libc::NETLINK_SOCK_DIAG;
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_SOCK_DIAG;
 
 use super::conntrack::Conntrack;
 use super::nfnetlink::{self, AF_INET, DUMP, REQUEST};

@@ -7,9 +7,9 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use nix::libc;
+use nix::libc::NETLINK_NETFILTER;
 use nix::sys::socket::{setsockopt, sockopt};
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::nfnetlink::{
     self, APPEND, CREATE, MESSAGE_ERROR, Messages, REQUEST, attribute, error_of, find, nested,
@@ -134,7 +134,7 @@ pub enum Statement<'a> {
 /// The socket cannot be opened.
 pub fn open_socket() -> io::Result<Socket> {
     let socket = Socket::new(NETLINK_NETFILTER)?;
-    socket.set_non_blocking(true)?;
+    socket.set_nonblocking(true)?;
     // A user namespace may not exceed the host's limit.
     setsockopt(&socket, sockopt::SndBufForce, &MAX_TRANSACTION)
         .or_else(|_| setsockopt(&socket, sockopt::SndBuf, &MAX_TRANSACTION))?;

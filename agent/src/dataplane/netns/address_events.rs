@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use nix::libc;
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use nix::libc::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -58,7 +58,7 @@ impl AddressEvents {
 
 fn open(runtime: &Handle) -> io::Result<TokioSocket> {
     let _entered = runtime.enter();
-    let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
-    socket.socket_mut().bind(&SocketAddr::new(0, libc::RTMGRP_IPV4_IFADDR.unsigned_abs()))?;
+    let socket = TokioSocket::new(NETLINK_ROUTE)?;
+    socket.socket_ref().bind(&SocketAddr::new(0, libc::RTMGRP_IPV4_IFADDR.unsigned_abs()))?;
     Ok(socket)
 }

@@ -91,8 +91,11 @@ pub async fn run(client: &Client, args: &AuditArgs) -> anyhow::Result<()> {
 }
 
 fn path(args: &AuditArgs) -> anyhow::Result<String> {
-    let (since, until) =
-        time_flag::range(args.since.as_deref(), args.until.as_deref(), &jiff::Zoned::now())?;
+    let (since, until) = time_flag::range(
+        args.since.as_deref(),
+        args.until.as_deref(),
+        &jiff::ZonedDateTime::now(),
+    )?;
     let [user, stack, outcome] =
         [&args.user, &args.stack, &args.outcome].map(|it| encoded(&it.join(",")));
     let [since, until] =
@@ -107,7 +110,7 @@ fn render(records: &[AuditRecord], format: &Format, has_heading: bool) -> anyhow
     let mut table = Table::new(&["TIME", "USER", "FROM", "ACTION", "OBJECT", "OUTCOME", "DETAIL"]);
     for it in records {
         let time = jiff::Timestamp::from_millisecond(it.time.0.0.cast_signed())?
-            .to_zoned(jiff::tz::TimeZone::system());
+            .to_zoned_datetime(jiff::tz::TimeZone::system());
         let (time, outcome) = (time.strftime("%F %T").to_string(), it.outcome.to_string());
         let cells = [&time, &it.user, &it.source, &it.action, &it.object, &outcome]
             .map(|it| if it.is_empty() { "-" } else { it });

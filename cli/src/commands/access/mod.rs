@@ -32,7 +32,7 @@ impl BindingArgs {
 
 /// Seconds, from `90d`, `12h`, `1y` and the like.
 fn lifetime(text: &str) -> Result<u32, String> {
-    let now = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC);
+    let now = jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC);
     let duration = text.parse::<jiff::Span>().and_then(|span| span.to_duration(&now));
     let seconds = duration.ok().and_then(|it| u32::try_from(it.as_secs()).ok());
     seconds

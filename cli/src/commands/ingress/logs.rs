@@ -131,7 +131,7 @@ fn line(entry: &AccessLogEntry, format: LogFormat) -> anyhow::Result<String> {
     }
     let AccessLogEntry { node, client, status, method, path, bytes, duration_ms, .. } = entry;
     let time = jiff::Timestamp::from_millisecond(entry.time.0.0.try_into()?)?;
-    let time = time.to_zoned(jiff::tz::TimeZone::system()).strftime("%b %d %H:%M:%S");
+    let time = time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%b %d %H:%M:%S");
     let scheme = if entry.tls { "https" } else { "http" };
     let [host, service, id] = [&entry.host, &entry.service, &entry.request_id]
         .map(|text| if text.is_empty() { "-" } else { text.as_str() });

@@ -113,7 +113,7 @@ async fn current_name(client: &Client, given: &str) -> anyhow::Result<Option<Str
 
 /// With the parameters that all pages share.
 fn path(args: &LogsArgs, name: &str) -> anyhow::Result<String> {
-    let (search, now) = (&args.search, jiff::Zoned::now());
+    let (search, now) = (&args.search, jiff::ZonedDateTime::now());
     let (since, until) =
         crate::time_flag::range(args.since.as_deref(), args.until.as_deref(), &now)?;
     let text = |time: jiff::Timestamp| time.max(jiff::Timestamp::constant(1, 0)).to_string();

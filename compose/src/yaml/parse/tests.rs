@@ -132,14 +132,13 @@ fn lenient_yaml_parses_with_original_positions() {
 fn reparsing_for_repairs_is_bounded() {
     let many = |line: &str| line.repeat(1_000_000 / line.len());
     for text in [
-        many("a:\t1\n"),
         many("- \"x\"#c\n"),
         format!("a:\n  b: 'x\n{}'\n", many("y\n")),
         format!("a:\n  b: [\n{}]\n", many("1,\n")),
         format!("a:\n  b:\n    c: {}", many("'x\ny' ")),
         many("a: 'x\n"),
         format!("a: {}", many("[")),
-        format!("{}:\t1\n{}", "x".repeat(400_000), many("b:\t1\n")),
+        format!("- {}\n{}", "x".repeat(400_000), many("- 'b'#c\n")),
     ] {
         let mut problems = Vec::new();
         let (reading, again) = read_counting(&text, SourceId(0), &mut problems);

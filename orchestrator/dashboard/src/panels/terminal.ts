@@ -30,7 +30,7 @@ export function openShell(element: HTMLElement, url: URL, on: { opened: () => vo
   url.searchParams.set("rows", String(terminal.rows));
   const socket = new WebSocket(url, subprotocols());
   socket.binaryType = "arraybuffer";
-  const send = (data: string | Uint8Array) => socket.readyState === WebSocket.OPEN && socket.send(data);
+  const send = (data: string | Uint8Array<ArrayBuffer>) => socket.readyState === WebSocket.OPEN && socket.send(data);
   const sendSize = () => send(JSON.stringify({ Cols: terminal.cols, Rows: terminal.rows }));
   terminal.onData((text) => send(new TextEncoder().encode(text)));
   terminal.onBinary((text) => send(Uint8Array.from(text, (char) => char.charCodeAt(0))));

@@ -67,7 +67,7 @@ pub(super) fn open_wal(file: &Path) -> io::Result<FileBackend> {
         .truncate(false)
         .open(file.with_extension("wal"))?;
     sync_parent(file)?;
-    FileBackend::new(wal).map_err(io::Error::other)
+    Ok(FileBackend::new(wal))
 }
 
 fn sync_parent(file: &Path) -> io::Result<()> {
@@ -96,7 +96,7 @@ impl Store {
 fn copy(read: &ReadTransaction, file: File) -> Result<(), redb::Error> {
     let to = Database::builder()
         .set_cache_size(PAGE_CACHE)
-        .create_with_backend(FileBackend::new(file)?)?;
+        .create_with_backend(FileBackend::new(file))?;
     let write = to.begin_write()?;
     copy_table(read, &write, LOG)?;
     copy_table(read, &write, META)?;

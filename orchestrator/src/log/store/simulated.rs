@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
+use redb::BackendError;
 use redb::{Database, StorageBackend};
 
 use super::super::seal::Seal;
@@ -207,24 +208,24 @@ fn power_is_gone() -> io::Error {
 }
 
 impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.reach()?.now[self.file].len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let disk = self.reach()?;
         let at = usize::try_from(offset).map_err(io::Error::other)?;
         let bytes = disk.now[self.file].get(at..at + out.len());
-        out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let length = usize::try_from(len).map_err(io::Error::other)?;
-        self.change(Write::Length(length))
+        Ok(self.change(Write::Length(length))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut disk = self.reach_to_change()?;
         let Platter { synced, unsynced, .. } = &mut *disk;
         for (file, write) in unsynced.extract_if(.., |(file, _)| *file == self.file) {
@@ -233,9 +234,9 @@ impl StorageBackend for Backend {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let at = usize::try_from(offset).map_err(io::Error::other)?;
-        self.change(Write::Bytes(at, data.to_vec()))
+        Ok(self.change(Write::Bytes(at, data.to_vec()))?)
     }
 }
 

@@ -100,7 +100,7 @@ impl Wal {
                 self.file.write(offset, &[0; PAGE])?;
             }
         }
-        self.file.sync_data()
+        Ok(self.file.sync_data()?)
     }
 
     /// Whether the database depends on it.

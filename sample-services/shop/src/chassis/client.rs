@@ -16,6 +16,8 @@ pub fn new(timeout: Duration) -> Result<reqwest::Client> {
 }
 
 pub fn builder(timeout: Duration) -> reqwest::ClientBuilder {
+    // reqwest takes the default of the process. This fails if it is installed already.
+    let _ = Arc::unwrap_or_clone(transport::tls::provider()).install_default();
     reqwest::Client::builder()
         .dns_resolver(Arc::new(Resolver))
         .no_proxy()

@@ -11,8 +11,8 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use agent_core::net::vip::{Forget, Removed};
+use nix::libc::NETLINK_NETFILTER;
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 pub use self::nat::Translation;
 use super::nfnetlink::{
@@ -67,7 +67,7 @@ impl Conntrack {
     /// # Errors
     /// The socket cannot be opened.
     pub fn open() -> io::Result<Conntrack> {
-        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        let socket = Socket::new(NETLINK_NETFILTER)?;
         socket.bind_auto()?;
         Ok(Conntrack(socket))
     }

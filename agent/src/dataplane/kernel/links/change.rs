@@ -5,23 +5,21 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use agent_core::net::overlay::{KernelChange, Mac, OverlayRoute, Table, mac_of};
 use futures_util::{FutureExt, StreamExt, stream};
-use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
-    NetlinkPayload,
-};
-use rtnetlink::packet_route::address::{AddressAttribute, AddressFlags};
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLM_F_REPLACE, NLM_F_REQUEST};
+use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_route::address::AddressFlags;
 use rtnetlink::packet_route::neighbour::{
     NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
 use rtnetlink::packet_route::route::{RouteProtocol, RouteScope, RouteType};
-use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::{
-    LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVxlan, RouteMessageBuilder,
+    AddressMessageBuilder, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVxlan,
+    RouteMessageBuilder,
 };
 
 use super::observe::read_link;
 use super::{
-    Ack, EXISTS, GONE, KernelError, Links, NO_MAC, NUD_NOARP, collect, done, forgiving, link_index,
+    Ack, EXISTS, GONE, KernelError, Links, NO_MAC, collect, done, forgiving, link_index,
     table_number,
 };
 use crate::dataplane::kernel::sysctl;
@@ -30,8 +28,6 @@ use crate::dataplane::kernel::sysctl;
 const MAX_CONCURRENT: usize = 64;
 /// Routers that a tunnel packet may pass.
 const TUNNEL_TTL: u8 = 64;
-/// A state of a neighbour, as a bit (`linux/neighbour.h`).
-const NUD_REACHABLE: u16 = 0x02;
 
 /// Those of the links, by name.
 type Indexes = BTreeMap<String, u32>;
@@ -42,7 +38,7 @@ impl Links {
     /// # Errors
     /// The first that failed. The others of its kind are done, later ones are not.
     pub async fn perform(&self, steps: &[KernelChange]) -> Result<(), KernelError> {
-        let links = collect("reading links", self.handle.link().get().execute()).await?;
+        let links = collect("reading links", || self.handle.link().dump().execute()).await?;
         let mut indexes: Indexes =
             links.iter().map(read_link).map(|(name, link)| (name, link.index)).collect();
         for chunk in steps.chunk_by(|a, b| a.is_entry() && b.is_entry()) {
@@ -71,7 +67,7 @@ impl Links {
         let add =
             |entry, flags| self.add_entry(entry, flags).map(|ack| forgiving(what, ack, &[EXISTS]));
         let delete = |entry| {
-            self.handle.neighbours().del(entry).execute().map(|ack| forgiving(what, ack, &GONE))
+            self.handle.neighbour().del(entry).execute().map(|ack| forgiving(what, ack, &GONE))
         };
         match step {
             KernelChange::AddBridge { bridge, mac, mtu } => {
@@ -81,19 +77,19 @@ impl Links {
                 Ok(())
             }
             KernelChange::SetBridge { bridge, mac, mtu } => {
-                let link = LinkUnspec::new_with_index(index(bridge)?);
+                let link = LinkUnspec::new_with_ifindex(index(bridge)?);
                 let message = link.mtu(*mtu).address(mac.to_vec()).up().build();
                 done(what, self.handle.link().set(message).execute().await)?;
                 sysctl::prepare_bridge(bridge);
                 Ok(())
             }
             KernelChange::AddAddress { bridge, address, prefix } => {
-                let mut request =
-                    self.handle.address().add(index(bridge)?, IpAddr::V4(*address), *prefix);
-                // Otherwise the kernel adds the entire subnet to the host's routes.
-                let flags = AddressAttribute::Flags(AddressFlags::Noprefixroute);
-                request.message_mut().attributes.push(flags);
-                done(what, request.replace().execute().await)
+                let message = AddressMessageBuilder::<Ipv4Addr>::new()
+                    .ifindex(index(bridge)?)
+                    .address(*address, *prefix)
+                    // Otherwise the kernel adds the entire subnet to the host's routes.
+                    .flags(AddressFlags::NoPrefixRoute);
+                done(what, self.handle.address().replace(message.build()).execute().await)
             }
             KernelChange::AddVxlan { vxlan, vni, local, port, mtu, learning } => {
                 let link = LinkVxlan::new(vxlan, *vni).port(*port).learning(*learning);
@@ -110,7 +106,7 @@ impl Links {
             }
             KernelChange::Enslave { vxlan, bridge, mtu, learning } => {
                 let port = index(vxlan)?;
-                let link = LinkUnspec::new_with_index(port).mtu(*mtu).controller(index(bridge)?);
+                let link = LinkUnspec::new_with_ifindex(port).mtu(*mtu).controller(index(bridge)?);
                 done(what, self.handle.link().set(link.up().build()).execute().await)?;
                 // Settings of a port are part of `RTM_NEWLINK` only.
                 let settings = LinkBridgePort::new(port).learning(*learning).neigh_suppress(true);
@@ -118,7 +114,7 @@ impl Links {
             }
             KernelChange::DeleteLink { name } => {
                 let Some(index) = indexes.get(name) else { return Ok(()) };
-                forgiving(what, self.handle.link().del(*index).execute().await, &GONE)
+                forgiving(what, self.handle.link().del_ifindex(*index).execute().await, &GONE)
             }
             KernelChange::AddRoute { bridge, route, source } => {
                 let to_this_host = route.to.prefix == 32 && route.to.address == *source;
@@ -139,7 +135,7 @@ impl Links {
                 // Regardless of its creator: the kernel, an engine or an earlier build.
                 let message = route_over(index(bridge)?, *route)
                     .kind(RouteType::Unspec)
-                    .scope(RouteScope::NoWhere)
+                    .scope(RouteScope::Nowhere)
                     .protocol(RouteProtocol::Unspec)
                     .build();
                 forgiving(what, self.handle.route().del(message).execute().await, &GONE)
@@ -169,21 +165,13 @@ impl Links {
     }
 
     async fn add_entry(&self, entry: NeighbourMessage, flags: u16) -> Ack {
-        let mut request = NetlinkMessage::from(RouteNetlinkMessage::NewNeighbour(entry));
-        request.header.flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | flags;
-        let mut handle = self.handle.clone();
-        let mut answers = handle.request(request)?;
-        while let Some(answer) = answers.next().await {
-            if let NetlinkPayload::Error(error) = answer.payload {
-                return Err(rtnetlink::Error::NetlinkError(error));
-            }
-        }
-        Ok(())
+        let flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | flags;
+        self.handle.neighbour().add(entry).set_flags(flags).execute().await
     }
 }
 
 fn route_over(bridge: u32, route: OverlayRoute) -> RouteMessageBuilder<Ipv4Addr> {
-    RouteMessageBuilder::<Ipv4Addr>::new()
+    RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(route.to.address, route.to.prefix)
         .output_interface(bridge)
         .table_id(table_number(route.table))
@@ -194,7 +182,7 @@ fn tunnel_entry(index: u32, mac: Mac, node: IpAddr) -> NeighbourMessage {
     let state = if mac == NO_MAC {
         NeighbourState::Permanent
     } else {
-        NeighbourState::Other(NUD_NOARP | NUD_REACHABLE)
+        NeighbourState::NoArp | NeighbourState::Reachable
     };
     let mut entry = entry_of(AddressFamily::Bridge, index, mac, state);
     entry.header.flags = NeighbourFlags::Own;
@@ -203,7 +191,7 @@ fn tunnel_entry(index: u32, mac: Mac, node: IpAddr) -> NeighbourMessage {
 }
 
 fn forward_entry(index: u32, mac: Mac) -> NeighbourMessage {
-    let mut entry = entry_of(AddressFamily::Bridge, index, mac, NeighbourState::Noarp);
+    let mut entry = entry_of(AddressFamily::Bridge, index, mac, NeighbourState::NoArp);
     entry.header.flags = NeighbourFlags::Controller;
     entry
 }

@@ -11,9 +11,7 @@ use rtnetlink::packet_route::route::{
 };
 use rtnetlink::{LinkUnspec, LinkWireguard, RouteMessageBuilder};
 
-use super::{
-    EXISTS, GONE, KernelError, LOCAL_TABLE, LOOPBACK, Links, collect, done, forgiving, link_index,
-};
+use super::{EXISTS, GONE, KernelError, LOCAL_TABLE, LOOPBACK, Links, done, forgiving, link_index};
 use crate::dataplane::kernel::sysctl;
 
 /// Packets that wait for a userspace device. The default of 500 overflows within a time slice.
@@ -41,11 +39,11 @@ impl Links {
     ) -> Result<u32, KernelError> {
         let (what, index) = (|| format!("setting up {name}"), link_index(name)?);
         sysctl::prepare_mesh_device(name);
-        let mut link = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
+        let mut link = LinkUnspec::new_with_ifindex(index).mtu(mtu).up().build();
         link.attributes.push(LinkAttribute::TxQueueLen(QUEUE_LENGTH));
         done(what, self.handle.link().set(link).execute().await)?;
         if let Some(address) = address {
-            let added = self.handle.address().add(index, address.into(), 32).execute().await;
+            let added = self.handle.address().add_ip(index, address.into(), 32).execute().await;
             forgiving(what, added, &[EXISTS])?;
         }
         Ok(index)
@@ -55,7 +53,7 @@ impl Links {
     /// The link exists and cannot be deleted.
     pub async fn delete_mesh_link(&self, name: &str) -> Result<(), KernelError> {
         let Ok(index) = link_index(name) else { return Ok(()) };
-        let deleted = self.handle.link().del(index).execute().await;
+        let deleted = self.handle.link().del_ifindex(index).execute().await;
         forgiving(|| format!("deleting {name}"), deleted, &GONE)
     }
 
@@ -86,7 +84,7 @@ impl Links {
                 message
             }
         };
-        let added = self.handle.route().add(message).replace().execute().await;
+        let added = self.handle.route().replace(message).execute().await;
         done(|| format!("the route to {to}"), added)
     }
 
@@ -98,8 +96,7 @@ impl Links {
         &self,
         keep: impl Fn(Subnet, RouteType) -> bool,
     ) -> Result<(), KernelError> {
-        let all = self.handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
-        for message in collect("reading routes", all).await? {
+        for message in self.routes().await? {
             if let Some(to) = own_destination(&message).filter(|to| !keep(*to, message.header.kind))
             {
                 let deleted = self.handle.route().del(message).execute().await;
@@ -112,7 +109,7 @@ impl Links {
 
 /// systemd-networkd deletes all routes that it does not know, except the kernel's.
 fn route_to(to: Subnet) -> RouteMessageBuilder<Ipv4Addr> {
-    let route = RouteMessageBuilder::<Ipv4Addr>::new().protocol(RouteProtocol::Kernel);
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static().protocol(RouteProtocol::Kernel);
     route.destination_prefix(to.address, to.prefix)
 }
 

@@ -1,6 +1,7 @@
 //! Reads and changes bridges, tunnels, routes and forwarding entries through rtnetlink.
 
 mod change;
+mod dump;
 mod mesh;
 mod observe;
 mod policy;
@@ -8,12 +9,13 @@ mod policy;
 use std::net::IpAddr;
 
 use agent_core::net::overlay::{Mac, Table, Underlay};
-use futures_util::TryStreamExt;
 use nix::net::if_::if_nametoindex;
 use rtnetlink::Handle;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::AddressAttribute;
-use rtnetlink::packet_route::route::RouteHeader;
+use rtnetlink::packet_route::route::{RouteHeader, RouteMessage};
 
+use self::dump::collect;
 pub use self::observe::read_link;
 pub use self::policy::{TRANSPARENT_TABLE, is_own_rule};
 use super::KernelError;
@@ -25,9 +27,6 @@ pub const OVERLAY_TABLE: u32 = 4243;
 /// The interface index of the loopback link.
 const LOOPBACK: u32 = 1;
 const NO_MAC: Mac = [0; 6];
-/// States of a neighbour, as bits (`linux/neighbour.h`).
-const NUD_NOARP: u16 = 0x40;
-const NUD_PERMANENT: u16 = 0x80;
 /// The kernel's error codes for "already exists" and "no such …".
 const EXISTS: i32 = -17;
 const GONE: [i32; 3] = [-2, -3, -19];
@@ -54,16 +53,23 @@ impl Links {
     /// # Errors
     /// When no link has it.
     pub async fn underlay(&self, local: IpAddr, port: u16) -> Result<Underlay, KernelError> {
-        let addresses = collect("reading addresses", self.handle.address().get().execute()).await?;
+        let addresses =
+            collect("reading addresses", || self.handle.address().dump().execute()).await?;
         let forms = [AddressAttribute::Local(local), AddressAttribute::Address(local)];
         let owner = addresses.iter().rfind(|it| it.attributes.iter().any(|a| forms.contains(a)));
         let why = format!("no link of this host has the address {local}");
         let missing = || KernelError::refused("looking for the underlay", &why);
         let owner = owner.ok_or_else(missing)?.header.index;
-        let links = self.handle.link().get().match_index(owner).execute();
+        let links = || self.handle.link().dump().match_ifindex(owner).execute();
         let messages = collect("reading links", links).await?;
         let (_, link) = read_link(messages.first().ok_or_else(missing)?);
         Ok(Underlay { local, mtu: link.mtu, port })
+    }
+
+    /// The IPv4 routes of all tables.
+    async fn routes(&self) -> Result<Vec<RouteMessage>, KernelError> {
+        let dump = || self.handle.route().dump().match_family(AddressFamily::Inet).execute();
+        collect("reading routes", dump).await
     }
 }
 
@@ -79,13 +85,6 @@ fn table_number(table: Table) -> u32 {
     }
 }
 
-async fn collect<T>(
-    what: &str,
-    stream: impl futures_util::Stream<Item = Result<T, rtnetlink::Error>>,
-) -> Result<Vec<T>, KernelError> {
-    stream.try_collect().await.map_err(|error| KernelError::refused(what, error))
-}
-
 /// The kernel's answer to a change.
 type Ack = Result<(), rtnetlink::Error>;
 
@@ -96,7 +95,7 @@ fn done(what: impl Fn() -> String, outcome: Ack) -> Result<(), KernelError> {
 /// Like [`done`], but these refusals mean that nothing was left to do.
 fn forgiving(what: impl Fn() -> String, outcome: Ack, allowed: &[i32]) -> Result<(), KernelError> {
     match outcome {
-        Err(rtnetlink::Error::NetlinkError(error)) if allowed.contains(&error.raw_code()) => Ok(()),
+        Err(rtnetlink::Error::NetlinkError(error)) if allowed.contains(&error.code) => Ok(()),
         other => done(what, other),
     }
 }

@@ -1,14 +1,13 @@
 //! Reads the state of our networks from the kernel.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use agent_core::net::overlay::{
     BRIDGE_PREFIX, LinkKind, Mac, ObservedLink, ObservedNetwork, ObservedNetworks, OverlayRoute,
     Table, VXLAN_PREFIX,
 };
 use model::object::Subnet;
-use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::link::{
@@ -19,7 +18,7 @@ use rtnetlink::packet_route::neighbour::{
 };
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
 
-use super::{KernelError, Links, NO_MAC, NUD_NOARP, NUD_PERMANENT, collect, table_number};
+use super::{KernelError, Links, NO_MAC, collect, table_number};
 
 impl Links {
     /// The kernel state of our networks.
@@ -29,7 +28,7 @@ impl Links {
     pub async fn read(&self) -> Result<ObservedNetworks, KernelError> {
         let mut kernel = ObservedNetworks::new();
         let mut foreign_masters = Vec::new();
-        for message in collect("reading links", self.handle.link().get().execute()).await? {
+        for message in collect("reading links", || self.handle.link().dump().execute()).await? {
             let (name, link) = read_link(&message);
             if let Some(id) = our_id(&name, &message, BRIDGE_PREFIX, InfoKind::Bridge) {
                 kernel.entry(id).or_default().bridge = Some(link);
@@ -47,7 +46,9 @@ impl Links {
         for master in foreign_masters {
             bridges.entry(master).and_modify(|found| found.other_ports += 1);
         }
-        for message in collect("reading addresses", self.handle.address().get().execute()).await? {
+        for message in
+            collect("reading addresses", || self.handle.address().dump().execute()).await?
+        {
             let Some(found) = bridges.get_mut(&message.header.index) else { continue };
             for attribute in message.attributes {
                 if let AddressAttribute::Address(IpAddr::V4(address)) = attribute {
@@ -55,15 +56,15 @@ impl Links {
                 }
             }
         }
-        let all = RouteMessageBuilder::<Ipv4Addr>::new().build();
-        for message in collect("reading routes", self.handle.route().get(all).execute()).await? {
+        for message in self.routes().await? {
             if let Some((index, route)) = read_route(&message)
                 && let Some(found) = bridges.get_mut(&index)
             {
                 found.routes.insert(route);
             }
         }
-        let entries = |family| self.handle.neighbours().get().set_address_family(family).execute();
+        let entries =
+            |family| move || self.handle.neighbour().dump().match_family(family).execute();
         for message in collect("reading neighbours", entries(AddressFamily::Inet)).await? {
             if let Some(found) = bridges.get_mut(&message.header.ifindex)
                 && message.header.state == NeighbourState::Permanent
@@ -172,7 +173,7 @@ fn read_entry(message: &NeighbourMessage) -> Option<(Mac, Option<IpAddr>)> {
 /// Entries of the bridge are static (`NUD_NOARP`), entries of the tunnel carry a destination.
 fn read_forward(message: &NeighbourMessage, found: &mut ObservedNetwork) {
     let Some((mac, node)) = read_entry(message) else { return };
-    let fixed = u16::from(message.header.state) & (NUD_NOARP | NUD_PERMANENT) != 0;
+    let fixed = message.header.state.intersects(NeighbourState::NoArp | NeighbourState::Permanent);
     if message.header.flags.contains(NeighbourFlags::Own) {
         if let Some(node) = node.filter(|_| fixed) {
             if mac == NO_MAC {
@@ -181,7 +182,7 @@ fn read_forward(message: &NeighbourMessage, found: &mut ObservedNetwork) {
                 found.tunnel.insert(mac, node);
             }
         }
-    } else if message.header.state == NeighbourState::Noarp {
+    } else if message.header.state == NeighbourState::NoArp {
         found.forward.insert(mac);
     }
 }

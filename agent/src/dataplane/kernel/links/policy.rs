@@ -7,9 +7,10 @@ use std::net::Ipv4Addr;
 use agent_core::net::marks::{
     OLD_OVERLAY_MARK, OLD_TRANSPARENT_MARK, OVERLAY_MARK, TRANSPARENT_MARK,
 };
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::route::{RouteMessage, RouteProtocol, RouteScope, RouteType};
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
-use rtnetlink::{IpVersion, RouteMessageBuilder};
+use rtnetlink::{RouteMessageBuilder, RuleMessageBuilder};
 
 use super::{EXISTS, GONE, KernelError, LOOPBACK, Links, OVERLAY_TABLE, collect, forgiving};
 
@@ -58,20 +59,22 @@ impl Links {
     /// When a rule or the route is refused; containers may not be reached then.
     pub async fn ensure_policy(&self) -> Result<(), KernelError> {
         let what = || "the route for transparent sockets".to_owned();
-        let request = self.handle.route().add(to_this_host()).replace();
+        let request = self.handle.route().replace(to_this_host());
         forgiving(what, request.execute().await, &[EXISTS])?;
         let there = self.rules().await?;
         for rule in RULES {
             if there.iter().any(|it| rule.is(it) && it.attributes.contains(&PROTOCOL)) {
                 continue;
             }
-            let request = self.handle.rule().add().v4().priority(rule.priority);
-            let mut request = request.table_id(rule.table).action(RuleAction::ToTable);
-            request.message_mut().attributes.push(PROTOCOL);
+            let mut message = RuleMessageBuilder::<Ipv4Addr>::new()
+                .priority(rule.priority)
+                .table_id(rule.table)
+                .action(RuleAction::ToTable)
+                .append_attribute(PROTOCOL);
             if let Some(mark) = rule.mark {
-                request = request.fw_mark(mark);
-                request.message_mut().attributes.push(RuleAttribute::FwMask(mark));
+                message = message.fw_mark(mark).fw_mask(mark);
             }
+            let request = self.handle.rule().add(message.build());
             let what = || format!("the routing rule with priority {}", rule.priority);
             forgiving(what, request.execute().await, &[EXISTS])?;
         }
@@ -117,7 +120,10 @@ impl Links {
     }
 
     async fn rules(&self) -> Result<Vec<RuleMessage>, KernelError> {
-        collect("reading rules", self.handle.rule().get(IpVersion::V4).execute()).await
+        collect("reading rules", || {
+            self.handle.rule().dump().match_family(AddressFamily::Inet).execute()
+        })
+        .await
     }
 }
 
@@ -128,7 +134,7 @@ pub fn is_own_rule(message: &RuleMessage) -> bool {
 }
 
 fn to_this_host() -> RouteMessage {
-    RouteMessageBuilder::<Ipv4Addr>::new()
+    RouteMessageBuilder::<Ipv4Addr>::new_static()
         .output_interface(LOOPBACK)
         .table_id(TRANSPARENT_TABLE)
         .protocol(RouteProtocol::Kernel)

@@ -64,8 +64,7 @@ pub fn paths_to_compare(
             age: known.since.map(|since| now.since(since)),
         };
         // Relocated data may have been put on any node.
-        let holders =
-            Some(holders(state, stack, &known.path)).filter(|_| project.relocated.is_empty());
+        let holders = project.relocated.is_empty().then(|| holders(state, stack, &known.path));
         for node in or_all(state, holders.unwrap_or_default()) {
             pairs.entry(node).or_default().push(pair.clone());
         }
