@@ -368,7 +368,7 @@ impl Client {
     ) -> Result<Response<Incoming>, CallError> {
         let mut request = link::request(method, path, self.token());
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let request = request.body(body).map_err(|_| CallError::Address(path.to_owned()))?;
         self.managers.send(request, self.token(), limit).boxed().await

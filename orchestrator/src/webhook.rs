@@ -43,8 +43,9 @@ fn request(
         request = request.header(AUTHORIZATION, format!("Basic {credentials}"));
         url = url.replacen(&format!("{user}@"), "", 1);
     }
-    let request =
-        headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
+    let request = headers
+        .into_iter()
+        .fold(request, |request, (name, value)| request.header(name, value.as_bytes()));
     Ok(request.uri(url).body(full(body.unwrap_or_default()))?)
 }
 

@@ -8,9 +8,10 @@ pub(crate) fn is_forwarding_header(name: &str) -> bool {
     name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip")
 }
 
-/// For text that has been parsed or generated, and so has no control characters.
+/// For text that has been parsed or generated, and so has no control characters. Unlike
+/// `from_str`, it takes the UTF-8 of a user's name or a path.
 pub(crate) fn value(text: &str) -> HeaderValue {
-    HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static(""))
+    HeaderValue::from_bytes(text.as_bytes()).unwrap_or(HeaderValue::from_static(""))
 }
 
 /// An item that is not text comes as an empty one, so that the others keep their places.

@@ -75,7 +75,7 @@ async fn get(
     body: &mut Option<Incoming>,
 ) -> Result<(), ProbeOutcome> {
     let request = Request::get(path)
-        .header(header::HOST, host)
+        .header(header::HOST, host.as_bytes())
         .header(header::USER_AGENT, USER_AGENT)
         .header(header::ACCEPT, "*/*")
         .header(header::CONNECTION, "close")

@@ -321,7 +321,7 @@ fn for_engine(stream_request: &StreamRequest, body: HttpBody) -> Option<Request<
         let name: HeaderName = name.parse().ok()?;
         // Without a length hyper sends it in chunks.
         if name != HOST && name != TRANSFER_ENCODING {
-            headers.append(name, value.parse().ok()?);
+            headers.append(name, HeaderValue::from_bytes(value.as_bytes()).ok()?);
         }
     }
     request.body(body).ok()

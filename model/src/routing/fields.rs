@@ -148,7 +148,10 @@ impl<'a> Fields<'a> {
         self.known.push(key);
         let mut headers = Vec::new();
         for (label, value) in self.take(key) {
-            match (label.get(key.len() + 1..).and_then(header_name), value.parse()) {
+            match (
+                label.get(key.len() + 1..).and_then(header_name),
+                HeaderValue::try_from(value.as_bytes()),
+            ) {
                 (Some(name), Ok(value)) => headers.push((name, value)),
                 (None, _) => {
                     self.error(label, "invalid header name, or one that only the proxy may set")

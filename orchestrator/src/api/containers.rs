@@ -154,7 +154,8 @@ pub(super) async fn forward_to_engine(
     *response.status_mut() = StatusCode::from_u16(stream.head.status)
         .map_err(|_| ApiError::new(StatusCode::BAD_GATEWAY, "the node's engine gave no status"))?;
     for (name, value) in &stream.head.headers {
-        if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), HeaderValue::from_str(value))
+        if let (Ok(name), Ok(value)) =
+            (name.parse::<HeaderName>(), HeaderValue::from_bytes(value.as_bytes()))
             && !HOP_BY_HOP.contains(&name)
         {
             response.headers_mut().append(name, value);

@@ -112,6 +112,16 @@ async fn limits_on_size_and_rate_hold() {
 }
 
 #[tokio::test]
+async fn headers_may_have_letters_beyond_ascii() {
+    Harness::new(&["route.response_headers.X-City=Zürich"], &[1])
+        .expect("GET /", 200, &["x-city: zürich"])
+        .await;
+    Harness::new(&["route.redirect=https://b.org/über/"], &[])
+        .expect("GET /a", 301, &["location: https://b.org/über/a"])
+        .await;
+}
+
+#[tokio::test]
 async fn headers_traces_and_redirects_are_as_configured() {
     let harness = Harness::new(
         &["route.request_headers.X-Env=prod", "route.response_headers.Server=", "route.trace=true"],

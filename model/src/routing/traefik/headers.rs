@@ -53,7 +53,7 @@ pub(super) fn response_headers(fields: &mut Fields<'_>) -> Option<Middleware> {
         ("headers.referrerpolicy", "referrer-policy"),
         ("headers.permissionspolicy", "permissions-policy"),
     ] {
-        set(name, fields.value(key, "a header value", |text| text.parse().ok()));
+        set(name, fields.value(key, "a header value", |text| text.as_bytes().try_into().ok()));
     }
     let subdomains =
         if fields.is_on("headers.stsincludesubdomains") { "; includeSubDomains" } else { "" };
