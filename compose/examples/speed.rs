@@ -27,6 +27,7 @@ fn main() {
         stack: "large".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     };
     let before = most_memory();
     let services = load(&input).unwrap_or_else(|p| panic!("{p}")).stack.specs.services.len();

@@ -159,6 +159,7 @@ mod tests {
             stack: "s".into(),
             profiles: Vec::new(),
             env_files: Vec::new(),
+            outer_env_files: Vec::new(),
         })
         .unwrap_or_else(|problems| panic!("{problems}"))
         .stack

@@ -180,6 +180,14 @@ pub fn variables(
     all
 }
 
+/// Whether Compose would read `.env` in this environment.
+#[must_use]
+pub fn reads_dotenv(environment: &BTreeMap<String, String>) -> bool {
+    let value = |name| environment.get(name).map_or("", String::as_str).to_ascii_lowercase();
+    value("COMPOSE_ENV_FILES").is_empty()
+        && !["1", "t", "true"].contains(&&*value("COMPOSE_DISABLE_ENV_FILE"))
+}
+
 /// The Compose files that `COMPOSE_FILE` names, in the environment or in files of variables.
 #[must_use]
 pub fn compose_files(environment: &BTreeMap<String, String>, files: &[Vec<u8>]) -> Vec<String> {

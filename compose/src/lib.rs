@@ -16,6 +16,7 @@
 //!     stack: "demo".into(),
 //!     profiles: vec![],
 //!     env_files: Vec::new(),
+//!     outer_env_files: Vec::new(),
 //! })
 //! .expect("a stack");
 //! assert_eq!(loaded.stack.specs.services[0].name, "demo_web");

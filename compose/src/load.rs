@@ -24,17 +24,17 @@ use self::record::{KeptMounts, Lookups, Record};
 use crate::canon::Canon;
 use crate::document;
 use crate::env_file::{self, Form};
-use crate::input::{Deployed, FileReader, Input, ReadError};
+use crate::input::{Deployed, FileReader, Input, InputFile, ReadError};
 use crate::interpolate::interpolate;
 use crate::locations::Locations;
-use crate::merge::Merger;
+use crate::merge::{Merger, unmark};
 use crate::path::{KeyPath, absolute, parent};
 use crate::problem::{Problem, Problems, Report, Severity};
 use crate::schema::top::FILE;
 use crate::source::{SourceId, Sources, Span, to_u32};
 use crate::spec;
 use crate::yaml::parse::{self, Reading};
-use crate::yaml::{Map, Mark, Node, Value};
+use crate::yaml::{Map, Node, Value};
 use crate::{Loaded, Normalised, Stack, check};
 
 /// Files that may take part, by `include` and `extends`: enough for anything real.
@@ -194,6 +194,8 @@ struct FileContext {
     lookups: Lookups,
     /// The default of [`PROJECT_NAME`].
     project_name: Option<String>,
+    /// Another file includes or extends it.
+    is_foreign: bool,
 }
 
 impl FileContext {
@@ -218,7 +220,7 @@ struct Loader<'a> {
     variable_bytes: usize,
     /// Files being read, to find cycles: absolute paths.
     open: Vec<String>,
-    /// Trees of files that `extends` has read already.
+    /// Trees of files that `extends` has read already, with the variables of the present project.
     trees: BTreeMap<String, Node>,
     /// The sources of bind mounts that depend on the checkout.
     relative_sources: BTreeSet<Span>,
@@ -240,6 +242,7 @@ impl Loader<'_> {
             deployed: self.deployed.map(|it| it.source.variables.clone()).unwrap_or_default(),
             lookups: Lookups::default(),
             project_name,
+            is_foreign: false,
         };
         let mut file: Option<Node> = None;
         let mut whole = true;
@@ -255,9 +258,9 @@ impl Loader<'_> {
                 (Some(tree), None) => file = Some(tree),
                 (None, _) => whole = false,
             }
+            file.iter_mut().for_each(unmark);
         }
         let mut file = file?;
-        unmark(&mut file);
         let name = self.name(input, &file, purpose);
         let active = profiles::active(input, &place.variables);
         profiles::filter(&mut file, &active, &mut self.problems);
@@ -373,14 +376,6 @@ impl Loader<'_> {
     /// The tree of one file with all that it includes and extends, in its one form.
     fn file(&mut self, name: &str, path: &str, bytes: &[u8], place: &FileContext) -> Option<Node> {
         self.files_read += 1;
-        self.bytes_read = self.bytes_read.saturating_add(bytes.len());
-        if self.files_read > MAX_FILES || self.bytes_read > MAX_BYTES {
-            let span = Span::start_of(SourceId(0));
-            self.problems
-                .error(span, "", "the stack is too large")
-                .allowed(format!("{MAX_FILES} files, {MAX_BYTES} bytes in all"));
-            return None;
-        }
         let mut tree = self.tree(name, bytes, place)?;
         self.open.push(path.to_owned());
         self.form(&mut tree, place);
@@ -392,6 +387,14 @@ impl Loader<'_> {
 
     /// Text, tree and variables.
     fn tree(&mut self, name: &str, bytes: &[u8], place: &FileContext) -> Option<Node> {
+        self.bytes_read = self.bytes_read.saturating_add(bytes.len());
+        if self.files_read > MAX_FILES || self.bytes_read > MAX_BYTES {
+            let span = Span::start_of(SourceId(0));
+            self.problems
+                .error(span, "", "the stack is too large")
+                .allowed(format!("{MAX_FILES} files, {MAX_BYTES} bytes in all"));
+            return None;
+        }
         let text = decode(bytes).map_err(|error| self.undecodable(name, bytes, &error)).ok()?;
         let id = self.sources.add(name, text);
         let text = self.sources.get(id).map_or("", |source| source.text.as_str());
@@ -400,6 +403,10 @@ impl Loader<'_> {
         let Some(mut tree) = tree else {
             if self.problems.len() == before {
                 let span = Span::start_of(id);
+                // An override may be all comments. Empty input is that of a generator that failed.
+                if self.files_read > 1 && name != "stdin" {
+                    return Some(empty_map(span));
+                }
                 self.problems.error(span, "", "the file is empty").allowed("`services:` and more");
             }
             return None;
@@ -459,23 +466,38 @@ impl Loader<'_> {
         let home = place.lookup("HOME");
         self.relative_sources.extend(paths::relative_sources(tree, &self.sources));
         paths::resolve(tree, &place.dir, home.as_deref());
+        if place.is_foreign {
+            paths::resolve_builds(tree, &place.dir, home.as_deref());
+        }
         mounts::settle(tree, self.reader, &mut self.problems);
         self.empty_variables.extend(env::fill_in(tree, &|name| place.lookup(name)));
     }
 
     /// The variables of a project: those of its files, overridden by the caller's.
     fn variables(&mut self, dir: &str, input: &Input<'_>) -> Variables {
-        let mut all = Variables::new();
-        for file in &input.env_files {
-            let known = all.clone().into_iter().chain(input.environment.clone()).collect();
-            all.extend(self.dotenv(&file.name, &file.bytes, &known));
+        let mut all = self.layered(&input.env_files, &input.environment);
+        if !input.env_files.is_empty() {
+            return all;
         }
-        if input.env_files.is_empty()
-            && let Ok(bytes) = self.reader.read(&absolute(dir, ".env"))
-        {
-            all.extend(self.dotenv(".env", &bytes, &input.environment));
+        let reads_dotenv = env_file::reads_dotenv(&input.environment);
+        if (!reads_dotenv || !input.outer_env_files.is_empty()) && self.merger.follows_compose() {
+            all = self.layered(&input.outer_env_files, &all);
+            if !reads_dotenv {
+                return all;
+            }
         }
-        all.extend(input.environment.clone());
+        let bytes = self.reader.read(&absolute(dir, ".env"));
+        let own = bytes.map(|bytes| InputFile { name: ".env".to_owned(), bytes });
+        self.layered(own.ok().as_slice(), &all)
+    }
+
+    /// Each file may use and override the variables of earlier ones. `environment` overrides all.
+    fn layered(&mut self, files: &[InputFile], environment: &Variables) -> Variables {
+        let mut all = environment.clone();
+        for file in files {
+            let read = self.dotenv(&file.name, &file.bytes, &all);
+            all.extend(read.into_iter().filter(|(name, _)| !environment.contains_key(name)));
+        }
         all
     }
 
@@ -510,27 +532,6 @@ impl Loader<'_> {
             self.problems.error(span, path, format!("`{name}` cannot be read: {error}")).help(help);
         });
         read.ok()
-    }
-}
-
-/// Takes off marks that found nothing to reset or override.
-fn unmark(node: &mut Node) {
-    if node.mark == Mark::Reset {
-        node.value = Value::Null;
-    }
-    node.mark = Mark::None;
-    match &mut node.value {
-        Value::List(items) => {
-            items.retain(|n| n.mark != Mark::Reset);
-            items.iter_mut().for_each(unmark);
-        }
-        Value::Map(map) => {
-            if map.values().any(|e| e.node.mark == Mark::Reset) {
-                map.retain(|_, e| e.node.mark != Mark::Reset);
-            }
-            map.values_mut().for_each(|e| unmark(&mut e.node));
-        }
-        _ => {}
     }
 }
 

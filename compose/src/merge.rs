@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::path::absolute;
 use crate::schema::{ANY, Bare, Merge, Short, ValueKind};
 use crate::yaml::{Map, MapEntry, Mark, Node, Value};
 
@@ -40,8 +41,18 @@ impl Merger {
         }
     }
 
+    /// Merges a part of a file into what it extends or includes. Its `!reset` and `!override` stay,
+    /// because they apply to earlier files too.
+    pub fn inherit(&mut self, base: &mut Node, mut over: Node, kind: &'static ValueKind) {
+        unmark(base);
+        let marked = over.clone();
+        over.mark = Mark::None;
+        self.merge(base, over, kind);
+        copy_marks(marked, base);
+    }
+
     /// To be asked only where the rules differ.
-    fn follows_compose(&mut self) -> bool {
+    pub fn follows_compose(&mut self) -> bool {
         self.is_ambiguous = true;
         self.as_compose
     }
@@ -92,7 +103,12 @@ impl Merger {
             Merge::Ports => self.ports(base, over),
             Merge::Mounts => {
                 let target = |n: &Node| n.str("target").map(str::to_owned);
-                keyed(base, over, target, target);
+                keyed(base, over, |n| Some(absolute("/", n.str("target")?)), target);
+            }
+            Merge::ByPath(part) => {
+                let path =
+                    |n: &Node| Some(absolute("/", n.as_str()?.split(':').take(part + 1).last()?));
+                keyed(base, over, path, |_| ());
             }
             Merge::FileUses => file_uses(base, over, !self.follows_compose()),
             Merge::Health
@@ -141,6 +157,39 @@ impl Merger {
             base.as_map_mut().into_iter().for_each(|it| it.retain(|key, _| key == "name"));
         }
         self.merge(base, over, kind);
+    }
+}
+
+fn copy_marks(from: Node, to: &mut Node) {
+    to.mark = from.mark;
+    let (Value::Map(from), Value::Map(to)) = (from.value, &mut to.value) else { return };
+    for (key, entry) in from {
+        match to.get_mut(&key) {
+            Some(there) => copy_marks(entry.node, &mut there.node),
+            None if entry.node.mark == Mark::Reset => drop(to.insert(key, entry)),
+            None => {}
+        }
+    }
+}
+
+/// Takes off marks that found nothing to reset or override.
+pub fn unmark(node: &mut Node) {
+    if node.mark == Mark::Reset {
+        node.value = Value::Null;
+    }
+    node.mark = Mark::None;
+    match &mut node.value {
+        Value::List(items) => {
+            items.retain(|n| n.mark != Mark::Reset);
+            items.iter_mut().for_each(unmark);
+        }
+        Value::Map(map) => {
+            if map.values().any(|e| e.node.mark == Mark::Reset) {
+                map.retain(|_, e| e.node.mark != Mark::Reset);
+            }
+            map.values_mut().for_each(|e| unmark(&mut e.node));
+        }
+        _ => {}
     }
 }
 

@@ -75,6 +75,13 @@ pub(crate) fn contains(directory: &str, path: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// Whether a build context is a repository, an image or a service, and not a directory.
+#[must_use]
+pub fn is_remote_context(context: &str) -> bool {
+    context.contains("://")
+        || ["git@", "github.com/", "service:"].iter().any(|start| context.starts_with(start))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,6 +16,7 @@ fn read_with(text: &str, reader: &MemoryReader, profiles: &[&str]) -> Result<Loa
         stack: "s".into(),
         profiles: profiles.iter().map(|p| (*p).to_owned()).collect(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
 }
 

@@ -14,6 +14,7 @@ fn read(text: &str, reader: &MemoryReader) -> Result<Loaded, Problems> {
         stack: "s".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
 }
 

@@ -16,6 +16,7 @@ fn read(text: &str) -> Loaded {
         stack: "shop".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
     .unwrap_or_else(|problems| panic!("{problems}"))
 }

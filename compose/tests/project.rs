@@ -59,6 +59,7 @@ fn read(yaml: &str) -> Loaded {
         stack: "shop".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
     .unwrap_or_else(|problems| panic!("{problems}\n{yaml}"))
 }

@@ -40,6 +40,7 @@ fn with<T>(text: &str, then: impl Fn(&Input<'_>) -> T) -> T {
         stack: "s".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
 }
 

@@ -30,6 +30,7 @@ fuzz_target!(|data: &[u8]| {
         stack: "s".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     };
     if let Ok(shown) = normalise(&input(data)) {
         let yaml = shown.document.to_yaml();

@@ -60,6 +60,7 @@ fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
             stack: "demo".into(),
             profiles: vec![],
             env_files: Vec::new(),
+            outer_env_files: Vec::new(),
         });
         let loaded = loaded.unwrap_or_else(|problems| panic!("{name}: {problems}"));
         // A `build:` always gets a note.

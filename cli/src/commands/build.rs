@@ -78,7 +78,7 @@ impl BuildArgs {
         anyhow::ensure!(!name.is_empty(), UsageError(unnamed.to_owned()));
         let stack = name.as_str();
         for file in files.newly_found(&input) {
-            if super::revisions::last_deploy_lacks(client, stack, file).await {
+            if super::revisions::last_deploy_lacks(client, stack, file).await? {
                 let all = Vec::from_iter(input.files.iter().map(|it| format!("-c {}", it.name)));
                 anyhow::bail!(UsageError(format!(
                     "{stack} was last deployed without {file}, which `docker compose` would read. \
@@ -330,6 +330,7 @@ mod tests {
                 stack: "demo".into(),
                 profiles: vec![],
                 env_files: Vec::new(),
+                outer_env_files: Vec::new(),
             })
             .expect("a stack");
             let container = loaded.stack.specs.services[0].task_template.container_spec.as_ref();

@@ -65,9 +65,22 @@ impl ComposeFiles {
     pub fn input(&self, stack: &str) -> anyhow::Result<Input<'static>> {
         let cwd = std::env::current_dir()?;
         let environment = environment();
-        let env_files = self.env_files()?;
-        let named = self.names(&cwd, &environment, &env_files)?;
+        let env_files = read_env_files(self.env_file.iter().map(PathBuf::as_path))?;
+        let listed = environment.get("COMPOSE_ENV_FILES").filter(|_| env_files.is_empty());
+        let listed = listed.into_iter().flat_map(|it| it.split(',')).filter(|it| !it.is_empty());
+        let mut outer_env_files = read_env_files(listed.map(Path::new))?;
+        let named = self.names(&cwd, &environment, &[&*env_files, &outer_env_files].concat())?;
         let project_dir = self.project_directory(&cwd, &named)?;
+        // `COMPOSE_FILE` has led elsewhere, after Compose has read the `.env` here.
+        if self.compose_file.is_empty()
+            && self.project_directory.is_none()
+            && project_dir != cwd
+            && env_files.is_empty()
+            && compose::env_file::reads_dotenv(&environment)
+            && Path::new(".env").is_file()
+        {
+            outer_env_files = read_env_files([Path::new(".env")])?;
+        }
         let mut files = Vec::new();
         for name in &named {
             // One byte past the limit, so that the parser reports it.
@@ -94,19 +107,11 @@ impl ComposeFiles {
             project_dir: project_dir.display().to_string(),
             environment,
             env_files,
+            outer_env_files,
             reader: &DiskReader,
             stack,
             profiles: self.profile.clone(),
         })
-    }
-
-    fn env_files(&self) -> anyhow::Result<Vec<InputFile>> {
-        let read = |path: &PathBuf| {
-            let name = path.display().to_string();
-            let bytes = DiskReader.read(&name).map_err(|e| UsageError(format!("{name}: {e}")))?;
-            Ok(InputFile { name, bytes })
-        };
-        self.env_file.iter().map(read).collect()
     }
 
     /// The Compose files: the named ones, those of `COMPOSE_FILE`, or the first that has a default
@@ -204,6 +209,15 @@ impl ComposeFiles {
     }
 }
 
+fn read_env_files<'a>(paths: impl IntoIterator<Item = &'a Path>) -> anyhow::Result<Vec<InputFile>> {
+    let read = |path: &Path| {
+        let name = path.display().to_string();
+        let bytes = DiskReader.read(&name).map_err(|e| UsageError(format!("{name}: {e}")))?;
+        Ok(InputFile { name, bytes })
+    };
+    paths.into_iter().map(read).collect()
+}
+
 /// The first default file that exists, and the first override.
 fn default_files(exists: impl Fn(&str) -> bool) -> Vec<&'static str> {
     let [file, over] = [DEFAULTS, OVERRIDES].map(|all| all.into_iter().find(|it| exists(it)));
@@ -235,7 +249,8 @@ fn variable_files(dir: &Path, named: &[InputFile]) -> Vec<Vec<u8>> {
 
 /// The environment, and below it the project's variables.
 pub(super) fn variables(input: &Input<'_>) -> BTreeMap<String, String> {
-    let files = variable_files(Path::new(&input.project_dir), &input.env_files);
+    let mut files = variable_files(Path::new(&input.project_dir), &input.env_files);
+    files.extend(input.outer_env_files.iter().map(|file| file.bytes.clone()));
     compose::env_file::variables(&input.environment, &files)
 }
 

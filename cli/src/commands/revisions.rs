@@ -69,12 +69,24 @@ pub(super) async fn revision(
     Ok(body.request)
 }
 
+/// A new stack has none.
+pub(super) async fn revisions_if_any(
+    client: &Client,
+    stack: &str,
+) -> Result<Vec<StackRevisionSummary>, CallError> {
+    let all = revisions(client, stack).await;
+    all.or_else(|error| error.is_not_found().then(Vec::new).ok_or(error))
+}
+
 /// Whether the stack's last deploy is known to have been made without this file.
-pub(super) async fn last_deploy_lacks(client: &Client, stack: &str, file: &str) -> bool {
-    let all = revisions(client, stack).await.unwrap_or_default();
-    let Some(last) = all.last() else { return false };
-    let source = revision(client, stack, last.revision).await.ok().and_then(|it| it.source);
-    source.is_some_and(|source| source.files.iter().all(|it| it.name != file))
+pub(super) async fn last_deploy_lacks(
+    client: &Client,
+    stack: &str,
+    file: &str,
+) -> anyhow::Result<bool> {
+    let Some(last) = revisions_if_any(client, stack).await?.pop() else { return Ok(false) };
+    let source = revision(client, stack, last.revision).await?.source;
+    Ok(source.is_some_and(|source| source.files.iter().all(|it| it.name != file)))
 }
 
 /// The default target revision of a rollback.

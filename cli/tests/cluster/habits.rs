@@ -216,3 +216,23 @@ async fn run_refuses_to_ignore_an_edit_of_its_service() {
         assert_eq!(done.err.contains("the files here give"), is_refused, "{line}: {done:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn variables_come_from_the_files_that_compose_would_read() {
+    let world = TestCluster::stopped(0);
+    std::fs::create_dir(world.path("docker")).expect("a directory");
+    world.write("docker/a.yml", "services: {a: {image: x, user: '${A:-none} ${B:-none}'}}");
+    world.write("docker/.env", "A=inner\nB=inner-$C");
+    world.write(".env", "COMPOSE_FILE=docker/a.yml\nA=outer\nC=c");
+    world.write("prod.env", "A=prod");
+    for (words, variable, user) in [
+        ("config", None, "outer inner-c"),
+        ("config -c docker/a.yml", None, "inner inner-"),
+        ("config", Some(("COMPOSE_ENV_FILES", ".env,prod.env")), "prod none"),
+        ("config -c docker/a.yml", Some(("COMPOSE_DISABLE_ENV_FILE", "1")), "none none"),
+    ] {
+        let done =
+            world.with_input(&Vec::from_iter(words.split(' ')), "", variable.as_slice()).await;
+        assert!(done.out.contains(&format!("user: {user}\n")), "{words}, {variable:?}: {done:?}");
+    }
+}

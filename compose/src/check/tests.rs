@@ -15,6 +15,7 @@ fn told(text: &str) -> Vec<String> {
         stack: "s".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     };
     match load(&input) {
         Ok(loaded) => loaded.warnings.lines(),

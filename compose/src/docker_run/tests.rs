@@ -28,6 +28,7 @@ fn a_line_becomes_a_file_that_loads() {
         stack: "s".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
     .unwrap_or_else(|p| panic!("{p}\n{}", made.yaml));
     let service = &loaded.stack.specs.services[0];

@@ -53,7 +53,8 @@ impl Loader<'_> {
             self.extend_one(tree, file, &other, place, trail);
             &*tree
         } else {
-            let there = FileContext { dir: parent(from).to_owned(), ..place.clone() };
+            let there =
+                FileContext { dir: parent(from).to_owned(), is_foreign: true, ..place.clone() };
             foreign = self.foreign(from, &extends.node, &own, &there);
             let Some(foreign) = &mut foreign else { return };
             self.extend_one(foreign, from, &other, &there, trail);
@@ -61,14 +62,21 @@ impl Loader<'_> {
         };
         let Some(base) = find(home, &other).cloned() else {
             let mut names = Vec::from_iter(home.entries("services").map(|(name, _)| name.as_str()));
+            names.retain(|it| from != file || *it != name);
             names.sort_unstable();
             let problem = self.problems.error(span, own, format!("undefined service `{other}`"));
-            problem.allowed(names.join(", ")).maybe_help(did_you_mean(&other, names));
+            problem
+                .allowed(names.join(", "))
+                .help(did_you_mean(&other, names).unwrap_or_else(|| {
+                format!(
+                    "if another file has it, name that: `extends: {{file: FILE, service: {other}}}`"
+                )
+            }));
             return;
         };
         let Some(service) = service_mut(tree, name) else { return };
         let over = std::mem::replace(service, base);
-        self.merger.merge(service, over, &SERVICE);
+        self.merger.inherit(service, over, &SERVICE);
     }
 
     /// The tree of another file, in its one form.

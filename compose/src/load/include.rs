@@ -1,11 +1,13 @@
 //! `include`: other files that belong to the stack, each read relative to its own directory.
 
+use crate::input::InputFile;
+use crate::merge::unmark;
 use crate::path::{KeyPath, absolute, parent};
 use crate::problem::Report;
 use crate::schema::top::FILE;
 use crate::yaml::{Map, MapEntry, Node, Value};
 
-use super::{FileContext, Loader, empty_map};
+use super::{FileContext, Loader, PROJECT_NAME, empty_map, paths};
 
 /// The sections whose entries may not be given by two included files differently.
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
@@ -17,35 +19,41 @@ impl Loader<'_> {
         let key = KeyPath::Root.key("include");
         let mut whole = empty_map(include.node.span);
         for (index, item) in include.node.items().iter().enumerate() {
+            // It has variables of its own, also for the files that it extends.
+            let trees = std::mem::take(&mut self.trees);
             if let Some(other) = self.included(item, &key.index(index), place) {
                 self.join(&mut whole, other);
             }
+            self.trees = trees;
         }
         // The including file overrides the included ones.
-        self.merger.merge(&mut whole, tree, &FILE);
+        self.merger.inherit(&mut whole, tree, &FILE);
         whole
     }
 
     fn included(&mut self, item: &Node, key: &KeyPath<'_>, place: &FileContext) -> Option<Node> {
-        let paths = item.strings("path");
-        let dir = item.str("project_directory").unwrap_or(parent(paths.first()?)).to_owned();
+        let names = item.strings("path");
+        let dir = item.str("project_directory").unwrap_or(parent(names.first()?)).to_owned();
         let (env_files, default) = (item.strings("env_file"), absolute(&dir, ".env"));
-        let mut variables = super::Variables::new();
-        for path in &env_files {
-            if let Some(bytes) = self.named_file(path, item.span, key) {
-                variables.extend(self.dotenv(path, &bytes, &place.variables));
-            }
-        }
+        let mut files = Vec::from_iter(env_files.iter().filter_map(|name| {
+            Some(InputFile { name: name.clone(), bytes: self.named_file(name, item.span, key)? })
+        }));
         if env_files.is_empty()
             && let Ok(bytes) = self.reader.read(&default)
         {
-            variables = self.dotenv(&default, &bytes, &place.variables);
+            files.push(InputFile { name: default, bytes });
         }
-        // Those of the including file win.
-        variables.extend(place.variables.clone());
-        let place = FileContext { variables, dir, ..place.clone() };
+        // Those of the including file win, and so does its project's name.
+        let mut variables = self.layered(&files, &place.variables);
+        if !place.variables.contains_key(PROJECT_NAME)
+            && variables.contains_key(PROJECT_NAME)
+            && self.merger.follows_compose()
+        {
+            variables.remove(PROJECT_NAME);
+        }
+        let place = FileContext { variables, dir, is_foreign: true, ..place.clone() };
         let mut whole: Option<Node> = None;
-        for path in &paths {
+        for path in &names {
             if self.open.contains(path) {
                 self.problems.error(item.span, key, format!("`{path}` includes itself"));
                 return None;
@@ -56,7 +64,9 @@ impl Loader<'_> {
                 Some(base) => self.merger.merge(base, tree, &FILE),
                 None => whole = Some(tree),
             }
+            whole.iter_mut().for_each(unmark);
         }
+        paths::default_build_contexts(whole.as_mut()?, &place.dir);
         whole
     }
 
@@ -83,7 +93,9 @@ impl Loader<'_> {
                 map.insert(name, entry);
                 continue;
             };
-            if own.node.to_json() == entry.node.to_json() {
+            if own.node.to_json() == entry.node.to_json()
+                || own.node.is_empty() && entry.node.is_empty()
+            {
                 continue;
             }
             let path = KeyPath::Root.key(section);
@@ -92,7 +104,7 @@ impl Loader<'_> {
                 .error(own.key, path.key(&name), message)
                 .related(entry.key, "the other one")
                 .help(
-                    "rename one, or include both files as one: `include: [{path: [a.yml, b.yml]}]`",
+                    "make them equal, rename one, or include both files as one: `include: [{path: [a.yml, b.yml]}]`",
                 );
         }
     }

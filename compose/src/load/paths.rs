@@ -1,9 +1,9 @@
 //! Makes the paths of one file absolute while its base directory is known.
 
 use crate::document::is_external;
-use crate::path::{absolute, is_windows};
+use crate::path::{absolute, is_remote_context, is_windows};
 use crate::source::{Sources, Span};
-use crate::yaml::{Node, Value};
+use crate::yaml::{MapEntry, Node, Value};
 
 /// Resolves every path below `tree` that names something on this machine or on the nodes.
 pub(super) fn resolve(tree: &mut Node, dir: &str, home: Option<&str>) {
@@ -29,6 +29,30 @@ pub(super) fn resolve(tree: &mut Node, dir: &str, home: Option<&str>) {
         items(item, "path").for_each(resolve);
         items(item, "env_file").for_each(resolve);
         item.get_mut("project_directory").into_iter().for_each(resolve);
+    }
+}
+
+/// Resolves the paths of builds. Those of the project's own files stay as they are written.
+pub(super) fn resolve_builds(tree: &mut Node, dir: &str, home: Option<&str>) {
+    let resolve = |node: &mut Node| {
+        if !node.as_str().is_some_and(is_remote_context) {
+            one(node, dir, home);
+        }
+    };
+    for build in things(tree, "services").filter_map(|it| it.get_mut("build")) {
+        build.get_mut("context").into_iter().for_each(resolve);
+        things(build, "additional_contexts").for_each(resolve);
+        things(build, "ssh").for_each(resolve);
+    }
+}
+
+/// Gives `dir` to the builds that name no context.
+pub(super) fn default_build_contexts(tree: &mut Node, dir: &str) {
+    for build in things(tree, "services").filter_map(|it| it.get_mut("build")) {
+        let context = MapEntry::text(dir, build.span);
+        if let Some(build) = build.as_map_mut() {
+            build.entry("context".into()).or_insert(context);
+        }
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
         let profiles = entry.node.strings("profiles");
         let takes_part = profiles.is_empty()
             || active.contains("*")
-            || profiles.iter().any(|p| active.contains(p));
+            || profiles.iter().any(|p| active.contains(p) || p.is_empty() && active.is_empty());
         if !takes_part {
             let profiles = profiles.join(" or ");
             let message = format!("`{name}` is left out: the profile {profiles} is not active");

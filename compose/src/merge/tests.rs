@@ -23,6 +23,7 @@ fn merged(files: &[&str]) -> serde_json::Value {
         stack: "s".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
     .unwrap_or_else(|p| panic!("{p}"));
     let mut service = loaded.stack.document.to_json()["services"]["a"].take();

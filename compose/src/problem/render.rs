@@ -188,6 +188,7 @@ mod tests {
             stack: "s".into(),
             profiles: Vec::new(),
             env_files: Vec::new(),
+            outer_env_files: Vec::new(),
         });
         loaded.map_or_else(|problems| problems, |loaded| loaded.warnings).to_string()
     }

@@ -204,6 +204,8 @@ pub enum Merge {
     Ports,
     /// Mounts, by target.
     Mounts,
+    /// Strings such as `/dev/a:/dev/b`, by the path in this part, or in their last if they are shorter.
+    ByPath(usize),
     /// Uses of secrets and configs, by target or source.
     FileUses,
     /// Options merge only for the same driver.

@@ -50,7 +50,7 @@ const FIELDS: &[Field] = &[
     field("develop", &ValueKind::Nullable(&DEVELOP)).noted("it is for work on one machine"),
     field("device_cgroup_rules", &TEXT_SET)
         .to("TaskTemplate.ContainerSpec.Engine.DeviceCgroupRules"),
-    field("devices", &ValueKind::List(&DEVICE)).to("TaskTemplate.ContainerSpec.Engine.Devices"),
+    field("devices", &ValueKind::List(&DEVICE)).to("TaskTemplate.ContainerSpec.Engine.Devices").merge(Merge::ByPath(1)),
     field("dns", &TEXT_OR_LIST).to("TaskTemplate.ContainerSpec.DNSConfig.Nameservers"),
     field("dns_opt", &TEXT_SET).to("TaskTemplate.ContainerSpec.DNSConfig.Options"),
     field("dns_search", &TEXT_OR_LIST).to("TaskTemplate.ContainerSpec.DNSConfig.Search"),
@@ -133,7 +133,7 @@ const FIELDS: &[Field] = &[
     field("stop_signal", &TEXT).to("TaskTemplate.ContainerSpec.StopSignal"),
     field("storage_opt", &WORDS_BY_KEY).to("TaskTemplate.ContainerSpec.Engine.StorageOpt"),
     field("sysctls", &PAIRS).to("TaskTemplate.ContainerSpec.Sysctls"),
-    field("tmpfs", &TEXT_OR_LIST).to("TaskTemplate.ContainerSpec.Engine.Tmpfs"),
+    field("tmpfs", &TEXT_OR_LIST).to("TaskTemplate.ContainerSpec.Engine.Tmpfs").merge(Merge::ByPath(0)),
     field("tty", &BOOL).to("TaskTemplate.ContainerSpec.TTY"),
     field("ulimits", &ULIMITS).to("TaskTemplate.ContainerSpec.Ulimits"),
     field("use_api_socket", &BOOL).to("TaskTemplate.ContainerSpec.Mounts"),

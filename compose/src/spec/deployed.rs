@@ -22,7 +22,7 @@ pub struct Alternatives {
     pub(crate) is_plain: bool,
     /// The stack with `COMPOSE_PROJECT_NAME` unset, if its files use that.
     pub(crate) unnamed: Option<Box<Specs>>,
-    /// The stack by the docker CLI's rules for merging if it has Compose's, and the reverse.
+    /// The stack by the docker CLI's rules for merging and for `.env` if it has Compose's, and the reverse.
     pub(crate) other_merge: Option<Box<Specs>>,
 }
 
@@ -38,8 +38,8 @@ impl Specs {
             && let Some(name) = self.merged_otherwise(&other, &deployed)
         {
             notes.push(format!(
-                "the files are merged as they were for {name}, which runs, because Compose and Swarm \
-                 differ about them. Write `!reset` or `!override` to say what you mean"
+                "the files are read as they were for {name}, which runs, because Compose and Swarm \
+                 differ about them. Say what you mean with `!reset`, `!override` or --env-file"
             ));
             *self = *other;
         }

@@ -247,6 +247,7 @@ mod tests {
             stack: "s".into(),
             profiles: Vec::new(),
             env_files: Vec::new(),
+            outer_env_files: Vec::new(),
         })
         .expect("a good file");
         let shown = loaded.stack.specs.services.iter().map(|service| {

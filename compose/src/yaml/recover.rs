@@ -28,6 +28,9 @@ pub(super) fn find_culprit(text: &str, at: usize, info: &str) -> SyntaxCulprit {
     if text[line..].trim_start().starts_with("{{") {
         return SyntaxCulprit { at, help: Some("a template? Render it first") };
     }
+    if info.contains("cannot start with '-'") {
+        return SyntaxCulprit { at, help: Some("quote the dash: \"-\"") };
+    }
     if let Some(at) = open_quote(text, at) {
         return SyntaxCulprit { at, help: Some("is its closing quote missing?") };
     }

@@ -36,6 +36,7 @@ fn read(file: &Path, environment: &[(&str, &str)]) -> Result<Normalised, Problem
         stack: "conformance".into(),
         profiles: vec!["*".into()],
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
 }
 
@@ -140,6 +141,7 @@ fn compare_with_golden(corpus: &Path) {
         stack: String::new(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     });
     let shown = shown.unwrap_or_else(|problems| panic!("{problems}"));
     let golden = std::fs::read_to_string(folder.join("testdata/full-example.yaml.golden"));

@@ -113,5 +113,6 @@ fn input<'a>(
         stack: "demo".to_owned(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     }
 }

@@ -99,6 +99,7 @@ fn load(
         project_dir: dir.to_owned(),
         environment: project.environment,
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
         reader: &reader,
         stack: project.stack,
         profiles: deployed.map(|it| it.source.profiles.clone()).unwrap_or_default(),

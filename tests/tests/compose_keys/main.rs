@@ -54,6 +54,7 @@ fn load(text: &str) -> Loaded {
         stack: "s".into(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     };
     compose::load(&input).unwrap_or_else(|problems| panic!("{text}\n{problems}"))
 }

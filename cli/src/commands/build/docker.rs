@@ -271,8 +271,7 @@ pub(super) async fn archive(image: &str) -> anyhow::Result<ImageArchive> {
 
 /// The context's local directory; `None` for a URL or another image.
 fn local_directory(context: &str, project: &Path) -> Option<PathBuf> {
-    let elsewhere = context.contains("://")
-        || ["git@", "github.com/", "service:"].iter().any(|start| context.starts_with(start));
+    let elsewhere = compose::path::is_remote_context(context);
     (!elsewhere).then(|| compose::path::absolute(&project.display().to_string(), context).into())
 }
 
@@ -356,6 +355,7 @@ mod tests {
             stack: "s".into(),
             profiles: Vec::new(),
             env_files: Vec::new(),
+            outer_env_files: Vec::new(),
         };
         let document = compose::normalise(&input).expect("valid").document.to_json();
         let order = Vec::from_iter(Builder::all(&document, "s").into_iter().map(|it| it.service));

@@ -13,17 +13,22 @@ use model::spec::{ContainerSpec, DIALECT_LABEL, ServiceSpec};
 
 use crate::client::{Client, encoded};
 use crate::commands::files::{input_in, project_here};
-use crate::commands::revisions::{revision, revisions};
+use crate::commands::revisions::{revision, revisions_if_any};
 
 /// Not every edit can be seen, so a terminal is also told which version runs.
 ///
 /// # Errors
 /// If the service's files are here, with another image or other variables.
 pub(super) async fn refuse(client: &Client, name: &str) -> anyhow::Result<()> {
-    let service = client.get::<Service>(&format!("/services/{}", encoded(name))).await;
-    // The request for the command reports that.
-    let Ok(Service { spec, .. }) = service else { return Ok(()) };
-    if let Some(what) = edit(client, &spec).await {
+    let spec = match client.get::<Service>(&format!("/services/{}", encoded(name))).await {
+        // The request for the command reports that.
+        Err(error) if error.is_not_found() => return Ok(()),
+        service => service?.spec,
+    };
+    if let Some(stack) = spec.stack().filter(|_| spec.labels.contains_key(DIALECT_LABEL))
+        && let Some(request) = last_deploy(client, stack, &spec.name).await?
+        && let Some(what) = edit(stack, &request, &spec)
+    {
         anyhow::bail!(
             "the files here give {name} {what}, but the command would get what is deployed. If you \
              want that, add --deployed. Otherwise deploy first; a service that others await with \
@@ -48,9 +53,7 @@ fn tag(container: &ContainerSpec) -> &str {
 }
 
 /// What the service of a plain file has gained since its last deploy, if its files are here.
-async fn edit(client: &Client, spec: &ServiceSpec) -> Option<String> {
-    let stack = spec.stack().filter(|_| spec.labels.contains_key(DIALECT_LABEL))?;
-    let request = last_deploy(client, stack, &spec.name).await?;
+fn edit(stack: &str, request: &StackRequest, spec: &ServiceSpec) -> Option<String> {
     let (source, cwd) = (request.source.as_deref()?, std::env::current_dir().ok()?);
     let dir = match Path::new(&source.directory) {
         dir if cwd.starts_with(dir) => dir,
@@ -76,12 +79,16 @@ async fn edit(client: &Client, spec: &ServiceSpec) -> Option<String> {
 }
 
 /// A service in a profile stays as it is through the deploys without that profile.
-async fn last_deploy(client: &Client, stack: &str, service: &str) -> Option<StackRequest> {
-    for summary in revisions(client, stack).await.ok()?.iter().rev() {
-        let request = revision(client, stack, summary.revision).await.ok()?;
+async fn last_deploy(
+    client: &Client,
+    stack: &str,
+    service: &str,
+) -> anyhow::Result<Option<StackRequest>> {
+    for summary in revisions_if_any(client, stack).await?.iter().rev() {
+        let request = revision(client, stack, summary.revision).await?;
         if request.services.iter().any(|it| it.name == service) {
-            return Some(request);
+            return Ok(Some(request));
         }
     }
-    None
+    Ok(None)
 }

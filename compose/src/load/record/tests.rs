@@ -28,6 +28,7 @@ fn input<'a>(text: &str, reader: &'a MemoryReader) -> Input<'a> {
         project_dir: "/app".into(),
         environment: Default::default(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
         reader,
         stack: "shop".into(),
         profiles: Vec::new(),

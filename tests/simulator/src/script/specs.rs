@@ -80,6 +80,7 @@ pub(super) fn load(file: &str, stack: Option<&str>) -> Result<(String, Loaded), 
         stack: name.clone(),
         profiles: Vec::new(),
         env_files: Vec::new(),
+        outer_env_files: Vec::new(),
     })
     .map_err(|problems| problems.to_string())?;
     Ok((name, loaded))

@@ -1,0 +1,3 @@
+services:
+  blog:
+    extends: {file: ../common.yml, service: base}

@@ -1,0 +1,3 @@
+services:
+  shop:
+    extends: {file: ../common.yml, service: base}
