@@ -63,6 +63,16 @@ pub fn client(
     }
 }
 
+/// Settings for a client that trusts the system's roots. An image made from scratch has none.
+///
+/// # Errors
+/// As [`client`].
+pub fn trusting_system() -> Result<Arc<ClientConfig>, rustls::Error> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    client(roots, None).map(Arc::new)
+}
+
 /// Settings for a client without a certificate that trusts only the roots in `pem`.
 ///
 /// # Errors

@@ -9,10 +9,10 @@ use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use model::Timestamp;
 use model::routing::{IngressSettings, is_staging};
+use rustls::ClientConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509Certificate};
@@ -142,11 +142,8 @@ pub async fn fetch(
     trust: Option<Arc<ClientConfig>>,
     proxy: Option<&ForwardProxy>,
 ) -> Result<Response<Incoming>, BoxError> {
-    static SYSTEM: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        tls::client(roots, None).map(Arc::new)
-    });
+    static SYSTEM: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> =
+        LazyLock::new(tls::trusting_system);
     let url = std::mem::take(request.uri_mut());
     let authority = url.authority().ok_or("the URL has no host")?;
     let address =

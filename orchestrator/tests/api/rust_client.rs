@@ -47,6 +47,7 @@ async fn bollard_reads_what_it_asks_for() {
     let server = tokio::spawn(async move { axum::serve(listener, router).await });
     let path = socket.display().to_string();
     let docker = Docker::connect_with_unix(&path, TIMEOUT, API_DEFAULT_VERSION).expect("a client");
+    let docker = docker.negotiate_version().await.expect("a version");
 
     let made = docker.create_service(spec(2), None).await.expect("create");
     let id = made.id.expect("an id");

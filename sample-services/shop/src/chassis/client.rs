@@ -12,18 +12,20 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// `timeout` is for a whole request, with the response's body.
 pub fn new(timeout: Duration) -> Result<reqwest::Client> {
-    builder(timeout).build().map_err(Error::setup("an HTTP client"))
+    // reqwest's own settings fail without the system's roots, even for plain HTTP.
+    with_tls(timeout, transport::tls::trusting_system().map_err(Error::setup("TLS"))?)
 }
 
-pub fn builder(timeout: Duration) -> reqwest::ClientBuilder {
-    // reqwest takes the default of the process. This fails if it is installed already.
-    let _ = Arc::unwrap_or_clone(transport::tls::provider()).install_default();
+pub fn with_tls(timeout: Duration, tls: Arc<rustls::ClientConfig>) -> Result<reqwest::Client> {
     reqwest::Client::builder()
+        .tls_backend_preconfigured(Arc::unwrap_or_clone(tls))
         .dns_resolver(Arc::new(Resolver))
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(timeout)
+        .build()
+        .map_err(Error::setup("an HTTP client"))
 }
 
 /// The body of a successful response.

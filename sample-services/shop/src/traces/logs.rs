@@ -40,9 +40,9 @@ struct Node {
 
 impl LogSearch {
     pub fn new(settings: &Settings, api: &str) -> Result<Self> {
-        let http = reqwest::Certificate::from_pem(settings.secret("api_ca")?.as_bytes())
-            .and_then(|authority| client::builder(TIMEOUT).add_root_certificate(authority).build())
+        let tls = transport::tls::trusting(settings.secret("api_ca")?.as_bytes())
             .map_err(Error::setup("a client of the cluster's API"))?;
+        let http = client::with_tls(TIMEOUT, tls)?;
         Ok(Self { url: format!("{api}/swarm/logs"), token: settings.secret("api_token")?, http })
     }
 
