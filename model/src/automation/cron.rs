@@ -104,6 +104,20 @@ impl Timetable {
     }
 }
 
+/// The weekdays `5/2` are `5-7/2` in stored schedules. croner would stop at Saturday.
+fn with_steps_to_sunday(text: &str) -> String {
+    let Some((others, weekdays)) = text.rsplit_once(char::is_whitespace) else {
+        return text.to_owned();
+    };
+    let to_sunday = |item: &str| match item.split_once('/') {
+        Some((first, step)) if !first.is_empty() && !first.contains(['*', '?', '-']) => {
+            format!("{first}-7/{step}")
+        }
+        _ => item.to_owned(),
+    };
+    format!("{others} {}", Vec::from_iter(weekdays.split(',').map(to_sunday)).join(","))
+}
+
 impl PartialEq for Timetable {
     fn eq(&self, other: &Timetable) -> bool {
         (self.cron(), self.zone()) == (other.cron(), other.zone())
@@ -125,7 +139,7 @@ impl Rule {
             .sloppy_ranges(true)
             .fixed_time_rule(FixedTimeRule::NoWildcard)
             .build();
-        parser.parse(text).map(|cron| Rule::Cron(Box::new(cron))).map_err(|_| {
+        parser.parse(&with_steps_to_sunday(text)).map(|cron| Rule::Cron(Box::new(cron))).map_err(|_| {
             format!(
                 "{text:?} is not a cron expression: expected minute (0-59), hour (0-23), day (1-31), \
                  month (1-12) and weekday (0-7), such as \"30 2 * * *\""

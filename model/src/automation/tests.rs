@@ -106,3 +106,16 @@ fn backup_that_could_lose_data_is_refused() {
         );
     }
 }
+
+#[test]
+fn step_from_a_weekday_reaches_sunday() {
+    let from = "2026-12-29T12:00:00Z";
+    for (step, days) in
+        [("5/2", "5,0"), ("MON/3,2", "1,2,4,0"), ("*/2", "0,2,4,6"), ("1-5/2", "1,3,5")]
+    {
+        assert_eq!(
+            times(&format!("0 0 * * {step}"), from),
+            times(&format!("0 0 * * {days}"), from)
+        );
+    }
+}
