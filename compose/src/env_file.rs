@@ -180,12 +180,15 @@ pub fn variables(
     all
 }
 
+/// The variable that lists, with commas, the files to read instead of `.env`.
+pub const ENV_FILES: &str = "COMPOSE_ENV_FILES";
+pub(crate) const DISABLE: &str = "COMPOSE_DISABLE_ENV_FILE";
+
 /// Whether Compose would read `.env` in this environment.
 #[must_use]
 pub fn reads_dotenv(environment: &BTreeMap<String, String>) -> bool {
     let value = |name| environment.get(name).map_or("", String::as_str).to_ascii_lowercase();
-    value("COMPOSE_ENV_FILES").is_empty()
-        && !["1", "t", "true"].contains(&&*value("COMPOSE_DISABLE_ENV_FILE"))
+    value(ENV_FILES).is_empty() && !["1", "t", "true"].contains(&&*value(DISABLE))
 }
 
 /// The Compose files that `COMPOSE_FILE` names, in the environment or in files of variables.

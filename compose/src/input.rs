@@ -17,8 +17,8 @@ pub struct Input<'a> {
     pub environment: BTreeMap<String, String>,
     /// Files of variables; later ones win. None: the project's `.env`, if it has one.
     pub env_files: Vec<InputFile>,
-    /// Files of variables that only plain files get, as under Compose: those of `COMPOSE_ENV_FILES`,
-    /// or a `.env` outside the project. They win over the project's `.env`.
+    /// Without `env_files`: those of `COMPOSE_ENV_FILES`, or a `.env` outside the project. They win
+    /// over the project's `.env`.
     pub outer_env_files: Vec<InputFile>,
     /// Reads env files, secrets, configs, included and extended files.
     pub reader: &'a dyn FileReader,

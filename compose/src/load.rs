@@ -111,8 +111,28 @@ enum Purpose {
     Show,
 }
 
-/// Only the merged files show whether they are plain, so they are merged in both ways where those differ.
+/// Releases before 0.3.0 read only the project's `.env`, so their services may need that reading.
 fn run<'a>(
+    input: &Input<'_>,
+    reader: &'a dyn FileReader,
+    deployed: Option<Deployed<'a>>,
+    purpose: Purpose,
+) -> Pass {
+    let (mut made, report) = merged(input, reader, deployed, purpose);
+    if let Some(made) = &mut made
+        && (!input.outer_env_files.is_empty() || !env_file::reads_dotenv(&input.environment))
+    {
+        let mut own = Input { outer_env_files: Vec::new(), ..input.clone() };
+        own.environment
+            .retain(|name, _| ![env_file::ENV_FILES, env_file::DISABLE].contains(&&**name));
+        let other = loaded(merged(&own, reader, deployed, purpose)).ok();
+        made.stack.specs.alternatives.own_dotenv = other.map(|it| Box::new(it.stack.specs));
+    }
+    (made, report)
+}
+
+/// Only the merged files show whether they are plain, so they are merged in both ways where those differ.
+fn merged<'a>(
     input: &Input<'_>,
     reader: &'a dyn FileReader,
     deployed: Option<Deployed<'a>>,
@@ -475,16 +495,12 @@ impl Loader<'_> {
 
     /// The variables of a project: those of its files, overridden by the caller's.
     fn variables(&mut self, dir: &str, input: &Input<'_>) -> Variables {
-        let mut all = self.layered(&input.env_files, &input.environment);
         if !input.env_files.is_empty() {
-            return all;
+            return self.layered(&input.env_files, &input.environment);
         }
-        let reads_dotenv = env_file::reads_dotenv(&input.environment);
-        if (!reads_dotenv || !input.outer_env_files.is_empty()) && self.merger.follows_compose() {
-            all = self.layered(&input.outer_env_files, &all);
-            if !reads_dotenv {
-                return all;
-            }
+        let all = self.layered(&input.outer_env_files, &input.environment);
+        if !env_file::reads_dotenv(&input.environment) {
+            return all;
         }
         let bytes = self.reader.read(&absolute(dir, ".env"));
         let own = bytes.map(|bytes| InputFile { name: ".env".to_owned(), bytes });

@@ -54,6 +54,8 @@ const OVERRIDES: [&str; 4] = [
     "docker-compose.override.yaml",
 ];
 
+const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+
 /// The maximum size of a referenced file in bytes; above the limit for secrets.
 const MAX_FILE: u64 = 4 << 20;
 
@@ -66,9 +68,8 @@ impl ComposeFiles {
         let cwd = std::env::current_dir()?;
         let environment = environment();
         let env_files = read_env_files(self.env_file.iter().map(PathBuf::as_path))?;
-        let listed = environment.get("COMPOSE_ENV_FILES").filter(|_| env_files.is_empty());
-        let listed = listed.into_iter().flat_map(|it| it.split(',')).filter(|it| !it.is_empty());
-        let mut outer_env_files = read_env_files(listed.map(Path::new))?;
+        let mut outer_env_files =
+            if env_files.is_empty() { listed_env_files()? } else { Vec::new() };
         let named = self.names(&cwd, &environment, &[&*env_files, &outer_env_files].concat())?;
         let project_dir = self.project_directory(&cwd, &named)?;
         // `COMPOSE_FILE` has led elsewhere, after Compose has read the `.env` here.
@@ -98,20 +99,20 @@ impl ComposeFiles {
             };
             files.push(InputFile { name, bytes });
         }
-        let stack = match stack {
-            "" => project_name(&project_dir, &env_files).unwrap_or_default(),
-            given => given.to_owned(),
-        };
-        Ok(Input {
+        let mut input = Input {
             files,
             project_dir: project_dir.display().to_string(),
             environment,
             env_files,
             outer_env_files,
             reader: &DiskReader,
-            stack,
+            stack: stack.to_owned(),
             profiles: self.profile.clone(),
-        })
+        };
+        if stack.is_empty() {
+            input.stack = variables(&input).remove(PROJECT_NAME).unwrap_or_default();
+        }
+        Ok(input)
     }
 
     /// The Compose files: the named ones, those of `COMPOSE_FILE`, or the first that has a default
@@ -218,6 +219,11 @@ fn read_env_files<'a>(paths: impl IntoIterator<Item = &'a Path>) -> anyhow::Resu
     paths.into_iter().map(read).collect()
 }
 
+fn listed_env_files() -> anyhow::Result<Vec<InputFile>> {
+    let listed = std::env::var(compose::env_file::ENV_FILES).unwrap_or_default();
+    read_env_files(listed.split(',').filter(|it| !it.is_empty()).map(Path::new))
+}
+
 /// The first default file that exists, and the first override.
 fn default_files(exists: impl Fn(&str) -> bool) -> Vec<&'static str> {
     let [file, over] = [DEFAULTS, OVERRIDES].map(|all| all.into_iter().find(|it| exists(it)));
@@ -242,7 +248,9 @@ fn environment() -> BTreeMap<String, String> {
 /// The contents of the named files of variables, or else of the directory's `.env`.
 fn variable_files(dir: &Path, named: &[InputFile]) -> Vec<Vec<u8>> {
     match named {
-        [] => Vec::from_iter(DiskReader.read(&dir.join(".env").display().to_string()).ok()),
+        [] if compose::env_file::reads_dotenv(&environment()) => {
+            Vec::from_iter(DiskReader.read(&dir.join(".env").display().to_string()).ok())
+        }
         files => files.iter().map(|file| file.bytes.clone()).collect(),
     }
 }
@@ -254,19 +262,12 @@ pub(super) fn variables(input: &Input<'_>) -> BTreeMap<String, String> {
     compose::env_file::variables(&input.environment, &files)
 }
 
-/// `COMPOSE_PROJECT_NAME` for a project in `dir`.
-fn project_name(dir: &Path, env_files: &[InputFile]) -> Option<String> {
-    compose::env_file::variables(&environment(), &variable_files(dir, env_files))
-        .remove("COMPOSE_PROJECT_NAME")
-}
-
 /// The stack that `deploy` would make of the working directory, unless it is given a name.
 pub(super) fn project_here() -> Option<String> {
-    project_name(&std::env::current_dir().ok()?, &[]).or_else(|| {
-        let document = compose::normalise(&input_in(&std::env::current_dir().ok()?, &[], "")?)
-            .ok()?
-            .document
-            .to_json();
+    let files = variable_files(Path::new("."), &listed_env_files().ok()?);
+    compose::env_file::variables(&environment(), &files).remove(PROJECT_NAME).or_else(|| {
+        let input = ComposeFiles::default().input("").ok()?;
+        let document = compose::normalise(&input).ok()?.document.to_json();
         document["name"].as_str().map(str::to_owned)
     })
 }
@@ -277,6 +278,14 @@ pub(super) fn input_in(dir: &Path, named: &[&str], stack: &str) -> Option<Input<
         ComposeFiles { project_directory: Some(dir.to_owned()), ..ComposeFiles::default() };
     let cwd = std::env::current_dir().ok()?;
     let named = Vec::from_iter(named.iter().map(|it| shown(&dir.join(it), &cwd)));
+    // `COMPOSE_FILE` leads there from here, with variables that `dir` lacks.
+    if dir != cwd
+        && ComposeFiles::default()
+            .names(&cwd, &environment(), &[])
+            .is_ok_and(|it| it.starts_with(&named))
+    {
+        return ComposeFiles::default().input(stack).ok();
+    }
     let default = files.names(&cwd, &environment(), &[]).ok().filter(|it| it.starts_with(&named));
     files.compose_file = default.unwrap_or(named);
     // Standard input belongs to the command.

@@ -221,18 +221,43 @@ async fn run_refuses_to_ignore_an_edit_of_its_service() {
 async fn variables_come_from_the_files_that_compose_would_read() {
     let world = TestCluster::stopped(0);
     std::fs::create_dir(world.path("docker")).expect("a directory");
-    world.write("docker/a.yml", "services: {a: {image: x, user: '${A:-none} ${B:-none}'}}");
+    world.write(
+        "docker/a.yml",
+        "services: {a: {image: x, user: '${A:-none} ${B:-none}'}}\nname: file\nversion: '3'",
+    );
     world.write("docker/.env", "A=inner\nB=inner-$C");
-    world.write(".env", "COMPOSE_FILE=docker/a.yml\nA=outer\nC=c");
-    world.write("prod.env", "A=prod");
-    for (words, variable, user) in [
-        ("config", None, "outer inner-c"),
-        ("config -c docker/a.yml", None, "inner inner-"),
-        ("config", Some(("COMPOSE_ENV_FILES", ".env,prod.env")), "prod none"),
-        ("config -c docker/a.yml", Some(("COMPOSE_DISABLE_ENV_FILE", "1")), "none none"),
+    world.write(".env", "COMPOSE_FILE=docker/a.yml\nA=outer\nC=c\nCOMPOSE_PROJECT_NAME=dev");
+    world.write("prod.env", "A=prod\nCOMPOSE_PROJECT_NAME=prod");
+    for (words, variable, user, name) in [
+        ("config", None, "outer inner-c", "dev"),
+        ("config -c docker/a.yml", None, "inner inner-", "file"),
+        ("config", Some(("COMPOSE_ENV_FILES", ".env,prod.env")), "prod none", "prod"),
+        ("config -c docker/a.yml", Some(("COMPOSE_DISABLE_ENV_FILE", "1")), "none none", "file"),
     ] {
         let done =
             world.with_input(&Vec::from_iter(words.split(' ')), "", variable.as_slice()).await;
-        assert!(done.out.contains(&format!("user: {user}\n")), "{words}, {variable:?}: {done:?}");
+        for line in [format!("user: {user}\n"), format!("name: {name}\n")] {
+            assert!(done.out.contains(&line), "{words}, {variable:?}: {done:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_swarm_service_keeps_the_variables_of_its_own_directory() {
+    let world = TestCluster::start(0);
+    std::fs::create_dir(world.path("docker")).expect("a directory");
+    world.write(
+        "docker/a.yml",
+        "version: '3'\nservices: {a: {image: 'demo/web:1', user: '${A:-default}'}}",
+    );
+    world.write(".env", "COMPOSE_FILE=docker/a.yml\nA=outer");
+    world.ok("deploy old -d -c docker/a.yml").await;
+    for (line, user, is_kept) in
+        [("old", "default", true), ("new", "outer", false), ("old --env-file .env", "outer", false)]
+    {
+        let done = world.run(&format!("deploy {line} -d")).await;
+        assert_eq!((done.code, done.err.contains("--env-file")), (0, is_kept), "{line}: {done:?}");
+        let service = world.get(&format!("/services/{}_a", &line[..3])).await;
+        assert_eq!(service["Spec"]["TaskTemplate"]["ContainerSpec"]["User"], user, "{line}");
     }
 }

@@ -22,8 +22,10 @@ pub struct Alternatives {
     pub(crate) is_plain: bool,
     /// The stack with `COMPOSE_PROJECT_NAME` unset, if its files use that.
     pub(crate) unnamed: Option<Box<Specs>>,
-    /// The stack by the docker CLI's rules for merging and for `.env` if it has Compose's, and the reverse.
+    /// The stack by the docker CLI's rules for merging if it has Compose's, and the reverse.
     pub(crate) other_merge: Option<Box<Specs>>,
+    /// The stack with only the project's `.env`, if Compose reads other files of variables.
+    pub(crate) own_dotenv: Option<Box<Specs>>,
 }
 
 impl Specs {
@@ -34,12 +36,25 @@ impl Specs {
         deployed: impl Fn(&str) -> Option<&'a ServiceSpec>,
     ) -> Vec<String> {
         let mut notes = Vec::new();
+        let unmarked =
+            |name: &str| deployed(name).filter(|it| !it.labels.contains_key(DIALECT_LABEL));
+        if let Some(other) = self.alternatives.own_dotenv.take()
+            && shows(&other, self, &unmarked)
+            && !shows(self, &other, &deployed)
+        {
+            *self = *other;
+            notes.push(
+                "variables come only from the project's `.env`, as they did for the services that \
+                 run; Compose would read other files. Name those with --env-file to change that"
+                    .to_owned(),
+            );
+        }
         if let Some(other) = self.alternatives.other_merge.take()
             && let Some(name) = self.merged_otherwise(&other, &deployed)
         {
             notes.push(format!(
-                "the files are read as they were for {name}, which runs, because Compose and Swarm \
-                 differ about them. Say what you mean with `!reset`, `!override` or --env-file"
+                "the files are merged as they were for {name}, which runs, because Compose and Swarm \
+                 differ about them. Write `!reset` or `!override` to say what you mean"
             ));
             *self = *other;
         }

@@ -63,13 +63,19 @@ impl BuildSpec {
             .iter()
             .map(|Builder { service: name, tag, .. }| {
                 let spec = BuildSpec { service: name.clone(), tag: tag.clone(), ..Self::default() };
-                spec.with(document, &document["services"][name], project)
+                spec.with(document, &document["services"][name], builders, project)
                     .with_context(|| format!("services.{name}.build"))
             })
             .collect()
     }
 
-    fn with(mut self, document: &Value, service: &Value, project: &Path) -> anyhow::Result<Self> {
+    fn with(
+        mut self,
+        document: &Value,
+        service: &Value,
+        builders: &[Builder],
+        project: &Path,
+    ) -> anyhow::Result<Self> {
         let build = &service["build"];
         let text = |key: &str| build.get(key).and_then(Value::as_str);
         let context = text("context").unwrap_or(".");
@@ -103,8 +109,16 @@ impl BuildSpec {
         }
         for (name, value) in object(build, "additional_contexts") {
             let value = shown(value);
-            let value =
-                local_directory(&value, project).map_or(value, |path| path.display().to_string());
+            let value = match value.strip_prefix("service:") {
+                Some(base) => {
+                    let builder = builders.iter().find(|it| it.service == base).with_context(|| {
+                        format!("additional_contexts.{name}: no service {base:?} with a `build` section takes part; is its profile active?")
+                    })?;
+                    format!("docker-image://{}", builder.tag)
+                }
+                None => local_directory(&value, project)
+                    .map_or(value, |path| path.display().to_string()),
+            };
             self.add("--build-context", format!("{name}={value}"));
         }
         for (name, value) in object(build, "ssh") {
@@ -387,5 +401,17 @@ mod tests {
             BuildSpec::all(&document, &Builder::all(&document, "shop"), Path::new("/project"))
                 .expect_err("refused");
         assert!(format!("{error:#}").starts_with("services.web.build: secret \"npm\" has neither"));
+    }
+
+    #[test]
+    fn a_service_as_context_is_built_first_and_named_by_its_tag() {
+        let document = json!({"services": {
+            "app": {"build": {"additional_contexts": {"from": "service:base"}}},
+            "base": {"build": {}},
+        }});
+        let specs = BuildSpec::all(&document, &Builder::all(&document, "s"), Path::new("/p"))
+            .expect("valid");
+        assert_eq!(specs[0].service, "base");
+        assert!(specs[1].arguments.contains(&"from=docker-image://s-base".to_owned()));
     }
 }

@@ -125,7 +125,9 @@ fn depths(document: &Value) -> BTreeMap<&str, usize> {
             let listed =
                 service["depends_on"].as_array().into_iter().flatten().filter_map(Value::as_str);
             let named = listed.chain(object(service, "depends_on").map(|it| it.0.as_str()));
-            let below = named.filter_map(|it| depths.get(it));
+            let contexts = object(&service["build"], "additional_contexts");
+            let bases = contexts.filter_map(|it| it.1.as_str()?.strip_prefix("service:"));
+            let below = named.chain(bases).filter_map(|it| depths.get(it));
             (name.as_str(), below.max().map_or(0, |it| it + 1))
         }));
         if std::mem::replace(&mut depths, next) == depths {
