@@ -162,46 +162,6 @@ fn raw(text: &str, source: SourceId, problems: &mut Vec<Problem>) -> Vec<(Variab
     out
 }
 
-/// The variables of these files and of the environment, which wins.
-#[must_use]
-pub fn variables(
-    environment: &BTreeMap<String, String>,
-    files: &[Vec<u8>],
-) -> BTreeMap<String, String> {
-    let lookup = |name: &str| environment.get(name).cloned();
-    let mut all = BTreeMap::new();
-    for bytes in files {
-        let text = model::encoding::decode_any(bytes).0;
-        // Their errors are reported when the stack is loaded.
-        let read = parse(&text, SourceId(0), Form::Dotenv, &lookup, &mut Vec::new());
-        all.extend(read.into_iter().filter_map(|(name, value)| Some((name, value?))));
-    }
-    all.extend(environment.clone());
-    all
-}
-
-/// The variable that lists, with commas, the files to read instead of `.env`.
-pub const ENV_FILES: &str = "COMPOSE_ENV_FILES";
-pub(crate) const DISABLE: &str = "COMPOSE_DISABLE_ENV_FILE";
-
-/// Whether Compose would read `.env` in this environment.
-#[must_use]
-pub fn reads_dotenv(environment: &BTreeMap<String, String>) -> bool {
-    let value = |name| environment.get(name).map_or("", String::as_str).to_ascii_lowercase();
-    value(ENV_FILES).is_empty() && !["1", "t", "true"].contains(&&*value(DISABLE))
-}
-
-/// The Compose files that `COMPOSE_FILE` names, in the environment or in files of variables.
-#[must_use]
-pub fn compose_files(environment: &BTreeMap<String, String>, files: &[Vec<u8>]) -> Vec<String> {
-    let all = variables(environment, files);
-    let is_windows = cfg!(windows);
-    let separator = all.get("COMPOSE_PATH_SEPARATOR").filter(|text| !text.is_empty());
-    let separator = separator.map_or(if is_windows { ";" } else { ":" }, String::as_str);
-    let named = all.get("COMPOSE_FILE").map_or("", String::as_str);
-    named.split(separator).filter(|name| !name.is_empty()).map(str::to_owned).collect()
-}
-
 /// The suggested alternative to the short syntax; [`NAME_OF_FILE`] is a placeholder for the file name.
 pub(crate) const AS_COMPOSE: &str =
     "to have the file read as Compose reads it: `env_file: [{path: FILE, required: true}]`";
@@ -471,19 +431,6 @@ mod tests {
     fn unset_variable_and_file_that_compose_refuses_get_a_warning() {
         assert_eq!(short("A=pa$word", true), ("pa".to_owned(), 1));
         assert_eq!(short("A=pa${word", true), ("pa${word".to_owned(), 2));
-    }
-
-    #[test]
-    fn compose_files_are_named_by_the_environment_or_by_a_file() {
-        let none = BTreeMap::new();
-        let dotenv = vec![b"COMPOSE_FILE=a.yml:b.yml".to_vec()];
-        assert_eq!(compose_files(&none, &dotenv), ["a.yml", "b.yml"]);
-        let own = BTreeMap::from([
-            ("COMPOSE_FILE".to_owned(), "c.yml,d.yml".to_owned()),
-            ("COMPOSE_PATH_SEPARATOR".to_owned(), ",".to_owned()),
-        ]);
-        assert_eq!(compose_files(&own, &dotenv), ["c.yml", "d.yml"]);
-        assert_eq!(compose_files(&none, &[]), [""; 0]);
     }
 
     #[test]

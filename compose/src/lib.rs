@@ -54,6 +54,7 @@ pub mod quantity;
 pub mod schema;
 pub mod source;
 pub mod spec;
+pub mod variables;
 pub mod wire;
 pub mod yaml;
 

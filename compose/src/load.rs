@@ -33,6 +33,7 @@ use crate::problem::{Problem, Problems, Report, Severity};
 use crate::schema::top::FILE;
 use crate::source::{SourceId, Sources, Span, to_u32};
 use crate::spec;
+use crate::variables::Variables;
 use crate::yaml::parse::{self, Reading};
 use crate::yaml::{Map, Node, Value};
 use crate::{Loaded, Normalised, Stack, check};
@@ -111,28 +112,8 @@ enum Purpose {
     Show,
 }
 
-/// Releases before 0.3.0 read only the project's `.env`, so their services may need that reading.
-fn run<'a>(
-    input: &Input<'_>,
-    reader: &'a dyn FileReader,
-    deployed: Option<Deployed<'a>>,
-    purpose: Purpose,
-) -> Pass {
-    let (mut made, report) = merged(input, reader, deployed, purpose);
-    if let Some(made) = &mut made
-        && (!input.outer_env_files.is_empty() || !env_file::reads_dotenv(&input.environment))
-    {
-        let mut own = Input { outer_env_files: Vec::new(), ..input.clone() };
-        own.environment
-            .retain(|name, _| ![env_file::ENV_FILES, env_file::DISABLE].contains(&&**name));
-        let other = loaded(merged(&own, reader, deployed, purpose)).ok();
-        made.stack.specs.alternatives.own_dotenv = other.map(|it| Box::new(it.stack.specs));
-    }
-    (made, report)
-}
-
 /// Only the merged files show whether they are plain, so they are merged in both ways where those differ.
-fn merged<'a>(
+fn run<'a>(
     input: &Input<'_>,
     reader: &'a dyn FileReader,
     deployed: Option<Deployed<'a>>,
@@ -201,8 +182,6 @@ struct MergedFile {
     is_merge_ambiguous: bool,
 }
 
-type Variables = BTreeMap<String, String>;
-
 /// The environment in which a file is read.
 #[derive(Clone, Default)]
 struct FileContext {
@@ -257,7 +236,7 @@ impl Loader<'_> {
     ) -> Option<MergedFile> {
         let dir = absolute("/", &input.project_dir);
         let place = FileContext {
-            variables: self.variables(&dir, input),
+            variables: input.variables_by(&mut |file, known| self.dotenv(file, known)),
             dir,
             deployed: self.deployed.map(|it| it.source.variables.clone()).unwrap_or_default(),
             lookups: Lookups::default(),
@@ -493,32 +472,8 @@ impl Loader<'_> {
         self.empty_variables.extend(env::fill_in(tree, &|name| place.lookup(name)));
     }
 
-    /// The variables of a project: those of its files, overridden by the caller's.
-    fn variables(&mut self, dir: &str, input: &Input<'_>) -> Variables {
-        if !input.env_files.is_empty() {
-            return self.layered(&input.env_files, &input.environment);
-        }
-        let all = self.layered(&input.outer_env_files, &input.environment);
-        if !env_file::reads_dotenv(&input.environment) {
-            return all;
-        }
-        let bytes = self.reader.read(&absolute(dir, ".env"));
-        let own = bytes.map(|bytes| InputFile { name: ".env".to_owned(), bytes });
-        self.layered(own.ok().as_slice(), &all)
-    }
-
-    /// Each file may use and override the variables of earlier ones. `environment` overrides all.
-    fn layered(&mut self, files: &[InputFile], environment: &Variables) -> Variables {
-        let mut all = environment.clone();
-        for file in files {
-            let read = self.dotenv(&file.name, &file.bytes, &all);
-            all.extend(read.into_iter().filter(|(name, _)| !environment.contains_key(name)));
-        }
-        all
-    }
-
-    fn dotenv(&mut self, name: &str, bytes: &[u8], environment: &Variables) -> Variables {
-        let (id, text) = self.variables_text(name, bytes);
+    fn dotenv(&mut self, file: &InputFile, environment: &Variables) -> Variables {
+        let (id, text) = self.variables_text(&file.name, &file.bytes);
         let lookup = |name: &str| environment.get(name).cloned();
         let read = env_file::parse(&text, id, Form::Dotenv, &lookup, &mut self.problems);
         read.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()

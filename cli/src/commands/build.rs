@@ -77,16 +77,7 @@ impl BuildArgs {
                        or as `name:` in the file";
         anyhow::ensure!(!name.is_empty(), UsageError(unnamed.to_owned()));
         let stack = name.as_str();
-        for file in files.newly_found(&input) {
-            if super::revisions::last_deploy_lacks(client, stack, file).await? {
-                let all = Vec::from_iter(input.files.iter().map(|it| format!("-c {}", it.name)));
-                anyhow::bail!(UsageError(format!(
-                    "{stack} was last deployed without {file}, which `docker compose` would read. \
-                     Name the files that you mean; Compose's choice is `{}`",
-                    all.join(" ")
-                )));
-            }
-        }
+        super::newly_read::refuse(client, files, &input, stack).await?;
         let builders = Builder::all(&document, stack);
         if builders.is_empty() {
             anyhow::ensure!(!self.push, "no service of the files has a build section");
@@ -109,7 +100,7 @@ impl BuildArgs {
             return files.load(&unbuilt);
         }
         let mut specs = BuildSpec::all(&document, &builders, Path::new(&input.project_dir))?;
-        let variables = super::files::variables(&input);
+        let variables = input.variables();
         specs.iter_mut().for_each(|it| it.fill_in(&variables));
         let nodes: Vec<Node> = client.get("/nodes").await?;
         let architectures =

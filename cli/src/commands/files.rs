@@ -66,23 +66,19 @@ impl ComposeFiles {
     /// When a file cannot be read.
     pub fn input(&self, stack: &str) -> anyhow::Result<Input<'static>> {
         let cwd = std::env::current_dir()?;
-        let environment = environment();
-        let env_files = read_env_files(self.env_file.iter().map(PathBuf::as_path))?;
-        let mut outer_env_files =
-            if env_files.is_empty() { listed_env_files()? } else { Vec::new() };
-        let named = self.names(&cwd, &environment, &[&*env_files, &outer_env_files].concat())?;
+        let mut input = self.without_files()?;
+        let named = self.names(&cwd, &input)?;
         let project_dir = self.project_directory(&cwd, &named)?;
         // `COMPOSE_FILE` has led elsewhere, after Compose has read the `.env` here.
         if self.compose_file.is_empty()
             && self.project_directory.is_none()
             && project_dir != cwd
-            && env_files.is_empty()
-            && compose::env_file::reads_dotenv(&environment)
+            && input.reads_dotenv()
             && Path::new(".env").is_file()
         {
-            outer_env_files = read_env_files([Path::new(".env")])?;
+            input.outer_env_files = read_env_files([Path::new(".env")])?;
         }
-        let mut files = Vec::new();
+        input.project_dir = project_dir.display().to_string();
         for name in &named {
             // One byte past the limit, so that the parser reports it.
             let bytes = read_argument(
@@ -97,37 +93,46 @@ impl ComposeFiles {
                 Ok(below) => below.display().to_string(),
                 Err(_) => std::path::absolute(&path)?.display().to_string(),
             };
-            files.push(InputFile { name, bytes });
+            input.files.push(InputFile { name, bytes });
         }
-        let mut input = Input {
-            files,
-            project_dir: project_dir.display().to_string(),
-            environment,
-            env_files,
-            outer_env_files,
-            reader: &DiskReader,
-            stack: stack.to_owned(),
-            profiles: self.profile.clone(),
+        input.stack = match stack {
+            "" => input.variables().remove(PROJECT_NAME).unwrap_or_default(),
+            given => given.to_owned(),
         };
-        if stack.is_empty() {
-            input.stack = variables(&input).remove(PROJECT_NAME).unwrap_or_default();
-        }
         Ok(input)
+    }
+
+    /// For commands that need their standard input themselves.
+    fn input_from_disk(&self, stack: &str) -> Option<Input<'static>> {
+        let names = self.names(&std::env::current_dir().ok()?, &self.without_files().ok()?).ok()?;
+        names.iter().all(|it| it != "-").then(|| self.input(stack).ok())?
+    }
+
+    /// The variables in the directory where the Compose files are searched.
+    fn without_files(&self) -> anyhow::Result<Input<'static>> {
+        let dir = std::path::absolute(self.project_directory.as_deref().unwrap_or(Path::new(".")))?;
+        let listed = std::env::var(compose::variables::ENV_FILES).unwrap_or_default();
+        let listed = listed.split(',').filter(|it| !it.is_empty() && self.env_file.is_empty());
+        Ok(Input {
+            files: Vec::new(),
+            project_dir: dir.display().to_string(),
+            environment: environment(),
+            env_files: read_env_files(self.env_file.iter().map(PathBuf::as_path))?,
+            outer_env_files: read_env_files(listed.map(Path::new))?,
+            reader: &DiskReader,
+            stack: String::new(),
+            profiles: self.profile.clone(),
+        })
     }
 
     /// The Compose files: the named ones, those of `COMPOSE_FILE`, or the first that has a default
     /// name.
-    fn names(
-        &self,
-        cwd: &Path,
-        environment: &BTreeMap<String, String>,
-        env_files: &[InputFile],
-    ) -> anyhow::Result<Vec<String>> {
+    fn names(&self, cwd: &Path, input: &Input<'_>) -> anyhow::Result<Vec<String>> {
         if !self.compose_file.is_empty() {
             return Ok(self.compose_file.clone());
         }
         let dir = self.project_directory.as_deref().map_or(cwd.to_owned(), |dir| cwd.join(dir));
-        let set = compose::env_file::compose_files(environment, &variable_files(&dir, env_files));
+        let set = compose::variables::compose_files(&input.variables());
         if !set.is_empty() {
             return Ok(set.iter().map(|name| shown(&dir.join(name), cwd)).collect());
         }
@@ -144,7 +149,7 @@ impl ComposeFiles {
 
     /// The input's files that were found by their names, and that releases before 0.3.0 passed over.
     pub(super) fn newly_found(&self, input: &Input<'_>) -> Vec<&'static str> {
-        if !self.compose_file.is_empty() || variables(input).contains_key("COMPOSE_FILE") {
+        if !self.compose_file.is_empty() || input.variables().contains_key("COMPOSE_FILE") {
             return Vec::new();
         }
         newly_found(|name| Path::new(&input.project_dir).join(name).is_file())
@@ -219,11 +224,6 @@ fn read_env_files<'a>(paths: impl IntoIterator<Item = &'a Path>) -> anyhow::Resu
     paths.into_iter().map(read).collect()
 }
 
-fn listed_env_files() -> anyhow::Result<Vec<InputFile>> {
-    let listed = std::env::var(compose::env_file::ENV_FILES).unwrap_or_default();
-    read_env_files(listed.split(',').filter(|it| !it.is_empty()).map(Path::new))
-}
-
 /// The first default file that exists, and the first override.
 fn default_files(exists: impl Fn(&str) -> bool) -> Vec<&'static str> {
     let [file, over] = [DEFAULTS, OVERRIDES].map(|all| all.into_iter().find(|it| exists(it)));
@@ -245,51 +245,43 @@ fn environment() -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The contents of the named files of variables, or else of the directory's `.env`.
-fn variable_files(dir: &Path, named: &[InputFile]) -> Vec<Vec<u8>> {
-    match named {
-        [] if compose::env_file::reads_dotenv(&environment()) => {
-            Vec::from_iter(DiskReader.read(&dir.join(".env").display().to_string()).ok())
-        }
-        files => files.iter().map(|file| file.bytes.clone()).collect(),
-    }
-}
-
-/// The environment, and below it the project's variables.
-pub(super) fn variables(input: &Input<'_>) -> BTreeMap<String, String> {
-    let mut files = variable_files(Path::new(&input.project_dir), &input.env_files);
-    files.extend(input.outer_env_files.iter().map(|file| file.bytes.clone()));
-    compose::env_file::variables(&input.environment, &files)
-}
-
 /// The stack that `deploy` would make of the working directory, unless it is given a name.
 pub(super) fn project_here() -> Option<String> {
-    let files = variable_files(Path::new("."), &listed_env_files().ok()?);
-    compose::env_file::variables(&environment(), &files).remove(PROJECT_NAME).or_else(|| {
-        let input = ComposeFiles::default().input("").ok()?;
-        let document = compose::normalise(&input).ok()?.document.to_json();
-        document["name"].as_str().map(str::to_owned)
-    })
+    let files = ComposeFiles::default();
+    let Some(input) = files.input_from_disk("") else {
+        return files.without_files().ok()?.variables().remove(PROJECT_NAME);
+    };
+    if !input.stack.is_empty() {
+        return Some(input.stack);
+    }
+    compose::normalise(&input).ok()?.document.to_json()["name"].as_str().map(str::to_owned)
 }
 
-/// The project in `dir`: its default files if those begin with the `named` ones, and else these.
-pub(super) fn input_in(dir: &Path, named: &[&str], stack: &str) -> Option<Input<'static>> {
+/// The project that was deployed from the `named` files in `directory`, if the working directory
+/// belongs to it. It has its default files if those begin with the `named` ones.
+pub(super) fn deployed_here(
+    directory: &Path,
+    named: &[&str],
+    stack: &str,
+) -> Option<Input<'static>> {
+    let cwd = std::env::current_dir().ok()?;
+    let is_named_here = project_here().is_some_and(|it| it == stack);
+    let begins = |input: &Input<'_>| {
+        input.files.iter().map(|it| &*it.name).take(named.len()).eq(named.iter().copied())
+    };
+    let here = ComposeFiles::default().input_from_disk(stack);
+    let here = here.filter(|it| is_named_here || Path::new(&it.project_dir) == directory);
+    if here.as_ref().is_some_and(begins) {
+        return here;
+    }
+    let dir =
+        if cwd.starts_with(directory) { directory } else { is_named_here.then_some(&*cwd)? };
     let mut files =
         ComposeFiles { project_directory: Some(dir.to_owned()), ..ComposeFiles::default() };
-    let cwd = std::env::current_dir().ok()?;
-    let named = Vec::from_iter(named.iter().map(|it| shown(&dir.join(it), &cwd)));
-    // `COMPOSE_FILE` leads there from here, with variables that `dir` lacks.
-    if dir != cwd
-        && ComposeFiles::default()
-            .names(&cwd, &environment(), &[])
-            .is_ok_and(|it| it.starts_with(&named))
-    {
-        return ComposeFiles::default().input(stack).ok();
-    }
-    let default = files.names(&cwd, &environment(), &[]).ok().filter(|it| it.starts_with(&named));
-    files.compose_file = default.unwrap_or(named);
-    // Standard input belongs to the command.
-    files.compose_file.iter().all(|it| it != "-").then(|| files.input(stack).ok())?
+    files.input_from_disk(stack).filter(begins).or_else(|| {
+        files.compose_file = named.iter().map(|it| dir.join(it).display().to_string()).collect();
+        files.input_from_disk(stack)
+    })
 }
 
 fn shown(path: &Path, cwd: &Path) -> String {

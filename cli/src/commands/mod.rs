@@ -36,6 +36,7 @@ pub mod lock;
 pub mod login;
 pub mod logs;
 pub mod network;
+mod newly_read;
 pub mod node;
 pub mod notify;
 mod old_leader;

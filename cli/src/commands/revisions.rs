@@ -2,6 +2,7 @@
 
 use compose::diff::diff;
 use model::api::{StackReply, StackRequest, StackRevisionBody, StackRevisionSummary};
+use model::spec::StackSource;
 use serde_json::Value;
 
 use super::deploy;
@@ -78,15 +79,13 @@ pub(super) async fn revisions_if_any(
     all.or_else(|error| error.is_not_found().then(Vec::new).ok_or(error))
 }
 
-/// Whether the stack's last deploy is known to have been made without this file.
-pub(super) async fn last_deploy_lacks(
+/// The files of the stack's last deploy, if they are stored.
+pub(super) async fn last_source(
     client: &Client,
     stack: &str,
-    file: &str,
-) -> anyhow::Result<bool> {
-    let Some(last) = revisions_if_any(client, stack).await?.pop() else { return Ok(false) };
-    let source = revision(client, stack, last.revision).await?.source;
-    Ok(source.is_some_and(|source| source.files.iter().all(|it| it.name != file)))
+) -> anyhow::Result<Option<StackSource>> {
+    let Some(last) = revisions_if_any(client, stack).await?.pop() else { return Ok(None) };
+    Ok(revision(client, stack, last.revision).await?.source.map(|it| *it))
 }
 
 /// The default target revision of a rollback.

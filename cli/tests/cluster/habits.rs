@@ -242,22 +242,38 @@ async fn variables_come_from_the_files_that_compose_would_read() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn running_swarm_service_keeps_the_variables_of_its_own_directory() {
+/// A project in `docker/`, to which the `.env` of the working directory leads.
+fn nested(file: &str) -> TestCluster {
     let world = TestCluster::start(0);
     std::fs::create_dir(world.path("docker")).expect("a directory");
-    world.write(
-        "docker/a.yml",
-        "version: '3'\nservices: {a: {image: 'demo/web:1', user: '${A:-default}'}}",
-    );
-    world.write(".env", "COMPOSE_FILE=docker/a.yml\nA=outer");
-    world.ok("deploy old -d -c docker/a.yml").await;
-    for (line, user, is_kept) in
-        [("old", "default", true), ("new", "outer", false), ("old --env-file .env", "outer", false)]
-    {
-        let done = world.run(&format!("deploy {line} -d")).await;
-        assert_eq!((done.code, done.err.contains("--env-file")), (0, is_kept), "{line}: {done:?}");
-        let service = world.get(&format!("/services/{}_a", &line[..3])).await;
-        assert_eq!(service["Spec"]["TaskTemplate"]["ContainerSpec"]["User"], user, "{line}");
+    world.write("docker/a.yml", file);
+    world.write("docker/.env", "COMPOSE_PROJECT_NAME=shop-${STAGE:-prod}");
+    world.write(".env", "COMPOSE_FILE=docker/a.yml\nSTAGE=test");
+    world
+}
+
+const OUTER: &str = "COMPOSE_FILE=docker/a.yml\nSTAGE=test\nA=outer";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_commands_see_the_same_project_through_compose_file() {
+    let world = nested("services: {a: {image: 'demo/web:1', environment: [A=$A.]}}");
+    world.ok("deploy -d").await;
+    world.ok("deploy other -d").await;
+    assert!(world.ok("ps a").await.contains("shop-test_a.1"));
+    world.write(".env", OUTER);
+    refused(&world, "run a true", 125, "another value of A").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outer_variables_change_no_stack_of_an_earlier_release_unasked() {
+    let world = nested("version: '3'\nservices: {a: {image: 'demo/web:1', user: '${A:-default}'}}");
+    world.ok("service create -d --name old_a -l com.docker.stack.namespace=old demo/web:1").await;
+    world.ok("deploy new -d").await;
+    world.write(".env", OUTER);
+    refused(&world, "deploy old -d", 2, "--env-file").await;
+    for (stack, flags) in [("new", ""), ("old", "--env-file .env"), ("old", "")] {
+        world.ok(&format!("deploy {stack} -d {flags}")).await;
+        let service = world.get(&format!("/services/{stack}_a")).await;
+        assert_eq!(service["Spec"]["TaskTemplate"]["ContainerSpec"]["User"], "outer", "{stack}");
     }
 }

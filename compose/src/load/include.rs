@@ -5,6 +5,7 @@ use crate::merge::unmark;
 use crate::path::{KeyPath, absolute, parent};
 use crate::problem::Report;
 use crate::schema::top::FILE;
+use crate::variables::layered;
 use crate::yaml::{Map, MapEntry, Node, Value};
 
 use super::{FileContext, Loader, PROJECT_NAME, empty_map, paths};
@@ -44,7 +45,8 @@ impl Loader<'_> {
             files.push(InputFile { name: default, bytes });
         }
         // Those of the including file win, and so does its project's name.
-        let mut variables = self.layered(&files, &place.variables);
+        let mut variables =
+            layered(&files, &place.variables, &mut |file, known| self.dotenv(file, known));
         if !place.variables.contains_key(PROJECT_NAME)
             && variables.contains_key(PROJECT_NAME)
             && self.merger.follows_compose()

@@ -24,8 +24,6 @@ pub struct Alternatives {
     pub(crate) unnamed: Option<Box<Specs>>,
     /// The stack by the docker CLI's rules for merging if it has Compose's, and the reverse.
     pub(crate) other_merge: Option<Box<Specs>>,
-    /// The stack with only the project's `.env`, if Compose reads other files of variables.
-    pub(crate) own_dotenv: Option<Box<Specs>>,
 }
 
 impl Specs {
@@ -36,19 +34,6 @@ impl Specs {
         deployed: impl Fn(&str) -> Option<&'a ServiceSpec>,
     ) -> Vec<String> {
         let mut notes = Vec::new();
-        let unmarked =
-            |name: &str| deployed(name).filter(|it| !it.labels.contains_key(DIALECT_LABEL));
-        if let Some(other) = self.alternatives.own_dotenv.take()
-            && shows(&other, self, &unmarked)
-            && !shows(self, &other, &deployed)
-        {
-            *self = *other;
-            notes.push(
-                "variables come only from the project's `.env`, as they did for the services that \
-                 run; Compose would read other files. Name those with --env-file to change that"
-                    .to_owned(),
-            );
-        }
         if let Some(other) = self.alternatives.other_merge.take()
             && let Some(name) = self.merged_otherwise(&other, &deployed)
         {

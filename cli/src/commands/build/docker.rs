@@ -112,7 +112,7 @@ impl BuildSpec {
             let value = match value.strip_prefix("service:") {
                 Some(base) => {
                     let builder = builders.iter().find(|it| it.service == base).with_context(|| {
-                        format!("additional_contexts.{name}: no service {base:?} with a `build` section takes part; is its profile active?")
+                        format!("additional_contexts.{name}: no service {base:?} with a `build` section takes part; check its name and profile")
                     })?;
                     format!("docker-image://{}", builder.tag)
                 }

@@ -12,7 +12,7 @@ use model::api::{Service, StackRequest};
 use model::spec::{ContainerSpec, DIALECT_LABEL, ServiceSpec};
 
 use crate::client::{Client, encoded};
-use crate::commands::files::{input_in, project_here};
+use crate::commands::files::deployed_here;
 use crate::commands::revisions::{revision, revisions_if_any};
 
 /// Not every edit can be seen, so a terminal is also told which version runs.
@@ -54,13 +54,9 @@ fn tag(container: &ContainerSpec) -> &str {
 
 /// What the service of a plain file has gained since its last deploy, if its files are here.
 fn edit(stack: &str, request: &StackRequest, spec: &ServiceSpec) -> Option<String> {
-    let (source, cwd) = (request.source.as_deref()?, std::env::current_dir().ok()?);
-    let dir = match Path::new(&source.directory) {
-        dir if cwd.starts_with(dir) => dir,
-        _ => (project_here()? == stack).then_some(&*cwd)?,
-    };
+    let source = request.source.as_deref()?;
     let named = source.files.iter().filter(|it| !it.included).map(|it| it.name.as_str());
-    let mut input = input_in(dir, &Vec::from_iter(named), stack)?;
+    let mut input = deployed_here(Path::new(&source.directory), &Vec::from_iter(named), stack)?;
     input.profiles.clone_from(&source.profiles);
     let deployed = Deployed { source, services: &request.services };
     let mut specs = compose::load_recorded(&input, Some(deployed)).ok()?.stack.specs;
