@@ -41,6 +41,8 @@ if [ "${1:-}" = --idle-part ]; then
   (cd target && cp -an --parents x86_64-unknown-linux-gnu/debug/build/{ring,*-sys} lints/)
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
   step "lints of the test of Traefik" cargo clippy --workspace --test traefik --quiet --target-dir target/lints -- -D warnings
+  # The workspace turns all its features on, but the shop and the client for macOS are built without.
+  step "lints of transport alone" cargo clippy -p transport --quiet --target-dir target/lints -- -D warnings
   step "fuzz targets compile" scripts/fuzz.sh check
   # A release build would take longer than it saves, and has no overflow checks.
   sim=target/x86_64-unknown-linux-gnu/debug/sim
