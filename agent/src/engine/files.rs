@@ -2,7 +2,7 @@
 //!
 //! One directory for each task under one tmpfs that only root can enter. The bytes of a secret are never
 //! on a disk; a restart of the host forgets them, and a manager sends them again with its orders.
-//! Copied bind mounts are secrets too. They are unpacked into a second tmpfs, where programs may run.
+//! Copied bind mounts are secrets too. They are unpacked into a second tmpfs.
 
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
@@ -239,9 +239,12 @@ impl TaskFiles {
         let _one_at_a_time = self.mounting.lock();
         make_dir(&self.base)?;
         if statfs(&self.base).is_ok_and(|s| s.filesystem_type() == TMPFS_MAGIC) {
+            // Earlier releases mounted it `noexec`. This fails where it is no mount of its own.
+            let flags = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MOUNT_FLAGS;
+            let _ = nix::mount::mount(None::<&str>, &self.base, None::<&str>, flags, None::<&str>);
             return Ok(());
         }
-        mount_tmpfs(&self.base, MsFlags::MS_NOEXEC)
+        mount_tmpfs(&self.base)
     }
 
     fn copies(&self) -> PathBuf {
@@ -256,13 +259,15 @@ impl TaskFiles {
         if device(&copies)? != device(&self.base)? {
             return Ok(());
         }
-        mount_tmpfs(&copies, MsFlags::empty())
+        mount_tmpfs(&copies)
     }
 }
 
-fn mount_tmpfs(path: &Path, flags: MsFlags) -> Result<(), FilesError> {
-    let flags = flags | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    nix::mount::mount(Some("swarmctl-files"), path, Some("tmpfs"), flags, Some("mode=0700"))
+/// Without `noexec`, because a config may be a script.
+const MOUNT_FLAGS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
+
+fn mount_tmpfs(path: &Path) -> Result<(), FilesError> {
+    nix::mount::mount(Some("swarmctl-files"), path, Some("tmpfs"), MOUNT_FLAGS, Some("mode=0700"))
         .map_err(|e| broken(path, e.into()))
 }
 

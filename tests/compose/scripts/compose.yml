@@ -1,0 +1,16 @@
+services:
+  app:
+    image: "busybox:test"
+    init: true
+    restart: always
+    entrypoint: [/entrypoint.sh]
+    configs: [{source: entrypoint, target: /entrypoint.sh, mode: 0755}]
+    secrets: [hook]
+configs:
+  entrypoint:
+    content: |
+      #!/bin/sh
+      echo began >/began
+      exec sleep 900
+secrets:
+  hook: {file: ./hook.sh}

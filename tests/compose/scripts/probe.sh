@@ -1,0 +1,3 @@
+up
+until_true inside app 'test -s /began'
+inside app 'cat /began; /run/secrets/hook'
