@@ -40,7 +40,7 @@ pub struct DeployArgs {
     format: plan::PlanFormat,
     /// Remove services that are no longer in the files; --prune=all also removes unused networks,
     /// secrets and configs
-    #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true, default_missing_value = "services")]
+    #[arg(long, alias = "remove-orphans", value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true, default_missing_value = "services")]
     prune: Option<Prune>,
     /// Delete the files that earlier deploys have copied to a writable mount, and that this checkout lacks
     #[arg(long)]
@@ -333,9 +333,12 @@ mod tests {
             #[command(flatten)]
             args: DeployArgs,
         }
-        for (flag, query) in
-            [("--plan", "prune=0"), ("--prune", "prune=1"), ("--prune=all", "prune=all")]
-        {
+        for (flag, query) in [
+            ("--plan", "prune=0"),
+            ("--prune", "prune=1"),
+            ("--remove-orphans", "prune=1"),
+            ("--prune=all", "prune=all"),
+        ] {
             let args = Line::try_parse_from(["deploy", flag, "shop"]).expect("valid").args;
             assert_eq!(args.query(), query);
         }

@@ -245,16 +245,23 @@ fn environment() -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The stack that `deploy` would make of the working directory, unless it is given a name.
-pub(super) fn project_here() -> Option<String> {
+/// The project of the working directory.
+pub(super) struct Project {
+    /// The stack that `deploy` would make of it, unless it is given a name.
+    pub(super) name: String,
+    pub(super) directory: String,
+}
+
+/// # Errors
+/// When a file of `COMPOSE_ENV_FILES` cannot be read.
+pub(super) fn project_here() -> anyhow::Result<Option<Project>> {
     let files = ComposeFiles::default();
-    let Some(input) = files.input_from_disk("") else {
-        return files.without_files().ok()?.variables().remove(PROJECT_NAME);
-    };
-    if !input.stack.is_empty() {
-        return Some(input.stack);
-    }
-    compose::normalise(&input).ok()?.document.to_json()["name"].as_str().map(str::to_owned)
+    let input = files.input_from_disk("").map_or_else(|| files.without_files(), Ok)?;
+    let name = input.variables().remove(PROJECT_NAME).filter(|it| !it.is_empty()).or_else(|| {
+        let read = (!input.files.is_empty()).then(|| compose::normalise(&input))?.ok()?;
+        read.document.to_json()["name"].as_str().map(str::to_owned)
+    });
+    Ok(name.filter(|it| !it.is_empty()).map(|name| Project { name, directory: input.project_dir }))
 }
 
 /// The project that was deployed from the `named` files in `directory`, if the working directory
@@ -265,7 +272,7 @@ pub(super) fn deployed_here(
     stack: &str,
 ) -> Option<Input<'static>> {
     let cwd = std::env::current_dir().ok()?;
-    let is_named_here = project_here().is_some_and(|it| it == stack);
+    let is_named_here = project_here().ok()?.is_some_and(|it| it.name == stack);
     let begins = |input: &Input<'_>| {
         input.files.iter().map(|it| &*it.name).take(named.len()).eq(named.iter().copied())
     };

@@ -11,7 +11,8 @@ use model::spec::{CONTAINER_NAME_LABEL, ServiceSpec};
 use serde_json::Value;
 
 use crate::client::{CallError, Client, encoded};
-use crate::commands::files::project_here;
+use crate::commands::files::{Project, project_here};
+use crate::commands::revisions::last_source;
 
 /// The length of ids in tables. A shorter word may begin an id by chance.
 const SHORT_ID: usize = 12;
@@ -56,7 +57,7 @@ pub(crate) async fn resolve_among(
         found = full_names(&services, service).iter().map(|it| format!("{it}.{slot}")).collect();
     }
     if found.iter().any(|it| it != name)
-        && let Some(project) = meant_stack(&services)
+        && let Some(project) = meant_stack(client, &services, &found).await?
     {
         let own = services.iter().filter(|it| it.spec.stack() == Some(&project));
         let is_own =
@@ -75,12 +76,32 @@ pub(crate) async fn resolve_among(
     }
 }
 
-/// The only stack whose short names count. Files may have been deployed under another name than theirs.
-fn meant_stack(services: &[Service]) -> Option<String> {
-    let exported = std::env::var("COMPOSE_PROJECT_NAME").ok().filter(|it| !it.is_empty());
-    exported.or_else(|| {
-        project_here().filter(|name| services.iter().any(|it| it.spec.stack() == Some(name)))
-    })
+/// The only stack whose short names count. Without it, a command in the directory of a staging
+/// stack that is down would reach production.
+async fn meant_stack(
+    client: &Client,
+    services: &[Service],
+    found: &[String],
+) -> anyhow::Result<Option<String>> {
+    let exported = |name| std::env::var(name).ok().filter(|it| !it.is_empty());
+    if let Some(name) = exported("COMPOSE_PROJECT_NAME") {
+        return Ok(Some(name));
+    }
+    let Some(Project { name, directory }) = project_here()? else { return Ok(None) };
+    if exported(compose::variables::ENV_FILES).is_some()
+        || services.iter().any(|it| it.spec.stack() == Some(&name))
+    {
+        return Ok(Some(name));
+    }
+    // These files may have been deployed under another name than theirs.
+    let is_found =
+        |it: &&Service| found.iter().any(|full| full.split('.').next() == Some(&it.spec.name));
+    for stack in services.iter().filter(is_found).filter_map(|it| it.spec.stack()) {
+        if last_source(client, stack).await?.is_none_or(|it| it.directory == directory) {
+            return Ok(None);
+        }
+    }
+    Ok(Some(name))
 }
 
 /// Adds the full names to the error of a command that takes no short ones.

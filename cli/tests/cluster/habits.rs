@@ -277,3 +277,21 @@ async fn outer_variables_change_no_stack_of_an_earlier_release_unasked() {
         assert_eq!(service["Spec"]["TaskTemplate"]["ContainerSpec"]["User"], "outer", "{stack}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_name_leads_to_no_other_stack_while_the_project_is_down() {
+    let world = TestCluster::start(0);
+    std::fs::create_dir(world.path("live")).expect("a directory");
+    for file in ["live/compose.yml", "compose.yml"] {
+        world.write(file, "services: {db: {image: 'demo/web:1'}}");
+    }
+    world.ok("deploy live -d -c live/compose.yml").await;
+    world.write(".env", "COMPOSE_PROJECT_NAME=staging");
+    refused(&world, "restart db", 1, "did you mean live_db").await;
+    world.ok("deploy live -d").await;
+    assert!(world.ok("ps db").await.contains("live_db.1"));
+    for (file, message) in [(".env", "did you mean live_db"), ("typo.env", "typo.env")] {
+        let done = world.with_input(&["restart", "db"], "", &[("COMPOSE_ENV_FILES", file)]).await;
+        assert!(done.code != 0 && done.err.contains(message), "{done:?}");
+    }
+}
