@@ -670,10 +670,35 @@ fn config_that_is_a_script_can_be_run_in_a_plain_file() {
         ("# text", "", 0o444),
         ("#!/bin/sh", ", deploy: {replicas: 1}", 0o444),
     ] {
-        let loaded = stack(&format!(
-            "services: {{a: {{image: x, configs: [e]{more}}}}}\nconfigs: {{e: {{content: '{content}'}}}}"
-        ));
-        assert_eq!(container(&loaded, "a").configs[0].file.as_ref().map(|it| it.mode), Some(mode));
+        let text = format!(
+            "services: {{a: {{image: x, configs: [e, i]{more}}}}}\n\
+             configs: {{e: {{file: e}}, i: {{content: '#!/bin/sh'}}}}"
+        );
+        let modes = |loaded: &Loaded| {
+            Vec::from_iter(
+                container(loaded, "a").configs.iter().flat_map(|it| &it.file).map(|it| it.mode),
+            )
+        };
+        let load = |reader: &MemoryReader, deployed| {
+            let input = Input {
+                files: vec![InputFile { name: "compose.yml".into(), bytes: text.clone().into() }],
+                project_dir: "/p".into(),
+                environment: BTreeMap::new(),
+                reader,
+                stack: "s".into(),
+                profiles: Vec::new(),
+                env_files: Vec::new(),
+                outer_env_files: Vec::new(),
+            };
+            compose::load_recorded(&input, deployed).expect("valid")
+        };
+        let first = load(&MemoryReader::default().with("/p/e", content), None);
+        assert_eq!(modes(&first), [mode, 0o444]);
+        // The dashboard deploys again without the file.
+        let (source, services) =
+            (first.source.as_ref().expect("a source"), &first.stack.specs.services);
+        let again = load(&MemoryReader::default(), Some(compose::Deployed { source, services }));
+        assert_eq!(modes(&again), [mode, 0o444]);
     }
 }
 

@@ -258,8 +258,19 @@ pub(super) fn project_here() -> anyhow::Result<Option<Project>> {
     let files = ComposeFiles::default();
     let input = files.input_from_disk("").map_or_else(|| files.without_files(), Ok)?;
     let name = input.variables().remove(PROJECT_NAME).filter(|it| !it.is_empty()).or_else(|| {
-        let read = (!input.files.is_empty()).then(|| compose::normalise(&input))?.ok()?;
-        read.document.to_json()["name"].as_str().map(str::to_owned)
+        match (!input.files.is_empty()).then(|| compose::normalise(&input))? {
+            Ok(read) => read.document.to_json()["name"].as_str().map(str::to_owned),
+            // A fresh clone may lack a variable or a file, and is the same project.
+            Err(_) => input.files.iter().rev().find_map(|file| {
+                let text = model::encoding::decode_any(&file.bytes).0;
+                let read = compose::yaml::parse::read(
+                    &text,
+                    compose::source::SourceId(0),
+                    &mut Vec::new(),
+                );
+                read.tree?.str("name").map(str::to_owned)
+            }),
+        }
     });
     Ok(name.filter(|it| !it.is_empty()).map(|name| Project { name, directory: input.project_dir }))
 }

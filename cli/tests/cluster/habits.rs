@@ -286,6 +286,9 @@ async fn short_name_leads_to_no_other_stack_while_the_project_is_down() {
         world.write(file, "services: {db: {image: 'demo/web:1'}}");
     }
     world.ok("deploy live -d -c live/compose.yml").await;
+    world.write("compose.override.yml", "name: staging\nservices: {db: {env_file: missing}}");
+    refused(&world, "restart db", 1, "did you mean live_db").await;
+    world.write("compose.override.yml", "");
     world.write(".env", "COMPOSE_PROJECT_NAME=staging");
     refused(&world, "restart db", 1, "did you mean live_db").await;
     world.ok("deploy live -d").await;

@@ -17,6 +17,7 @@ use crate::path::absolute;
 use crate::problem::Report;
 use crate::source::{SourceId, Span};
 use crate::spec::Specs;
+use crate::spec::plain::targets;
 use crate::yaml::{MapEntry, Node};
 
 /// Stands for a value that is not known here. It never leaves the load.
@@ -150,6 +151,22 @@ impl Loader<'_> {
         }
         for config in specs.configs.iter_mut().filter(|it| kept.configs.contains(&it.name)) {
             config.data.clear();
+        }
+        // Only the absent file shows whether it may be run.
+        for service in &mut specs.services {
+            let old = deployed.services.iter().find(|it| it.name == service.name);
+            let old = old.and_then(|it| it.task_template.container_spec.clone());
+            let Some((mut old, new)) = old.zip(service.task_template.container_spec.as_mut())
+            else {
+                continue;
+            };
+            for (name, file) in targets(new).filter(|it| it.1.mode == 0o444) {
+                if (kept.secrets.contains(name) || kept.configs.contains(name))
+                    && targets(&mut old).any(|(_, it)| it.name == file.name && it.mode == 0o555)
+                {
+                    file.mode = 0o555;
+                }
+            }
         }
         for source in specs.bind_sources.iter_mut().filter(|it| !it.data.is_empty()) {
             let path = absolute(&place.dir, &source.path);

@@ -100,7 +100,7 @@ fn content(
             let message = format!("`{name}` cannot be read: {error}");
             problems.error(span, path.key("file"), message).help(match error {
                 ReadError::NotFound => "the path starts at the project's directory",
-                ReadError::Other(_) => "it must be a file that can be read",
+                ReadError::Other(_) => "it must be a file that can be read; mount a directory under `volumes`, with `:ro`",
             });
             Vec::new()
         })

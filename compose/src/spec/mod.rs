@@ -15,7 +15,7 @@ mod mounts;
 pub(crate) mod names;
 pub(crate) mod network;
 mod peers;
-mod plain;
+pub(crate) mod plain;
 mod policy;
 mod ports;
 pub(crate) mod probes;

@@ -25,13 +25,11 @@ pub(crate) struct Readings {
 }
 
 /// Compose clears the image's entry point, leaves the ports of internal networks closed, and mounts
-/// a script that is a config or a secret with its own mode. Not every checkout has modes.
+/// the file of a config or a secret with its own mode.
 /// `volumes_from` is a dependency.
 /// Containers get their `container_name` where a service may look for it, on the Docker socket.
 pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<String, Readings> {
-    let configs = specs.configs.iter().map(|it| (&it.name, &it.data));
-    let files = configs.chain(specs.secrets.iter().map(|it| (&it.name, &it.data)));
-    let scripts = BTreeSet::from_iter(files.filter(|it| is_script(it.1)).map(|it| it.0));
+    let scripts = executables(source);
     let services = BTreeMap::from_iter(specs.services.iter().map(|it| (it.name.as_str(), it)));
     let awaited = specs.services.iter().flat_map(|it| &it.depends_on);
     let checked = awaited.filter(|it| it.condition == DependencyCondition::Healthy);
@@ -103,13 +101,27 @@ pub(super) fn open_networks(source: &SpecSource<'_>, specs: &mut Specs) {
     }
 }
 
-fn is_script(base64: &str) -> bool {
-    let start = base64.as_bytes().get(..4).and_then(|it| data_encoding::BASE64.decode(it).ok());
-    start.is_some_and(|it| it.starts_with(b"#!"))
+/// The configs and secrets whose files may be run. PostgreSQL sources a script that may not, so `#!`
+/// counts only in a checkout without modes.
+fn executables(source: &SpecSource<'_>) -> BTreeSet<String> {
+    let is_executable = |path: &str| match source.reader.ownership(path) {
+        Some((_, mode)) => mode & 0o100 != 0,
+        None => source.reader.read(path).is_ok_and(|it| it.starts_with(b"#!")),
+    };
+    let all = ["configs", "secrets"].into_iter().flat_map(|section| {
+        let own = source
+            .file
+            .entries(section)
+            .filter(|it| it.1.node.str("file").is_some_and(is_executable));
+        own.map(move |(key, _)| source.full_name(section, key))
+    });
+    all.collect()
 }
 
 /// Its configs and secrets by name, with their files.
-fn targets(container: &mut ContainerSpec) -> impl Iterator<Item = (&String, &mut FileTarget)> {
+pub(crate) fn targets(
+    container: &mut ContainerSpec,
+) -> impl Iterator<Item = (&String, &mut FileTarget)> {
     let configs = container.configs.iter_mut().map(|it| (&it.config_name, &mut it.file));
     let secrets = container.secrets.iter_mut().map(|it| (&it.secret_name, &mut it.file));
     configs.chain(secrets).filter_map(|(name, file)| Some((name, file.as_mut()?)))

@@ -4,7 +4,7 @@ services:
     init: true
     restart: always
     entrypoint: [/entrypoint.sh]
-    configs: [{source: entrypoint, target: /entrypoint.sh, mode: 0755}]
+    configs: [{source: entrypoint, target: /entrypoint.sh, mode: 0755}, inline, sourced]
     secrets: [hook]
 configs:
   entrypoint:
@@ -12,5 +12,7 @@ configs:
       #!/bin/sh
       echo began >/began
       exec sleep 900
+  inline: {content: "#!/bin/sh\n"}
+  sourced: {file: ./sourced.sh}
 secrets:
   hook: {file: ./hook.sh}
