@@ -71,9 +71,12 @@ test.each([
 
   await switchUser(page, "cleo");
   await page.getByRole("link", { name: "Orders" }).click();
-  await page.locator(`a[href="${new URL(order).hash}"]`).waitFor();
+  const listed = page.locator(`a[href="${new URL(order).hash}"]`);
+  await listed.waitFor();
   await checkLooks(page, "history");
   await page.getByRole("link", { name: "Sales" }).click();
+  // The list of orders has the same words.
+  await listed.waitFor({ state: "detached" });
   await page.getByText("× filters").waitFor();
   await checkLooks(page, "sales");
   await page.close();
