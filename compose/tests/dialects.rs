@@ -767,3 +767,18 @@ fn running_service_keeps_the_way_in_which_its_files_were_merged() {
         assert_eq!(notes.iter().any(|it| it.contains("`!reset`")), before != after);
     }
 }
+
+#[test]
+fn service_that_began_in_a_swarm_file_is_told_that_its_script_cannot_run() {
+    let reader = MemoryReader::default().with("/p/e", "#!/bin/sh");
+    let read = |version: &str, mode: &str| {
+        let text = format!(
+            "{version}services: {{a: {{image: x, configs: [{{source: e{mode}}}]}}}}\nconfigs: {{e: {{file: e}}}}"
+        );
+        read_with(&text, &reader, &[]).expect("valid")
+    };
+    for (mode, is_told) in [("", true), (", mode: 0555", false)] {
+        let (_, notes) = redeployed(&read("version: '3'\n", ""), read("", mode));
+        assert_eq!(notes.iter().any(|it| it.contains("`mode: 0555`")), is_told, "{notes:?}");
+    }
+}

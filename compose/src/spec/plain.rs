@@ -127,6 +127,11 @@ pub(crate) fn targets(
     configs.chain(secrets).filter_map(|(name, file)| Some((name, file.as_mut()?)))
 }
 
+fn modes(spec: &ServiceSpec) -> Vec<u32> {
+    let mut container = spec.task_template.container_spec.clone().unwrap_or_default();
+    targets(&mut container).map(|it| it.1.mode).collect()
+}
+
 impl Readings {
     pub(super) fn apply(&self, spec: &mut ServiceSpec, as_compose: bool) {
         let chosen = if as_compose { &self.compose } else { &self.swarm };
@@ -161,6 +166,8 @@ impl Readings {
         let differences = [
             (swarm.endpoint_spec != compose.endpoint_spec).then_some(ports),
             (command(swarm) != command(compose)).then_some(entrypoint),
+            (modes(swarm) != modes(compose) && !as_compose)
+                .then_some("cannot run its executable configs or secrets. Give them `mode: 0555`"),
         ];
         differences.into_iter().flatten().map(|it| format!("service {} {it}", swarm.name)).collect()
     }
