@@ -21,7 +21,11 @@ if [ ! -x "$directory/agent" ]; then
   elif git -C "$root" cat-file -e "$release^{commit}" 2>/dev/null; then
     programs=$work/target/x86_64-unknown-linux-gnu/debug
     git -C "$root" archive "$release" | tar -x -C "$work"
-    (cd "$work" && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo build --workspace --bins --target-dir target >&2)
+    # With this checkout's compiler, whose newer lints the release cannot know.
+    toolchain=$(sed -n 's/^channel *= *"\(.*\)"/\1/p' "$root/rust-toolchain.toml")
+    (cd "$work" && RUSTUP_TOOLCHAIN=$toolchain CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
+      cargo build --workspace --bins --target-dir target \
+      --config 'target.x86_64-unknown-linux-gnu.rustflags = ["--cap-lints", "warn"]' >&2)
   else
     echo "this clone lacks the commit $release; run git fetch --unshallow" >&2
     exit 75
