@@ -245,7 +245,7 @@ fn environment() -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The project of the working directory.
+/// The project of the working directory, or of the nearest one above that has a Compose file.
 pub(super) struct Project {
     /// The stack that `deploy` would make of it, unless it is given a name.
     pub(super) name: String,
@@ -255,8 +255,14 @@ pub(super) struct Project {
 /// # Errors
 /// When a file of `COMPOSE_ENV_FILES` cannot be read.
 pub(super) fn project_here() -> anyhow::Result<Option<Project>> {
-    let files = ComposeFiles::default();
-    let input = files.input_from_disk("").map_or_else(|| files.without_files(), Ok)?;
+    let here = ComposeFiles::default();
+    let above = || {
+        let cwd = std::env::current_dir().ok()?;
+        let dir = cwd.ancestors().find(|dir| DEFAULTS.iter().any(|it| dir.join(it).is_file()))?;
+        let project_directory = Some(dir.to_owned());
+        ComposeFiles { project_directory, ..ComposeFiles::default() }.input_from_disk("")
+    };
+    let input = here.input_from_disk("").or_else(above).map_or_else(|| here.without_files(), Ok)?;
     let name = input.variables().remove(PROJECT_NAME).filter(|it| !it.is_empty()).or_else(|| {
         match (!input.files.is_empty()).then(|| compose::normalise(&input))? {
             Ok(read) => read.document.to_json()["name"].as_str().map(str::to_owned),
@@ -283,17 +289,20 @@ pub(super) fn deployed_here(
     stack: &str,
 ) -> Option<Input<'static>> {
     let cwd = std::env::current_dir().ok()?;
-    let is_named_here = project_here().ok()?.is_some_and(|it| it.name == stack);
+    let named_here = project_here().ok()?.filter(|it| it.name == stack);
     let begins = |input: &Input<'_>| {
         input.files.iter().map(|it| &*it.name).take(named.len()).eq(named.iter().copied())
     };
     let here = ComposeFiles::default().input_from_disk(stack);
-    let here = here.filter(|it| is_named_here || Path::new(&it.project_dir) == directory);
+    let here = here.filter(|it| named_here.is_some() || Path::new(&it.project_dir) == directory);
     if here.as_ref().is_some_and(begins) {
         return here;
     }
-    let dir =
-        if cwd.starts_with(directory) { directory } else { is_named_here.then_some(&*cwd)? };
+    let dir = if cwd.starts_with(directory) {
+        directory
+    } else {
+        Path::new(&named_here.as_ref()?.directory)
+    };
     let mut files =
         ComposeFiles { project_directory: Some(dir.to_owned()), ..ComposeFiles::default() };
     files.input_from_disk(stack).filter(begins).or_else(|| {

@@ -177,6 +177,11 @@ async fn project_name_is_the_default_stack() {
     world.write(".env", "");
     world.write("compose.yml", "name: file\nservices: {cache: {image: 'demo/web:1'}}\n");
     refused(&world, "restart cache", 1, "the current project is file").await;
+    std::fs::create_dir(world.path("src")).expect("a directory");
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_swarmctl"));
+    command.args(["-H", &world.host(), "restart", "cache"]);
+    let done = crate::world::run(&mut command, &world.path("src"), "").await;
+    assert!(done.code == 1 && done.err.contains("the current project is file"), "{done:?}");
     world.write(".env", "COMPOSE_PROJECT_NAME=never-deployed\n");
     assert!(world.ok("ps cache").await.contains("prod_cache.1"));
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::exclusive::image_name;
 use model::spec::{
     CONTAINER_NAME_LABEL, ContainerSpec, DIALECT_LABEL, Dependency, DependencyCondition,
-    FileTarget, HealthConfig, ServiceSpec,
+    FileTarget, HealthConfig, NetworkAttachmentConfig, ServiceSpec,
 };
 
 use super::same_node::is_socket;
@@ -26,7 +26,7 @@ pub(crate) struct Readings {
 
 /// Compose clears the image's entry point, leaves the ports of internal networks closed, and mounts
 /// the file of a config or a secret with its own mode.
-/// `volumes_from` is a dependency.
+/// `volumes_from` is a dependency. Names lead to an internal network last, as published ports do.
 /// Containers get their `container_name` where a service may look for it, on the Docker socket.
 pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<String, Readings> {
     let scripts = executables(source);
@@ -35,6 +35,10 @@ pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<Strin
     let checked = awaited.filter(|it| it.condition == DependencyCondition::Healthy);
     let checked = BTreeSet::from_iter(checked.map(|it| it.service.as_str()));
     let has_socket = specs.services.iter().flat_map(|it| it.task_template.mounts()).any(is_socket);
+    let internal = source.file.entries("networks").filter(|it| it.1.node.flag("internal"));
+    let internal = internal.map(|(key, it)| network::name_of(source.stack, key, Some(&it.node)));
+    let internal = BTreeSet::from_iter(internal);
+    let is_internal = |it: &NetworkAttachmentConfig| internal.contains(&it.target);
     let found = source.file.entries("services").filter_map(|(key, entry)| {
         let clears = entry.node.get("entrypoint").is_some_and(Node::is_empty);
         let is_closed = has_closed_ports(source.file, &entry.node);
@@ -48,9 +52,11 @@ pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<Strin
             || clears
             || is_closed
             || skips_check
+            || !swarm.task_template.networks.is_sorted_by_key(is_internal)
             || !scripts.is_empty())
         .then(|| (*swarm).clone())?;
         let mut compose = swarm.clone();
+        compose.task_template.networks.sort_by_key(is_internal);
         if let Some(container) = &mut compose.task_template.container_spec {
             container.labels.extend(own_name.map(|it| (CONTAINER_NAME_LABEL.into(), it.into())));
             if clears {
@@ -137,6 +143,7 @@ impl Readings {
         let chosen = if as_compose { &self.compose } else { &self.swarm };
         spec.depends_on.clone_from(&chosen.depends_on);
         spec.endpoint_spec.clone_from(&chosen.endpoint_spec);
+        spec.task_template.networks.clone_from(&chosen.task_template.networks);
         let containers = spec.task_template.container_spec.iter_mut();
         for (own, chosen) in containers.zip(&chosen.task_template.container_spec) {
             own.labels.remove(CONTAINER_NAME_LABEL);
