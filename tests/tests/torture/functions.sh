@@ -23,9 +23,9 @@ deploy() { swarmctl deploy "$1" -c "$1/compose.yml" --resolve-image never --time
 
 has_logged() { swarmctl logs "$1" | grep -F "$2"; } # service, text
 
-deploy_on_anonymous_volume() { # stack, path
+deploy_on_anonymous_volume() { # stack, path, flags
   echo "services: {app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: [$2], command: [sleep, '1000']}}" >"../$1.yml"
-  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
 }
 
 deploy_on_volume() { # stack, service, volume

@@ -130,3 +130,20 @@ pub(crate) fn node(state: &State, service: &Service) -> Option<NodeId> {
     let mut running = state.wanted_tasks(service.id).filter(|it| state.serves(it));
     running.find(|it| !paths(service, it).is_empty())?.node
 }
+
+/// The tasks of a plain file that have begun empty in place of one whose node was lost, each with that
+/// one. Compose would have waited for the host.
+pub(crate) fn failed_over<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = (&'a Task, &'a Task)> {
+    let is_plain = service.spec.labels.contains_key(DIALECT_LABEL);
+    let kept =
+        state.wanted_tasks(service.id).filter(move |it| is_plain && container(state, it).is_some());
+    kept.filter_map(move |task| {
+        let ran =
+            state.tasks_in(service.id, task.slot).filter(|it| it.id != task.id && it.has_run());
+        let before = ran.last().filter(|it| it.node != task.node && it.drain.is_none())?;
+        (!paths(service, before).is_empty()).then_some((task, &**before))
+    })
+}

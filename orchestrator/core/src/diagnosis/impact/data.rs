@@ -6,6 +6,7 @@ use std::path::Path;
 use model::NodeId;
 use model::api::{Impact, ImpactKind};
 use model::object::{Slot, Task, Template};
+use model::spec::TaskSpec;
 use model::storage::VolumeName;
 
 use super::{ServiceView, hostname, is_live};
@@ -130,9 +131,17 @@ fn anonymous(
                     || is_exclusive(new.service, new.service.template))
         })
         && !level3::drops_anonymous_volumes(&node.description);
-    let paths = image_volumes::paths(old.service, task);
-    (!is_passed_on && !paths.is_empty())
-        .then(|| format!("{} on {}", paths.join(" and "), node.description.hostname))
+    let mut paths = image_volumes::paths(old.service, task);
+    // The successor must have an anonymous volume there, which a dropped mount may not leave it.
+    let at = |task: &TaskSpec, path: &str| {
+        let mount = task.mounts().find(|it| Path::new(&it.target) == Path::new(path));
+        mount.map(|it| it.r#type == "volume" && it.source.is_empty())
+    };
+    paths.retain(|path| {
+        let (was, is) = (at(&template.task, path), at(new.service.task(), path));
+        !is_passed_on || is == Some(false) || (was.is_some() && is.is_none())
+    });
+    (!paths.is_empty()).then(|| format!("{} on {}", paths.join(" and "), node.description.hostname))
 }
 
 fn describe(view: ServiceView<'_>, cause: Cause, data: &str) -> Impact {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use model::api::{DataAtRisk, Impact, ImpactKind, Moment, NodeLoss};
 use model::object::NodeState;
 use model::spec::Role;
+use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
 use super::availability::Replicas;
@@ -98,7 +99,12 @@ fn data_on(state: &State, node: NodeId) -> Vec<DataAtRisk> {
         {
             continue;
         }
+        // A volume that stands for a directory is saved as that.
+        let own = volumes::mounts::of(service, template, slot, state.node(node).map(AsRef::as_ref));
+        let is_alias =
+            |name: &VolumeName| own.iter().any(|it| it.name == *name && it.device.is_some());
         let written = volumes::written_by(state, service, template, slot).into_iter();
+        let written = written.filter(|it| !is_alias(&it.0));
         found.extend(
             written.filter(|(_, on)| *on == node).map(|(name, _)| (&service.spec.name, name)),
         );

@@ -30,6 +30,9 @@ const SLOW_INVENTORY: Millis = Millis::from_secs(10);
 /// How long an automatic rollback stays a warning.
 const ROLLBACK_NOTICE: Millis = Millis::from_secs(3_600);
 
+/// How long a failover that has left anonymous volumes behind stays a warning.
+const FAILOVER_NOTICE: Millis = Millis::from_secs(86_400);
+
 /// Why tasks are not running.
 struct Cause<'a> {
     text: String,
@@ -151,6 +154,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         conflicts.chain(backups).map(|(summary, remedy)| problem(Warning, summary, remedy)),
     );
     found.extend(without_backup(state, service));
+    found.extend(left_anonymous_volumes(state, service, now));
     let open = port_addresses::left_open(state, service);
     for (summary, remedy) in open.into_iter().chain(port_addresses::missing(state, &service.spec)) {
         found.push(problem(Warning, format!("{name}: {summary}."), format!("{remedy}.")));
@@ -249,6 +253,26 @@ pub(super) fn shared_data(
         )
     };
     Some(problem(Warning, format!("{name} writes to {data}, and so does stack {others}."), remedy))
+}
+
+fn left_anonymous_volumes(
+    state: &State,
+    service: &Service,
+    now: Timestamp,
+) -> Option<ClusterProblem> {
+    let (task, before) = volumes::image_volumes::failed_over(state, service)
+        .find(|it| now.since(it.0.meta.created_at) < FAILOVER_NOTICE)?;
+    let (name, old, new) = (&service.spec.name, state.node_of(before)?, state.node_of(task)?);
+    let (from, to) = (&old.description.hostname, &new.description.hostname);
+    let paths = volumes::image_volumes::paths(service, before).join(" and ");
+    let summary = format!(
+        "{name} runs on {to} without what it had on {from} in {paths}, an anonymous volume."
+    );
+    let remedy = format!(
+        "For that data, return it once {from} is up: `swarmctl service update --constraint-add node.hostname=={from} {name}`. To do without: `swarmctl restart {name}`. A named volume would keep it with its data."
+    );
+    let cause = state.is_out_of_reach(before).then(|| causes::key("node", old.id, causes::OUTAGE));
+    Some(ClusterProblem { cause: cause.unwrap_or_default(), ..problem(Warning, summary, remedy) })
 }
 
 /// A database's backup may wait for an anonymous volume that its image turns out not to have.

@@ -443,7 +443,8 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
     }
     found.problems.extend(recovery::uncovered(state, backup));
     // Also the refusal of a cluster with other services asks, and that has none of the backup's.
-    if parent.is_some() || !source.spec.creates_objects || has_services(state, backup) {
+    let has_objects = has_services(state, backup) || backup.services.is_empty();
+    if parent.is_some() || !source.spec.creates_objects || has_objects {
         add_strays(&mut found, state, source)?;
     }
     for Volume { name, hostname, .. } in recovery::preempted(state, backup) {

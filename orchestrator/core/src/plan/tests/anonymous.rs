@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::State;
 use crate::command::VolumeChange;
-use crate::diagnosis::status;
+use crate::diagnosis::{impact, status};
 use crate::test_kit::{SECOND, TestCluster, web};
 use crate::volumes::backups;
 
@@ -176,5 +176,48 @@ fn service_of_a_plain_file_does_not_lose_its_volume_by_a_stop() {
             let found = crate::volumes::image_volumes::lost_by_stop(&world.state, old, &new);
             assert_eq!(found.is_some_and(|it| it.contains("/data")), is_refused && replicas == 0);
         }
+    }
+}
+
+#[test]
+fn failover_of_a_plain_service_is_reported_until_its_restart() {
+    let labels = json!({model::spec::DIALECT_LABEL: "compose"});
+    let mut world = on_w1(FeatureLevel::LATEST, &spec("blog:1", &labels));
+    let is_told = |world: &mut TestCluster| {
+        world.advance(LONG);
+        world.describe(&world.newest("db", 1), |it| {
+            (it.has_writable_volume, it.anonymous_volumes) = (true, vec!["/data".to_owned()]);
+        });
+        let found = status::assess(&world.state, &Default::default(), &[], None, world.now);
+        found.problems.iter().any(|it| it.summary.contains("without what it had on w1 in /data"))
+    };
+    world.kill("db", 1, 1);
+    assert!(!is_told(&mut world));
+    world.silence("w1");
+    assert!(is_told(&mut world), "{}", world.show("db"));
+    world.hear("w1");
+    assert!(is_told(&mut world), "{}", world.show("db"));
+    world.update("db", |it| it.task_template.force_update += 1);
+    assert!(!is_told(&mut world));
+}
+
+#[test]
+fn plan_names_the_volume_that_a_new_mount_replaces() {
+    for (target, is_named) in [("/data/", true), ("/other", false)] {
+        let mut world = on_w1(FeatureLevel::LATEST, &spec("blog:1", &json!({})));
+        let before = world.state.clone();
+        let mount = json!([{"Type": "tmpfs", "Target": target}]);
+        world.update("db", |it| {
+            it.task_template.container_spec.get_or_insert_default().mounts =
+                serde_json::from_value(mount).expect("mounts");
+        });
+        let services = [world.newest("db", 1).service].into();
+        let scope = impact::Scope { services, ..Default::default() };
+        let found = impact::assess(&before, world.state.clone(), &scope, world.now);
+        assert_eq!(
+            found.iter().any(|it| it.summary.contains("/data on w1")),
+            is_named,
+            "{found:?}"
+        );
     }
 }

@@ -234,7 +234,7 @@ fn rejection_remedy(replica: &Replica, state: SnapshotState) -> Option<String> {
     match state {
         SnapshotState::Uploaded | SnapshotState::Verified => None,
         SnapshotState::Suspect => Some(format!(
-            "If data was lost, `swarmctl volume snapshots {replica}` lists what can be restored. If the data has shrunk or started afresh on purpose: `swarmctl volume backup {replica} --accept-data-loss`."
+            "If data was lost, `swarmctl volume snapshots {replica}` lists what can be restored. If the backup is incomplete, correct x-backup. If the data has shrunk or started afresh on purpose: `swarmctl volume backup {replica} --accept-data-loss`."
         )),
         SnapshotState::Broken => Some(format!(
             "Check the data, and the commands under x-backup. Then: `swarmctl volume backup {replica}`."
@@ -269,6 +269,15 @@ pub(crate) fn service_problems(
                         "The {what} may not restore, or lack writes: it reads the files of a running database."
                     ),
                     "Use `mode: dump` or `mode: stop` in x-backup.".to_owned(),
+                ));
+            }
+            // Desktops mount disks there, among the paths that count as the host's own.
+            let mut sources = target.policy.mounts.iter().map(|it| &it.source);
+            if let Some(path) = sources.find(|it| it.starts_with("/run/media/")) {
+                let remedy = "Mount that disk elsewhere, such as below /mnt, or name only the other mounts in `paths` of x-backup.";
+                return Some((
+                    format!("The {what} leaves out {path}, because it is below /run."),
+                    remedy.to_owned(),
                 ));
             }
             return target.unsaved_file(state).map(|file| {

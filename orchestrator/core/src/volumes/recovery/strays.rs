@@ -10,7 +10,7 @@ use model::object::{OperationPhase, Replica, Slot, Volume};
 use model::storage::VolumeName;
 
 use super::missing::was_removed;
-use super::{is_lost, restore_command, restores, saved_generations};
+use super::{forget_command, is_lost, restore_command, restores, saved_generations};
 use crate::State;
 use crate::volumes::restores::replica_of;
 use crate::volumes::slots;
@@ -61,6 +61,15 @@ impl Snapshots<'_> {
         let is_later = snapshot.time.0 > backup.created_at.0;
         let is_declined = !is_own && self.declined.contains(&*snapshot.cluster_id);
         let Some(replica) = successor(state, &saved, snapshot) else {
+            if let Some(copy) = parked(state, backup, &saved, snapshot).filter(|_| !is_foreign) {
+                let problem = format!(
+                    "{} is not back, because {} was removed before the cluster's backup. Deploy that, and recover again. To give the data up: {}",
+                    copy.name,
+                    saved.service,
+                    forget_command(copy)
+                );
+                return Some(Stray { problem, holds: None });
+            }
             let problem = format!(
                 "{saved} has a snapshot, but was deployed after the cluster's backup. Deploy its current file, and recover again"
             );
@@ -146,6 +155,24 @@ impl Snapshots<'_> {
         );
         Some(Stray { problem, holds: older.and(Some(replica)) })
     }
+}
+
+/// The snapshot's lost data, if its service was removed and the user has kept that, as after `stack rm`.
+fn parked<'a>(
+    state: &'a State,
+    backup: &Backup,
+    saved: &Replica,
+    snapshot: &BackupSnapshot,
+) -> Option<&'a Volume> {
+    let is_known = state.service_named(&saved.service).is_some()
+        || backup.services.iter().any(|it| it.spec.name == saved.service);
+    let claims = state.claims_of(&saved.service, saved.slot).into_iter();
+    claims.map(|it| it.0).find(|copy| {
+        !is_known
+            && snapshot.volumes.contains_key(&copy.name.0)
+            && is_lost(state, copy)
+            && state.services_mounting(&copy.name).is_empty()
+    })
 }
 
 /// Whether the same cluster has saved all of that data again, under whatever service's name.

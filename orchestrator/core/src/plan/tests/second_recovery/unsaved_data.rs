@@ -126,3 +126,22 @@ fn mount_that_a_host_has_noted_after_the_backup_is_named_until_it_is_used() {
         assert_eq!(problem.is_some(), is_named);
     }
 }
+
+#[test]
+fn saved_data_of_a_removed_service_is_named_and_comes_back_with_it() {
+    let mut lost = database(|_| first(8));
+    let spec = serde_json::to_string(&lost.state.service_named("db").expect("there").spec);
+    lost.remove("db");
+    lost.advance(model::Millis::from_secs(60));
+    let mut disaster = Disaster::of(&[]);
+    disaster.saved = Backup { cluster_id: "lost".into(), ..backup::take(&lost.state) };
+    disaster.saved.volumes.iter_mut().for_each(|it| it.hostname = "gone".into());
+    disaster.saved.volumes.iter_mut().for_each(|it| it.engine_id = "gone".into());
+    let problems = disaster.plan().problems.concat();
+    let error = disaster.run_until(|it| it.step.phase.is_final()).error.unwrap_or_default();
+    assert!(error.contains("db was removed before"), "{error}");
+    assert!(problems.contains("db was removed before"), "{problems}");
+    disaster.world.create(&spec.expect("a spec"));
+    disaster.plan();
+    disaster.run_until(|it| it.step.phase == Installing);
+}
