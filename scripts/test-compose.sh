@@ -60,11 +60,11 @@ SECOND_ADDRESS=${HOST_ADDRESS%.*}.250
 export HOST_ADDRESS
 on_host ip address add "$SECOND_ADDRESS/24" dev eth0
 
-# A probe may use `up`, `inside SERVICE LINE`, `on_host`, `until_true` and `$project`.
+# A probe may use `up [FLAG]`, `inside SERVICE LINE`, `on_host`, `until_true` and `$project`.
 under_compose() (
   project=$shared/$case
   compose() { DOCKER_HOST=unix://$sockets/m1/docker.sock docker-compose -p "$case" --project-directory "$project" "$@"; }
-  up() { compose up --detach >&2 || { compose logs >&2; false; }; }
+  up() { compose up --detach "$@" >&2 || { compose logs >&2; false; }; }
   inside() { compose exec -T "$1" sh -c "$2" </dev/null; }
   trap 'compose down --volumes --timeout 1 >&2' EXIT
   cp -r "tests/compose/$case" "$project"
@@ -73,7 +73,7 @@ under_compose() (
 
 on_cluster() (
   project=$own/$case
-  up() { ctl deploy "$case" -c "$project/compose.yml" --resolve-image never --verify 1s --timeout 180s >&2; }
+  up() { ctl deploy "$case" -c "$project/compose.yml" --resolve-image never --verify 1s --timeout 180s "$@" >&2; }
   inside() { ctl exec "${case}_${1//./-}" sh -c "$2" </dev/null; }
   trap 'ctl stack rm --detach=false "$case" >&2' EXIT
   cp -r "tests/compose/$case" "$project"

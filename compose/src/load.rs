@@ -262,7 +262,7 @@ impl Loader<'_> {
         let mut file = file?;
         let name = self.name(input, &file, purpose);
         let active = profiles::active(input, &place.variables);
-        profiles::filter(&mut file, &active, &mut self.problems);
+        let inactive = profiles::filter(&mut file, &active, &mut self.problems);
         self.record.source.profiles = active.into_iter().collect();
         self.keep_builds(&mut file);
         let other_values = self.settle_environment(&mut file, &place);
@@ -297,7 +297,9 @@ impl Loader<'_> {
             &self.sources,
             &mut self.problems,
         );
-        let project = spec::bind_sources::project(&source, &place.dir, &self.relative_sources);
+        let mut project = spec::bind_sources::project(&source, &place.dir, &self.relative_sources);
+        project.inactive_services =
+            inactive.iter().map(|it| spec::service_name(&name, it)).collect();
         specs.project = Some(Box::new(project));
         specs.alternatives.variables = other_values
             .into_iter()

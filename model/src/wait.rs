@@ -176,7 +176,13 @@ pub fn headline(progress: &Progress, after: &str) -> String {
         Verdict::Paused if update.is_some_and(|u| u.state.starts_with("rollback")) => {
             format!("{name}: the rollback is paused, {count}: {update_message}")
         }
-        Verdict::Paused => format!("{name}: the update is paused, {count}: {update_message}"),
+        Verdict::Paused if update_message.contains("rollout resume") => {
+            format!("{name}: the update is paused, {count}: {update_message}")
+        }
+        Verdict::Paused => format!(
+            "{name}: the update is paused, {count}: {update_message}; once the cause is fixed: \
+             `swarmctl rollout resume {name}`"
+        ),
         Verdict::GaveUp => format!("{name}: given up, {count}"),
         Verdict::Converged if !went_back(progress) => {
             format!("{name}: {count}, but not for long{after}")

@@ -38,10 +38,13 @@ pub struct DeployArgs {
     /// Output format of --plan
     #[arg(long, requires = "plan", value_enum, default_value_t)]
     format: plan::PlanFormat,
-    /// Remove services that are no longer in the files; --prune=all also removes unused networks,
-    /// secrets and configs
-    #[arg(long, alias = "remove-orphans", value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true, default_missing_value = "services")]
+    /// Remove services that are no longer in the files, or whose profile is not active;
+    /// --prune=all also removes unused networks, secrets and configs
+    #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true, default_missing_value = "services")]
     prune: Option<Prune>,
+    /// Remove services that are no longer in the files, but keep those of other profiles
+    #[arg(long, conflicts_with = "prune")]
+    remove_orphans: bool,
     /// Delete the files that earlier deploys have copied to a writable mount, and that this checkout lacks
     #[arg(long)]
     prune_files: bool,
@@ -72,6 +75,7 @@ enum Prune {
 impl DeployArgs {
     fn query(&self) -> String {
         let prune = match self.prune {
+            None if self.remove_orphans => "orphans",
             None => "0",
             Some(Prune::Services) => "1",
             Some(Prune::All) => "all",
@@ -158,8 +162,18 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     };
     let planned = planned.map_err(|error| located(error.into()))?;
     unchecked.check(&planned.changes)?;
-    if args.prune == Some(Prune::Services) {
+    if args.prune == Some(Prune::Services) || args.remove_orphans {
         prunes_only_services(&planned.changes)?;
+    }
+    if let Some(project) = request.project.as_ref().filter(|_| args.remove_orphans) {
+        let mut removed = planned.changes.iter().filter(|it| it.action == StackAction::Remove);
+        if let Some(it) = removed.find(|it| project.inactive_services.contains(&it.name)) {
+            anyhow::bail!(
+                "nothing was deployed: managers of this older release would also remove {}, whose \
+                 profile is not active. Add its --profile, or deploy without --remove-orphans",
+                it.name
+            );
+        }
     }
     let send = async || plan::send(client, &path, &request, &logins).await;
     let deploy = async {
@@ -336,7 +350,7 @@ mod tests {
         for (flag, query) in [
             ("--plan", "prune=0"),
             ("--prune", "prune=1"),
-            ("--remove-orphans", "prune=1"),
+            ("--remove-orphans", "prune=orphans"),
             ("--prune=all", "prune=all"),
         ] {
             let args = Line::try_parse_from(["deploy", flag, "shop"]).expect("valid").args;

@@ -303,3 +303,15 @@ async fn short_name_leads_to_no_other_stack_while_the_project_is_down() {
         assert!(done.code != 0 && done.err.contains(message), "{done:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn service_of_an_inactive_profile_is_no_orphan() {
+    let world = shop().await;
+    let both = "web: {image: 'demo/web:1'}, admin: {image: 'demo/web:1', profiles: [tools]}";
+    world.write("compose.yml", &format!("services: {{{both}, old: {{image: 'demo/web:1'}}}}"));
+    world.ok("deploy blog -d --profile tools").await;
+    world.write("compose.yml", &format!("services: {{{both}}}"));
+    let done = world.ok("deploy blog -d --remove-orphans").await;
+    assert!(done.contains("removed   service  blog_old") && !done.contains("admin"), "{done}");
+    assert!(world.ok("deploy blog -d --prune").await.contains("removed   service  blog_admin"));
+}

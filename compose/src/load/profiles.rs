@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::input::Input;
 use crate::path::KeyPath;
 use crate::problem::{Problem, Report};
-use crate::yaml::Node;
+use crate::yaml::{Node, Text};
 
 /// The active profiles: the caller's and those of `COMPOSE_PROFILES`.
 pub(super) fn active(input: &Input<'_>, variables: &BTreeMap<String, String>) -> BTreeSet<String> {
@@ -14,9 +14,14 @@ pub(super) fn active(input: &Input<'_>, variables: &BTreeMap<String, String>) ->
     input.profiles.iter().cloned().chain(listed).collect()
 }
 
-/// Leaves out the services of other profiles, with a note; and the dependencies on them.
-pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut Vec<Problem>) {
-    let Some(services) = tree.map_mut("services") else { return };
+/// Leaves out the services of other profiles, with a note; and the dependencies on them. Returns
+/// their keys.
+pub(super) fn filter(
+    tree: &mut Node,
+    active: &BTreeSet<String>,
+    problems: &mut Vec<Problem>,
+) -> BTreeSet<Text> {
+    let Some(services) = tree.map_mut("services") else { return BTreeSet::new() };
     let path = KeyPath::Root.key("services");
     let mut left_out = BTreeSet::new();
     services.retain(|name, entry| {
@@ -44,4 +49,5 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
             !gone
         });
     }
+    left_out
 }

@@ -286,6 +286,20 @@ pub enum RolloutState {
 }
 
 impl Rollout {
+    /// Forgets its failures as it is resumed. Its answers are in doubt, because with no task left to
+    /// replace it would otherwise complete before a request is counted.
+    pub fn start_afresh(&mut self) {
+        self.failures = 0;
+        self.answers = self.answers.take().filter(|_| self.kind == RolloutKind::Update).map(|it| {
+            let verdict = super::AnswerVerdict::Doubtful;
+            Box::new(if it.are_worse() {
+                Answers { verdict, baseline: super::AnswerBaseline::Inherited, ..*it }
+            } else {
+                Answers { verdict, requests: 0, errors: 0, ..*it }
+            })
+        });
+    }
+
     /// Docker's `UpdateStatus.State`.
     #[must_use]
     pub fn docker_state(&self) -> &'static str {

@@ -20,6 +20,8 @@ pub struct Project {
     pub named_volumes: BTreeSet<String>,
     /// Relative paths that are in this directory from now on, wherever the stack has had them.
     pub relocated: BTreeSet<String>,
+    /// The services of inactive profiles. They are not pruned.
+    pub inactive_services: BTreeSet<String>,
 }
 
 impl Project {

@@ -6,6 +6,7 @@ use model::spec::{DIALECT_LABEL, ServiceSpec};
 
 use crate::dependencies::{BlockedBy, blocked, has_failed, has_given_up};
 use crate::one_shot::{is_migration, is_running_migration};
+use crate::specs::{has_failed_update, replicas};
 use crate::{State, port_check};
 
 /// Whether a deploy that changes these fields has to force a new template: the service is a migration
@@ -14,9 +15,21 @@ use crate::{State, port_check};
 pub(super) fn needs_retry(state: &State, service: &Service, fields: &[String]) -> bool {
     let is_plain = service.spec.labels.contains_key(DIALECT_LABEL) && service.job.is_none();
     let is_stuck = (is_migration(state, service) && has_failed(state, service))
-        || (is_plain && (has_given_up(state, service) || is_ended_server(state, service)))
+        || (is_plain
+            && (has_given_up(state, service)
+                || is_ended_server(state, service)
+                || still_fails(state, service)))
         || blocked(state, service).is_some_and(|blocked| blocked.cause == BlockedBy::Rollback);
     is_stuck && !fields.iter().any(|field| field.starts_with("TaskTemplate"))
+}
+
+/// Whether the update of its only replica is paused for failed tasks. The fix may be in a dependency,
+/// for which a new update waits. Further replicas may still serve the old version.
+fn still_fails(state: &State, service: &Service) -> bool {
+    has_failed_update(service)
+        && service.rollout.as_ref().is_some_and(|it| it.failures > 0)
+        && replicas(&service.spec) == Some(1)
+        && !state.has_recovered(service)
 }
 
 /// Whether it has ports or a health check, and its tasks have exited with 0 for good.

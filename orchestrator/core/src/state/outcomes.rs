@@ -14,7 +14,7 @@ use model::{Millis, ServiceId, Timestamp};
 use super::transaction::Transaction;
 use super::{State, template_for};
 use crate::released::level3;
-use crate::specs::{replicas, unscaled, with_defaults};
+use crate::specs::{has_failed_update, replicas, unscaled, with_defaults};
 
 /// For so long after a rollout, the requests that it held or cut distort the service's history.
 const AFTERMATH: Millis = Millis::from_secs(300);
@@ -218,6 +218,21 @@ impl State {
         })
     }
 
+    /// Whether its update is paused for failed tasks, although only new ones are left and all serve.
+    pub(crate) fn has_recovered(&self, service: &Service) -> bool {
+        let is_well = |task: &Task| {
+            let ports = task.status.container.as_ref().and_then(|it| it.port_status.as_ref());
+            service.is_current(task.template)
+                && self.serves(task)
+                && ports.is_none_or(|it| it.closed.is_empty())
+        };
+        has_failed_update(service)
+            && service.removed.is_none()
+            && !service.answers().is_some_and(Answers::are_worse)
+            && !level3::judges_by_convergence(self)
+            && self.wanted_tasks(service.id).all(|it| is_well(it))
+    }
+
     /// Whether another service waits for it to complete. It answers no request then.
     pub(crate) fn is_awaited(&self, service: &Service) -> bool {
         let others = self.dependents(&service.spec.name).filter_map(|id| self.service(id));
@@ -229,8 +244,8 @@ impl State {
 }
 
 impl Transaction<'_> {
-    /// Judges again the stack's updates that are paused for their answers. Their
-    /// errors stay on record. One that has old tasks left stays paused, because it would replace them.
+    /// Judges again the stack's updates that are paused for their answers, whose errors stay on record,
+    /// or have recovered. One that has old tasks left stays paused, because it would replace them.
     pub(super) fn retry_updates(&mut self, stack: &str) {
         let blamed = self.state.stack_services(stack).filter(|it| {
             it.answers().is_some_and(Answers::are_worse)
@@ -238,19 +253,25 @@ impl Transaction<'_> {
                 && self.state.judges_answers(it)
                 && self.state.wanted_tasks(it.id).all(|task| it.is_current(task.template))
         });
-        let blamed = Vec::from_iter(blamed.map(|it| Service::clone(it)));
+        let recovered = self.state.stack_services(stack).filter(|it| self.state.has_recovered(it));
+        let blamed = Vec::from_iter(blamed.chain(recovered).map(|it| Service::clone(it)));
         for mut service in blamed {
             let mut fresh = first_answers(&service, None, self.now).unwrap_or_default();
             if let Some(bad) = service.answers() {
                 (fresh.requests, fresh.errors) = (bad.requests, bad.errors);
             }
+            let is_blamed = service.answers().is_some_and(Answers::are_worse);
             if let Some(rollout) = &mut service.rollout
                 && rollout.state == RolloutState::Paused
             {
                 rollout.state = RolloutState::Running;
                 "update in progress".clone_into(&mut rollout.message);
-                rollout.answers =
-                    Some(Box::new(Answers { verdict: AnswerVerdict::Doubtful, ..fresh }));
+                if is_blamed {
+                    rollout.answers =
+                        Some(Box::new(Answers { verdict: AnswerVerdict::Doubtful, ..fresh }));
+                } else {
+                    rollout.start_afresh();
+                }
                 self.put_service(service);
             }
         }

@@ -78,6 +78,7 @@ pub(super) async fn deploy(
         is_dry_run: params.flag("dryRun"),
         prune: match params.text("prune") {
             "all" => Prune::All,
+            "orphans" => Prune::Orphans,
             _ if params.flag("prune") => Prune::Services,
             _ => Prune::Nothing,
         },

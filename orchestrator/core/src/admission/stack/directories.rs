@@ -21,7 +21,7 @@ use model::{NodeId, Timestamp};
 
 use super::dry_run::DryRun;
 use super::seeds::{self, History, Seeds};
-use super::{DeployOptions, Prune, services_of};
+use super::{DeployOptions, services_of};
 use crate::State;
 use crate::command::Command;
 use crate::english::few;
@@ -143,7 +143,8 @@ impl DryRun {
         }
         if !options.accepts_data_loss {
             let stays = |name: &str| {
-                options.prune == Prune::Nothing && request.services.iter().all(|it| it.name != name)
+                !options.prune.removes(request, name)
+                    && request.services.iter().all(|it| it.name != name)
             };
             self.refuse_other_data((before, &data), project, &mounts, request, &stays);
         }

@@ -85,9 +85,12 @@ impl DryRun {
         let prune = options.prune;
         if prune != Prune::Nothing {
             // First, as the docker CLI does: a port may move to another service.
-            let mut named = self.spared.clone();
-            named.extend(request.services.iter().map(|s| s.name.clone()));
-            self.prune_services(|old| old.stack() == Some(stack) && !named.contains(&old.name));
+            let spared = self.spared.clone();
+            self.prune_services(|old| {
+                old.stack() == Some(stack)
+                    && !spared.contains(&old.name)
+                    && prune.removes(request, &old.name)
+            });
         }
         request.networks.iter().for_each(|spec| self.network(spec));
         let request = self.files(stack, request, options.changed_files);

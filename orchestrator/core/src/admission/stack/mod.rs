@@ -61,9 +61,21 @@ use dry_run::DryRun;
 pub enum Prune {
     #[default]
     Nothing,
+    /// The services, except those of the project's inactive profiles.
+    Orphans,
     Services,
     /// Also the secrets, configs and networks that nothing needs.
     All,
+}
+
+impl Prune {
+    /// Whether it removes this service of the stack.
+    fn removes(self, request: &StackRequest, service: &str) -> bool {
+        let is_inactive = request.project.iter().any(|it| it.inactive_services.contains(service));
+        self != Prune::Nothing
+            && !(self == Prune::Orphans && is_inactive)
+            && request.services.iter().all(|it| it.name != service)
+    }
 }
 
 /// How a stack is deployed.

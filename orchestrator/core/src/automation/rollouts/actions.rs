@@ -1,8 +1,8 @@
 //! The writes that pause, resume, promote, abort and roll back an update.
 
 use model::object::{
-    AnswerBaseline, AnswerVerdict, Answers, AutomationStatus, MANUAL_ROLLBACK, RollbackCause,
-    RolloutKind, RolloutState, Service, Trial, TrialEnd, status_label,
+    AnswerVerdict, Answers, AutomationStatus, MANUAL_ROLLBACK, RollbackCause, RolloutKind,
+    RolloutState, Service, Trial, TrialEnd, status_label,
 };
 use model::spec::ServiceSpec;
 use model::{Desired, Timestamp};
@@ -81,16 +81,8 @@ fn ordinary(
         }
         RolloutAction::Resume if rollout.state == RolloutState::Paused => {
             let message = if is_update { "update in progress" } else { MANUAL_ROLLBACK };
-            (rollout.state, rollout.failures) = (RolloutState::Running, 0);
-            // With no task left to replace, it would otherwise complete before a request is counted.
-            rollout.answers = rollout.answers.filter(|_| is_update).map(|it| {
-                let verdict = AnswerVerdict::Doubtful;
-                Box::new(if it.are_worse() {
-                    Answers { verdict, baseline: AnswerBaseline::Inherited, ..*it }
-                } else {
-                    Answers { verdict, requests: 0, errors: 0, ..*it }
-                })
-            });
+            rollout.state = RolloutState::Running;
+            rollout.start_afresh();
             message.clone_into(&mut rollout.message);
         }
         RolloutAction::Pause | RolloutAction::Resume => {}

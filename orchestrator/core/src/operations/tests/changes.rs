@@ -1,6 +1,7 @@
 //! Deploys, rotations, encryption and copies of images.
 
 mod dead_host;
+mod retries;
 
 use model::object::{AnswerVerdict, DeployOutcome, NodeTrust, RootRotation};
 use model::spec::{EncryptionScope, NetworkEncryption, NetworkSpec, ServiceMode};

@@ -1,0 +1,35 @@
+//! Deploys that follow an update whose tasks have failed for a cause outside of its spec.
+
+use super::*;
+
+fn paused(labels: &Value) -> (Rig, [Value; 1]) {
+    let spec = |image| {
+        let mut spec = app(image);
+        spec["Labels"] = labels.clone();
+        [spec]
+    };
+    let mut rig = with_database().deploy(&spec("one")).done();
+    rig.world.break_image("two", 1);
+    let mut rig = rig.deploy(&spec("two"));
+    rig.assert_fails(2, "rollout resume app");
+    (rig, spec("two"))
+}
+
+#[test]
+fn update_goes_on_without_a_restart_once_its_tasks_serve() {
+    let (mut rig, _) = paused(&json!({}));
+    rig.world.fix_image("two");
+    rig.world.advance(Millis::from_secs(120));
+    let task = rig.world.newest("app", 1).id;
+    let rig = rig.repeat().done();
+    assert_eq!(rig.world.newest("app", 1).id, task);
+}
+
+#[test]
+fn plain_service_is_tried_again_while_it_still_fails() {
+    let (rig, stack) = paused(&json!({model::spec::DIALECT_LABEL: "compose"}));
+    let mut rig = rig.deploy(&stack).repeat();
+    rig.assert_fails(3, "the update is paused");
+    rig.world.fix_image("two");
+    rig.deploy(&stack).repeat().done();
+}
