@@ -60,7 +60,7 @@ SECOND_ADDRESS=${HOST_ADDRESS%.*}.250
 export HOST_ADDRESS
 on_host ip address add "$SECOND_ADDRESS/24" dev eth0
 
-# A probe may use `up [FLAG]`, `inside SERVICE LINE`, `on_host`, `until_true` and `$project`.
+# A probe may use `up [FLAG]`, `inside SERVICE LINE`, `on_host`, `lab`, `until_true` and `$project`.
 under_compose() (
   project=$shared/$case
   compose() { DOCKER_HOST=unix://$sockets/m1/docker.sock docker-compose -p "$case" --project-directory "$project" "$@"; }

@@ -263,6 +263,12 @@ pub(super) fn project_here() -> anyhow::Result<Option<Project>> {
         ComposeFiles { project_directory, ..ComposeFiles::default() }.input_from_disk("")
     };
     let input = here.input_from_disk("").or_else(above).map_or_else(|| here.without_files(), Ok)?;
+    Ok(project_name(&input).map(|name| Project { name, directory: input.project_dir }))
+}
+
+/// The stack's name unless the command gives one.
+pub(super) fn project_name(input: &Input<'_>) -> Option<String> {
+    let input = Input { stack: String::new(), ..input.clone() };
     let name = input.variables().remove(PROJECT_NAME).filter(|it| !it.is_empty()).or_else(|| {
         match (!input.files.is_empty()).then(|| compose::normalise(&input))? {
             Ok(read) => read.document.to_json()["name"].as_str().map(str::to_owned),
@@ -278,7 +284,7 @@ pub(super) fn project_here() -> anyhow::Result<Option<Project>> {
             }),
         }
     });
-    Ok(name.filter(|it| !it.is_empty()).map(|name| Project { name, directory: input.project_dir }))
+    name.filter(|it| !it.is_empty())
 }
 
 /// The project that was deployed from the `named` files in `directory`, if the working directory

@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
-use crate::commands::service_name::resolve_among;
+use crate::commands::service_name::{SHORT_ID, resolve_among};
 use crate::stream::next_frame;
 use crate::tasks::{is_over, name_of, service_names};
 
@@ -152,12 +152,21 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 async fn find(client: &Client, name: &str) -> anyhow::Result<Option<(&'static str, String)>> {
     let name = resolve_among(client, &["service", "task", "stack"], name).await?;
     let id = encoded(&name);
+    // A stack's name goes before the beginning of an id.
+    let mut by_prefix = None;
     for kind in ["services", "tasks", "stacks"] {
-        if let Some(found) = client.find::<Value>(&object_path(kind, &id)).await? {
-            return Ok(Some((kind, found["ID"].as_str().map_or(id, str::to_owned))));
+        let Some(found) = client.find::<Value>(&object_path(kind, &id)).await? else { continue };
+        let full = found["ID"].as_str().unwrap_or(&id).to_owned();
+        if name.len() >= SHORT_ID
+            || full == id
+            || found["Spec"]["Name"] == name
+            || !full.starts_with(&name)
+        {
+            return Ok(Some((kind, full)));
         }
+        by_prefix = by_prefix.or(Some((kind, full)));
     }
-    Ok(None)
+    Ok(by_prefix)
 }
 
 fn object_path(kind: &str, id: &str) -> String {

@@ -35,6 +35,7 @@ mod kept_paths;
 pub mod lock;
 pub mod login;
 pub mod logs;
+mod mistaken_name;
 pub mod network;
 mod newly_read;
 pub mod node;

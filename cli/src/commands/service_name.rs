@@ -15,7 +15,7 @@ use crate::commands::files::{Project, project_here};
 use crate::commands::revisions::last_source;
 
 /// The length of ids in tables. A shorter word may begin an id by chance.
-const SHORT_ID: usize = 12;
+pub(crate) const SHORT_ID: usize = 12;
 
 /// The full name for a short one. Any other word is returned as it is.
 ///

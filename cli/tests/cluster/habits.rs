@@ -315,3 +315,14 @@ async fn service_of_an_inactive_profile_is_no_orphan() {
     assert!(done.contains("removed   service  blog_old") && !done.contains("admin"), "{done}");
     assert!(world.ok("deploy blog -d --prune").await.contains("removed   service  blog_admin"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn name_of_a_service_makes_no_second_stack() {
+    let world = shop().await;
+    world.write("compose.yml", "services: {worker: {image: 'demo/web:1'}}\n");
+    world.ok("deploy blog -d").await;
+    refused(&world, "deploy worker -d", 2, "a service of the stack blog").await;
+    let meant = [("COMPOSE_PROJECT_NAME", "worker")];
+    assert_eq!(world.with_input(&["deploy", "-d"], "", &meant).await.code, 0);
+    world.ok("deploy worker -d").await;
+}

@@ -14,4 +14,5 @@ services:
     command: sleep 1000
     environment: {VERSION: "${VERSION:-1}"}
     depends_on: {app: {condition: service_healthy}}
+  local: {<<: *base, image: "redeploys:local", pull_policy: never, command: sleep 1000}
   admin: {<<: *base, command: sleep 1000, profiles: [tools]}

@@ -1,3 +1,10 @@
+rebuild() { # the value of BUILD
+  local host
+  for host in m1 w1; do
+    lab exec $host sh -c "docker commit -c 'ENV BUILD=$1' \$(docker create busybox:test true) redeploys:local" >&2
+  done
+}
+rebuild 1
 COMPOSE_PROFILES=tools up
 export APP_PASSWORD=b VERSION=2
 up || echo 'a password that the database lacks fails'
@@ -5,3 +12,6 @@ export DB_PASSWORD=b
 up --remove-orphans
 inside front 'echo version $VERSION'
 inside admin 'echo a service of another profile runs on'
+rebuild 2
+up
+inside local 'echo build $BUILD'

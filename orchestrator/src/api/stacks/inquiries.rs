@@ -1,15 +1,17 @@
 //! Asks the nodes what the plan of a deploy needs to know and the state does not have.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use futures_util::StreamExt as _;
 use model::api::{MissingNode, StackRequest};
 use model::object::{Node, NodeState};
 use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use model::{Millis, NodeId};
 use orchestrator_core::admission::stack::{
-    self, ComposeContainer, ComposeContainers, EngineNetworks, PathComparisons, new_plain_services,
+    self, ComposeContainer, ComposeContainers, EngineNetworks, PathComparisons, UnpinnedContainer,
+    new_plain_services,
 };
 use orchestrator_core::upgrade::Feature;
 use serde::de::DeserializeOwned;
@@ -27,6 +29,8 @@ use crate::backend::node_call::{self, NodeCall};
 const LISTING_TIME: Millis = Millis::from_secs(3);
 /// Within this time, a silent node has connected to a new leader or counts as down.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// The containers that are inspected at a time.
+const CONCURRENCY: usize = 16;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(2));
 
 /// Asks the nodes what a deploy from another checkout would leave behind.
@@ -96,6 +100,33 @@ pub(super) async fn engine_networks(
     }
     caller::current().authorizer(&state).deploy(name, request)?;
     from_all(api, "/networks").await
+}
+
+/// Asks the engines which services would get another image under their tag. A container or an image
+/// that is gone changes nothing.
+pub(super) async fn moved_tags(
+    api: &Api,
+    name: &str,
+    request: &StackRequest,
+) -> ApiResult<BTreeSet<String>> {
+    let state = api.read().await?;
+    let containers = stack::unpinned_containers(&state, request);
+    if !containers.is_empty() {
+        caller::current().authorizer(&state).deploy(name, request)?;
+    }
+    let checks = Vec::from_iter(containers.iter().map(|it| moved_tag(api, it)));
+    let found = futures_util::stream::iter(checks).buffer_unordered(CONCURRENCY);
+    Ok(found.collect::<Vec<_>>().await.into_iter().flatten().collect())
+}
+
+async fn moved_tag(api: &Api, container: &UnpinnedContainer<'_>) -> Option<String> {
+    let get = async |path: String| {
+        let call = NodeCall::get(&path).json::<Value>(api.cluster(), container.node);
+        tokio::time::timeout(node_call::TIMEOUT, call).await.ok()?.ok()
+    };
+    let running = get(format!("/containers/{}/json", encoded(container.id))).await?;
+    let tagged = get(format!("/images/{}/json", container.tag)).await?;
+    (running["Image"].as_str()? != tagged["Id"].as_str()?).then(|| container.service.to_owned())
 }
 
 /// The answers of all engines that run. The guards must not pass for lack of one.

@@ -15,6 +15,7 @@ mod files;
 mod found_directories;
 mod kept_data;
 mod kept_files;
+mod moved_tags;
 mod networks;
 mod one_shots;
 mod permissions;
@@ -30,7 +31,7 @@ mod unmet_needs;
 mod unused;
 mod versions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::Millis;
@@ -55,6 +56,7 @@ use crate::released::level2;
 use crate::volumes::stack_data;
 use crate::{State, outcomes};
 use dry_run::DryRun;
+pub use moved_tags::{UnpinnedContainer, unpinned_containers};
 
 /// Which objects of a stack are removed if the request lacks them.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -89,6 +91,8 @@ pub struct DeployOptions {
     pub compose_containers: ComposeContainers,
     /// They are asked only for [`new_subnets`].
     pub engine_networks: EngineNetworks,
+    /// The services for which one of the [`unpinned_containers`] has another image than its tag.
+    pub moved_tags: BTreeSet<String>,
     pub accepts_data_loss: bool,
     /// Only the plan is wanted, so a Compose project that still runs is a warning.
     pub is_dry_run: bool,
