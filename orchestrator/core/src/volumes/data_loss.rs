@@ -298,7 +298,7 @@ impl Loss {
         if let Some(file) = &self.other_file {
             let way = match file {
                 RedisFile::AppendOnly([directory, _]) if directory.is_relative() => format!(
-                    "first run `swarmctl exec {service} redis-cli CONFIG SET appendonly yes`, wait until the server has written that, and then go on as follows"
+                    "first run `swarmctl exec {service} redis-cli CONFIG SET appendonly yes`, wait until the server has written that, and then go on as follows. That overwrites an existing one, so skip it if that is the newer data, as after a recovery"
                 ),
                 _ => "leave its working directory and its options for persistence as they were"
                     .to_owned(),

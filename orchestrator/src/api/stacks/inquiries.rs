@@ -110,7 +110,7 @@ pub(super) async fn moved_tags(
     request: &StackRequest,
 ) -> ApiResult<BTreeSet<String>> {
     let state = api.read().await?;
-    let containers = stack::unpinned_containers(&state, request);
+    let containers = stack::unpinned_containers(&state, name, request);
     if !containers.is_empty() {
         caller::current().authorizer(&state).deploy(name, request)?;
     }

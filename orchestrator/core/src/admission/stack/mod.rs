@@ -184,7 +184,13 @@ pub fn deploy(
     run.problems.extend(engine_networks::overlaps(state, &request, &options.engine_networks));
     if !options.accepts_data_loss {
         run.keep_data(state, name, &deployed, &project);
-        run.problems.extend(split_data::left_behind(state, &run.state, name, context.now));
+        let states = (state, &run.state);
+        run.problems.extend(split_data::left_behind(
+            states,
+            name,
+            &options.comparisons,
+            context.now,
+        ));
     }
     run.record_data(data, taken);
     run.record(name, &deployed, None);

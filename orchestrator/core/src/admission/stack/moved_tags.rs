@@ -25,12 +25,13 @@ pub struct UnpinnedContainer<'a> {
 #[must_use]
 pub fn unpinned_containers<'a>(
     state: &'a State,
+    stack: &str,
     request: &'a StackRequest,
 ) -> Vec<UnpinnedContainer<'a>> {
     let image =
         |it: &'a ServiceSpec| Some(it.task_template.container_spec.as_ref()?.image.as_str());
     let services = request.services.iter().filter_map(|spec| {
-        let old = state.service_named(&spec.name).filter(|it| it.spec.stack() == spec.stack())?;
+        let old = state.service_named(&spec.name).filter(|it| it.spec.stack() == Some(stack))?;
         let tag = image(spec).filter(|it| !it.contains('@') && !is_built(it))?;
         let is_plain = old.spec.labels.contains_key(DIALECT_LABEL) && old.job.is_none();
         (is_plain && image(&old.spec) == Some(tag)).then_some((old, tag))

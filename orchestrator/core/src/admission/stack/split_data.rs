@@ -9,10 +9,12 @@ use model::object::{Service, Slot, Volume};
 use model::spec::{DIALECT_LABEL, EngineOptions};
 use model::storage::VolumeName;
 use model::wire::agent_call::OldPath;
+use model::wire::inventory::Inventory;
 use model::{NodeId, Timestamp};
 
 use super::PathComparisons;
 use crate::State;
+use crate::command::{Batch, Command};
 use crate::plan::forecast;
 use crate::released::level3;
 use crate::volumes::operations::{hostname, is_ready};
@@ -129,9 +131,9 @@ fn device_elsewhere<'a>(
 /// Refuses to move a service away from its anonymous volumes, as to new partners or to a new mount's
 /// data. With a new image it does not get them anywhere.
 pub(super) fn left_behind(
-    before: &State,
-    after: &State,
+    (before, after): (&State, &State),
     stack: &str,
+    comparisons: &PathComparisons,
     now: Timestamp,
 ) -> Vec<String> {
     let is_tied = |it: &Service| mounts::tie(it.task()).is_some();
@@ -148,7 +150,7 @@ pub(super) fn left_behind(
         return Vec::new();
     }
     let all = BTreeSet::from_iter(after.stack_services(stack).map(|it| it.id));
-    let next = forecast(after.clone(), &all, now).state;
+    let next = forecast(with_found_paths(after, comparisons), &all, now).state;
     let moved = at_risk.into_iter().filter_map(|(service, node)| {
         let mut nodes = next.wanted_tasks(service.id).filter_map(|it| it.node);
         let (from, to) = (hostname(after, node), hostname(after, nodes.find(|it| *it != node)?));
@@ -162,6 +164,21 @@ pub(super) fn left_behind(
         ))
     });
     moved.collect()
+}
+
+/// The state with the directories that nodes have at the paths of new mounts. They list those only
+/// after the deploy.
+fn with_found_paths(state: &State, comparisons: &PathComparisons) -> State {
+    let found = comparisons.iter().filter(|it| it.1.old == OldPath::Same);
+    let reports = found.filter_map(|((node, path), answer)| {
+        let name = mounts::directory(path).filter(|it| state.volume(it, *node).is_none())?;
+        let changes =
+            Inventory { volumes: [(name, answer.new.into())].into(), ..Inventory::default() };
+        Some(Command::ReportVolumes { node: *node, changes: Box::new(changes), is_complete: false })
+    });
+    let mut after = state.clone();
+    let _ = after.apply_next(state.clock(), Batch { commands: reports.collect(), base: None });
+    after
 }
 
 /// The copies and nodes of each written directory inside of the service's mounts, or around a new

@@ -5,6 +5,7 @@ use model::object::VolumeContent::{Data, Empty};
 use model::object::{OperationKind, OperationSpec};
 use model::spec::{DIALECT_LABEL, STACK_LABEL};
 use model::storage::{SAME_NODE_TARGET, VolumeName};
+use model::wire::agent_call::{OldPath, PathComparison};
 use model::wire::inventory::Inventory;
 use serde_json::{Value, json};
 
@@ -31,10 +32,13 @@ fn spec(name: &str, sources: &[&str], host: Option<&str>) -> Value {
 
 /// Returns the refusal, or nothing.
 fn deploy(world: &mut TestCluster, services: &[Value]) -> String {
+    deploy_with(world, services, &DeployOptions::default())
+}
+
+fn deploy_with(world: &mut TestCluster, services: &[Value], options: &DeployOptions) -> String {
     let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
     let name = &services[0]["Name"].as_str().expect("a name")[..1];
-    let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
-    match stack::deploy(&world.state, name, &request, &options, context) {
+    match stack::deploy(&world.state, name, &request, options, Context::simulated(world.now)) {
         Ok(plan) => {
             let applied = world.entry(plan.batch.expect("a change").into_batch());
             assert!(applied.responses.iter().all(Result::is_ok));
@@ -332,6 +336,31 @@ fn new_mount_does_not_draw_a_plain_service_from_its_anonymous_volumes() {
         assert_eq!(refusal.contains("anonymous volumes"), is_refused, "{refusal}");
         scan(&mut world, &[]);
         assert_eq!(world.running("s_app"), before);
+    }
+}
+
+#[test]
+fn directory_that_no_node_has_listed_yet_counts_for_anonymous_volumes() {
+    let plain = |sources| {
+        let mut spec = spec("s_app", sources, None);
+        spec["Labels"][DIALECT_LABEL] = json!("compose");
+        spec
+    };
+    for host in ["m1", "w1", "w2"] {
+        let mut world = cluster();
+        deploy(&mut world, &[plain(&[])]);
+        scan(&mut world, &[]);
+        let task = world.newest("s_app", 1);
+        world.describe(&task, |it| {
+            (it.has_writable_volume, it.anonymous_volumes) = (true, vec!["/data".to_owned()]);
+        });
+        let found = PathComparison { old: OldPath::Same, new: Data, timeline: None, inode: None };
+        let comparisons = [((world.node(host), "/media".to_owned()), found)].into();
+        let options = DeployOptions { comparisons, ..DeployOptions::default() };
+        let refusal = deploy_with(&mut world, &[plain(&["/media"])], &options);
+        let moves = task.node != Some(world.node(host));
+        assert_eq!(refusal.contains(&format!("would move to {host}")), moves, "{host}: {refusal}");
+        assert_eq!(refusal.is_empty(), !moves, "{refusal}");
     }
 }
 

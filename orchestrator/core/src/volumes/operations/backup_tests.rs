@@ -282,7 +282,11 @@ fn next_backup_after_a_restore_is_compared_with_the_restored_snapshot() {
 
 #[test]
 fn cluster_is_backed_up_after_a_new_repository_or_a_switch_to_other_data() {
-    let switches: [fn(&mut TestCluster); 5] = [
+    let switches: [fn(&mut TestCluster); 6] = [
+        |world| {
+            world.advance(SECOND);
+            world.update("db", |it| it.task_template.force_update += 1)
+        },
         |world| {
             world.advance(SECOND);
             world.update("reader", |spec| {

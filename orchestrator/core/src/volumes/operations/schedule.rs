@@ -2,7 +2,7 @@
 
 use model::object::{
     BackupOptions, BackupRecord, BackupSubject, OperationKind, OperationPhase, OperationSpec,
-    Repository,
+    Repository, RolloutState,
 };
 use model::{Millis, NodeId, Timestamp};
 
@@ -77,8 +77,8 @@ fn overtaken_at(state: &State, record: &BackupRecord, began: Timestamp) -> Optio
     Some(switched + AFTER_SWITCH).filter(|at| saved < switched && began < *at)
 }
 
-/// Since when the cluster's backup lacks a repository, its credentials or a deploy's volume, or has a
-/// withdrawn spec.
+/// Since when the cluster's backup lacks a repository, its credentials, a deploy's volume or a change of
+/// a service with data, or has a withdrawn spec. An older spec may read that data otherwise.
 fn outdated_at(state: &State, began: Timestamp, ended: Timestamp) -> Option<Timestamp> {
     let added = state.repositories().map(|it| it.access_changed_at.unwrap_or(it.created_at));
     let mounted = state.volumes().flat_map(|it| it.writers()).filter_map(|claim| {
@@ -87,9 +87,19 @@ fn outdated_at(state: &State, began: Timestamp, ended: Timestamp) -> Option<Time
             service.job.is_none() && service.one_off.is_none() && began < service.meta.updated_at;
         claim.since.filter(|at| is_new && began < *at).map(|at| at + AFTER_SWITCH)
     });
+    let changed = state.live_services().filter(|it| {
+        it.job.is_none()
+            && it.one_off.is_none()
+            && it.settings.autoscale.is_none()
+            && it.rollout.as_ref().is_none_or(|it| it.state != RolloutState::Running)
+            && it.task().mounts().any(|it| it.is_writable_data())
+    });
+    let changed =
+        changed.filter(|it| it.meta.created_at < it.meta.updated_at && began < it.meta.updated_at);
+    let changed = changed.map(|it| it.meta.updated_at + AFTER_SWITCH);
     let withdrawn = state.live_services().filter_map(|it| it.outcomes.withdrawn);
     let caught = withdrawn.filter(|(from, _)| *from <= ended).map(|(_, until)| until);
-    added.chain(mounted).chain(caught).filter(|at| began < *at).min()
+    added.chain(mounted).chain(changed).chain(caught).filter(|at| began < *at).min()
 }
 
 pub(super) fn check_due_at(repository: &Repository) -> Option<Timestamp> {

@@ -179,7 +179,7 @@ pub(crate) fn problem(
         return Err(JobError::transient(format!("{host} has not said whether it has {name}")));
     }
     let remedy = match (kind, holders.first()) {
-        (UnsavedKind::Anonymous, _) => "It was an anonymous volume; mount a named one".to_owned(),
+        (UnsavedKind::Anonymous, _) => "It was an anonymous volume; mount a named one. If its host has survived, `swarmctl volume ls` may show it, with `-left-` in its name".to_owned(),
         (_, Some(node)) => format!("Copy it from {}, or run it there", hostname(state, *node)),
         (_, None) => "If it is missing, put it back and restart the service".to_owned(),
     };
