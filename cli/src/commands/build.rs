@@ -77,7 +77,7 @@ impl BuildArgs {
                        or as `name:` in the file";
         anyhow::ensure!(!name.is_empty(), UsageError(unnamed.to_owned()));
         let stack = name.as_str();
-        super::mistaken_name::refuse(client, &input, &document, stack).await?;
+        super::mistaken_name::refuse(client, &input, stack).await?;
         super::newly_read::refuse(client, files, &input, stack).await?;
         let builders = Builder::all(&document, stack);
         if builders.is_empty() {

@@ -21,15 +21,16 @@ use serde_json::Value;
 
 use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
-use crate::commands::service_name::{SHORT_ID, resolve_among};
+use crate::commands::service_name::{SHORT_ID, current_stack, resolve_among};
 use crate::stream::next_frame;
 use crate::tasks::{is_over, name_of, service_names};
 
 /// `swarmctl logs`
 #[derive(Debug, Default, clap::Args)]
 pub struct LogsArgs {
-    /// Services, tasks or stacks; omit them to search the whole cluster
-    #[arg(value_name = "SERVICE", add = crate::names::of(crate::names::NameKind::Task), required_unless_present_any = ["all", "grep", "regexp", "field", "since", "until"])]
+    /// Services, tasks or stacks [default: the current project's stack; for a search or a range of
+    /// time, the whole cluster]
+    #[arg(value_name = "SERVICE", add = crate::names::of(crate::names::NameKind::Task))]
     services: Vec<String>,
     /// Follow log output
     #[arg(short, long)]
@@ -70,10 +71,14 @@ pub(super) async fn of_job(
 /// # Errors
 /// When an API call fails, or the stream breaks.
 pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
-    if args.services.is_empty() || args.search != search::SearchArgs::default() {
+    let has_range = args.since.is_some() || args.until.is_some();
+    if (args.services.is_empty() && has_range) || args.search != search::SearchArgs::default() {
         return search::run(client, args).await;
     }
     let mut sources = BTreeSet::new();
+    if args.services.is_empty() {
+        sources.insert(("stacks", encoded(&current_stack(client).await?)));
+    }
     for name in &args.services {
         let Some(source) = find(client, name).await? else {
             anyhow::bail!(

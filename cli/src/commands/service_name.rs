@@ -3,11 +3,13 @@
 //! A full name wins over a short one, and a short one over the beginning of an id. Commands that
 //! remove something take no short names: `service rm web || true` must not find another `web`.
 
+use std::collections::BTreeSet;
+
 use anyhow::Context as _;
 use compose::spec::service_name;
 use http::StatusCode;
 use model::api::Service;
-use model::spec::{CONTAINER_NAME_LABEL, ServiceSpec};
+use model::spec::{CONTAINER_NAME_LABEL, ServiceSpec, StackSource};
 use serde_json::Value;
 
 use crate::client::{CallError, Client, encoded};
@@ -102,6 +104,41 @@ async fn meant_stack(
         }
     }
     Ok(Some(name))
+}
+
+/// The stacks of these services whose last deploy had such a source.
+pub(super) async fn deployed_from(
+    client: &Client,
+    services: &[Service],
+    is_meant: impl Fn(&StackSource) -> bool,
+) -> anyhow::Result<Vec<String>> {
+    let mut found = Vec::new();
+    for stack in BTreeSet::from_iter(services.iter().filter_map(|it| it.spec.stack())) {
+        if last_source(client, stack).await?.is_some_and(|it| is_meant(&it)) {
+            found.push(stack.to_owned());
+        }
+    }
+    Ok(found)
+}
+
+/// The stack of the working directory's project: that of its name, or the only one deployed from there.
+///
+/// # Errors
+/// If there is none.
+pub(super) async fn current_stack(client: &Client) -> anyhow::Result<String> {
+    let services: Vec<Service> = client.get("/services").await?;
+    let (name, directory) = match project_here()? {
+        Some(Project { name, directory }) => (Some(name), directory),
+        None => (None, std::env::current_dir()?.display().to_string()),
+    };
+    if let Some(name) = name.filter(|it| services.iter().any(|own| own.spec.stack() == Some(it))) {
+        return Ok(name);
+    }
+    let found = <[String; 1]>::try_from(
+        deployed_from(client, &services, |it| it.directory == directory).await?,
+    );
+    let why = "name a service, a task or a stack: no single stack belongs to this directory";
+    found.map(|[only]| only).map_err(|_| crate::UsageError(why.to_owned()).into())
 }
 
 /// Adds the full names to the error of a command that takes no short ones.

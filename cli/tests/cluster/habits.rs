@@ -111,6 +111,31 @@ async fn ps_takes_stacks_and_services() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn logs_finds_a_stack_by_its_project_and_before_the_beginning_of_an_id() {
+    use axum::Json;
+    use axum::routing::get;
+    use serde_json::json;
+
+    let world = TestCluster::stopped(0);
+    let spec = json!({"Name": "db_pg", "Labels": {model::spec::STACK_LABEL: "db"}});
+    let services = get(async move || Json(json!([{"ID": "x", "Spec": spec}])));
+    let raw = [(http::header::CONTENT_TYPE, "application/vnd.docker.raw-stream")];
+    let api = axum::Router::new()
+        .route("/services", services.clone())
+        .route("/services/db", get(async || Json(json!({"ID": "db7", "Spec": {"Name": "other"}}))))
+        .route("/stacks/db/services", services)
+        .route("/stacks/db/logs", get(async move || (raw, "2026-11-21T09:41:14Z details up\n")));
+    let listener = tokio::net::UnixListener::bind(world.path("logs.sock")).expect("a socket");
+    let server = tokio::spawn(async move { axum::serve(listener, api).await });
+    let logs = format!("-H unix://{} logs --raw", world.path("logs.sock").display());
+    assert_eq!(world.ok(&format!("{logs} db")).await, "up\n");
+    refused(&world, &logs, 2, "no single stack").await;
+    world.write(".env", "COMPOSE_PROJECT_NAME=db\n");
+    assert_eq!(world.ok(&logs).await, "up\n");
+    server.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn logs_prints_several_services() {
     use axum::extract::Path;
     use axum::routing::get;
@@ -319,10 +344,17 @@ async fn service_of_an_inactive_profile_is_no_orphan() {
 #[tokio::test(flavor = "multi_thread")]
 async fn name_of_a_service_makes_no_second_stack() {
     let world = shop().await;
-    world.write("compose.yml", "services: {worker: {image: 'demo/web:1'}}\n");
-    world.ok("deploy blog -d").await;
-    refused(&world, "deploy worker -d", 2, "a service of the stack blog").await;
-    let meant = [("COMPOSE_PROJECT_NAME", "worker")];
-    assert_eq!(world.with_input(&["deploy", "-d"], "", &meant).await.code, 0);
-    world.ok("deploy worker -d").await;
+    let services = "services: {tool: {image: i, profiles: [a]}, worker: {image: 'demo/web:1'}}\n";
+    world.write("blog.yml", services);
+    world.ok("deploy blog -c blog.yml -d").await;
+    for name in ["worker", "tool"] {
+        let line = format!("deploy {name} -c blog.yml -d");
+        refused(&world, &line, 2, "a service of the stack blog").await;
+    }
+    world.write("wiki.yml", &format!("name: wiki\n{services}"));
+    refused(&world, "deploy worker -c wiki.yml -d", 2, "a service of the stack wiki").await;
+    let meant = [("COMPOSE_PROJECT_NAME", "tool")];
+    assert_eq!(world.with_input(&["deploy", "-c", "blog.yml", "-d"], "", &meant).await.code, 0);
+    world.write("worker.yml", services);
+    world.ok("deploy worker -c worker.yml -d").await;
 }

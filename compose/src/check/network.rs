@@ -204,8 +204,7 @@ impl Check<'_> {
             }
             "" => {}
             "bridge" | "default" => {
-                let message =
-                    "the service joins an overlay network instead, to be reached on every node";
+                let message = "the service joins its stack's default network instead, which other stacks do not reach";
                 self.note(mode.span, path, message);
             }
             _ if is_anothers(text) => {
@@ -221,7 +220,10 @@ impl Check<'_> {
             }
             _ => {
                 self.warn(mode.span, path, format!("unknown value `{text}` is ignored"))
-                    .allowed("host, none");
+                    .allowed("host, none")
+                    .help(format!(
+                        "to join that network, write `networks: [{text}]`, and declare it with `external: true`"
+                    ));
             }
         }
     }
