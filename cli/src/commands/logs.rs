@@ -49,8 +49,11 @@ pub struct LogsArgs {
     #[arg(short, long)]
     timestamps: bool,
     /// Do not prefix lines with task names
-    #[arg(long)]
+    #[arg(long, alias = "no-log-prefix")]
     raw: bool,
+    /// Do not colour task names
+    #[arg(long)]
+    no_color: bool,
     #[command(flatten)]
     search: search::SearchArgs,
 }
@@ -108,7 +111,7 @@ async fn print_log(
     )?;
     let since = since.map(|time| time.as_second().max(0).to_string());
     let (names, positions) = (BTreeMap::new(), LogPositions::default());
-    let has_colour = std::io::stdout().is_terminal();
+    let has_colour = !args.no_color && std::io::stdout().is_terminal();
     let mut printer = Printer { client, names, width, has_colour, positions, until, args };
     let path = |since: Option<&str>, tail: &str| {
         let since = since.map(|at| format!("&since={}", encoded(at))).unwrap_or_default();

@@ -358,3 +358,14 @@ async fn name_of_a_service_makes_no_second_stack() {
     world.write("worker.yml", services);
     world.ok("deploy worker -c worker.yml -d").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renamed_service_is_told_how_to_get_its_port() {
+    let world = shop().await;
+    let file = |name| format!("services: {{{name}: {{image: 'demo/web:1', ports: ['8099:80']}}}}");
+    world.write("compose.yml", &file("old"));
+    world.ok("deploy blog -d").await;
+    world.write("compose.yml", &file("new"));
+    refused(&world, "deploy blog -d", 1, "blog_old is not in the files").await;
+    world.ok("deploy blog -d --prune").await;
+}

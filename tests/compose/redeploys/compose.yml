@@ -15,4 +15,5 @@ services:
     environment: {VERSION: "${VERSION:-1}"}
     depends_on: {app: {condition: service_healthy}}
   local: {<<: *base, image: "redeploys:local", pull_policy: never, command: sleep 1000}
+  site: {<<: *base, command: sleep 1000}
   admin: {<<: *base, command: sleep 1000, profiles: [tools]}

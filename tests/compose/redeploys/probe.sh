@@ -15,3 +15,8 @@ inside admin 'echo a service of another profile runs on'
 rebuild 2
 up
 inside local 'echo build $BUILD'
+echo 'include: [{path: [first.yml, later.yml]}]' >"$project/both.yml"
+mv "$project/compose.yml" "$project/first.yml"
+mv "$project/both.yml" "$project/compose.yml"
+up
+inside site 'ls /srv/site'

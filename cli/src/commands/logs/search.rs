@@ -168,7 +168,7 @@ impl Pager<'_> {
         let names = Vec::from_iter(entries.iter().map(name_of));
         self.width = names.iter().map(String::len).fold(self.width, usize::max);
         let (width, has_colour, mut text) =
-            (self.width, std::io::stdout().is_terminal(), String::new());
+            (self.width, !self.args.no_color && std::io::stdout().is_terminal(), String::new());
         for (entry, name) in entries.iter().zip(names) {
             if self.args.search.json {
                 text.extend([&serde_json::to_string(entry)?, "\n"]);

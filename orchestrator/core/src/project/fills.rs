@@ -12,30 +12,38 @@ use model::wire::orders::VolumeFill;
 use crate::State;
 use crate::dependencies::transitive;
 
-/// Those of the stack's other new services, in the order in which Compose creates them. None once
-/// the slot has run, so that no other service's image can keep it from restarting.
+/// Those of the stack's other services to which the volume is new too, in the order in which Compose
+/// creates them. None once the slot has run, so that no other service's image can keep it from restarting.
 pub(super) fn of(state: &State, service: &Service, task: &Task) -> Vec<VolumeFill> {
     let Some(template) = service.templates.get(&task.template).filter(|_| !task.has_run()) else {
         return Vec::new();
     };
-    let is_new = |it: &Service| {
+    let is_new = |service: &Service, source: &str| {
+        let served = service.last_served_spec();
+        served.is_none_or(|it| it.task_template.mounts().all(|it| it.source != source))
+    };
+    let takes_part = |it: &Service| {
         it.spec.labels.contains_key(DIALECT_LABEL)
-            && it.task().mounts().any(|it| it.r#type == "volume")
-            && (it.removed.is_none() && it.one_off.is_none() && it.last_served_spec().is_none())
+            && it.task().mounts().any(|own| own.r#type == "volume" && is_new(it, &own.source))
+            && (it.removed.is_none() && it.one_off.is_none())
             && crate::specs::replicas(&it.spec) != Some(0)
     };
     let is_own = |source: &str| {
-        !source.contains("{{") && template.task.mounts().any(|it| it.source == source)
+        !source.contains("{{")
+            && is_new(service, source)
+            && template.task.mounts().any(|it| it.source == source)
     };
-    let Some(stack) = service.spec.stack().filter(|_| is_new(service)) else { return Vec::new() };
+    let Some(stack) = service.spec.stack().filter(|_| takes_part(service)) else {
+        return Vec::new();
+    };
     let earlier = transitive(state, service);
     let later = state.stack_services(stack).map(Arc::as_ref).filter(|other| {
         other.id != service.id && earlier.iter().all(|it| it.service != other.spec.name)
     });
     let mut fills = Vec::new();
-    for other in later.filter(|it| is_new(it)) {
+    for other in later.filter(|it| takes_part(it)) {
         let Some(container) = &other.task().container_spec else { continue };
-        let mounts = container.mounts.iter();
+        let mounts = container.mounts.iter().filter(|it| is_new(other, &it.source));
         for mount in mounts.filter(|it| it.is_filled_by_image() && is_own(&it.source)) {
             let options = container.engine.as_deref().cloned().unwrap_or_default();
             let fill = VolumeFill {

@@ -128,6 +128,7 @@ impl DryRun {
             let login = login.or_else(|| options.logins.stored_for(spec).filter(|_| is_new));
             self.service(restarted.remove(&spec.name).as_ref().unwrap_or(spec), login);
         }
+        self.name_orphans_with_ports(stack, &request.services);
         self.withdraw_one_shots(self.context.now);
         self.remove_unused(stack, &request, prune);
         self.commands.append(&mut self.silent);

@@ -38,6 +38,19 @@ impl DryRun {
         left.remove(next)
     }
 
+    /// Adds the way out if a service that the files no longer have holds a port, as after a renaming.
+    pub(super) fn name_orphans_with_ports(&mut self, stack: &str, specs: &[ServiceSpec]) {
+        let wanted =
+            |port: &PortConfig| specs.iter().flat_map(published).any(|it| is_same(it, port));
+        let holders = self.state.stack_services(stack).filter(|it| it.removed.is_none());
+        let holders = holders
+            .map(|it| &it.spec)
+            .filter(|old| specs.iter().all(|it| it.name != old.name) && published(old).any(wanted));
+        self.problems.extend(holders.map(|it| {
+            format!("{} is not in the files; to remove it, deploy with --prune", it.name)
+        }));
+    }
+
     /// A port that the spec needs, and the service that has it and will not keep it.
     fn given_up_later(
         &self,
