@@ -9,13 +9,14 @@ use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use http::Method;
 use model::spec::DIALECT_LABEL;
 use model::storage::VolumeName;
 use model::wire::orders::TaskOrder;
 use model::wire::volumes::JobError;
+use parking_lot::Mutex;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use serde_json::json;
 use transport::client::encoded;
@@ -57,13 +58,14 @@ pub(crate) async fn fill(engine: &Arc<Docker>, order: &TaskOrder) -> Result<(), 
 }
 
 /// The owners and modes of a task's empty volumes that no image has given them.
-pub(crate) struct Owners(BTreeMap<PathBuf, Metadata>);
+pub(crate) struct Owners(BTreeMap<PathBuf, Arc<Option<Metadata>>>);
 
 impl Owners {
     /// Before a container is created.
     pub(crate) async fn of(engine: &Arc<Docker>, order: &TaskOrder) -> Owners {
         let paths = paths(engine, order).await;
-        let chosen = blocking(|| Ok(paths.into_iter().filter_map(chosen).collect()));
+        let chosen =
+            blocking(|| Ok(paths.into_iter().map(|it| (it.clone(), shared(it))).collect()));
         Owners(chosen.await.unwrap_or_default())
     }
 
@@ -74,7 +76,11 @@ impl Owners {
         order: &TaskOrder,
     ) -> Result<(), JobError> {
         let paths = paths(engine, order).await;
-        let work = move || paths.iter().try_for_each(|it| settle(it, self.0.get(it)));
+        let work = move || {
+            paths
+                .iter()
+                .try_for_each(|it| settle(it, self.0.get(it).and_then(|it| it.as_ref().as_ref())))
+        };
         blocking(work).await.map_err(|it| it.0)
     }
 }
@@ -88,11 +94,22 @@ async fn paths(engine: &Arc<Docker>, order: &TaskOrder) -> Vec<PathBuf> {
     paths
 }
 
-fn chosen(path: PathBuf) -> Option<(PathBuf, Metadata)> {
-    let (found, mut buffer) = (path.metadata().ok().filter(|_| is_empty(&path))?, [0; 64]);
-    let length = getxattr(&path, ATTRIBUTE, &mut buffer[..]).ok();
+/// [`chosen`], or what another task has found whose container is still being created. That may have
+/// replaced the owner for the moment.
+fn shared(path: PathBuf) -> Arc<Option<Metadata>> {
+    static IN_USE: Mutex<BTreeMap<PathBuf, Weak<Option<Metadata>>>> = Mutex::new(BTreeMap::new());
+    let mut all = IN_USE.lock();
+    all.retain(|_, it| it.strong_count() > 0);
+    let found = all.get(&path).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(chosen(&path)));
+    all.insert(path, Arc::downgrade(&found));
+    found
+}
+
+fn chosen(path: &Path) -> Option<Metadata> {
+    let (found, mut buffer) = (path.metadata().ok().filter(|_| is_empty(path))?, [0; 64]);
+    let length = getxattr(path, ATTRIBUTE, &mut buffer[..]).ok();
     let given = length.map_or(NEW_VOLUME.as_bytes(), |it| &buffer[..it]);
-    (record(&found).as_bytes() != given).then_some((path, found))
+    (record(&found).as_bytes() != given).then_some(found)
 }
 
 /// One that the image has filled is no longer changed by any.
@@ -126,14 +143,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn chosen_mode_outlasts_two_containers_that_are_created_at_once() -> io::Result<()> {
+        let volume = tempfile::tempdir()?;
+        let set = |mode| fs::set_permissions(&volume, Permissions::from_mode(mode));
+        set(0o777)?;
+        let first = shared(volume.path().to_owned());
+        set(0o755)?;
+        let second = shared(volume.path().to_owned());
+        for before in [first, second] {
+            set(0o755)?;
+            settle(volume.path(), before.as_ref().as_ref())?;
+        }
+        assert_eq!(volume.path().metadata()?.mode() & 0o777, 0o777);
+        Ok(())
+    }
+
+    #[test]
     fn empty_volume_keeps_a_mode_that_no_image_has_given_it() -> io::Result<()> {
         let volume = tempfile::tempdir()?;
         let set = |mode| fs::set_permissions(&volume, Permissions::from_mode(mode));
         let create = |mode, file: Option<&str>| {
-            let before = chosen(volume.path().to_owned());
+            let before = chosen(volume.path());
             set(mode)?;
             file.map(|it| fs::write(volume.path().join(it), "")).transpose()?;
-            settle(volume.path(), before.as_ref().map(|it| &it.1))?;
+            settle(volume.path(), before.as_ref())?;
             io::Result::Ok(volume.path().metadata()?.mode() & 0o777)
         };
         // Only root can keep the record.
