@@ -15,5 +15,14 @@ services:
     environment: {VERSION: "${VERSION:-1}"}
     depends_on: {app: {condition: service_healthy}}
   local: {<<: *base, image: "redeploys:local", pull_policy: never, command: sleep 1000}
+  slow:
+    <<: *base
+    command: [sh, -c, "sleep 8; exec httpd -f -h /srv/site"]
+    environment: {VERSION: "${DB_PASSWORD:-a}"}
+  impatient:
+    <<: *base
+    command: [sh, -c, "/usr/bin/curl -fsS -m 2 slow && exec httpd -f -h /srv/site"]
+    environment: {VERSION: "${DB_PASSWORD:-a}"}
+    depends_on: [slow]
   site: {<<: *base, command: sleep 1000}
   admin: {<<: *base, command: sleep 1000, profiles: [tools]}

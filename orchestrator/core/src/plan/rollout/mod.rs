@@ -463,7 +463,9 @@ impl RolloutEngine {
                 // Between two attempts it is failing as well.
                 let failed = case.ended.filter(|it| it.status.state != TaskState::Complete);
                 let next = failed.map(|it| work.verdict(it, self.current));
-                self.in_flight += u64::from(matches!(next, Some(RestartDecision::Again { .. })));
+                if matches!(next, Some(RestartDecision::Again { .. })) {
+                    self.count_retry(work);
+                }
             }
             return;
         };
@@ -493,7 +495,7 @@ impl RolloutEngine {
                 && !matches!(newest.waiting, Some(Reason::NoSuitableNode { .. }))
                 && (!self.is_up(work, newest) || self.is_watched(work, newest));
             if is_failing {
-                self.in_flight += 1;
+                self.count_retry(work);
                 self.await_monitor(work, newest);
             }
             return;
@@ -525,6 +527,12 @@ impl RolloutEngine {
                 }
             }
         }
+    }
+
+    /// A slot that is being tried again. If its failure may have been forgiven, the next one counts.
+    fn count_retry(&mut self, work: &ServicePlan<'_, '_>) {
+        self.in_flight += 1;
+        self.watched += u64::from(!outcome::changed_dependencies(work).is_empty());
     }
 
     /// Whether a new task serves, and listens if the old ones did.

@@ -1,14 +1,17 @@
 //! Counts the failures of a rollout, and decides whether it completes, pauses or rolls back.
 
 use model::object::{
-    AnswerVerdict, AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Task,
+    AnswerVerdict, AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Service,
+    Task,
 };
 use model::reason::Reason;
+use model::spec::DIALECT_LABEL;
 use model::{Millis, TaskState};
 
 use super::RolloutEngine;
 use crate::check;
 use crate::command::Command;
+use crate::dependencies::transitive;
 use crate::plan::failover;
 use crate::plan::restart::{RestartDecision, was_interrupted};
 use crate::plan::service_plan::ServicePlan;
@@ -20,6 +23,9 @@ const MAX_REPORT_DELAY: Millis = Millis::from_secs(30);
 
 /// How long a new leader needs for two readings of the traffic, if its predecessor's node is silent.
 const MEASURING_TIME: Millis = Millis::from_secs(15);
+
+/// How long a dependency without a health check may need until it listens.
+const DEPENDENCY_START: Millis = Millis::from_secs(60);
 
 const CLOSED: &str = "because a new task does not listen as the old ones did (if that is meant, \
     deploy once with `failure_action: continue`)";
@@ -50,7 +56,11 @@ impl RolloutEngine {
             && task.meta.created_at >= rollout.started_at
             && task.status.state != TaskState::Orphaned
             && !was_interrupted(task)
-            && work.verdict(task, self.current) != RestartDecision::Finished;
+            && match work.verdict(task, self.current) {
+                RestartDecision::Finished => false,
+                RestartDecision::Again { .. } => !has_starting_dependency(work),
+                RestartDecision::Exhausted { .. } => true,
+            };
         if counted {
             self.failed.push(task.id);
         }
@@ -132,6 +142,25 @@ impl RolloutEngine {
         }
         course
     }
+}
+
+/// The dependencies of a plain file's service that have changed with it, or since. Under Compose, its
+/// restarts bridge their start.
+pub(super) fn changed_dependencies<'a>(work: &ServicePlan<'_, 'a>) -> Vec<&'a Service> {
+    let (state, service) = (work.state, work.service);
+    if !service.spec.labels.contains_key(DIALECT_LABEL) {
+        return Vec::new();
+    }
+    let all =
+        transitive(state, service).into_iter().filter_map(|it| state.service_named(&it.service));
+    let changed = all.filter(|it| it.outcomes.template_since >= service.outcomes.template_since);
+    changed.map(|it| &**it).collect()
+}
+
+fn has_starting_dependency(work: &ServicePlan<'_, '_>) -> bool {
+    let mut tasks =
+        changed_dependencies(work).into_iter().flat_map(|it| work.state.wanted_tasks(it.id));
+    tasks.any(|it| it.status.running_since.is_none_or(|at| work.now < at + DEPENDENCY_START))
 }
 
 /// Why an automatic rollback would endanger the service's data.

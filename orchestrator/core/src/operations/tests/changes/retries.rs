@@ -33,3 +33,32 @@ fn plain_service_is_tried_again_while_it_still_fails() {
     rig.world.fix_image("two");
     rig.deploy(&stack).repeat().done();
 }
+
+#[test]
+fn plain_service_may_crash_while_its_changed_dependency_starts() {
+    let stack = |image: &str| {
+        let (labels, task) = (
+            json!({model::spec::DIALECT_LABEL: "compose"}),
+            |image| json!({"ContainerSpec": {"Image": image}}),
+        );
+        [
+            json!({"Name": "index", "Labels": labels, "TaskTemplate": task(format!("index-{image}"))}),
+            json!({
+                "Name": "app", "Labels": labels, "TaskTemplate": task(image.to_owned()),
+                "Mode": {"Replicated": {"Replicas": 2}}, "DependsOn": [{"Service": "index"}],
+            }),
+        ]
+    };
+    for recovers in [true, false] {
+        let mut rig = with_database().deploy(&stack("one")).done();
+        rig.world.break_image("two", 1);
+        let mut rig = rig.deploy(&stack("two"));
+        rig.run_until(|it| (1..=2).any(|slot| it.world.newest("app", slot).restarts.in_a_row > 2));
+        if recovers {
+            rig.world.fix_image("two");
+            rig.done();
+        } else {
+            rig.assert_fails(2, "the update is paused");
+        }
+    }
+}
