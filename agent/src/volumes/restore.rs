@@ -68,7 +68,7 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
         }
         if let Some(path) = lacking_file(&job.database_files, name, &data)? {
             return Err(permanent(format!(
-                "the snapshot has nothing in {} of {name}, so the database would start empty. Give the service the version, data directory and options that it had then, or restore with --into NAME",
+                "the snapshot has nothing in {} of {name}, so the database would start empty. Give the service the version, data directory and options that it had then, by a deploy that may need --accept-data-loss, or restore with --into NAME",
                 path.display()
             )));
         }

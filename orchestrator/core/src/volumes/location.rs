@@ -295,7 +295,11 @@ impl<'a> Search<'a, '_> {
             let nodes = family.iter().map(|it| it.node).filter(|it| state.node(*it).is_some());
             self.found.preferred.extend(nodes);
             self.found.preferred.extend(written_around(state, &mount.name).map(|it| it.node));
-            if self.found.preferred.is_empty() && service.spec.labels.contains_key(DIALECT_LABEL) {
+            // Its anonymous volumes weigh more than an empty directory's neighbours.
+            if self.found.preferred.is_empty()
+                && service.spec.labels.contains_key(DIALECT_LABEL)
+                && super::image_volumes::node(state, service).is_none()
+            {
                 self.found.preferred.extend(written_beside(state, &mount.name).map(|it| it.node));
             }
         }

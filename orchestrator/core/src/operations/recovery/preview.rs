@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{Moment, OperationPlan, RecoveredData};
+use model::api::{Backup, Moment, OperationPlan, RecoveredData};
 use model::object::{OperationKind, OperationSpec, Revision, Volume};
 use model::wire::agent_call::InspectedCopies;
 use model::wire::inventory::Inventory;
@@ -53,6 +53,11 @@ pub(super) fn complete(
                 data.time = all.iter().find(|it| it.id == id).map(|it| it.time);
             }
             id.clone_into(&mut data.snapshot);
+            let warning =
+                data.time.and_then(|it| changed_since(source.backup, &writer.service, it.0));
+            if let Some(objects) = &mut plan.objects {
+                objects.warnings.extend(warning.filter(|it| !objects.warnings.contains(it)));
+            }
         } else if !recovery::is_lost(state, copy)
             && generations::doubt(state, copy).is_none()
             && preempted.iter().all(|it| it.name != copy.name)
@@ -79,6 +84,21 @@ pub(super) fn complete(
     }
     plan.problems.extend(unawaited(state, source, false)?);
     Ok(plan)
+}
+
+/// The warning if a deploy has changed the service after its snapshot. Only the app knows whether it
+/// still finds its files.
+fn changed_since(backup: &Backup, service: &str, saved_at: Timestamp) -> Option<String> {
+    let revisions =
+        backup.stacks.iter().flat_map(|all| all.revisions.iter().map(move |it| (all, it)));
+    let mut later =
+        revisions.filter(|it| it.1.at > saved_at && it.1.terms.changed.contains(service));
+    later.next().map(|(stack, revision)| {
+        format!(
+            "revision {} of {} changed {service} after its snapshot was made. If it reads its files otherwise since, repeat that migration, or roll the stack back",
+            revision.number, stack.name
+        )
+    })
 }
 
 /// What the hosts have of the data that the backup or this cluster knows.

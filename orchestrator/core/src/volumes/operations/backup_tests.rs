@@ -282,7 +282,13 @@ fn next_backup_after_a_restore_is_compared_with_the_restored_snapshot() {
 
 #[test]
 fn cluster_is_backed_up_after_a_new_repository_or_a_switch_to_other_data() {
-    let switches: [fn(&mut TestCluster); 6] = [
+    let switches: [fn(&mut TestCluster); 7] = [
+        |world| {
+            let spec = serde_json::to_string(&world.state.service_named("db").expect("there").spec);
+            world.remove("db");
+            world.advance(Millis::from_secs(30));
+            world.create(&spec.expect("a spec"));
+        },
         |world| {
             world.advance(SECOND);
             world.update("db", |it| it.task_template.force_update += 1)

@@ -94,8 +94,7 @@ fn outdated_at(state: &State, began: Timestamp, ended: Timestamp) -> Option<Time
             && it.rollout.as_ref().is_none_or(|it| it.state != RolloutState::Running)
             && it.task().mounts().any(|it| it.is_writable_data())
     });
-    let changed =
-        changed.filter(|it| it.meta.created_at < it.meta.updated_at && began < it.meta.updated_at);
+    let changed = changed.filter(|it| began < it.meta.updated_at);
     let changed = changed.map(|it| it.meta.updated_at + AFTER_SWITCH);
     let withdrawn = state.live_services().filter_map(|it| it.outcomes.withdrawn);
     let caught = withdrawn.filter(|(from, _)| *from <= ended).map(|(_, until)| until);

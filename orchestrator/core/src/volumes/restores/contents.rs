@@ -127,7 +127,7 @@ fn check_read_alike(
         _ => (
             target.files_digest(state),
             format!(
-                "was saved while the database used other files than {replica} would read, so those may be stale or missing. Give the service the version, data directory and options that it had then, and restore it. If those files are current too"
+                "was saved while the database used other files than {replica} would read, so those may be stale or missing. Give the service the version, data directory and options that it had then, by a deploy that may need --accept-data-loss, and restore it. If those files are current too"
             ),
         ),
     };
