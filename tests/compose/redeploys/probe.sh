@@ -1,8 +1,7 @@
 rebuild() { # the value of BUILD
-  local host
-  for host in m1 w1; do
-    lab exec $host sh -c "docker commit -c 'ENV BUILD=$1' \$(docker create busybox:test true) redeploys:local" >&2
-  done
+  on_host sh -c "docker commit -c 'ENV BUILD=$1' \$(docker create busybox:test true) redeploys:local" >&2
+  on_host docker save redeploys:local >"$project.tar"
+  lab load "$project.tar" >&2
 }
 rebuild 1
 COMPOSE_PROFILES=tools up
@@ -15,6 +14,7 @@ inside admin 'echo a service of another profile runs on'
 rebuild 2
 up
 inside local 'echo build $BUILD'
+up
 echo 'include: [{path: [first.yml, later.yml]}]' >"$project/both.yml"
 mv "$project/compose.yml" "$project/first.yml"
 mv "$project/both.yml" "$project/compose.yml"

@@ -1,6 +1,6 @@
 //! Asks the nodes what the plan of a deploy needs to know and the state does not have.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -10,8 +10,8 @@ use model::object::{Node, NodeState};
 use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use model::{Millis, NodeId};
 use orchestrator_core::admission::stack::{
-    self, ComposeContainer, ComposeContainers, EngineNetworks, PathComparisons, UnpinnedContainer,
-    new_plain_services,
+    self, ComposeContainer, ComposeContainers, EngineNetworks, MovedTag, MovedTags,
+    PathComparisons, UnpinnedContainer, new_plain_services,
 };
 use orchestrator_core::upgrade::Feature;
 use serde::de::DeserializeOwned;
@@ -102,31 +102,43 @@ pub(super) async fn engine_networks(
     from_all(api, "/networks").await
 }
 
-/// Asks the engines which services would get another image under their tag. A container or an image
-/// that is gone changes nothing.
+/// Asks the engines which tags name another image than their containers have. A container or an
+/// image that is gone shows nothing.
 pub(super) async fn moved_tags(
     api: &Api,
     name: &str,
     request: &StackRequest,
-) -> ApiResult<BTreeSet<String>> {
+) -> ApiResult<MovedTags> {
     let state = api.read().await?;
     let containers = stack::unpinned_containers(&state, name, request);
     if !containers.is_empty() {
         caller::current().authorizer(&state).deploy(name, request)?;
     }
     let checks = Vec::from_iter(containers.iter().map(|it| moved_tag(api, it)));
-    let found = futures_util::stream::iter(checks).buffer_unordered(CONCURRENCY);
-    Ok(found.collect::<Vec<_>>().await.into_iter().flatten().collect())
+    let found = futures_util::stream::iter(checks).buffered(CONCURRENCY);
+    let mut moved = MovedTags::from_iter(found.collect::<Vec<_>>().await.into_iter().flatten());
+    for (tag, it) in &mut moved {
+        let ready = state.nodes().filter(|it| it.status.state == NodeState::Ready).map(|it| it.id);
+        let call = || NodeCall::get(&format!("/images/{tag}/json"));
+        let (images, _): (Vec<(_, Value)>, _) =
+            node_call::fetch(api.cluster(), &state, ready.collect(), call).await;
+        let others = images.into_iter().filter(|(_, image)| image["Id"] != it.image_id);
+        it.stale = others.map(|it| it.0).collect();
+    }
+    Ok(moved)
 }
 
-async fn moved_tag(api: &Api, container: &UnpinnedContainer<'_>) -> Option<String> {
+async fn moved_tag(api: &Api, container: &UnpinnedContainer<'_>) -> Option<(String, MovedTag)> {
+    let UnpinnedContainer { tag, node, id, is_current } = *container;
     let get = async |path: String| {
-        let call = NodeCall::get(&path).json::<Value>(api.cluster(), container.node);
+        let call = NodeCall::get(&path).json::<Value>(api.cluster(), node);
         tokio::time::timeout(node_call::TIMEOUT, call).await.ok()?.ok()
     };
-    let running = get(format!("/containers/{}/json", encoded(container.id))).await?;
-    let tagged = get(format!("/images/{}/json", container.tag)).await?;
-    (running["Image"].as_str()? != tagged["Id"].as_str()?).then(|| container.service.to_owned())
+    let running = get(format!("/containers/{}/json", encoded(id))).await?;
+    let tagged = get(format!("/images/{tag}/json")).await?;
+    let image_id = tagged["Id"].as_str().filter(|it| running["Image"] != *it)?.to_owned();
+    let is_pulled = tagged["RepoDigests"].get(0).is_some();
+    Some((tag.to_owned(), MovedTag { node, image_id, is_current, is_pulled, stale: Vec::new() }))
 }
 
 /// The answers of all engines that run. The guards must not pass for lack of one.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{StackAction, StackChange, StackRequest};
-use model::object::{DeployOutcome, RollbackCause, Service};
+use model::object::{DeployOutcome, RollbackCause};
 use model::spec::{ConfigSpec, DIALECT_LABEL, Labels, SecretSpec, ServiceSpec};
 
 use super::{DeployOptions, Prune, stack_of};
@@ -40,13 +40,6 @@ pub(super) struct DryRun {
     pub(super) changes: Vec<StackChange>,
     pub(super) warnings: Vec<String>,
     pub(super) problems: Vec<String>,
-}
-
-/// The spec, such that it replaces the tasks of `old`.
-pub(super) fn restarting(spec: &ServiceSpec, old: &Service) -> ServiceSpec {
-    let mut spec = spec.clone();
-    spec.task_template.force_update = old.spec.task_template.force_update.wrapping_add(1);
-    spec
 }
 
 impl DryRun {
@@ -101,9 +94,7 @@ impl DryRun {
         }
         request.networks.iter().for_each(|spec| self.network(spec));
         let request = self.files(stack, request, options.changed_files);
-        let renewed = self.follow_tags(&request, &options.moved_tags);
-        let all = request.services.iter().map(|it| renewed.get(&it.name).unwrap_or(it));
-        let mut left = Vec::from_iter(all);
+        let mut left: Vec<&ServiceSpec> = request.services.iter().collect();
         left.retain(|spec| !self.spared.contains(&spec.name));
         let mut restarted = self.restarted(&left);
         // What was refused would be reported again, as missing, for each of its services.
@@ -147,7 +138,10 @@ impl DryRun {
             specs.iter().filter(|it| it.labels.contains_key(DIALECT_LABEL)).filter_map(|spec| {
                 let old = self.state.service_named(&spec.name)?;
                 spec.depends_on.iter().find(|it| it.restart && is_replaced(&it.service))?;
-                Some((spec.name.clone(), restarting(spec, old)))
+                let mut spec = ServiceSpec::clone(spec);
+                spec.task_template.force_update =
+                    old.spec.task_template.force_update.wrapping_add(1);
+                Some((spec.name.clone(), spec))
             });
         found.collect()
     }

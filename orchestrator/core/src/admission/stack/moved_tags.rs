@@ -1,74 +1,103 @@
-//! Replaces the tasks of a plain file whose tag names another image on their node by now, as after
+//! Makes a change of a plain file's spec out of another image under the same tag, as after
 //! `docker load`. No digest shows that, so the shell asks the engines.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use model::NodeId;
 use model::api::StackRequest;
 use model::built_image::is_built;
-use model::spec::{DIALECT_LABEL, ServiceSpec};
+use model::spec::{ContainerSpec, DIALECT_LABEL, IMAGE_ID_LABEL, ServiceSpec};
 
 use super::dry_run::DryRun;
 use crate::State;
-use crate::volumes::image_volumes;
-use crate::volumes::operations::is_ready;
+use crate::english::few;
+use crate::volumes::operations::{hostname, is_ready};
 
 /// A container whose image is known only by its tag.
 pub struct UnpinnedContainer<'a> {
-    pub service: &'a str,
     pub tag: &'a str,
     pub node: NodeId,
     pub id: &'a str,
+    /// No update is about to replace it.
+    pub is_current: bool,
 }
 
-/// Those of the services that the request leaves on their tag.
+/// A tag that names another image on a node than a container there has.
+pub struct MovedTag {
+    pub node: NodeId,
+    pub image_id: String,
+    /// As [`UnpinnedContainer::is_current`].
+    pub is_current: bool,
+    /// The image has a registry's digest, so other nodes may pull it.
+    pub is_pulled: bool,
+    /// The nodes that have yet another image under the tag.
+    pub stale: Vec<NodeId>,
+}
+
+/// By tag.
+pub type MovedTags = BTreeMap<String, MovedTag>;
+
+fn plain_container(spec: &ServiceSpec) -> Option<&ContainerSpec> {
+    spec.task_template.container_spec.as_ref().filter(|_| spec.labels.contains_key(DIALECT_LABEL))
+}
+
+/// Those of the services that the request leaves on their tag, the current ones last.
 #[must_use]
 pub fn unpinned_containers<'a>(
     state: &'a State,
     stack: &str,
     request: &'a StackRequest,
 ) -> Vec<UnpinnedContainer<'a>> {
-    let image =
-        |it: &'a ServiceSpec| Some(it.task_template.container_spec.as_ref()?.image.as_str());
-    let services = request.services.iter().filter_map(|spec| {
-        let old = state.service_named(&spec.name).filter(|it| it.spec.stack() == Some(stack))?;
-        let tag = image(spec).filter(|it| !it.contains('@') && !is_built(it))?;
-        let is_plain = old.spec.labels.contains_key(DIALECT_LABEL) && old.job.is_none();
-        (is_plain && image(&old.spec) == Some(tag)).then_some((old, tag))
-    });
-    Vec::from_iter(services.flat_map(|(service, tag)| {
-        let current = state.wanted_tasks(service.id).filter(|it| service.is_current(it.template));
-        current.filter_map(move |task| {
+    let mut found = Vec::new();
+    for spec in &request.services {
+        let old = state.service_named(&spec.name).filter(|it| it.spec.stack() == Some(stack));
+        let Some((old, container)) = old.zip(plain_container(spec)) else { continue };
+        let tag = container.image.as_str();
+        if tag.contains('@') || is_built(tag) {
+            continue;
+        }
+        found.extend(state.wanted_tasks(old.id).filter_map(|task| {
+            state.template_of(task)?.task.container_spec.as_ref().filter(|it| it.image == tag)?;
             let node = task.node.filter(|it| is_ready(state, *it))?;
-            let id = &task.status.container.as_ref()?.id;
-            Some(UnpinnedContainer { service: &service.spec.name, tag, node, id })
-        })
-    }))
+            let (id, is_current) =
+                (&task.status.container.as_ref()?.id, old.is_current(task.template));
+            Some(UnpinnedContainer { tag, node, id, is_current })
+        }));
+    }
+    found.sort_by_key(|it| it.is_current);
+    found
 }
 
 impl DryRun {
-    /// By name: the specs that replace the tasks of the services whose tags have `moved`.
-    pub(super) fn follow_tags(
-        &mut self,
-        request: &StackRequest,
-        moved: &BTreeSet<String>,
-    ) -> BTreeMap<String, ServiceSpec> {
-        let mut found = BTreeMap::new();
-        for spec in request.services.iter().filter(|it| moved.contains(&it.name)) {
-            let Some(old) = self.state.service_named(&spec.name) else { continue };
-            let mut tasks = self.state.wanted_tasks(old.id);
-            let paths = tasks
-                .find_map(|it| Some(image_volumes::paths(old, it)).filter(|it| !it.is_empty()));
-            let loss = paths.map(|it| {
-                format!(", and lose the data in its anonymous volumes: {}", it.join(" and "))
-            });
-            self.warnings.push(format!(
-                "service {} will get the image that its node now has under its tag{}",
-                spec.name,
-                loss.unwrap_or_default()
-            ));
-            found.insert(spec.name.clone(), super::dry_run::restarting(spec, old));
+    /// Records the new image in each service with its tag, also in a migration whose container is gone.
+    pub(super) fn follow_tags(&mut self, request: &mut StackRequest, moved: &MovedTags) {
+        for spec in request.services.iter_mut().filter(|it| plain_container(it).is_some()) {
+            let Some(container) = &mut spec.task_template.container_spec else { continue };
+            let old = self.state.service_named(&spec.name).map(|it| &it.spec);
+            let same =
+                old.and_then(|it| plain_container(it)).filter(|it| it.image == container.image);
+            let known = same.and_then(|it| it.labels.get(IMAGE_ID_LABEL));
+            let new = moved.get(&container.image);
+            let new = new.filter(|it| it.is_current || Some(&it.image_id) != known);
+            // A restart has taken an image that was under the tag only in between.
+            if let Some(old) = old.filter(|_| new.is_some_and(|it| Some(&it.image_id) == known)) {
+                spec.task_template.force_update = old.task_template.force_update.wrapping_add(1);
+            }
+            let policy = container.engine.as_ref().map_or("", |it| &it.pull_policy);
+            let will_pull = |it: &MovedTag| it.is_pulled && matches!(policy, "" | "always");
+            if let Some(new) = new.filter(|it| !it.stale.is_empty() && !will_pull(it)) {
+                let stale = Vec::from_iter(new.stale.iter().map(|it| hostname(&self.state, *it)));
+                self.problems.push(format!(
+                    "service {}: {} is a new image on {}, but another on {}. Load it there too, or \
+                     remove that tag there",
+                    spec.name,
+                    container.image,
+                    hostname(&self.state, new.node),
+                    few(&stale)
+                ));
+            }
+            let id = new.map(|it| &it.image_id).or(known);
+            container.labels.extend(id.map(|it| (IMAGE_ID_LABEL.to_owned(), it.clone())));
         }
-        found
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use model::NodeId;
 use model::api::{Impact, ImpactKind};
 use model::object::{Slot, Task, Template};
-use model::spec::TaskSpec;
+use model::spec::{IMAGE_ID_LABEL, TaskSpec};
 use model::storage::VolumeName;
 
 use super::{ServiceView, hostname, is_live};
@@ -121,7 +121,10 @@ fn anonymous(
         return None;
     }
     let node = old.state.node(task.node?)?;
-    let image = |it: &Template| it.task.container_spec.as_ref().map(|it| it.image.clone());
+    let image = |it: &Template| {
+        let container = it.task.container_spec.as_ref()?;
+        Some((container.image.clone(), container.labels.get(IMAGE_ID_LABEL).cloned()))
+    };
     let next = new.state.tasks_in(new.service.id, task.slot).filter(|it| is_live(it)).last();
     let is_passed_on = next.is_some_and(|it| it.node == task.node)
         && new.service.templates.get(&new.service.template).is_some_and(|it| {

@@ -293,11 +293,18 @@ fn failed_update(
 ) -> Option<ClusterProblem> {
     let (name, rollout) = (&service.spec.name, service.rollout.as_ref()?);
     let age = now.since(rollout.started_at);
+    let mut containers = service.task().container_spec.iter();
+    let is_reloaded = containers.any(|it| it.labels.contains_key(model::spec::IMAGE_ID_LABEL));
+    let back = if is_reloaded {
+        "put the former image under its tag and deploy".to_owned()
+    } else {
+        format!("go back: `swarmctl service rollback {name}`")
+    };
     let (what, remedy) = match (rollout.state, rollout.kind) {
         (RolloutState::Paused, RolloutKind::Update) => (
             format!("The update of {name} is paused"),
             format!(
-                "Deploy a fixed version, or go back: `swarmctl service rollback {name}`. To go on: `swarmctl rollout resume {name}`."
+                "Deploy a fixed version, or {back}. To go on: `swarmctl rollout resume {name}`."
             ),
         ),
         (RolloutState::Paused, RolloutKind::Rollback) => {

@@ -1,4 +1,4 @@
-//! Deploys that follow an update whose tasks have failed for a cause outside of its spec.
+//! Deploys whose outcome depends on something outside of the specs, such as a dependency or a tag.
 
 use super::*;
 
@@ -60,5 +60,38 @@ fn plain_service_may_crash_while_its_changed_dependency_starts() {
         } else {
             rig.assert_fails(2, "the update is paused");
         }
+    }
+}
+
+#[test]
+fn image_under_the_same_tag_is_a_revision_of_all_its_services() {
+    let plain = |name| {
+        let (labels, container) =
+            (json!({model::spec::DIALECT_LABEL: "compose"}), json!({"Image": "one"}));
+        json!({"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": container}})
+    };
+    let services = [plain("app"), plain("worker")];
+    let mut rig = with_database().deploy(&services).done();
+    let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
+    let deploy = |world: &TestCluster, stale: Option<&[&str]>| {
+        let moved = stale.map(|hosts| stack::MovedTag {
+            node: world.node("m1"),
+            image_id: "sha256:2".into(),
+            is_current: false,
+            is_pulled: false,
+            stale: hosts.iter().map(|it| world.node(it)).collect(),
+        });
+        let moved_tags = moved.map(|it| ("one".to_owned(), it)).into_iter().collect();
+        let options = DeployOptions { moved_tags, ..DeployOptions::default() };
+        stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now))
+    };
+    let refusal = deploy(&rig.world, Some(&["w1"])).expect_err("a stale node").to_string();
+    assert!(refusal.contains("new image on m1, but another on w1"), "{refusal}");
+    let plan = deploy(&rig.world, Some(&[])).expect("valid");
+    let replaced = plan.changes.iter().filter(|it| it.replaced_tasks.iter().flatten().count() == 1);
+    assert_eq!((plan.revision, replaced.count()), (Some(2), 2));
+    let _ = rig.world.entry(plan.batch.expect("a change").into_batch());
+    for stale in [None, Some(&[][..])] {
+        assert!(deploy(&rig.world, stale).expect("valid").batch.is_none());
     }
 }
