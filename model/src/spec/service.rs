@@ -328,8 +328,8 @@ pub const EXPOSE_LABEL: &str = "org.swarmctl.expose";
 /// The container label with the name that it gets in place of its task's, in a plain file's service.
 pub const CONTAINER_NAME_LABEL: &str = "org.swarmctl.container-name";
 
-/// The container label with the image that a deploy has found under its tag in place of another.
-pub const IMAGE_ID_LABEL: &str = "org.swarmctl.image-id";
+/// The container label that tells apart the images which deploys have found under an unpinned tag.
+pub const IMAGE_VERSION_LABEL: &str = "org.swarmctl.image-version";
 
 /// The service label that says what becomes of tasks whose local volumes are on a node that cannot run
 /// them: `stay` (the default), `move`, `per-node` or `shared`.

@@ -14,7 +14,7 @@ services:
     command: sleep 1000
     environment: {VERSION: "${VERSION:-1}"}
     depends_on: {app: {condition: service_healthy}}
-  local: {<<: *base, image: "redeploys:local", pull_policy: never, command: sleep 1000}
+  local: {<<: *base, image: "example/redeploys:local", pull_policy: never, command: sleep 1000}
   slow:
     <<: *base
     command: [sh, -c, "sleep 8; exec httpd -f -h /srv/site"]

@@ -1,6 +1,6 @@
 rebuild() { # the value of BUILD
-  on_host sh -c "docker commit -c 'ENV BUILD=$1' \$(docker create busybox:test true) redeploys:local" >&2
-  on_host docker save redeploys:local >"$project.tar"
+  on_host sh -c "docker commit -c 'ENV BUILD=$1' \$(docker create busybox:test true) example/redeploys:local" >&2
+  on_host docker save example/redeploys:local >"$project.tar"
   lab load "$project.tar" >&2
 }
 rebuild 1

@@ -9,9 +9,10 @@ use model::api::{MissingNode, StackRequest};
 use model::object::{Node, NodeState};
 use model::wire::agent_call::{COMPARE_PATHS, PathComparison};
 use model::{Millis, NodeId};
+use orchestrator_core::State;
 use orchestrator_core::admission::stack::{
-    self, ComposeContainer, ComposeContainers, EngineNetworks, MovedTag, MovedTags,
-    PathComparisons, UnpinnedContainer, new_plain_services,
+    self, ComposeContainer, ComposeContainers, EngineNetworks, PathComparisons, TaggedImage,
+    TaggedImages, new_plain_services,
 };
 use orchestrator_core::upgrade::Feature;
 use serde::de::DeserializeOwned;
@@ -29,7 +30,7 @@ use crate::backend::node_call::{self, NodeCall};
 const LISTING_TIME: Millis = Millis::from_secs(3);
 /// Within this time, a silent node has connected to a new leader or counts as down.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// The containers that are inspected at a time.
+/// The tags that are asked for at a time.
 const CONCURRENCY: usize = 16;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(2));
 
@@ -102,51 +103,59 @@ pub(super) async fn engine_networks(
     from_all(api, "/networks").await
 }
 
-/// Asks the engines which tags name another image than their containers have. A container or an
-/// image that is gone shows nothing.
-pub(super) async fn moved_tags(
+/// Asks the engines what they have under the tags that no digest pins.
+pub(super) async fn tagged_images(
     api: &Api,
     name: &str,
     request: &StackRequest,
-) -> ApiResult<MovedTags> {
-    let state = api.read().await?;
-    let containers = stack::unpinned_containers(&state, name, request);
-    if !containers.is_empty() {
+) -> ApiResult<TaggedImages> {
+    let (state, tags) = (api.read().await?, stack::unpinned_tags(request));
+    if !tags.is_empty() {
         caller::current().authorizer(&state).deploy(name, request)?;
     }
-    let checks = Vec::from_iter(containers.iter().map(|it| moved_tag(api, it)));
-    let found = futures_util::stream::iter(checks).buffered(CONCURRENCY);
-    let mut moved = MovedTags::from_iter(found.collect::<Vec<_>>().await.into_iter().flatten());
-    for (tag, it) in &mut moved {
-        let ready = state.nodes().filter(|it| it.status.state == NodeState::Ready).map(|it| it.id);
-        let call = || NodeCall::get(&format!("/images/{tag}/json"));
-        let (images, _): (Vec<(_, Value)>, _) =
-            node_call::fetch(api.cluster(), &state, ready.collect(), call).await;
-        let others = images.into_iter().filter(|(_, image)| image["Id"] != it.image_id);
-        it.stale = others.map(|it| it.0).collect();
-    }
-    Ok(moved)
+    let calls = Vec::from_iter(tags.into_iter().map(|tag| images_of(api, &state, name, tag)));
+    Ok(futures_util::stream::iter(calls).buffered(CONCURRENCY).collect().await)
 }
 
-async fn moved_tag(api: &Api, container: &UnpinnedContainer<'_>) -> Option<(String, MovedTag)> {
-    let UnpinnedContainer { tag, node, id, is_current } = *container;
-    let get = async |path: String| {
-        let call = NodeCall::get(&path).json::<Value>(api.cluster(), node);
-        tokio::time::timeout(node_call::TIMEOUT, call).await.ok()?.ok()
+async fn images_of(
+    api: &Api,
+    state: &State,
+    stack: &str,
+    tag: &str,
+) -> (String, BTreeMap<NodeId, TaggedImage>) {
+    let get = async |nodes, path: String| -> Vec<(NodeId, Value)> {
+        node_call::fetch(api.cluster(), state, nodes, || NodeCall::get(&path)).await.0
     };
-    let running = get(format!("/containers/{}/json", encoded(id))).await?;
-    let tagged = get(format!("/images/{tag}/json")).await?;
-    let image_id = tagged["Id"].as_str().filter(|it| running["Image"] != *it)?.to_owned();
-    let is_pulled = tagged["RepoDigests"].get(0).is_some();
-    Some((tag.to_owned(), MovedTag { node, image_id, is_current, is_pulled, stale: Vec::new() }))
+    let ready = state.nodes().filter(|it| runs_engine(it)).map(|it| it.id);
+    let containers = stack::containers_with_tag(state, stack, tag);
+    let mut found = BTreeMap::new();
+    for (node, image) in get(ready.collect(), format!("/images/{}/json", encoded(tag))).await {
+        let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
+        let Ok(created) = text(&image["Created"]).parse::<jiff::Timestamp>() else { continue };
+        let layer = image["RootFS"]["Layers"].as_array().and_then(|it| it.last()).map(text);
+        let mut is_unused = false;
+        for (_, id) in containers.iter().filter(|it| it.0 == node) {
+            let container = get([node].into(), format!("/containers/{}/json", encoded(id))).await;
+            is_unused |= container.iter().any(|it| it.1["Image"] != image["Id"]);
+        }
+        let tagged = TaggedImage {
+            architecture: text(&image["Architecture"]),
+            version: format!("{created:.9} {:.19}", layer.unwrap_or_default()),
+            is_pulled: image["RepoDigests"].get(0).is_some(),
+            is_unused,
+        };
+        found.insert(node, tagged);
+    }
+    (tag.to_owned(), found)
+}
+
+fn runs_engine(node: &Node) -> bool {
+    node.status.state == NodeState::Ready && !node.description.conditions.engine_down
 }
 
 /// The answers of all engines that run. The guards must not pass for lack of one.
 async fn from_all<T: DeserializeOwned>(api: &Api, path: &str) -> ApiResult<BTreeMap<NodeId, T>> {
-    let is_running = |node: &Node| {
-        node.status.state == NodeState::Ready && !node.description.conditions.engine_down
-    };
-    let (found, missing) = ask(api, PATIENCE, is_running, |_| NodeCall::get(path)).await?;
+    let (found, missing) = ask(api, PATIENCE, runs_engine, |_| NodeCall::get(path)).await?;
     let Some(MissingNode { name, error, .. }) = missing.first() else { return Ok(found) };
     Err(ApiError::new(
         StatusCode::CONFLICT,

@@ -75,7 +75,7 @@ pub(super) async fn deploy(
         comparisons: inquiries::compare_paths(&api, &name, &request).await?,
         compose_containers: inquiries::compose_containers(&api, &name, &request).await?,
         engine_networks: inquiries::engine_networks(&api, &name, &request).await?,
-        moved_tags: inquiries::moved_tags(&api, &name, &request).await?,
+        tagged_images: inquiries::tagged_images(&api, &name, &request).await?,
         is_dry_run: params.flag("dryRun"),
         prune: match params.text("prune") {
             "all" => Prune::All,

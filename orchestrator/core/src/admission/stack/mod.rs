@@ -56,7 +56,7 @@ use crate::released::level2;
 use crate::volumes::stack_data;
 use crate::{State, outcomes};
 use dry_run::DryRun;
-pub use moved_tags::{MovedTag, MovedTags, UnpinnedContainer, unpinned_containers};
+pub use moved_tags::{TaggedImage, TaggedImages, containers_with_tag, unpinned_tags};
 
 /// Which objects of a stack are removed if the request lacks them.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -91,8 +91,8 @@ pub struct DeployOptions {
     pub compose_containers: ComposeContainers,
     /// They are asked only for [`new_subnets`].
     pub engine_networks: EngineNetworks,
-    /// The nodes are asked only for [`unpinned_containers`].
-    pub moved_tags: MovedTags,
+    /// They are asked only for [`unpinned_tags`].
+    pub tagged_images: TaggedImages,
     pub accepts_data_loss: bool,
     /// Only the plan is wanted, so a Compose project that still runs is a warning.
     pub is_dry_run: bool,
@@ -152,7 +152,7 @@ pub fn deploy(
     let mut run = DryRun::new(state, Source::Stack, context);
     run.limit_source(&mut request);
     run.fill_kept(name, &mut request);
-    run.follow_tags(&mut request, &options.moved_tags);
+    run.follow_tags(&mut request, &options.tagged_images);
     run.problems.extend(ambiguous.into_iter().filter(|_| !options.accepts_data_loss));
     refuse_any(&run.problems)?;
     let seeds = run.choose_seeds(&before, &project, &mut request, &options.comparisons);

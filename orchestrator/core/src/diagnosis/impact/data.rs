@@ -6,7 +6,7 @@ use std::path::Path;
 use model::NodeId;
 use model::api::{Impact, ImpactKind};
 use model::object::{Slot, Task, Template};
-use model::spec::{IMAGE_ID_LABEL, TaskSpec};
+use model::spec::{IMAGE_VERSION_LABEL, TaskSpec};
 use model::storage::VolumeName;
 
 use super::{ServiceView, hostname, is_live};
@@ -123,7 +123,7 @@ fn anonymous(
     let node = old.state.node(task.node?)?;
     let image = |it: &Template| {
         let container = it.task.container_spec.as_ref()?;
-        Some((container.image.clone(), container.labels.get(IMAGE_ID_LABEL).cloned()))
+        Some((container.image.clone(), container.labels.get(IMAGE_VERSION_LABEL).cloned()))
     };
     let next = new.state.tasks_in(new.service.id, task.slot).filter(|it| is_live(it)).last();
     let is_passed_on = next.is_some_and(|it| it.node == task.node)

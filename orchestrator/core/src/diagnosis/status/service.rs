@@ -293,8 +293,13 @@ fn failed_update(
 ) -> Option<ClusterProblem> {
     let (name, rollout) = (&service.spec.name, service.rollout.as_ref()?);
     let age = now.since(rollout.started_at);
-    let mut containers = service.task().container_spec.iter();
-    let is_reloaded = containers.any(|it| it.labels.contains_key(model::spec::IMAGE_ID_LABEL));
+    let former =
+        service.previous_spec.as_ref().and_then(|it| it.task_template.container_spec.as_ref());
+    let is_reloaded =
+        former.zip(service.task().container_spec.as_ref()).is_some_and(|(old, new)| {
+            let label = model::spec::IMAGE_VERSION_LABEL;
+            old.image == new.image && old.labels.get(label) != new.labels.get(label)
+        });
     let back = if is_reloaded {
         "put the former image under its tag and deploy".to_owned()
     } else {

@@ -70,28 +70,42 @@ fn image_under_the_same_tag_is_a_revision_of_all_its_services() {
             (json!({model::spec::DIALECT_LABEL: "compose"}), json!({"Image": "one"}));
         json!({"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": container}})
     };
-    let services = [plain("app"), plain("worker")];
-    let mut rig = with_database().deploy(&services).done();
-    let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
-    let deploy = |world: &TestCluster, stale: Option<&[&str]>| {
-        let moved = stale.map(|hosts| stack::MovedTag {
-            node: world.node("m1"),
-            image_id: "sha256:2".into(),
-            is_current: false,
-            is_pulled: false,
-            stale: hosts.iter().map(|it| world.node(it)).collect(),
-        });
-        let moved_tags = moved.map(|it| ("one".to_owned(), it)).into_iter().collect();
-        let options = DeployOptions { moved_tags, ..DeployOptions::default() };
-        stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now))
-    };
-    let refusal = deploy(&rig.world, Some(&["w1"])).expect_err("a stale node").to_string();
-    assert!(refusal.contains("new image on m1, but another on w1"), "{refusal}");
-    let plan = deploy(&rig.world, Some(&[])).expect("valid");
-    let replaced = plan.changes.iter().filter(|it| it.replaced_tasks.iter().flatten().count() == 1);
-    assert_eq!((plan.revision, replaced.count()), (Some(2), 2));
-    let _ = rig.world.entry(plan.batch.expect("a change").into_batch());
-    for stale in [None, Some(&[][..])] {
-        assert!(deploy(&rig.world, stale).expect("valid").batch.is_none());
+    let request = json!({"Services": [plain("app"), plain("worker")]});
+    let request = serde_json::from_value(request).expect("a stack");
+    let mut world = with_database().world;
+    // The versions on m1 and w1, whether they were pulled, and whether a container has another.
+    for (versions, is_pulled, is_unused, expected) in [
+        (["2", "1"], false, false, "newer image on m1 than on w1"),
+        (["1", "1"], false, false, "revision 1"),
+        (["1", "1"], false, false, "unchanged"),
+        (["1", "2"], false, false, "newer image on w1 than on m1"),
+        (["2", "2"], false, false, "revision 2"),
+        (["2", "2"], false, true, "revision 3"),
+        (["3", "4"], true, false, "keeps its tasks"),
+        (["5", "5"], true, true, "revision 5"),
+    ] {
+        let image = |version: &str| {
+            let (architecture, version) = ("amd64".to_owned(), version.to_owned());
+            stack::TaggedImage { architecture, version, is_pulled, is_unused }
+        };
+        let found = ["m1", "w1"].map(|it| world.node(it)).into_iter().zip(versions.map(image));
+        let tagged_images = [("one".to_owned(), found.collect())].into();
+        let options = DeployOptions { tagged_images, ..DeployOptions::default() };
+        let context = Context::simulated(world.now);
+        let result = match stack::deploy(&world.state, "shop", &request, &options, context) {
+            Err(refusal) => refusal.to_string(),
+            Ok(stack::StackPlan { batch: None, .. }) => "unchanged".to_owned(),
+            Ok(stack::StackPlan { batch: Some(batch), changes, revision, .. }) => {
+                let _ = world.entry(batch.into_batch());
+                world.advance(Millis::from_secs(30));
+                match changes.iter().filter(|it| it.action != model::api::StackAction::Keep).count()
+                {
+                    2 => format!("revision {}", revision.expect("recorded")),
+                    0 => "keeps its tasks".to_owned(),
+                    _ => panic!("{changes:?}"),
+                }
+            }
+        };
+        assert!(result.contains(expected), "{versions:?}: {result}");
     }
 }
