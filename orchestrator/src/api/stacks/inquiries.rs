@@ -17,6 +17,7 @@ use orchestrator_core::admission::stack::{
 use orchestrator_core::upgrade::Feature;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use transport::backoff::Backoff;
 use transport::client::encoded;
@@ -130,23 +131,41 @@ async fn images_of(
     let containers = stack::containers_with_tag(state, stack, tag);
     let mut found = BTreeMap::new();
     for (node, image) in get(ready.collect(), format!("/images/{}/json", encoded(tag))).await {
-        let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
-        let Ok(created) = text(&image["Created"]).parse::<jiff::Timestamp>() else { continue };
-        let layer = image["RootFS"]["Layers"].as_array().and_then(|it| it.last()).map(text);
         let mut is_unused = false;
         for (_, id) in containers.iter().filter(|it| it.0 == node) {
             let container = get([node].into(), format!("/containers/{}/json", encoded(id))).await;
             is_unused |= container.iter().any(|it| it.1["Image"] != image["Id"]);
         }
         let tagged = TaggedImage {
-            architecture: text(&image["Architecture"]),
-            version: format!("{created:.9} {:.19}", layer.unwrap_or_default()),
+            architecture: image["Architecture"].as_str().unwrap_or_default().to_owned(),
+            version: version_of(&image),
             is_pulled: image["RepoDigests"].get(0).is_some(),
             is_unused,
         };
         found.insert(node, tagged);
     }
     (tag.to_owned(), found)
+}
+
+/// A digest of an image's layers and settings, which every engine reports alike but for empty values.
+fn version_of(image: &Value) -> String {
+    const SETTINGS: [&str; 10] = [
+        "Cmd",
+        "Entrypoint",
+        "Env",
+        "ExposedPorts",
+        "Healthcheck",
+        "Labels",
+        "StopSignal",
+        "User",
+        "Volumes",
+        "WorkingDir",
+    ];
+    let is_set = |it: &Value| ![json!(null), json!(""), json!([]), json!({})].contains(it);
+    let settings = SETTINGS.map(|key| Some(&image["Config"][key]).filter(|it| is_set(it)));
+    let mut all = json!([image["RootFS"]["Layers"], settings]);
+    all.sort_all_objects();
+    data_encoding::HEXLOWER.encode(&Sha256::digest(all.to_string())[..8])
 }
 
 fn runs_engine(node: &Node) -> bool {
@@ -185,5 +204,22 @@ async fn ask<T: DeserializeOwned>(
             return Ok((found, missing));
         }
         backoff.pause().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_depends_on_layers_and_settings_but_not_on_the_engine() {
+        let version = |id: &str, layer: &str, config: Value| {
+            version_of(&json!({"Id": id, "RootFS": {"Layers": [layer]}, "Config": config}))
+        };
+        let first = version("1", "a", json!({"Env": ["A=1"]}));
+        let older = json!({"Env": ["A=1"], "Cmd": null, "User": "", "Hostname": "h", "Labels": {}});
+        assert_eq!(version("2", "a", older), first);
+        assert_ne!(version("1", "a", json!({"Env": ["A=2"]})), first);
+        assert_ne!(version("1", "b", json!({"Env": ["A=1"]})), first);
     }
 }

@@ -16,9 +16,9 @@ use crate::volumes::operations::{hostname, is_ready};
 #[derive(Clone)]
 pub struct TaggedImage {
     pub architecture: String,
-    /// Its creation time and top layer. Engines with different stores give one image different ids.
+    /// Identifies its content. Engines with different stores give one image different ids.
     pub version: String,
-    /// It has a registry's digest.
+    /// It has a registry's digest, which the containerd store gives to all.
     pub is_pulled: bool,
     /// One of the [`containers_with_tag`] on that node has another image.
     pub is_unused: bool,
@@ -64,11 +64,12 @@ impl DryRun {
             let Some(container) = &mut spec.task_template.container_spec else { continue };
             let found = images.get(&container.image).unwrap_or(&nowhere);
             let policy = container.engine.as_ref().map_or("", |it| &it.pull_policy);
-            // Nodes pull at different times, so only a container shows that such a tag has moved.
-            let is_local =
-                matches!(policy, "never" | "build") || found.values().any(|it| !it.is_pulled);
+            // Nodes pull a missing image at different times, so only a container shows a change then.
+            // Any other tag is unpinned for lack of a registry.
+            let is_local = !matches!(policy, "missing" | "if_not_present")
+                || found.values().any(|it| !it.is_pulled);
             let unused = found.values().find(|it| it.is_unused);
-            if is_local || (unused.is_some() && !matches!(policy, "" | "always")) {
+            if is_local || unused.is_some() {
                 let problem = difference(&self.state, &container.image, found);
                 self.problems.extend(problem.map(|it| format!("service {}: {it}", spec.name)));
             }
@@ -92,12 +93,14 @@ impl DryRun {
 
 fn difference(state: &State, tag: &str, found: &BTreeMap<NodeId, TaggedImage>) -> Option<String> {
     let mut pairs = found.iter().flat_map(|one| found.iter().map(move |other| (one, other)));
-    let (new, old) = pairs.find(|((_, one), (_, other))| {
-        one.architecture == other.architecture && one.version > other.version
+    let (one, other) = pairs.find(|((_, one), (_, other))| {
+        one.architecture == other.architecture && one.version != other.version
     })?;
-    let (new, old) = (hostname(state, *new.0), hostname(state, *old.0));
+    let mut hosts = [one, other].map(|it| hostname(state, *it.0));
+    hosts.sort_unstable();
     Some(format!(
-        "{tag} is a newer image on {new} than on {old}. Give all nodes the one that you mean, as with \
-         `docker save {tag} | ssh HOST docker load`"
+        "{} have different images as {tag}. Give all nodes the one that you mean, with `docker pull`, \
+         or `docker save {tag} | ssh HOST docker load`",
+        hosts.join(" and ")
     ))
 }

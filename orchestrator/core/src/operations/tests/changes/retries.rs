@@ -66,8 +66,10 @@ fn plain_service_may_crash_while_its_changed_dependency_starts() {
 #[test]
 fn image_under_the_same_tag_is_a_revision_of_all_its_services() {
     let plain = |name| {
-        let (labels, container) =
-            (json!({model::spec::DIALECT_LABEL: "compose"}), json!({"Image": "one"}));
+        let (labels, container) = (
+            json!({model::spec::DIALECT_LABEL: "compose"}),
+            json!({"Image": "one", "Engine": {"PullPolicy": "missing"}}),
+        );
         json!({"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": container}})
     };
     let request = json!({"Services": [plain("app"), plain("worker")]});
@@ -75,10 +77,10 @@ fn image_under_the_same_tag_is_a_revision_of_all_its_services() {
     let mut world = with_database().world;
     // The versions on m1 and w1, whether they were pulled, and whether a container has another.
     for (versions, is_pulled, is_unused, expected) in [
-        (["2", "1"], false, false, "newer image on m1 than on w1"),
+        (["2", "1"], false, false, "m1 and w1 have different images"),
         (["1", "1"], false, false, "revision 1"),
         (["1", "1"], false, false, "unchanged"),
-        (["1", "2"], false, false, "newer image on w1 than on m1"),
+        (["1", "2"], false, false, "m1 and w1 have different images"),
         (["2", "2"], false, false, "revision 2"),
         (["2", "2"], false, true, "revision 3"),
         (["3", "4"], true, false, "keeps its tasks"),
