@@ -367,5 +367,5 @@ async fn renamed_service_is_told_how_to_get_its_port() {
     world.ok("deploy blog -d").await;
     world.write("compose.yml", &file("new"));
     refused(&world, "deploy blog -d", 1, "blog_old is not in the files").await;
-    world.ok("deploy blog -d --prune").await;
+    world.ok("deploy blog -d --remove-orphans").await;
 }

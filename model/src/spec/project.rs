@@ -20,7 +20,7 @@ pub struct Project {
     pub named_volumes: BTreeSet<String>,
     /// Relative paths that are in this directory from now on, wherever the stack has had them.
     pub relocated: BTreeSet<String>,
-    /// The services of inactive profiles. They are not pruned.
+    /// The services of inactive profiles. `prune=orphans` spares them.
     pub inactive_services: BTreeSet<String>,
 }
 

@@ -230,7 +230,7 @@ impl State {
             && service.removed.is_none()
             && !service.answers().is_some_and(Answers::are_worse)
             && !level3::judges_by_convergence(self)
-            && self.wanted_tasks(service.id).all(|it| is_well(it))
+            && self.wanted_tasks(service.id).all(is_well)
     }
 
     /// Whether another service waits for it to complete. It answers no request then.

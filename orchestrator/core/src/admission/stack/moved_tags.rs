@@ -64,26 +64,32 @@ impl DryRun {
             let Some(container) = &mut spec.task_template.container_spec else { continue };
             let found = images.get(&container.image).unwrap_or(&nowhere);
             let policy = container.engine.as_ref().map_or("", |it| &it.pull_policy);
-            // Nodes pull a missing image at different times, so only a container shows a change then.
-            // Any other tag is unpinned for lack of a registry.
+            // Nodes pull a missing image at different times. Any other tag is unpinned for lack of a
+            // registry.
             let is_local = !matches!(policy, "missing" | "if_not_present")
                 || found.values().any(|it| !it.is_pulled);
             let unused = found.values().find(|it| it.is_unused);
-            if is_local || unused.is_some() {
-                let problem = difference(&self.state, &container.image, found);
-                self.problems.extend(problem.map(|it| format!("service {}: {it}", spec.name)));
+            let problem = difference(&self.state, &container.image, found);
+            if let Some(problem) = problem.as_ref().filter(|_| is_local || unused.is_some()) {
+                self.problems.push(format!("service {}: {problem}", spec.name));
             }
 
-            let old = self.state.service_named(&spec.name).map(|it| &it.spec);
-            let same =
-                old.and_then(|it| plain_container(it)).filter(|it| it.image == container.image);
+            let old = self.state.service_named(&spec.name);
+            let same = old
+                .and_then(|it| plain_container(&it.spec))
+                .filter(|it| it.image == container.image);
             let known = same.and_then(|it| it.labels.get(IMAGE_VERSION_LABEL));
             let is_gone =
                 known.map_or(same.is_none(), |known| found.values().all(|it| it.version != *known));
-            let new = unused.or(found.values().next().filter(|_| is_local && is_gone));
-            // A restart has taken an image that was under the tag only in between.
-            if let Some(old) = old.filter(|_| unused.is_some_and(|it| Some(&it.version) == known)) {
-                spec.task_template.force_update = old.task_template.force_update.wrapping_add(1);
+            let new = unused.or(found.values().next().filter(|_| is_gone && problem.is_none()));
+            // A task has started while its node had another image under the tag.
+            let is_off = |node| {
+                found.get(&node).is_some_and(|it| it.is_unused && Some(&it.version) == known)
+            };
+            if let Some(old) = old
+                && self.state.wanted_tasks(old.id).filter_map(|it| it.node).any(is_off)
+            {
+                spec.task_template.force_update = old.task().force_update.wrapping_add(1);
             }
             let version = new.map(|it| &it.version).or(known);
             container.labels.extend(version.map(|it| (IMAGE_VERSION_LABEL.to_owned(), it.clone())));

@@ -47,7 +47,7 @@ impl DryRun {
             .map(|it| &it.spec)
             .filter(|old| specs.iter().all(|it| it.name != old.name) && published(old).any(wanted));
         self.problems.extend(holders.map(|it| {
-            format!("{} is not in the files; to remove it, deploy with --prune", it.name)
+            format!("{} is not in the files; to remove it, deploy with --remove-orphans", it.name)
         }));
     }
 

@@ -75,22 +75,23 @@ fn image_under_the_same_tag_is_a_revision_of_all_its_services() {
     let request = json!({"Services": [plain("app"), plain("worker")]});
     let request = serde_json::from_value(request).expect("a stack");
     let mut world = with_database().world;
-    // The versions on m1 and w1, whether they were pulled, and whether a container has another.
+    // The versions on m1 and the workers, whether they were pulled, and whether a container has another.
     for (versions, is_pulled, is_unused, expected) in [
-        (["2", "1"], false, false, "m1 and w1 have different images"),
+        (["2", "1"], false, false, "have different images"),
         (["1", "1"], false, false, "revision 1"),
         (["1", "1"], false, false, "unchanged"),
-        (["1", "2"], false, false, "m1 and w1 have different images"),
+        (["1", "2"], false, false, "have different images"),
         (["2", "2"], false, false, "revision 2"),
         (["2", "2"], false, true, "revision 3"),
         (["3", "4"], true, false, "keeps its tasks"),
-        (["5", "5"], true, true, "revision 5"),
+        (["5", "5"], true, false, "revision 5"),
     ] {
         let image = |version: &str| {
             let (architecture, version) = ("amd64".to_owned(), version.to_owned());
             stack::TaggedImage { architecture, version, is_pulled, is_unused }
         };
-        let found = ["m1", "w1"].map(|it| world.node(it)).into_iter().zip(versions.map(image));
+        let found = ["m1", "w1", "w2"].map(|it| world.node(it)).into_iter();
+        let found = found.zip([versions[0], versions[1], versions[1]].map(image));
         let tagged_images = [("one".to_owned(), found.collect())].into();
         let options = DeployOptions { tagged_images, ..DeployOptions::default() };
         let context = Context::simulated(world.now);
