@@ -39,7 +39,7 @@ impl DeployOutcome {
 }
 
 /// What is recorded of a service's two specs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SpecOutcomes {
     /// The current spec has converged at some time.
@@ -63,7 +63,7 @@ pub struct SpecOutcomes {
 }
 
 /// How the new tasks of an update have answered requests, when that last changed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 pub struct Answers {
     pub verdict: AnswerVerdict,
     pub requests: u64,
@@ -77,6 +77,9 @@ pub struct Answers {
     /// The old figures are from before a dependency was lost with its node.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub predates_loss: bool,
+    /// The new figures are only those of this method and path, which was served before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
 }
 
 /// How a routed service has answered after a deploy of its stack, whatever that has changed.
@@ -149,7 +152,13 @@ impl Answers {
     /// Whether there were several requests, and all have failed.
     #[must_use]
     pub fn has_only_errors(&self) -> bool {
-        self.errors >= self.requests.max(3)
+        self.errors >= self.requests.max(3) && self.endpoint.is_none()
+    }
+
+    /// Whether several requests have failed, and none of the old version's.
+    #[must_use]
+    pub fn has_new_errors(&self) -> bool {
+        self.errors >= 3 && self.old_errors == 0
     }
 
     /// Whether they fail the update.
@@ -167,7 +176,8 @@ impl fmt::Display for RouteAnswers {
             let doubt = if is_open { ", and the deploy before had not passed" } else { "" };
             return write!(f, "no answer was observed after the deploy{doubt}");
         }
-        let of = self.rule.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
+        let part = self.answers.endpoint.as_ref().or(self.rule.as_ref());
+        let of = part.map(|it| format!(" for {it}")).unwrap_or_default();
         write!(f, "{errors} of {requests} requests{of} failed after the deploy")?;
         if self.dead_ends > 0 {
             write!(
@@ -176,7 +186,7 @@ impl fmt::Display for RouteAnswers {
                 self.dead_ends
             )?;
         }
-        if old_requests > 0 && self.rule.is_none() {
+        if old_requests > 0 && part.is_none() {
             write!(f, ", and {old_errors} of {old_requests} before")?;
         }
         if self.answers.verdict == AnswerVerdict::Unobserved {
@@ -201,7 +211,9 @@ impl fmt::Display for Answers {
             return f.write_str("no answer of the new tasks was observed");
         }
         write!(f, "the new tasks failed {errors} of {requests} requests")?;
-        if old_requests > 0 {
+        if let Some(endpoint) = &self.endpoint {
+            write!(f, " for {endpoint}, which was served before")?;
+        } else if old_requests > 0 {
             write!(f, ", the old ones {old_errors} of {old_requests}")?;
         }
         Ok(())

@@ -55,6 +55,27 @@ pub struct ServiceTraffic {
     /// By their rule, the routes that have had requests lately.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub routes: BTreeMap<String, RouteTraffic>,
+    /// Those that have been served, and have failed lately. A sum has an entry for each node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<EndpointTraffic>,
+}
+
+/// The last answers of a service's tasks to one method and path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EndpointTraffic {
+    /// Such as `POST /orders/*/pay`.
+    pub name: String,
+    /// The time since it was last served.
+    pub unserved_for: Millis,
+    /// How many requests have failed since.
+    pub failures: u64,
+    /// The time since the first of them.
+    pub failing_for: Millis,
+    /// The time since the last request.
+    pub idle_for: Millis,
+    /// Earlier failures have ended with a success.
+    pub is_flaky: bool,
 }
 
 /// The requests that one route has sent to a service, up to the headers of their responses.
@@ -135,6 +156,7 @@ impl ServiceTraffic {
                     (new.failures, new.failing_for, new.idle_for);
             }
         }
+        self.endpoints.extend_from_slice(&new.endpoints);
         for (task, count) in &new.overdue {
             let sum = self.overdue.entry(*task).or_default();
             *sum = sum.saturating_add(*count);

@@ -1,6 +1,7 @@
 //! Gets a response from some task of a service: waits for one, moves on to the next, retries.
 
 mod by_route;
+mod endpoints;
 mod guards;
 mod in_flight;
 mod pages;
@@ -33,6 +34,7 @@ use crate::pool::{Lease, Pool};
 use crate::response_body::has_grpc_error;
 use crate::shared::Shared;
 use by_route::RouteCounters;
+use endpoints::Endpoints;
 pub(crate) use in_flight::InFlight;
 
 /// The pause after all tasks were tried; it doubles.
@@ -65,6 +67,7 @@ struct ServiceState {
     dead_ends: u64,
     forbidden: u64,
     routes: RouteCounters,
+    endpoints: Endpoints,
     outcomes: RequestOutcomes,
     long_polls: LongPolls,
     /// The waits for a response or its next bytes, by their number.
@@ -185,11 +188,14 @@ impl PendingRequest<'_> {
                 ended.served = u64::from(!in_flight.is_undecided);
                 in_flight.rule = state.routes.key(self.rule);
                 state.uncounted += u64::from(in_flight.is_undecided);
-                if let Some(Wait { head, began, .. }) = wait {
+                if let Some(Wait { head, began, .. }) = &wait {
                     let port = Some(in_flight.lease.pool.backend.port);
                     let answer = pages::Answer::of(head, response, self.lacks_tls, port);
                     let is_dead_end = state.routes.count_answer(self.rule, answer);
                     state.dead_ends += u64::from(is_dead_end);
+                    if !matches!(answer, pages::Answer::Refusal(_)) {
+                        state.endpoints.note_served(head);
+                    }
                     state.long_polls.learn(head, began.elapsed(), self.service.shared.now());
                 }
             }
@@ -197,6 +203,12 @@ impl PendingRequest<'_> {
             Err(own) => ended.errors = u64::from(own.status().is_server_error()),
         }
         state.count(self.rule, ended);
+        // Without a task, a failure says nothing about the endpoint.
+        let lacks_task =
+            matches!(result, Err(own) if own.status() == StatusCode::SERVICE_UNAVAILABLE);
+        if let Some(wait) = wait.filter(|_| ended.failed() > 0 && !lacks_task) {
+            state.endpoints.note_failed(wait.head);
+        }
     }
 }
 
@@ -213,6 +225,9 @@ impl Drop for PendingRequest<'_> {
             && !state.long_polls.excuse(wait.head, wait.began.elapsed(), serves_others, now)
         {
             state.count(self.rule, RequestOutcomes { timeouts: 1, ..RequestOutcomes::default() });
+            if !self.was_held.load(Relaxed) {
+                state.endpoints.note_failed(wait.head);
+            }
         }
     }
 }
@@ -284,6 +299,7 @@ impl Service {
             dead_ends: 0,
             forbidden: 0,
             routes: RouteCounters::default(),
+            endpoints: Endpoints::default(),
             outcomes: RequestOutcomes::default(),
             long_polls: LongPolls::default(),
             unanswered: BTreeMap::new(),
@@ -358,6 +374,7 @@ impl Service {
             dead_ends: state.dead_ends,
             forbidden: state.forbidden,
             routes: state.routes.read(is_routed),
+            endpoints: state.endpoints.read(),
             active: self.active.load(Relaxed),
             tasks: state.balancer.stats(),
             outcomes: Some(state.outcomes),

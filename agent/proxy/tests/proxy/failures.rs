@@ -24,6 +24,22 @@ async fn page_that_never_was_is_neither_lost_nor_an_error() {
 }
 
 #[tokio::test]
+async fn endpoint_fails_by_the_answers_of_tasks_and_not_for_lack_of_one() {
+    let harness = Harness::new(&["upstream.hold=0s"], &[1]);
+    harness.expect(POST, 200, &[]).await;
+    harness.route_to(&[]);
+    harness.expect(POST, 503, &[]).await;
+    assert_eq!(harness.proxy.traffic().services[&SERVICE].endpoints, []);
+    harness.route_to(&[CRASHING]);
+    harness.expect(POST, 502, &[]).await;
+    let endpoints = &harness.proxy.traffic().services[&SERVICE].endpoints;
+    assert_eq!(
+        Vec::from_iter(endpoints.iter().map(|it| (&*it.name, it.failures))),
+        [("POST /", 1)]
+    );
+}
+
+#[tokio::test]
 async fn redirect_is_a_dead_end_only_in_a_loop() {
     let harness = Harness::new(&[], &[1]);
     for (path, dead_ends) in [("/away", 0), ("/verify", 0), ("/loop", 1)] {

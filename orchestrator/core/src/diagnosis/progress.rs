@@ -164,7 +164,7 @@ fn route_warning(state: &State, service: &Service, now: Timestamp) -> Option<Str
     }
     let measured = |it: &Service| {
         let rollout = it.rollout.as_ref().filter(|it| it.started_at >= revision.at)?;
-        Some(rollout.answers.as_deref().copied().unwrap_or_default())
+        Some(rollout.answers.as_deref().cloned().unwrap_or_default())
     };
     let route = revision.terms.routes.get(&service.spec.name);
     let Some(route) = route.filter(|it| it.answers.verdict != AnswerVerdict::Doubtful) else {
@@ -226,8 +226,9 @@ fn answers(state: &State, service: &Service) -> Option<String> {
             && !is_seen_by_routes
             && rollout.kind == RolloutKind::Update
             && service.settings.canary.is_none());
-    let answers = rollout.answers.as_deref().copied().or(is_expected.then(Default::default))?;
-    (answers.verdict != AnswerVerdict::Good).then(|| state.describe_answers(service, &answers))
+    let answers = rollout.answers.as_deref().cloned().or(is_expected.then(Default::default))?;
+    (answers.verdict != AnswerVerdict::Good || answers.has_new_errors())
+        .then(|| state.describe_answers(service, &answers))
 }
 
 /// A stack's rollback goes on through later scaling, whose client must not take it for its own.

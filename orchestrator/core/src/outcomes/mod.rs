@@ -121,10 +121,10 @@ pub(crate) fn is_applied(state: &State, revision: &StackRevision, now: Timestamp
     })
 }
 
-/// Whether nothing but its routes can keep the revision from serving.
-pub(crate) fn has_stable_services(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
-    let mut specs = revision.request.services.iter();
-    specs.all(|it| Health::of_member(state, revision, &it.name, now) == Health::Stable)
+/// Whether none of the revision's own changes can still fail.
+pub(crate) fn has_stable_changes(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
+    let mut names = revision.terms.changed.iter();
+    names.all(|it| Health::of_member(state, revision, it, now) == Health::Stable)
 }
 
 /// A stack's rollback waits for no migration that it has found, even one that has failed. It does

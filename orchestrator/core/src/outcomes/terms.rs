@@ -154,15 +154,18 @@ fn moved_route(
 /// and neither must the gap of a recent one.
 fn earlier_route(state: &State, service: &Service, now: Timestamp) -> Option<RouteAnswers> {
     let stack = service.spec.stack()?;
-    let last = state.stack(stack)?.newest()?;
+    // A rollback undoes no migration, so the errors of the deploy that it has left may go on.
+    let errors = state.incident((service.id.0, IncidentKind::Errors));
+    let mut revisions = state.stack(stack)?.revisions.iter().rev();
+    let last =
+        revisions.find(|it| it.rollback_to.is_none() || errors.is_none_or(|e| e.since > it.at))?;
     let route = last.terms.routes.get(&service.spec.name).filter(|it| it.usage.is_some())?;
     let end = state.last_deploy(stack, last.number).map_or(last.at, |it| it.since);
-    let (is_recent, seen) = (now.since(end) < EARLY, route.answers);
+    let (is_recent, seen) = (now.since(end) < EARLY, route.answers.clone());
     let has_failed = seen.are_worse()
         || state.stack_services(stack).any(|it| it.answers().is_some_and(Answers::are_worse));
     // A route that stays broken must not fail the stack's deploys for ever.
-    let unserved =
-        state.stack(stack)?.revisions.iter().rev().take_while(|it| !it.may_have_served());
+    let unserved = [last].into_iter().chain(revisions).take_while(|it| !it.may_have_served());
     if unserved.last().is_some_and(|it| now.since(it.at) >= ANSWERS_EXPIRE) {
         return None;
     }
@@ -172,7 +175,9 @@ fn earlier_route(state: &State, service: &Service, now: Timestamp) -> Option<Rou
             (next.usage, next.has_new_guards) = (route.usage, route.has_new_guards);
             (seen.old_requests, seen.old_errors, AnswerBaseline::Inherited)
         }
-        AnswerVerdict::Good | AnswerVerdict::Poor if is_recent && route.rule.is_none() => {
+        AnswerVerdict::Good | AnswerVerdict::Poor
+            if is_recent && route.rule.is_none() && seen.endpoint.is_none() =>
+        {
             (seen.requests, seen.errors.saturating_sub(route.dead_ends), AnswerBaseline::Since(end))
         }
         _ => return None,
@@ -320,7 +325,16 @@ fn fails_since(state: &State, service: &Service, since: Timestamp, now: Timestam
     is_established(state, service)
         && (answers.is_some_and(|it| it.are_worse() && it.has_only_errors())
             || has_brought_outage(state, service, since)
-            || (tasks.peek().is_some() && tasks.all(has_only_crashed)))
+            || (tasks.peek().is_some()
+                && tasks.all(has_only_crashed)
+                && !follows_node_loss(state, service, since)))
+}
+
+/// Whether its crashes began while a node was in trouble that had been well at `since`.
+fn follows_node_loss(state: &State, service: &Service, since: Timestamp) -> bool {
+    let crashes = state.incident((service.id.0, IncidentKind::Crashes));
+    let mut suspects = crashes.into_iter().flat_map(|it| &it.suspects);
+    suspects.any(|it| state.node(*it).is_some_and(|it| it.status.since > since))
 }
 
 /// Whether a total outage began with the update at `since`, goes on, and is no node's fault.

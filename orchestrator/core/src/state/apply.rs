@@ -268,7 +268,7 @@ impl Transaction<'_> {
                 self.record_stack(name, *number, (restored, *rollback_to), request, terms)
             }
             Command::RecordAnswers { service, started_at, answers } => {
-                self.record_answers(*service, *started_at, *answers);
+                self.record_answers(*service, *started_at, answers);
                 Ok(Response::Done)
             }
             Command::RecordRoutes { stack, number, routes } => {

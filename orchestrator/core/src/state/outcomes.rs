@@ -27,8 +27,8 @@ pub(super) fn first_answers(
     now: Timestamp,
 ) -> Option<Answers> {
     let last = service.rollout.as_ref()?;
-    let bad = last.answers.as_deref().copied()?;
-    let fresh = Answers { verdict: Default::default(), requests: 0, errors: 0, ..bad };
+    let bad = last.answers.as_deref().cloned()?;
+    let fresh = Answers { verdict: Default::default(), requests: 0, errors: 0, ..bad.clone() };
     if let Some(end) = last.ended_at.filter(|it| now.since(*it) < AFTERMATH)
         && last.state == RolloutState::Completed
         && rollback.is_none()
@@ -178,8 +178,8 @@ impl State {
                  accept that, deploy once with `failure_action: continue`)"
             );
         }
-        let rejected = service.outcomes.rejected.filter(|_| answers.are_worse());
-        let Some((began, _)) = rejected else { return answers.to_string() };
+        let rejected = service.outcomes.rejected.as_ref().filter(|_| answers.are_worse());
+        let Some(&(began, _)) = rejected else { return answers.to_string() };
         let changed = self
             .partners(service)
             .into_iter()
@@ -310,17 +310,17 @@ impl Transaction<'_> {
         &mut self,
         id: ServiceId,
         started_at: Timestamp,
-        answers: Answers,
+        answers: &Answers,
     ) {
         let Some(service) = self.state.live_service(id) else { return };
         let mut service = Service::clone(service);
         if let Some(rollout) = &mut service.rollout
             && (rollout.started_at, rollout.state) == (started_at, RolloutState::Running)
         {
-            rollout.answers = Some(Box::new(answers));
             if answers.are_worse() {
-                service.outcomes.rejected = Some((started_at, answers));
+                service.outcomes.rejected = Some((started_at, answers.clone()));
             }
+            rollout.answers = Some(Box::new(answers.clone()));
             self.put_service(service);
         }
     }

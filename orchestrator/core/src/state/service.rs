@@ -249,7 +249,7 @@ impl Transaction<'_> {
         let outdated = service.templates.len() > 1
             && self.state.wanted_tasks(service.id).any(|task| task.template != service.template);
         // Tasks that answer with errors look converged, so only the rollout knows of their failure.
-        let bad_answers = service.answers().copied().filter(|it| it.are_worse());
+        let bad_answers = service.answers().cloned().filter(|it| it.are_worse());
         // New tasks are watched to the end of their monitor time, also after scaling.
         let is_same = || crate::specs::is_same_version(&old_spec, &service.spec);
         let watched = service.rollout.clone().filter(|it| {
@@ -491,7 +491,7 @@ fn retire_spec(service: &mut Service, outcome: DeployOutcome, goes_back: bool) {
     service.outcomes = SpecOutcomes {
         has_served: goes_back && previous == Some(DeployOutcome::Served),
         previous: Some(if has_served { DeployOutcome::Served } else { outcome }),
-        ..service.outcomes
+        ..service.outcomes.clone()
     };
     service.previous_spec = Some(service.spec.clone());
     service.automation.previous = service.automation.status.take();

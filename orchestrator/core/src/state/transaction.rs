@@ -288,7 +288,7 @@ fn is_scaling(old: &Service, new: &Service) -> bool {
         meta: new.meta,
         spec: Arc::new(ServiceSpec { mode: new.spec.mode.clone(), ..(*old.spec).clone() }),
         previous_spec: new.previous_spec.clone(),
-        outcomes: new.outcomes,
+        outcomes: new.outcomes.clone(),
         automation: new.automation.clone(),
         ..old.clone()
     };

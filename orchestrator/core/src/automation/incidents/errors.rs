@@ -7,7 +7,7 @@ use model::object::{Incident, IncidentEvidence, Service};
 use model::wire::traffic::{RequestOutcomes, ServiceTraffic};
 use model::{Millis, Timestamp};
 
-use super::{Observation, changed_at};
+use super::Observation;
 use crate::automation::traffic::DEAD_ROUTE;
 use crate::specs::is_stopped;
 
@@ -47,16 +47,25 @@ pub(super) struct ServiceErrors {
     pub(super) is_answered: bool,
 }
 
+/// A service whose requests are judged.
+#[derive(Clone, Copy)]
+pub(super) struct Subject<'a> {
+    pub(super) service: &'a Service,
+    /// The last change of it, or of its stack: its app may be behind it.
+    pub(super) deployed_at: Timestamp,
+}
+
 impl ServiceErrors {
     /// The service's problem, or else that of a route that fails most requests.
     pub(super) fn observe(
         &mut self,
-        service: &Service,
+        subject: Subject<'_>,
         counted: Option<&ServiceTraffic>,
         span: Millis,
         open: Option<&Incident>,
         now: Timestamp,
     ) -> Option<Incident> {
+        let service = subject.service;
         let is_stopped = is_stopped(&service.spec);
         if open.is_some_and(|it| it.is_stopped != is_stopped) {
             *self = ServiceErrors::default();
@@ -76,7 +85,7 @@ impl ServiceErrors {
             self.failing_rules.extend(failing.map(|(rule, _)| rule.clone()));
         }
         if let Some((since, evidence)) =
-            self.all.judge(service, open.filter(|it| it.rule.is_none()), now)
+            self.all.judge(subject, open.filter(|it| it.rule.is_none()), now)
         {
             self.routes.clear();
             let failing_rules = match open.filter(|it| it.evidence == evidence) {
@@ -102,7 +111,7 @@ impl ServiceErrors {
                 span,
                 now,
             );
-            if let Some((since, evidence)) = history.judge(service, open, now)
+            if let Some((since, evidence)) = history.judge(subject, open, now)
                 && (open.is_some() || (worst.is_none() && history.mostly_fails(now)))
             {
                 worst = Some(Incident {
@@ -165,10 +174,11 @@ impl ErrorHistory {
     /// `None` if there is no problem, or the open one has ended.
     pub(super) fn judge(
         &mut self,
-        service: &Service,
+        subject: Subject<'_>,
         open: Option<&Incident>,
         now: Timestamp,
     ) -> Option<Observation> {
+        let service = subject.service;
         let AlertLimits { error_rate, error_duration, .. } = AlertLimits::of(&service.spec);
         let limit = error_rate? * if open.is_some() { HYSTERESIS } else { 1.0 };
         let recorded = open.and_then(|it| match it.evidence {
@@ -200,8 +210,10 @@ impl ErrorHistory {
         }
         let Some((open, recorded)) = open.zip(recorded) else {
             let hangs = self.stalled_since.is_some_and(|it| now.since(it) >= error_duration);
-            let since = self.failing_since(limit, error_duration).or(hangs.then_some(newest));
-            let since = since.or_else(|| self.relapsed_since(service, limit, error_duration))?;
+            let since = self
+                .failing_since(subject.deployed_at, limit, error_duration)
+                .or(hangs.then_some(newest));
+            let since = since.or_else(|| self.relapsed_since(subject, limit, error_duration))?;
             self.earlier.clear();
             return Some((since, self.figures(since, limit)?));
         };
@@ -231,7 +243,7 @@ impl ErrorHistory {
     /// The start of bursts of one version that have lasted long enough together. They become one problem.
     fn relapsed_since(
         &mut self,
-        service: &Service,
+        Subject { service, deployed_at }: Subject<'_>,
         limit: f64,
         duration: Millis,
     ) -> Option<Timestamp> {
@@ -239,7 +251,7 @@ impl ErrorHistory {
         let (mut all, mut failing, mut pause) = (RequestOutcomes::default(), Millis(0), Millis(0));
         let samples = self.samples.iter().chain(&self.earlier);
         let mut recent = samples
-            .take_while(|it| it.at >= changed_at(service) && !is_replaced(service, it.at))
+            .take_while(|it| it.at >= deployed_at && !is_replaced(service, it.at))
             .enumerate();
         let (_, first) = recent.find(|(index, sample)| {
             all.add(sample.outcomes, None);
@@ -276,13 +288,22 @@ impl ErrorHistory {
     }
 
     /// The latest start from which requests have failed long and often enough, and still do.
-    fn failing_since(&self, limit: f64, duration: Millis) -> Option<Timestamp> {
+    fn failing_since(
+        &self,
+        deployed_at: Timestamp,
+        limit: f64,
+        duration: Millis,
+    ) -> Option<Timestamp> {
         let newest = self.samples.front().filter(|it| it.outcomes.failure_rate() >= limit)?;
         let (mut all, mut bad_rounds) = (RequestOutcomes::default(), 0);
         // What came before the present bad rounds must be bad by itself, or a stray error would
         // date an outage back to an innocent deploy, and dilute it.
         let mut earlier = RequestOutcomes::default();
         for sample in &self.samples {
+            // Errors that had paused before an update are not those of the new version.
+            if earlier.total() > 0 && sample.at < deployed_at {
+                break;
+            }
             all.add(sample.outcomes, None);
             let is_bad = sample.outcomes.failure_rate() >= limit;
             bad_rounds += u64::from(is_bad);

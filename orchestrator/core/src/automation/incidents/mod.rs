@@ -18,7 +18,7 @@ use model::{Millis, ServiceId, Timestamp};
 use super::traffic::Meter;
 use super::{Controller, Findings, Inquiry, TrafficQuery};
 use crate::{Batch, Command, State};
-use errors::ServiceErrors;
+use errors::{ServiceErrors, Subject};
 use recurrence::Recurrences;
 
 const INTERVAL: Millis = Millis::from_secs(5);
@@ -95,7 +95,9 @@ impl Controller for Incidents {
             let key = (service.id.0, IncidentKind::Errors);
             let mut history = before.remove(&service.id).unwrap_or_default();
             let (counted, open) = (traffic.services.get(&service.id), state.incident(key));
-            let found = history.observe(service, counted, traffic.span, open, now);
+            let deployed_at = deploy_before(state, service.id, now).map_or(now, |it| it.at);
+            let found =
+                history.observe(Subject { service, deployed_at }, counted, traffic.span, open, now);
             let is_answered = open.map_or(history.is_answered, |it| it.is_answered);
             observed.extend(found.map(|it| (key, Incident { is_answered, ..it })));
             self.errors.insert(service.id, history);

@@ -60,7 +60,7 @@ impl Tally {
             next.has_recovered = false;
             next.answers.verdict = AnswerVerdict::Worse;
             (next.answers.requests, next.answers.errors) = (self.dead_ends, self.dead_ends);
-            next.dead_ends = self.dead_ends;
+            (next.dead_ends, next.answers.endpoint) = (self.dead_ends, None);
         } else {
             return None;
         }

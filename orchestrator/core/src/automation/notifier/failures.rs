@@ -205,7 +205,7 @@ impl Search<'_> {
             Some((false, _)) => "is paused",
             None => "failed",
         };
-        let why = answers.map(|it| format!(": {it}")).unwrap_or_default();
+        let why = answers.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
         // The errors of a few tasks in a paused update do not announce those of all.
         let tasks = || self.state.wanted_tasks(service.id);
         let new = tasks().filter(|it| service.is_current(it.template)).count();
@@ -270,7 +270,7 @@ fn shortened(notice: Notice) -> Notice {
 
 /// The answers for which the update that `began` then has failed.
 fn bad_answers(service: &Service, began: Timestamp) -> Option<Answers> {
-    service.outcomes.rejected.filter(|(at, _)| *at == began).map(|(_, answers)| answers)
+    service.outcomes.rejected.clone().filter(|(at, _)| *at == began).map(|(_, answers)| answers)
 }
 
 fn failed_rollout(service: &Service) -> Option<&Rollout> {

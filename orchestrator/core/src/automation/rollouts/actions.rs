@@ -166,7 +166,7 @@ pub(super) fn promote(
     let is_judged = !level3::judges_by_convergence(state);
     let doubt = service.rollout.as_ref().filter(|_| is_judged && !has_passed).map(|rollout| {
         // They have the baseline from before an earlier version that has failed.
-        let stored = rollout.answers.as_deref().copied().unwrap_or_default();
+        let stored = rollout.answers.as_deref().cloned().unwrap_or_default();
         let answers = Answers { verdict: AnswerVerdict::Doubtful, ..stored };
         Command::RecordAnswers { service: service.id, started_at: rollout.started_at, answers }
     });

@@ -3,6 +3,7 @@
 //! The old tasks may be gone before the first round, so the nodes' history stands in for them.
 //! This decides which update is to blame. Whether a deploy has done harm is decided in `routes`.
 
+mod endpoints;
 mod losses;
 pub(super) mod routes;
 
@@ -15,9 +16,10 @@ use model::reason::Reason;
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, TaskState, Timestamp};
 
+use self::endpoints::{Change, Endpoints};
 use self::losses::DependencyLoss;
 use super::analysis::error_rate;
-use super::evidence::{Evidence, Round, WARM_UP, allowed, figures, grade};
+use super::evidence::{Evidence, Round, SLOW_START, WARM_UP, allowed, figures, grade};
 use crate::State;
 use crate::automation::traffic::Traffic;
 use crate::command::{Batch, Command};
@@ -27,6 +29,9 @@ const SAMPLE: u64 = 20;
 const LARGE_SAMPLE: u64 = 100;
 /// This close to the start of a version, requests may have been held or lost for lack of a task.
 const GAP: Millis = Millis::from_secs(90);
+/// Errors that began so shortly before a change, and that `status` does not report, may be over.
+/// The history is too coarse to tell, so they excuse nothing.
+const BLIP: Millis = Millis::from_secs(60);
 /// After so long without a request, no answer is expected.
 const QUIET: Millis = Millis::from_secs(10);
 /// A route with a request this shortly before a change has visitors.
@@ -65,6 +70,9 @@ struct Window {
     /// Errors from before this measuring have left the update in doubt.
     inherits_errors: bool,
     requested_at: Option<Timestamp>,
+    endpoints: Endpoints,
+    /// Since when only new tasks answer, and are warm.
+    warm_at: Option<Timestamp>,
 }
 
 /// Whether another request is to be expected. Visitors who have come steadily get more time for it.
@@ -80,7 +88,7 @@ fn expects_requests(
 
 /// What is on record for the service's update or rollback.
 fn recorded(service: &Service) -> Option<Answers> {
-    service.rollout.as_ref()?.answers.as_deref().copied()
+    service.rollout.as_ref()?.answers.as_deref().cloned()
 }
 
 /// The updates and rollbacks that are being measured, each with its start.
@@ -113,9 +121,9 @@ impl Updates {
         let (mut before, mut commands) = (std::mem::take(&mut self.0), Vec::new());
         for (service, started_at) in updates(state) {
             let key = (service.id, started_at);
+            let stored = recorded(service).unwrap_or_default();
             let mut window =
                 before.remove(&key).unwrap_or(Window { began: now, ..Window::default() });
-            let stored = recorded(service).unwrap_or_default();
             let witnesses = state.witnesses(service);
             let nodes = witnesses.iter().filter_map(|it| past.get(it)).flatten();
             let nodes = Vec::from_iter(nodes.map(|(_, steps)| steps));
@@ -123,7 +131,7 @@ impl Updates {
             if learns_past {
                 let (history, served) =
                     last_requests(state, service, &nodes, stored.baseline, started_at);
-                window.learn(history, served, stored);
+                window.learn(history, served, &stored);
                 window.inherit_from_route(state, service, now);
                 window.recent = requests_before(&nodes, started_at, RECENT);
                 let longer = requests_before(&nodes, started_at, GAP);
@@ -131,15 +139,17 @@ impl Updates {
             }
             window.measure(state, service, traffic, now);
             let answers = window.judge(state, service, now);
-            let gist = |it: Answers| (it.verdict, it.has_only_errors());
+            let gist = |it: &Answers| {
+                (it.verdict, it.has_only_errors(), it.has_new_errors(), it.endpoint.is_some())
+            };
             // An update that replaces this one needs its baseline.
             let is_first = learns_past && state.judges_answers(service);
-            if is_first || gist(answers) != gist(stored) {
-                commands.push(Command::RecordAnswers { service: service.id, started_at, answers });
-            }
             // An update that is resumed starts afresh.
             if !answers.are_worse() {
                 self.0.insert(key, window);
+            }
+            if is_first || gist(&answers) != gist(&stored) {
+                commands.push(Command::RecordAnswers { service: service.id, started_at, answers });
             }
         }
         (!commands.is_empty()).then_some(Batch { commands, base: None })
@@ -185,6 +195,8 @@ fn last_requests(
         AnswerBaseline::Recent | AnswerBaseline::Inherited => Timestamp::default(),
     };
     let is_clean = |it: &RequestStats| it.errors + it.overdue == 0 && it.exceeded_by(0) < LONG_POLL;
+    let incident = state.incident((service.id.0, IncidentKind::Errors));
+    let is_brief = incident.is_none_or(|it| it.since >= until);
     let gaps =
         Vec::from_iter(version_starts(state, service, until).into_iter().map(|(id, start)| {
             let clean = steps
@@ -192,7 +204,6 @@ fn last_requests(
                 .find(|(_, it)| is_clean(it) && !it.latency.is_empty());
             let end = clean.map_or(start + GAP, |(seconds, _)| Timestamp(seconds * 1_000));
             // Errors that `status` reports have outlasted the gap.
-            let incident = state.incident((service.id.0, IncidentKind::Errors));
             let lasting = incident.map(|it| it.since.max(start) + WARM_UP).filter(|it| *it < until);
             (id, start, end.min(start + GAP).min(lasting.unwrap_or(end)))
         }));
@@ -205,6 +216,8 @@ fn last_requests(
         if at < since || !is_steady {
             // A version that has mostly failed must not look better than its hotfix.
             served += if error_rate(stats) < 0.5 { stats.requests - stats.errors } else { 0 };
+        } else if is_better(&sum, stats) && is_brief && until.since(at) <= BLIP {
+            sum = stats.clone();
         } else if is_better(stats, &sum) || is_better(&sum, stats) {
             break;
         } else if sum.requests < if are_rare { LARGE_SAMPLE } else { SAMPLE } {
@@ -257,7 +270,8 @@ fn runs_once(state: &State, service: &Service) -> bool {
 
 /// Whether the update has failed by its answers before, and those errors stand.
 fn is_retried(service: &Service) -> bool {
-    service.outcomes.rejected.map(|it| it.0) == service.rollout.as_ref().map(|it| it.started_at)
+    service.outcomes.rejected.as_ref().map(|it| it.0)
+        == service.rollout.as_ref().map(|it| it.started_at)
         && recorded(service)
             .is_some_and(|it| it.baseline == AnswerBaseline::Inherited && it.requests > 0)
 }
@@ -320,7 +334,7 @@ fn strictly(stats: &RequestStats) -> RequestStats {
 fn retried(
     verdict: AnswerVerdict,
     new: RequestStats,
-    stored: Answers,
+    stored: &Answers,
     expected: &RequestStats,
 ) -> (AnswerVerdict, RequestStats) {
     let new = if new.requests == 0 { figures(stored.requests, stored.errors) } else { new };
@@ -331,7 +345,7 @@ fn retried(
 
 impl Window {
     /// The figures of the last rollout stand in for a history that is too short.
-    fn learn(&mut self, history: RequestStats, served: u64, stored: Answers) {
+    fn learn(&mut self, history: RequestStats, served: u64, stored: &Answers) {
         let is_telling =
             history.requests >= SAMPLE.min(stored.old_requests) || history.errors >= OUTAGE_ERRORS;
         let (percent, past) = if !is_telling || stored.baseline == AnswerBaseline::Inherited {
@@ -340,7 +354,7 @@ impl Window {
             // Older agents do not count the requests that wait.
             (100, history)
         } else {
-            (100 * history.overdue / (history.requests + history.overdue + 1), history)
+            ((100 * history.overdue).div_ceil(history.requests + history.overdue + 1), history)
         };
         self.served = served.min(LARGE_SAMPLE);
         (self.old_overdue_percent, self.past) = (percent, Some(past));
@@ -351,7 +365,7 @@ impl Window {
         let revision = service.spec.stack().and_then(|it| state.stack(it)?.newest());
         let witnesses = state.witnesses(service).into_iter().filter_map(|it| state.service(it));
         let routes =
-            witnesses.filter_map(|it| Some(revision?.terms.routes.get(&it.spec.name)?.answers));
+            witnesses.filter_map(|it| Some(&revision?.terms.routes.get(&it.spec.name)?.answers));
         for route in routes.filter(|it| it.baseline == AnswerBaseline::Inherited) {
             let earlier = figures(route.old_requests, route.old_errors);
             if self.past.as_ref().is_some_and(|it| error_rate(&earlier) > error_rate(it)) {
@@ -396,6 +410,8 @@ impl Window {
             since.is_some_and(|it| self.new.warm_at(it) + traffic.span <= now)
         };
         new.is_warm = is_warm(all_since);
+        let has_old = state.tasks_of(service.id).any(|it| is_old(it) && state.serves(it));
+        self.warm_at = (new.is_warm && !has_old).then(|| self.warm_at.unwrap_or(now));
         for (task, stats) in witnesses.iter().flat_map(|it| traffic.of_tasks(state, *it)) {
             let (is_own, stats) = (task.service == service.id, &strictly(stats));
             if is_own && !service.is_current(task.template) {
@@ -430,6 +446,7 @@ impl Window {
         if !counted.is_empty() {
             let baseline = self.expected(&self.baseline(state, service));
             self.new.add(&new, &baseline, now);
+            self.endpoints.read(&counted, now);
         }
         self.old.add(&old, None);
     }
@@ -478,18 +495,18 @@ impl Window {
         let (expected, usual) = (self.expected(&old), percent as f64 / 100.0);
         let (mut verdict, mut new) = self.new.judge(&expected, usual, newest, now);
         if is_retried(service) {
-            (verdict, new) = retried(verdict, new, stored, &expected);
+            (verdict, new) = retried(verdict, new, &stored, &expected);
         }
         let began = service.rollout.as_ref().map_or(now, |it| it.started_at);
         let last_old = if self.old.requests >= OUTAGE_ERRORS { &self.old } else { &self.recent };
-        let loss = DependencyLoss::of(state, service, stored, began, now);
+        let loss = DependencyLoss::of(state, service, &stored, began, now);
         if verdict == AnswerVerdict::Worse && loss.explains(&new, last_old) {
             verdict = AnswerVerdict::Poor;
         }
         // A version that keeps nobody waiting passes no such excuse on to the next.
         let is_prompt = verdict == AnswerVerdict::Good && !self.new.has_open_requests();
-        Answers {
-            verdict: if state.judges_answers(service) { verdict } else { grade(&new) },
+        let answers = Answers {
+            verdict,
             // A long response may fail in a later round than it was counted in.
             requests: new.requests.max(new.errors),
             errors: new.errors,
@@ -497,7 +514,16 @@ impl Window {
             old_errors: old.errors,
             old_overdue_percent: if is_prompt { 0 } else { percent },
             predates_loss: loss.follows_baseline && verdict != AnswerVerdict::Good,
+            endpoint: None,
             ..stored
+        };
+        if !state.judges_answers(service) {
+            return Answers { verdict: grade(&new), ..answers };
         }
+        // What a version has broken that never served does not excuse the next.
+        let withdrawn = service.outcomes.withdrawn.filter(|(_, until)| *until >= began);
+        let began = withdrawn.map_or(began, |(from, _)| from);
+        let change = Change { began, start: newest, warm_at: self.warm_at };
+        self.endpoints.judge(state, answers, &change, now)
     }
 }

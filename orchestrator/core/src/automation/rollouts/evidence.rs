@@ -19,7 +19,7 @@ const LEAD: f64 = 2.25;
 /// How long a task that answers needs to show its usual behaviour, also in long responses.
 pub(super) const WARM_UP: Millis = Millis::from_secs(20);
 /// How long a running task may take to answer at all.
-const SLOW_START: Millis = Millis::from_secs(60);
+pub(super) const SLOW_START: Millis = Millis::from_secs(60);
 /// The test ends after so long without a request, or so long after the warm-up.
 const MAX_SILENCE: Millis = Millis::from_secs(30);
 const MAX_DOUBT: Millis = Millis::from_secs(90);
@@ -179,7 +179,8 @@ impl Evidence {
             return (AnswerVerdict::Worse, if error_rate(&all) > limit { all } else { warm });
         }
 
-        let is_decided = is_over || passed.is_some();
+        // Where nobody had to wait before, a request that waits now may be on a page that hangs.
+        let is_decided = is_over || (passed.is_some() && (usual > 0.0 || overdue == 0));
         let shown = passed.unwrap_or(if served > 0 { with(&self.warm, overdue) } else { all });
         (if is_decided { grade(&shown) } else { AnswerVerdict::Doubtful }, shown)
     }

@@ -88,7 +88,8 @@ fn version_that_is_promoted_without_requests_is_judged_afterwards_and_excuses_no
 #[test]
 fn rare_errors_a_warm_up_and_earlier_errors_fail_no_update() {
     for (before, rounds, note) in [
-        (0, [2; 9], None),
+        (0, [2; 9], Some("the old ones 0 of 100")),
+        (2, [2; 9], None),
         (0, [100, 100, 100, 100, 100, 100, 100, 0, 0], None),
         (100, [0; 9], None),
         (100, [60; 9], Some("the old ones 100 of 100")),
@@ -110,6 +111,36 @@ fn outage_that_has_just_ended_excuses_no_version_that_serves_nobody() {
         let new = world.newest("web", 1).id;
         let rounds = [[(old, 0, 0), (old, 2, old_errors)].as_slice(), &[(new, 4, 4); 25]].concat();
         serve_tasks(&mut world, 95, &rounds);
+        expect(&world, state, Some("the new tasks failed"));
+    }
+}
+
+#[test]
+fn errors_of_the_last_moments_excuse_an_update_only_if_status_reports_them() {
+    for (is_reported, state) in [(false, "paused"), (true, "completed")] {
+        let (mut world, mut trials) = (routed(1, "", ""), Trials::default());
+        pass(&mut world, 140);
+        if is_reported {
+            begin_errors(&mut world, &[]);
+        }
+        pass(&mut world, 10);
+        edit(&mut world, new_image);
+        let stats = |requests, errors| RequestStats { requests, errors, ..RequestStats::default() };
+        let past = TrafficSteps::from([(STEP - 15, stats(22, 0)), (STEP, stats(22, 9))]);
+        let (id, node, task) = (service(&world).id, world.node("m1"), world.newest("web", 1).id);
+        let mut counted = NodeTraffic::default();
+        for _ in 0..30 {
+            let own = counted.services.entry(id).or_default();
+            own.active = 1;
+            own.tasks.entry(task).or_default().add(&stats(4, 2), None);
+            let findings = Findings {
+                traffic: vec![(node, counted.clone())],
+                past_traffic: [(id, vec![(node, past.clone())])].into(),
+                ..Findings::default()
+            };
+            control(&mut world, &mut trials, findings);
+            pass(&mut world, 2);
+        }
         expect(&world, state, Some("the new tasks failed"));
     }
 }
@@ -275,6 +306,18 @@ fn state_in(
         pass(world, 2);
     }
     report(&world.state, &service(world), Vec::new(), world.now).update.expect("an update").state
+}
+
+#[test]
+fn update_waits_for_a_request_that_hangs_where_none_did() {
+    for (overdue, state) in [(0, "updating"), (1, "completed")] {
+        let past = RequestStats { requests: 500, overdue, ..RequestStats::default() };
+        let found = state_in(&mut updated("pause"), 20, &past, |own, task| {
+            own.tasks.entry(task).or_default().requests += 100;
+            own.overdue.insert(task, 1);
+        });
+        assert_eq!(found, state);
+    }
 }
 
 #[test]
@@ -448,7 +491,7 @@ fn single_errors_of_a_quiet_site_stay_in_its_baseline() {
     (0..20).for_each(|it| steps.entry(1_100 + it).or_default().record(20.0, it % 5 == 1));
     let past_traffic = [(service(&world).id, vec![(world.node("m1"), steps)])].into();
     control(&mut world, &mut Trials::default(), Findings { past_traffic, ..Findings::default() });
-    let answers = *service(&world).answers().expect("recorded");
+    let answers = service(&world).answers().expect("recorded").clone();
     assert_eq!((answers.old_requests, answers.old_errors), (20, 4));
 }
 
@@ -602,7 +645,7 @@ fn baseline_is_the_latest_state_of_the_old_version() {
             &mut Trials::default(),
             Findings { past_traffic, ..Findings::default() },
         );
-        let answers = *service(&world).answers().expect("recorded");
+        let answers = service(&world).answers().expect("recorded").clone();
         assert_eq!((answers.old_requests, answers.old_errors), (15, expected));
     }
 }

@@ -588,6 +588,62 @@ fn version_has_only_failed_if_an_outage_came_with_it() {
 }
 
 #[test]
+fn version_whose_crashes_came_with_the_loss_of_a_node_has_not_only_failed() {
+    use model::object::DeployOutcome::Failed;
+
+    use crate::command::ServiceChange::{Judged, Rollback};
+
+    for is_lost in [false, true] {
+        let mut site = Site::new("");
+        edit(&mut site.world, new_image);
+        site.run(20, GOOD);
+        let (id, version) = (service(&site.world).id, service(&site.world).meta.version);
+        site.world.propose(Command::RecordServed { service: id, version }).expect("accepted");
+        if is_lost {
+            site.world.silence("w2");
+        }
+        for _ in 0..4 {
+            site.world.kill("web", 1, 1);
+            site.run(25, IDLE);
+        }
+        let world = &site.world;
+        let change =
+            crate::outcomes::judged(&world.state, &service(world), Rollback, None, world.now);
+        assert_eq!(matches!(change, Judged { replaced: Failed, .. }), !is_lost);
+    }
+}
+
+#[test]
+fn errors_that_ended_before_an_update_do_not_date_its_outage_back() {
+    let mut site = Site::new("");
+    site.run(15, BROKEN);
+    site.run(10, GOOD);
+    let updated_at = site.world.now;
+    edit(&mut site.world, new_image);
+    site.run(60, BROKEN);
+    let incident = site.world.state.incidents().next().expect("an outage").1.clone();
+    assert!(incident.since >= updated_at);
+}
+
+#[test]
+fn crashes_of_a_worker_that_have_ended_do_not_hide_a_later_outage() {
+    let mut site = Site::new("");
+    let worker = serde_json::json!({
+        "Name": "worker", "Labels": {(model::spec::STACK_LABEL): "shop"},
+        "TaskTemplate": {"ContainerSpec": {"Image": "worker:1"}},
+    });
+    site.world.create(&worker.to_string());
+    for _ in 0..3 {
+        site.run(40, GOOD);
+        site.world.kill("worker", 1, 1);
+    }
+    site.run(40, GOOD);
+    site.expect_notice("worker has crashed 3 times");
+    site.run(80, BROKEN);
+    site.expect_notice("CRITICAL: web");
+}
+
+#[test]
 fn outage_after_a_deploy_is_no_effect_of_a_node_that_was_lost_before() {
     let mut site = Site::new("");
     let worker = serde_json::json!({

@@ -3,6 +3,7 @@
 mod acme;
 mod answers;
 mod autoscaler;
+mod endpoints;
 mod hot_nodes;
 mod incidents;
 mod levels;

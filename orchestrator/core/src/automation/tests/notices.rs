@@ -190,7 +190,7 @@ impl History {
     fn judge(&mut self, verdict: AnswerVerdict) {
         let web = self.named("web");
         let rollout = web.rollout.as_ref().expect("an update");
-        let stored = rollout.answers.as_deref().copied().unwrap_or_default();
+        let stored = rollout.answers.as_deref().cloned().unwrap_or_default();
         let answers = Answers { verdict, requests: 100, errors: 30 + self.below(70), ..stored };
         let record =
             Command::RecordAnswers { service: web.id, started_at: rollout.started_at, answers };

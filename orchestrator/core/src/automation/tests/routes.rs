@@ -21,7 +21,7 @@ const ONE_PAGE: Round = (1, 0, 0);
 const SILENT: Round = (0, 0, 0);
 
 /// Only the app's replicas change, so no update can be blamed.
-fn deploy(world: &mut TestCluster, replicas: u64) {
+pub(super) fn deploy(world: &mut TestCluster, replicas: u64) {
     deploy_with(world, replicas, |_| {});
 }
 
@@ -52,7 +52,7 @@ fn without_app() -> TestCluster {
     world
 }
 
-fn newest(world: &TestCluster) -> &StackRevision {
+pub(super) fn newest(world: &TestCluster) -> &StackRevision {
     world.state.stack("shop").and_then(|it| it.newest()).expect("deployed")
 }
 
@@ -499,6 +499,28 @@ fn pages_are_missed_again_when_an_update_goes_back_to_the_release_that_lost_them
     world.propose(record).expect("recorded");
     visit(&mut world, GOOD, &[MISSING; 10]);
     assert!(crate::outcomes::lost_pages(&world.state, &service(&world)).is_some(), "{outcome:?}");
+}
+
+#[test]
+fn errors_that_outlast_a_rollback_do_not_excuse_the_deploy_that_brought_them() {
+    for (outlast, outcome) in [(true, Failed), (false, Served)] {
+        let mut world = without_app();
+        assert_eq!(visit(&mut world, GOOD, &[ERRORS; 36]), Failed);
+        if outlast {
+            begin_errors(&mut world, &[]);
+        }
+        let first = world.state.stack("shop").and_then(|it| it.revision(1)).expect("deployed");
+        let context = Context::simulated(world.now);
+        let plan =
+            stack::roll_back(&world.state, "shop", first, Default::default(), false, context);
+        commit(&mut world, plan.expect("valid").batch.expect("a change").into_batch());
+        pass(&mut world, 150);
+        if !outlast {
+            begin_errors(&mut world, &[]);
+        }
+        deploy(&mut world, 0);
+        assert_eq!(visit(&mut world, ERRORS, &[ERRORS; 45]), outcome);
+    }
 }
 
 #[test]

@@ -20,6 +20,8 @@ pub(crate) const TASKS: &str = "tasks";
 
 /// What begins further from a node's loss or a backend's failure than this has another cause.
 const COINCIDENCE: Millis = Millis::from_secs(120);
+/// Requests that a backend's crash fails begin to do so within this time.
+const CRASH_EFFECT: Millis = Millis::from_secs(10);
 
 pub(crate) fn key(kind: &str, id: impl std::fmt::Display, check: &str) -> String {
     format!("{kind}/{id}/{check}")
@@ -119,7 +121,7 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
                     let is_own_port = other.id == problem.id && other.remedy == ports::REMEDY;
                     // So are processes that die, each with its requests.
                     let is_crash = other.topic != ProblemTopic::Requests
-                        && has_crashed_around(state, other, since.0);
+                        && has_crashed_around(state, other, since.0, COINCIDENCE);
                     let is_needed =
                         needed.contains(it) && !has_bad_release(state, service, Timestamp(0));
                     (other.cause.is_empty() || is_needed || crashing(state, other).is_some())
@@ -162,7 +164,7 @@ fn failed_for(state: &State, update: &ClusterProblem, all: &[ClusterProblem]) ->
         return None;
     }
     let service = state.service(update.id.parse().ok()?)?;
-    let ((began, _), witnesses) = (service.outcomes.rejected?, state.witnesses(service));
+    let (began, witnesses) = (service.outcomes.rejected.as_ref()?.0, state.witnesses(service));
     let found = all.iter().find(|it| {
         it.topic == ProblemTopic::Requests
             && it.cause.is_empty()
@@ -218,18 +220,25 @@ fn fails_behind(
     (is_down || problem.since.is_some())
         && (is_asked || state.is_behind(service, front))
         && match state.incident((service.id.0, IncidentKind::Crashes)) {
-            Some(_) => has_crashed_around(state, problem, since),
+            Some(_) if is_down => has_crashed_around(state, problem, since, COINCIDENCE),
+            // One that has run since before the errors must not hide them.
+            Some(_) => has_crashed_around(state, problem, since, CRASH_EFFECT),
             None => state
                 .wanted_tasks(service.id)
                 .any(|it| it.status.is_unready() || since <= it.status.since + COINCIDENCE),
         }
 }
 
-/// Whether the problem's service keeps crashing, and has done so at about that time.
-fn has_crashed_around(state: &State, problem: &ClusterProblem, at: Timestamp) -> bool {
+/// Whether the problem's service keeps crashing, and has done so soon after `at`, or up to `lead` before.
+fn has_crashed_around(
+    state: &State,
+    problem: &ClusterProblem,
+    at: Timestamp,
+    lead: Millis,
+) -> bool {
     let id: Option<ServiceId> = problem.id.parse().ok();
     id.and_then(|id| state.incident((id.0, IncidentKind::Crashes))).is_some_and(|it| {
-        let is_near = |time: &Timestamp| time.0.abs_diff(at.0) <= COINCIDENCE.0;
+        let is_near = |time: &Timestamp| (at - lead..=at + COINCIDENCE).contains(time);
         is_near(&it.since)
             || matches!(&it.evidence, IncidentEvidence::Occurrences(all) if all.iter().any(is_near))
     })

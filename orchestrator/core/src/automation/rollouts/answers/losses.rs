@@ -24,7 +24,7 @@ impl DependencyLoss {
     pub(super) fn of(
         state: &State,
         service: &Service,
-        stored: Answers,
+        stored: &Answers,
         began: Timestamp,
         now: Timestamp,
     ) -> DependencyLoss {

@@ -14,6 +14,7 @@ use model::wire::traffic::{
 };
 use model::{Desired, Millis, NodeId, ServiceId, TaskState, Timestamp};
 
+use super::endpoints::Change;
 use super::losses::{DependencyLoss, is_down};
 use super::{
     GAP, RECENT, Window, error_rate, expects_requests, has_found_outage, last_requests, overdue,
@@ -191,7 +192,7 @@ impl Deploy<'_> {
         let (nodes, at) = (Vec::from_iter(nodes.iter().map(|(_, it)| it)), self.revision.at);
         let (answers, mut window) = (&mut route.answers, Window::default());
         let (history, served) = last_requests(self.state, service, &nodes, answers.baseline, at);
-        window.learn(history, served, *answers);
+        window.learn(history, served, answers);
         let past = window.past.take().unwrap_or_default();
         let old = window.expected(&past);
         (answers.old_requests, answers.old_errors) = (old.requests, old.errors);
@@ -222,6 +223,17 @@ impl Deploy<'_> {
             last_requests: recent.requests,
             last_errors: recent.errors,
         });
+    }
+
+    /// Its start, or that of the failed deploys before it, whose errors do not excuse it. A rollback
+    /// may have left those, because it undoes no migration.
+    fn doubted_since(&self, now: Timestamp) -> Timestamp {
+        let revisions =
+            self.state.stack(self.stack).into_iter().flat_map(|it| it.revisions.iter().rev());
+        let unserved = revisions
+            .filter(|it| it.rollback_to.is_none())
+            .take_while(|it| !it.may_have_served() && now.since(it.at) < outcomes::ANSWERS_EXPIRE);
+        unserved.map(|it| it.at).fold(self.revision.at, Ord::min)
     }
 
     /// Whether a task that is told to stop may still answer behind a proxy.
@@ -294,6 +306,7 @@ impl Watch {
         }
         (self.has_figures, self.read_at) = (true, now);
         self.rules.clone_from(&counted.routes);
+        window.endpoints.read(&[counted], now);
         if !self.has_served && now < window.began + GAP && deploy.has_old_tasks() {
             window.mixed_at = Some(now);
         }
@@ -353,11 +366,7 @@ impl Watch {
         start: Timestamp,
         now: Timestamp,
     ) -> Option<(AnswerVerdict, &String, RequestStats)> {
-        // The outage of a failed deploy does not excuse the next.
-        let revisions = deploy.state.stack(deploy.stack)?.revisions.iter().rev();
-        let unserved = revisions
-            .take_while(|it| !it.may_have_served() && now.since(it.at) < outcomes::ANSWERS_EXPIRE);
-        let began = unserved.map(|it| it.at).fold(deploy.revision.at, Ord::min);
+        let began = deploy.doubted_since(now);
         let incident = deploy.state.incident((service.id.0, IncidentKind::Errors));
         // A service has at most one incident, and none if its alerts are off.
         let had_incident = incident.is_some_and(|it| it.since < began);
@@ -407,7 +416,7 @@ impl Watch {
         now: Timestamp,
     ) {
         (self.judged_at, route.has_recovered) = (now, false);
-        let (window, stored) = (&mut self.window, route.answers);
+        let (window, stored) = (&mut self.window, route.answers.clone());
         if !self.has_figures && now < window.began + PATIENCE {
             route.answers.verdict = AnswerVerdict::Doubtful;
             return;
@@ -431,7 +440,7 @@ impl Watch {
             verdict = AnswerVerdict::Unobserved;
         }
         if route.is_retried {
-            (verdict, new) = retried(verdict, new, stored, &old);
+            (verdict, new) = retried(verdict, new, &stored, &old);
         }
         if matches!(verdict, AnswerVerdict::Good | AnswerVerdict::Poor)
             && let Some((own, rule, seen)) = self.worst_rule(deploy, service, start, now)
@@ -457,7 +466,7 @@ impl Watch {
         }
         let are_strays =
             !route.is_retried && new.errors == self.dead_ends && self.dead_ends < PAGES;
-        let loss = DependencyLoss::of(deploy.state, service, stored, deploy.revision.at, now);
+        let loss = DependencyLoss::of(deploy.state, service, &stored, deploy.revision.at, now);
         if verdict == AnswerVerdict::Worse
             && (are_strays
                 || deploy.tolerates(service, now)
@@ -470,18 +479,25 @@ impl Watch {
         if verdict == AnswerVerdict::Doubtful && is_down(deploy.state, service, now) {
             verdict = grade(&new);
         }
-        // An update that is to blame gets its failure action first.
-        if verdict == AnswerVerdict::Worse
-            && !outcomes::has_stable_services(deploy.state, deploy.revision, now)
-        {
-            verdict = AnswerVerdict::Doubtful;
-        }
         route.answers = Answers {
             verdict,
             requests: new.requests.max(new.errors),
             errors: new.errors,
             predates_loss: loss.follows_baseline && verdict != AnswerVerdict::Good,
+            endpoint: None,
             ..stored
         };
+        if !deploy.tolerates(service, now) {
+            let warm_at = Some(self.window.new.warm_at(start));
+            let change = Change { began: deploy.doubted_since(now), start, warm_at };
+            let all = std::mem::take(&mut route.answers);
+            route.answers = self.window.endpoints.judge(deploy.state, all, &change, now);
+        }
+        // An update that is to blame gets its failure action first.
+        if route.answers.are_worse()
+            && !outcomes::has_stable_changes(deploy.state, deploy.revision, now)
+        {
+            route.answers.verdict = AnswerVerdict::Doubtful;
+        }
     }
 }

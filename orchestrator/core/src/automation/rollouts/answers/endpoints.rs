@@ -1,0 +1,125 @@
+//! Finds a method and path that was served before a change, and has only failed since.
+//!
+//! An error rate misses that: the endpoint may get few of the requests, or another may have failed before.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::object::{AnswerVerdict, Answers};
+use model::wire::traffic::{OUTAGE_ERRORS, ServiceTraffic};
+use model::{Millis, Timestamp};
+
+use super::{RECENT, SLOW_START};
+use crate::State;
+use crate::automation::traffic::DEAD_ROUTE;
+
+/// Fewer failures in a row may be one visitor's retries.
+const BROKEN: u64 = 5;
+/// Failures that are closer together may be those of one page view.
+const SPREAD: Millis = Millis::from_secs(5);
+/// The longest wait for a further request to a failing endpoint, from the start of the newest task.
+const MAX_DOUBT: Millis = Millis::from_secs(150);
+
+/// The endpoints whose last requests have failed, by their names.
+#[derive(Debug, Default)]
+pub(super) struct Endpoints(BTreeMap<String, Streak>);
+
+/// The failures of an endpoint on all nodes, since any of them last served it.
+#[derive(Debug)]
+struct Streak {
+    served_at: Timestamp,
+    first: Timestamp,
+    last: Timestamp,
+    failures: u64,
+    /// How many it had when it was first read.
+    found_with: u64,
+    is_flaky: bool,
+}
+
+/// What an endpoint's failures are held against.
+pub(super) struct Change {
+    /// Failures that began earlier are not its fault.
+    pub(super) began: Timestamp,
+    /// The start of its newest task.
+    pub(super) start: Timestamp,
+    /// Since when only new tasks answer, and have had their warm-up.
+    pub(super) warm_at: Option<Timestamp>,
+}
+
+impl Endpoints {
+    pub(super) fn read(&mut self, counted: &[&ServiceTraffic], now: Timestamp) {
+        let mut reports = Vec::from_iter(counted.iter().flat_map(|it| &it.endpoints));
+        reports.sort_by_key(|it| it.unserved_for);
+        let (mut served, mut streaks) = (BTreeMap::new(), BTreeMap::<_, Streak>::new());
+        let flaky = BTreeSet::from_iter(reports.iter().filter(|it| it.is_flaky).map(|it| &it.name));
+        for report in &reports {
+            let served_at = *served.entry(&report.name).or_insert(now - report.unserved_for);
+            let (first, last) = (now - report.failing_for, now - report.idle_for);
+            if report.failures > 0 && first >= served_at {
+                let is_flaky = flaky.contains(&report.name);
+                let new = Streak { served_at, first, last, failures: 0, found_with: 0, is_flaky };
+                let sum = streaks.entry(report.name.clone()).or_insert(new);
+                (sum.first, sum.last) = (sum.first.min(first), sum.last.max(last));
+                sum.failures = report.failures.saturating_add(sum.failures);
+            }
+        }
+        for (name, new) in &mut streaks {
+            new.found_with = self.0.get(name).map_or(new.failures, |old| old.found_with);
+        }
+        self.0 = streaks;
+    }
+
+    /// `answers`, which are those of all requests, unless one endpoint is worse.
+    pub(super) fn judge(
+        &self,
+        state: &State,
+        answers: Answers,
+        change: &Change,
+        now: Timestamp,
+    ) -> Answers {
+        let judged = self.0.iter().filter_map(|(name, it)| {
+            // One failure before the change says nothing, unless most requests failed then.
+            let is_stray = it.first < change.began
+                && it.found_with == 1
+                && 2 * answers.old_errors < answers.old_requests;
+            // No file says what one endpoint needs, so it may be on any node that was lost since.
+            let changed =
+                || state.nodes().map(|it| &it.status).filter(|node| node.since >= it.served_at);
+            let is_new =
+                (it.first >= change.began || is_stray) && changed().all(|it| it.takes_orders());
+            let restarted_at = changed().map(|it| it.since + SLOW_START).fold(it.first, Ord::max);
+            let has_lasted =
+                change.warm_at.is_some_and(|at| at.max(restarted_at) + SPREAD <= it.last);
+            // Where requests have failed before, a few in a row may be chance.
+            let enough = if it.is_flaky || is_stray { DEAD_ROUTE } else { BROKEN };
+            let verdict = if is_new && has_lasted && it.failures >= enough {
+                AnswerVerdict::Worse
+            } else if is_new && now < (it.last + RECENT).min(change.start + MAX_DOUBT) {
+                AnswerVerdict::Doubtful
+            } else {
+                let goes_on = if is_new {
+                    change.warm_at.is_some_and(|at| at < it.last)
+                } else {
+                    it.last > change.start
+                };
+                (goes_on && it.failures >= OUTAGE_ERRORS).then_some(AnswerVerdict::Poor)?
+            };
+            Some((verdict, it.failures, name))
+        });
+        let worst = judged.max_by_key(|(verdict, failures, _)| (severity(*verdict), *failures));
+        let Some((verdict, errors, name)) =
+            worst.filter(|(verdict, ..)| severity(*verdict) > severity(answers.verdict))
+        else {
+            return answers;
+        };
+        Answers { verdict, requests: errors, errors, endpoint: Some(name.clone()), ..answers }
+    }
+}
+
+fn severity(verdict: AnswerVerdict) -> u8 {
+    match verdict {
+        AnswerVerdict::Unobserved | AnswerVerdict::Good => 0,
+        AnswerVerdict::Poor => 1,
+        AnswerVerdict::Doubtful => 2,
+        AnswerVerdict::Worse => 3,
+    }
+}
