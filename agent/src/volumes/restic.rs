@@ -89,7 +89,8 @@ impl Restic {
         Err(permanent(match exit.code {
             Some(0) => return Ok(()),
             _ if errors.contains("wrong password") => format!("wrong password for {url}"),
-            _ if errors.contains("already locked") => LOCKED.to_owned(),
+            // Another cluster, or a user's own restic, may be about to release it.
+            _ if errors.contains("already locked") => return Err(transient(LOCKED)),
             _ if is_absent(exit) && url.starts_with('/') => format!(
                 "there is no repository at {url}; a directory must be mounted on the managers and on each node with data"
             ),
@@ -162,6 +163,14 @@ pub(super) async fn initialize(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lock_of_another_program_is_waited_for() {
+        let restic = Restic::new(&RepositoryAccess::default(), Path::new("")).expect("in memory");
+        let errors = "unable to create lock in backend: repository is already locked by PID 7";
+        let exit = Exit { code: Some(1), errors: errors.to_owned() };
+        assert!(restic.judge(&exit).expect_err("it has failed").0.is_transient);
+    }
 
     #[test]
     fn refused_credentials_do_not_pass_for_a_missing_repository() {

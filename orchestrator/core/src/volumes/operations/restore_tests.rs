@@ -53,6 +53,34 @@ fn restore_takes_the_newest_snapshot_only_if_that_is_the_plain_choice() {
     assert!(refusal.is_err_and(|it| it.to_string().contains("--from db.1")));
 }
 
+#[test]
+fn restore_asks_if_another_cluster_has_gone_on_with_the_data_but_not_after_a_drill() {
+    use model::Id;
+    use model::object::generation::{Generation, Timeline};
+
+    let first =
+        |id| Generation { data: Id(id), timeline: Timeline::new(Id(id)), ..Generation::default() };
+    let (original, restored) = (first(1), first(1).branched(Id(2)));
+    for (own, other, asks) in [
+        (&restored, &original, true),
+        (&restored, &original.clone().branched(Id(3)), true),
+        (&original, &restored, false),
+        (&original, &first(4), false),
+    ] {
+        let mut all = snapshots("1A 2B");
+        for (snapshot, generation) in all.iter_mut().zip([own, other]) {
+            snapshot.generations.insert("data".to_owned(), generation.clone());
+        }
+        for id in ["", "latest"] {
+            match restores::choose_snapshot(&all, "db.1", id, "A") {
+                Ok(chosen) => assert!(!asks && chosen.id == "1", "{own:?} {other:?}"),
+                Err(refusal) => assert!(asks && refusal.to_string().contains("--snapshot 2")),
+            }
+        }
+        assert!(restores::choose_snapshot(&all, "db.1", "1", "A").is_ok());
+    }
+}
+
 /// What a restore of volumes with these mount points fills, or its refusal.
 fn restored(saved: &[(&str, &str)], has_target: bool, request: &VolumeRestoreRequest) -> String {
     let world = cluster();

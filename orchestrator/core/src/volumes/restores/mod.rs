@@ -197,11 +197,15 @@ pub(crate) fn to_restore_among(
     let inner = super::inner_copies(state, &volumes, spec.node).into_iter();
     let mut replaced = inner.filter(|it| node.is_some() && it.is_spare());
     match replaced.find_map(|it| Some((it, &it.writers().next()?.service))) {
-        Some((copy, other)) => Err(Refusal::Conflict(format!(
-            "that would also replace {}, which {other} writes to. --into NAME restores the snapshot into new volumes. To set that back too, scale {other} to 0 and run {} first",
-            copy.name.0,
-            super::advice::forget_command(state, copy)
-        ))),
+        Some((copy, other)) => {
+            let stop = state.service_named(other).map(|_| format!("scale {other} to 0 and "));
+            Err(Refusal::Conflict(format!(
+                "that would also replace {}, to which {other} has written. --into NAME restores the snapshot into new volumes. To set that back too, {}run {} first",
+                copy.name.0,
+                stop.unwrap_or_default(),
+                super::advice::forget_command(state, copy)
+            )))
+        }
         None => Ok(spec),
     }
 }

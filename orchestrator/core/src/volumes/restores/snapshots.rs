@@ -51,14 +51,36 @@ pub fn subject_named<'a>(
 ///
 /// # Errors
 /// Unless exactly one matches. Only a person can tell whether a newest one that does not count as
-/// good is better than an older one, or which of several other clusters has the right data.
+/// good is better than an older one, or which of several clusters has the right data.
 pub fn choose_snapshot<'a>(
     all: impl IntoIterator<Item = &'a BackupSnapshot>,
     subject: &str,
     id: &str,
     cluster: &str,
 ) -> Result<&'a BackupSnapshot, Refusal> {
-    choose(all, subject, id, cluster, "")
+    let all = Vec::from_iter(all);
+    let chosen = choose(all.iter().copied(), subject, id, cluster, "")?;
+    let rivals = all.iter().filter(|it| ["", "latest"].contains(&id) && goes_on_beside(it, chosen));
+    match rivals.max_by_key(|it| it.time.0) {
+        Some(rival) => {
+            let why = format!("another cluster has a newer snapshot of the data of {subject}");
+            Err(ask_for_choice(&why, vec![rival, chosen], ""))
+        }
+        None => Ok(chosen),
+    }
+}
+
+/// Whether `other` is a later state of the same data, as on the cluster that this one is to replace.
+/// A drill's has begun from ours, and so is only a copy.
+fn goes_on_beside(other: &BackupSnapshot, own: &BackupSnapshot) -> bool {
+    let mut pairs =
+        own.generations.iter().filter_map(|(name, it)| Some(it).zip(other.generations.get(name)));
+    other.subject == own.subject
+        && other.time.0 > own.time.0
+        && other.state.is_good()
+        && pairs.any(|(own, other)| {
+            own.data == other.data && !other.ancestors.iter().any(|it| it.id == own.timeline.id)
+        })
 }
 
 /// Keeps a restore of "the newest" from passing over a repository that the service has used before.
@@ -190,7 +212,10 @@ fn choose<'a>(
         Some(_) => (format!("several other clusters have snapshots of {subject}"), foreign),
         None => return Ok(newest),
     };
-    let mut choices = Vec::from_iter([newest].into_iter().chain(other.copied()));
+    Err(ask_for_choice(&why, [newest].into_iter().chain(other.copied()).collect(), command))
+}
+
+fn ask_for_choice(why: &str, mut choices: Vec<&BackupSnapshot>, command: &str) -> Refusal {
     choices.sort_by_key(|it| !it.state.is_good());
     let choices = choices.into_iter().map(|it| {
         let (id, time, state) = (&it.id, it.time.for_people(), it.state.name());
@@ -201,5 +226,5 @@ fn choose<'a>(
         )
     });
     let choices = String::from_iter(choices);
-    Err(Refusal::Conflict(format!("{why}, so choose one.{}", choices.trim_end_matches('.'))))
+    Refusal::Conflict(format!("{why}, so choose one.{}", choices.trim_end_matches('.')))
 }
