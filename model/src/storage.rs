@@ -127,6 +127,12 @@ impl Mount {
             && self.volume_options.as_ref().is_none_or(|it| !it.no_copy && it.subpath.is_empty())
     }
 
+    /// Whether it gives the container a Docker API.
+    #[must_use]
+    pub fn is_docker_socket(&self) -> bool {
+        self.source.ends_with("/docker.sock")
+    }
+
     /// The part of its volume that is mounted, as a relative path. Empty for all of it.
     #[must_use]
     pub fn subpath(&self) -> &str {
@@ -149,6 +155,12 @@ impl TaskSpec {
     /// The mounts of its container.
     pub fn mounts(&self) -> impl Iterator<Item = &Mount> {
         self.container_spec.iter().flat_map(|container| &container.mounts)
+    }
+
+    /// Whether it has `network_mode: host`.
+    #[must_use]
+    pub fn has_host_network(&self) -> bool {
+        self.container_spec.iter().flat_map(|it| &it.engine).any(|it| it.network_mode == "host")
     }
 
     /// The paths of the devices without which its container cannot start. A privileged one has all

@@ -196,3 +196,21 @@ fn anchors_and_unrelated_extensions_get_no_warning() {
     let lines = told("x-routes: []\nservices: {a: {image: i, x-domain: a.test, x-roles: [b]}}");
     assert!(lines.is_empty(), "{lines:?}");
 }
+
+#[test]
+fn companion_that_finds_its_proxy_by_volumes_from_is_refused() {
+    for (proxy, companion, is_refused) in [
+        ("", "", true),
+        ("labels: [com.github.nginx-proxy.nginx]", "", false),
+        ("", "environment: [NGINX_PROXY_CONTAINER=proxy]", false),
+    ] {
+        let lines = told(&format!(
+            "{{volumes: {{certs: {{}}}}, services: {{
+              proxy: {{image: nginxproxy/nginx-proxy, volumes: ['certs:/certs'], {proxy}}},
+              acme: {{image: nginxproxy/acme-companion, volumes_from: [proxy], {companion}}}}}}}"
+        ));
+        let errors = Vec::from_iter(lines.iter().filter(|it| it.contains(": error: ")));
+        assert_eq!(errors.len(), usize::from(is_refused), "{lines:?}");
+        assert!(errors.iter().all(|it| it.contains("would not find its proxy")), "{lines:?}");
+    }
+}

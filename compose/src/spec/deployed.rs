@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::spec::{ContainerSpec, DIALECT_LABEL, ServiceSpec};
+use model::spec::{CONTAINER_NAME_LABEL, ContainerSpec, DIALECT_LABEL, ServiceSpec};
 use serde_json::Value;
 
 use super::{Specs, plain, same_node};
@@ -19,6 +19,8 @@ pub struct Alternatives {
     /// By service: the labels that let it run beside a database, which its file does not have.
     pub(crate) shared_mounts: BTreeMap<String, BTreeSet<String>>,
     pub(crate) readings: BTreeMap<String, plain::Readings>,
+    /// By service: its `container_name`, also where that is not given to its container.
+    pub(crate) container_names: BTreeMap<String, String>,
     pub(crate) is_plain: bool,
     /// The stack with `COMPOSE_PROJECT_NAME` unset, if its files use that.
     pub(crate) unnamed: Option<Box<Specs>>,
@@ -66,6 +68,11 @@ impl Specs {
             let (Some(new), Some(old)) = (&mut task.container_spec, &old.container_spec) else {
                 continue;
             };
+            // The service that looks for that name may run on in another profile.
+            let own_name = old.labels.get_key_value(CONTAINER_NAME_LABEL);
+            let own_name =
+                own_name.filter(|it| self.alternatives.container_names.get(name) == Some(it.1));
+            new.labels.extend(own_name.map(|(key, value)| (key.clone(), value.clone())));
             for label in self.alternatives.shared_mounts.get(name).into_iter().flatten() {
                 if !old.labels.contains_key(label) {
                     new.labels.remove(label);

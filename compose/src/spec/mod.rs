@@ -114,6 +114,7 @@ pub fn specs(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
     files::configs(source, &mut out, problems);
     services(source, &mut out, |_| true, problems);
     out.alternatives.readings = plain::readings(source, &out);
+    out.alternatives.container_names = plain::container_names(source);
     out.alternatives.is_plain = is_plain(source.file);
     if out.alternatives.is_plain {
         for spec in &mut out.services {

@@ -10,7 +10,6 @@ use model::spec::{
     FileTarget, HealthConfig, NetworkAttachmentConfig, ServiceSpec,
 };
 
-use super::same_node::is_socket;
 use super::{SpecSource, Specs, network};
 use crate::yaml::Node;
 
@@ -34,7 +33,11 @@ pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<Strin
     let awaited = specs.services.iter().flat_map(|it| &it.depends_on);
     let checked = awaited.filter(|it| it.condition == DependencyCondition::Healthy);
     let checked = BTreeSet::from_iter(checked.map(|it| it.service.as_str()));
-    let has_socket = specs.services.iter().flat_map(|it| it.task_template.mounts()).any(is_socket);
+    let has_socket = specs
+        .services
+        .iter()
+        .flat_map(|it| it.task_template.mounts())
+        .any(|it| it.is_docker_socket());
     let internal = source.file.entries("networks").filter(|it| it.1.node.flag("internal"));
     let internal = internal.map(|(key, it)| network::name_of(source.stack, key, Some(&it.node)));
     let internal = BTreeSet::from_iter(internal);
@@ -83,6 +86,13 @@ pub(super) fn readings(source: &SpecSource<'_>, specs: &Specs) -> BTreeMap<Strin
     found.collect()
 }
 
+pub(super) fn container_names(source: &SpecSource<'_>) -> BTreeMap<String, String> {
+    let named = source.file.entries("services").filter_map(|(key, entry)| {
+        Some((source.scoped(key), entry.node.filled("container_name")?.0.to_owned()))
+    });
+    named.collect()
+}
+
 /// Compose opens the ports of an unhealthy container too.
 fn needs_set_up(spec: &ServiceSpec) -> bool {
     let mut containers = spec.task_template.container_spec.iter();
@@ -95,7 +105,7 @@ pub(super) fn open_networks(source: &SpecSource<'_>, specs: &mut Specs) {
     let starters = specs
         .services
         .iter()
-        .filter(|it| it.task_template.mounts().any(|it| !it.read_only && is_socket(it)));
+        .filter(|it| it.task_template.mounts().any(|it| !it.read_only && it.is_docker_socket()));
     let joined = BTreeSet::from_iter(
         starters.flat_map(|it| &it.task_template.networks).map(|it| &it.target),
     );

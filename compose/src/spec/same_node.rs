@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use model::spec::{
-    CONTAINER_NAME_LABEL, ContainerSpec, DIALECT_LABEL, EXPOSE_LABEL, LOCAL_VOLUMES_LABEL, Mount,
-    ServiceSpec, VolumeOptions,
+    ContainerSpec, DIALECT_LABEL, EXPOSE_LABEL, LOCAL_VOLUMES_LABEL, Mount, ServiceSpec,
+    VolumeOptions,
 };
 use model::storage::{SAME_NODE_TARGET, directory};
 
@@ -19,6 +19,9 @@ use crate::yaml::Node;
 
 /// Where programs leave sockets and logs for each other. These bind no task to a node.
 const SHARED_TREES: [&str; 5] = ["/run", "/var/run", "/tmp", "/var/tmp", "/var/log"];
+/// Through these a monitor or a log collector finds the host's containers, as through the socket.
+const ENGINE_TREES: [&str; 4] =
+    ["/run", "/var/run", "/var/lib/docker", "/var/lib/docker/containers"];
 /// Backup tools mount it to read all volumes of the host.
 const VOLUMES: &str = "/var/lib/docker/volumes";
 
@@ -34,12 +37,13 @@ pub(super) fn apply(
         nodes.get(&spec.name).inspect(|node| expose(spec, node));
     }
     if is_plain(source.file) || written().all(|(_, it)| !is_kept(&it.node, "deploy")) {
-        return keep_together(&mount(source), services);
+        let names = members(&Vec::from_iter(&*services), is_plain(source.file));
+        return keep_together(&mount(source), services, &names);
     }
     let is_free = |it: &&ServiceSpec| {
         it.task_template.placement.as_ref().is_none_or(|it| it.constraints.is_empty())
     };
-    let names = members(&Vec::from_iter(services.iter().filter(is_free)));
+    let names = members(&Vec::from_iter(services.iter().filter(is_free)), false);
     if let Some((key, entry)) = written().find(|it| names.contains(&source.scoped(it.0))) {
         let names = Vec::from_iter(names).join(", ");
         let message = format!("{names} seem to count on one host, and may run on different nodes");
@@ -77,8 +81,7 @@ fn mount(source: &SpecSource<'_>) -> Mount {
     }
 }
 
-fn keep_together(mount: &Mount, services: &mut [ServiceSpec]) {
-    let names = members(&Vec::from_iter(&*services));
+fn keep_together(mount: &Mount, services: &mut [ServiceSpec], names: &BTreeSet<String>) {
     for spec in services.iter_mut().filter(|it| names.contains(&it.name) && tie(it).is_none()) {
         spec.task_template.container_spec.iter_mut().for_each(|it| it.mounts.push(mount.clone()));
     }
@@ -94,8 +97,9 @@ fn untie(spec: &mut ServiceSpec) {
     }
 }
 
-/// Services that have the volume keep it, also in a file that is no longer plain. If all of them run
-/// without it, they stay as they are, and the result says so.
+/// Services that have the volume keep it, also in a file that is no longer plain, or without the service
+/// that they were tied to: that may run on in another profile. If all of them run without it, they stay
+/// as they are, and the result says so.
 pub(super) fn keep_deployed<'a>(
     services: &mut [ServiceSpec],
     deployed: &impl Fn(&str) -> Option<&'a ServiceSpec>,
@@ -111,15 +115,17 @@ pub(super) fn keep_deployed<'a>(
         }
     }
     // Some have kept a reading by which they count on no host.
-    let names = members(&Vec::from_iter(&*services));
+    let mut names = members(&Vec::from_iter(&*services), false);
     services.iter_mut().filter(|it| !names.contains(&it.name)).for_each(untie);
     if let Some(mount) = services.iter().find_map(|it| tie(deployed(&it.name)?)) {
-        keep_together(mount, services);
+        let tied = services.iter().filter(|it| deployed(&it.name).and_then(tie).is_some());
+        names.extend(tied.map(|it| it.name.clone()));
+        keep_together(mount, services, &names);
         return None;
     }
     let old = services.iter().filter(|it| tie(it).is_some()).map(|it| deployed(&it.name));
     let old: Vec<&ServiceSpec> = old.collect::<Option<_>>()?;
-    let names = members(&old);
+    let names = members(&old, false);
     if old.is_empty() || names.len() < old.len() {
         return None;
     }
@@ -131,8 +137,9 @@ pub(super) fn keep_deployed<'a>(
     ))
 }
 
-/// The services that would not find each other from different nodes.
-fn members(services: &[&ServiceSpec]) -> BTreeSet<String> {
+/// The services that would not find each other from different nodes. `is_plain` stands in for the
+/// label that they get only once the deployed ones are known.
+fn members(services: &[&ServiceSpec], is_plain: bool) -> BTreeSet<String> {
     let having = |test: &dyn Fn(&ContainerSpec) -> bool| {
         let replicated = services.iter().filter(|it| it.mode.replicated.is_some());
         let found = replicated.filter(|it| it.task_template.container_spec.iter().any(test));
@@ -145,14 +152,22 @@ fn members(services: &[&ServiceSpec]) -> BTreeSet<String> {
         }
     };
     join(having(&is_on_host), having(&|it| is_on_host(it) || calls_host(it)));
-    join(
-        having(&|it| it.mounts.iter().any(is_socket)),
-        having(&|it| is_discovered(it) || it.labels.contains_key(CONTAINER_NAME_LABEL)),
-    );
+    join(having(&|it| it.mounts.iter().any(Mount::is_docker_socket)), having(&is_discovered));
+    // Under Compose the engine has all of them, and a log collector needs no label to pick them.
+    let plain = services.iter().filter(|it| is_plain || it.labels.contains_key(DIALECT_LABEL));
+    let watchers = plain.filter(|it| {
+        it.mode.replicated.is_some() && it.task_template.mounts().any(shows_containers)
+    });
+    join(watchers.map(|it| it.name.clone()).collect(), having(&|_| true));
     join(
         having(&|it| it.mounts.iter().any(|it| Path::new(&it.source) == Path::new(VOLUMES))),
         having(&|it| it.mounts.iter().any(is_stored_there)),
     );
+    for helper in services.iter().filter(|it| prepares_host(it)) {
+        let needs = |it: &&&ServiceSpec| it.depends_on.iter().any(|it| it.service == helper.name);
+        let dependents = services.iter().filter(needs).map(|it| it.name.clone()).collect();
+        join([helper.name.clone()].into(), &dependents & &having(&|_| true));
+    }
     let mounts = services.iter().flat_map(|it| it.task_template.mounts());
     let written = mounts.filter(|it| !it.read_only && is_local_to_node(it));
     for path in BTreeSet::from_iter(written.map(|it| Path::new(&it.source))) {
@@ -177,6 +192,17 @@ fn members(services: &[&ServiceSpec]) -> BTreeSet<String> {
     all
 }
 
+/// Whether it runs once with privileges, as one does that sets `vm.max_map_count`.
+fn prepares_host(spec: &ServiceSpec) -> bool {
+    let mut options = spec.task_template.container_spec.iter().flat_map(|it| &it.engine);
+    super::set_up::is_script(spec) && options.any(|it| it.privileged)
+}
+
+fn shows_containers(mount: &Mount) -> bool {
+    mount.is_docker_socket()
+        || ENGINE_TREES.iter().any(|it| Path::new(it) == Path::new(&mount.source))
+}
+
 fn is_on_host(container: &ContainerSpec) -> bool {
     container.engine.as_ref().is_some_and(|it| it.network_mode == "host")
 }
@@ -185,10 +211,6 @@ fn calls_host(container: &ContainerSpec) -> bool {
     let mut texts = container.hosts.iter().chain(&container.env).chain(&container.args);
     // The address of an engine's default bridge is the older way to say that.
     texts.any(|it| it.starts_with("host-gateway ") || it.contains("172.17.0.1"))
-}
-
-pub(super) fn is_socket(mount: &Mount) -> bool {
-    mount.source.ends_with("/docker.sock")
 }
 
 /// Whether its data is below [`VOLUMES`].
@@ -208,5 +230,5 @@ fn is_local_to_node(mount: &Mount) -> bool {
     let driver = mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
     let is_tmpfs = driver.and_then(|it| it.options.get("type")).is_some_and(|it| it == "tmpfs");
     let is_shared_path = SHARED_TREES.iter().any(|it| Path::new(&mount.source).starts_with(it));
-    is_tmpfs || is_shared_path && directory(&mount.source).is_none() && !is_socket(mount)
+    is_tmpfs || is_shared_path && directory(&mount.source).is_none() && !mount.is_docker_socket()
 }

@@ -85,7 +85,7 @@ impl Writer<'_> {
     }
 }
 
-fn is_script(spec: &ServiceSpec) -> bool {
+pub(super) fn is_script(spec: &ServiceSpec) -> bool {
     let task = &spec.task_template;
     spec.mode.replicated.is_some()
         && task

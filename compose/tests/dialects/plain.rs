@@ -109,6 +109,9 @@ fn new_containers_get_their_names_beside_a_service_with_the_docker_socket() {
     assert_eq!(outcome(&redeployed(&swarm, plain.clone()).0), unnamed);
     let created = redeployed(&stack("services: {z: {image: x}}"), plain).0;
     assert_eq!(outcome(&redeployed(&created, swarm).0), named);
+    let inactive = read(&format!("{socket}, profiles: [proxy]"));
+    let (kept, notes) = redeployed(&created, inactive);
+    assert_eq!((container(&kept, "b"), notes.len()), (container(&created, "b"), 0));
 }
 
 fn port_counts(loaded: &Loaded) -> Vec<usize> {
@@ -131,10 +134,10 @@ fn services_that_count_on_one_host_share_a_volume() {
         (host, "extra_hosts: ['h:host-gateway']", "ab"),
         (host, "init: true", ""),
         (host, "network_mode: host, deploy: {replicas: 1}", ""),
-        (socket, "labels: [traefik.enable=true]", "ab"),
-        (socket, "environment: [VIRTUAL_HOST=a.org]", "ab"),
-        (socket, "labels: [traefik.enable=false]", ""),
-        (socket, socket, ""),
+        (socket, "init: true", "abc"),
+        ("volumes: ['/var/lib/docker/:/d:ro']", "init: true", "abc"),
+        ("privileged: true, command: sysctl -w a=b", "depends_on: [a]", "ab"),
+        ("privileged: true, restart: always", "depends_on: [a]", ""),
         ("labels: [a=b]", "labels: [a=b]", ""),
         ("volumes: ['t:/t']", "volumes: ['t:/t:ro']", "ab"),
         ("volumes: ['/var/log/nginx:/l']", "volumes: ['/var/log:/l:ro']", "ab"),
@@ -146,6 +149,20 @@ fn services_that_count_on_one_host_share_a_volume() {
         ("volumes: ['/etc/localtime:/l']", "volumes: ['/etc/localtime:/l']", ""),
     ] {
         assert_eq!(tied(&three_services(a, b)), expected, "{a} and {b}");
+    }
+    // A file for Swarm without `deploy`.
+    for (b, expected) in [
+        ("labels: [traefik.enable=true]", "ab"),
+        ("environment: [VIRTUAL_HOST=a.org]", "ab"),
+        ("labels: [traefik.enable=false]", ""),
+        (socket, ""),
+    ] {
+        let services = format!("a: {{image: x, {socket}}}, b: {{image: x, {b}}}, c: {{image: x}}");
+        assert_eq!(
+            tied(&stack(&format!("{{version: '3', services: {{{services}}}}}"))),
+            expected,
+            "{b}"
+        );
     }
 }
 

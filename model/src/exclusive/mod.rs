@@ -5,6 +5,7 @@
 //! where it is used and never stored, so it changes no template.
 
 mod databases;
+mod kind;
 #[cfg(test)]
 mod tests;
 mod unnamed;
@@ -15,6 +16,7 @@ pub use databases::{
     RedisFile, has_save_points, image_name, is_server, known_directories, may_start_server,
     outline, redis_file, with_redis_config,
 };
+pub use kind::DatabaseKind;
 pub(crate) use unnamed::lacks_database_mount;
 pub use unnamed::{is_database, with_volume};
 
@@ -35,7 +37,7 @@ pub const LABEL_PREFIX: &str = "swarmctl.exclusive.";
 pub enum Exclusivity {
     /// All that tolerate it.
     Shared,
-    /// All but another database.
+    /// All but another database that could open its files.
     Database,
     /// None.
     Declared,
@@ -52,6 +54,7 @@ pub struct WriteClaim {
     pub exclusivity: Exclusivity,
     /// The image's name, if nothing but the path suggests a database: it may be a backup tool.
     unknown_image: Option<String>,
+    kind: Option<DatabaseKind>,
 }
 
 impl WriteClaim {
@@ -61,7 +64,10 @@ impl WriteClaim {
         use Exclusivity::{Database, Declared};
         let is_exclusive = match (self.exclusivity, other.exclusivity) {
             (Declared, _) | (_, Declared) => true,
-            (Database, Database) => self.unknown_image == other.unknown_image,
+            (Database, Database) => {
+                self.unknown_image == other.unknown_image
+                    && self.kind.zip(other.kind).is_none_or(|(own, other)| own == other)
+            }
             _ => false,
         };
         let overlaps =
@@ -250,5 +256,6 @@ fn claim(container: &ContainerSpec, mount: &Mount) -> Option<WriteClaim> {
     };
     let unknown_image = databases::unknown_image(container).map(str::to_owned);
     let (path, device) = (root.join(&part), device.map(|it| it.join(&part)));
-    Some(WriteClaim { volume, path, device, exclusivity, unknown_image })
+    let kind = (exclusivity == Exclusivity::Database).then(|| DatabaseKind::of(container, mount));
+    Some(WriteClaim { volume, path, device, exclusivity, unknown_image, kind: kind.flatten() })
 }

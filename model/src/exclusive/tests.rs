@@ -90,6 +90,25 @@ fn backup_tool_at_database_path_does_not_conflict() {
 }
 
 #[test]
+fn databases_share_a_directory_only_if_their_kinds_are_known_to_differ() {
+    let claim = |image: &str, source: &str, target: &str| {
+        let task = task(target, json!({"Image": image}));
+        let task = edited(&task, |it| (it.r#type, it.source) = ("bind".into(), source.into()));
+        claims(&task).next().expect("a claim").1
+    };
+    let redis = claim("redis:7", "/srv/data", "/data");
+    for (other, conflicts) in [
+        (claim("postgres:17", "/srv/data/postgres", "/var/lib/postgresql/data"), false),
+        (claim("mongo:8", "/srv/data", "/data/db"), false),
+        (claim("valkey/valkey", "/srv/data", "/data"), true),
+        (claim("etcd", "/srv/data", "/data"), true),
+    ] {
+        assert_eq!(redis.conflicts_with(&other), conflicts, "{other:?}");
+        assert_eq!(other.conflicts_with(&redis), conflicts, "{other:?}");
+    }
+}
+
+#[test]
 fn databases_conflict_on_one_directory_under_any_name() {
     let plain = task("/var/lib/postgresql/data", json!({"Image": "postgres"}));
     let on_device = |name: &str, device: &str| {

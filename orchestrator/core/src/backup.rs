@@ -17,7 +17,11 @@ use crate::State;
 pub fn take(state: &State) -> Backup {
     let networks = state.live_networks().filter(|n| !n.spec.ingress);
     let services = state.live_services().filter(|s| s.one_off.is_none());
-    let used = state.volumes().filter(|it| it.holds_data() && it.last_written.is_some());
+    let used = state.volumes().filter(|it| {
+        it.holds_data()
+            && it.last_written.is_some()
+            && !crate::volumes::mounts::is_tie(state, &it.name)
+    });
     Backup {
         format: BACKUP_FORMAT,
         cluster_id: state.cluster().map(|c| c.id.to_string()).unwrap_or_default(),

@@ -45,6 +45,13 @@ deploy_redis() { # stack, the server's options, flags...
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
 }
 
+deploy_two_databases() { # stack: one has its directory inside of the other's
+  echo "{services: {cache: {image: 'swarm-demo/redis:1', restart: always, entrypoint: redis-server, volumes: ['./$1.d:/data']},
+    db: {image: 'swarm-demo/python:1', init: true, restart: always, command: [sleep, '1000'],
+      healthcheck: {test: 'true || pg_isready', interval: 2s}, volumes: ['./$1.d/db:/var/lib/postgresql/data']}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
 deploy_with_file() { # stack, the content of a project file to which a task appends as it stops
   printf %s "$2" >"../$1.conf"
   echo "{services: {app: {image: 'swarm-demo/python:1', init: true, volumes: ['./$1.conf:/file'],
@@ -127,6 +134,14 @@ deploy_saved() { # stack, and for each service: NAME=MOUNTS. They start on the n
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
+deploy_with_proxy() { # stack: the proxy has no data, and must run with the app
+  echo "{volumes: {data: {}}, services: {
+    proxy: {image: 'swarm-demo/python:1', init: true, restart: always, command: [sleep, '1000'], volumes: ['/var/run/docker.sock:/socket:ro']},
+    app: {image: 'swarm-demo/python:1', init: true, restart: always, command: [sleep, '1000'], volumes: ['data:/data'], labels: [proxied=true],
+      deploy: {x-backup: {repository: offsite, mode: live, schedule: '@every 87600h'}}}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
 deploy_without_volume() { # stack: its file drops the service of deploy_on_volume
   echo "{services: {idle: {image: 'swarm-demo/python:1', init: true, command: [sleep, '1000']}}}" >"../$1.yml"
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s --prune
@@ -151,7 +166,7 @@ x-python: &python
               global value
               if role == "store":
                   value = self.path[1:] or value
-              self.send_response(500 if value == "broken" else ask() if role == "site" else 200)
+              self.send_response(500 if "broken" in (value, value.removesuffix(self.path)) else ask() if role == "site" else 200)
               self.send_header("Content-Length", len(value) + (value + self.path == "cut/export"))
               self.send_header("Location", self.path)
               self.end_headers()
@@ -184,8 +199,8 @@ visited() { # stack, command...: requests its site while the command runs, for a
   local deadline=$((SECONDS + 200)) visitor code=0 rounds=0
   while ((SECONDS < deadline)); do
     serves "$1" any || sleep 0.2
-    if [ -n "${EXPORTS:-}" ] && ((++rounds % 15 == 0)); then
-      curl -s --noproxy '*' --max-time 10 -H "Host: site.$1.test" "http://${ADDRESSES_UP%% *}/export"
+    if [ -n "${EXPORTS:-}${RARELY:-}" ] && ((++rounds % (${EXPORTS:+15}${RARELY:+25}) == 0)); then
+      curl -s --noproxy '*' --max-time 10 -H "Host: site.$1.test" "http://${ADDRESSES_UP%% *}${RARELY:-/export}"
     fi
   done &>/dev/null &
   visitor=$!

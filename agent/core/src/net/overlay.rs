@@ -19,8 +19,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use model::NetworkId;
 use model::object::Subnet;
-use model::spec::MTU_OPTION;
-use model::wire::orders::{NetworkOrder, Orders};
+use model::spec::{DIALECT_LABEL, MTU_OPTION, Mount};
+use model::wire::orders::{NetworkOrder, Orders, TaskOrder};
 
 pub use changes::{delete_all, diff, diff_remotes, obsolete};
 
@@ -70,8 +70,8 @@ pub struct Segment {
     /// Every address on another node, and the node's underlay address.
     pub remote: BTreeMap<Ipv4Addr, IpAddr>,
     pub flood: BTreeSet<IpAddr>,
-    /// Containers here whose ports the engine publishes. Its proxy is a program of the host, so the host
-    /// reaches these addresses, and no others, like any of its own.
+    /// Containers here that a proxy on the host connects to, such as the engine's for published ports.
+    /// The host reaches these addresses, and no others, like any of its own.
     pub published: BTreeSet<Ipv4Addr>,
 }
 
@@ -290,10 +290,11 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
         .filter(|(_, node)| node.is_ipv4() == local.is_ipv4() && *node != local)
         .collect();
     let flood = if order.attachable { remote.values().copied().collect() } else { BTreeSet::new() };
+    let has_proxy = has_discovering_proxy(orders);
     let published = orders
         .tasks
         .values()
-        .filter(|task| !task.host_ports.is_empty())
+        .filter(|task| !task.host_ports.is_empty() || has_proxy && is_plain(task))
         .flat_map(|task| &task.attachments)
         .filter(|attachment| attachment.network == order.id)
         .map(|attachment| attachment.address)
@@ -314,6 +315,20 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
         flood,
         published,
     }
+}
+
+fn is_plain(task: &TaskOrder) -> bool {
+    task.labels.contains_key(DIALECT_LABEL)
+}
+
+/// Whether a task may connect from the host to addresses that the engine names, as Traefik does under
+/// Compose. It may ask through its stack's socket proxy. Without such a task, those routes could only
+/// hide hosts that have the same addresses.
+fn has_discovering_proxy(orders: &Orders) -> bool {
+    let plain = || orders.tasks.values().filter(|it| is_plain(it));
+    plain().filter(|it| it.spec.has_host_network()).any(|proxy| {
+        plain().any(|it| it.stack == proxy.stack && it.spec.mounts().any(Mount::is_docker_socket))
+    })
 }
 
 #[cfg(test)]

@@ -59,9 +59,8 @@ impl SlotPlacement<'_, '_> {
     fn preferred(&mut self) -> Option<NodeId> {
         let (state, service, slot) = (self.plan_builder.state, self.service, self.slot);
         let before = state.tasks_in(service.id, slot).filter(|it| it.node.is_some()).last()?;
-        let options = self.template.task.container_spec.as_ref().and_then(|it| it.engine.as_ref());
         let is_on_host = service.spec.labels.contains_key(DIALECT_LABEL)
-            && options.is_some_and(|it| it.network_mode == "host");
+            && self.template.task.has_host_network();
         let stays = is_on_host || !image_volumes::paths(service, before).is_empty();
         let node = before.node.filter(|_| stays && service.job.is_none() && !before.leaves)?;
         self.on(node).ok()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::ServiceId;
 use model::lifecycle::Desired;
 use model::object::{Node, Service, Slot, Task, Template, TemplateVersion};
-use model::spec::{DIALECT_LABEL, Labels, TaskSpec};
+use model::spec::{DIALECT_LABEL, Labels, Mount, TaskSpec};
 use model::wire::orders::{Orders, TaskOrder, VolumeFill};
 
 use super::expand::{expand, task_name};
@@ -168,7 +168,7 @@ pub(super) fn lasting_hostname(
     if !is_wanted
         || !is_attached
         || container.engine.as_ref().is_some_and(|it| !it.uts_mode.is_empty())
-        || container.mounts.iter().any(|it| it.source.ends_with("/docker.sock"))
+        || container.mounts.iter().any(Mount::is_docker_socket)
     {
         return None;
     }

@@ -167,18 +167,23 @@ pub(crate) fn data_claims<'a>(
     claims
 }
 
-/// Whether the copy of a tie is on a lost or drained node, where none of its services has data to wait for.
-fn is_abandoned(state: &State, tie: &Volume) -> bool {
-    let has_data = |service: &Service| {
+/// The copies that the services with this tie write to, apart from the tie itself.
+fn tied_data<'a>(state: &'a State, tie: &VolumeName) -> Vec<(&'a Service, &'a Volume)> {
+    let of_service = |service: &'a Service| {
         let template = service.templates.get(&service.template);
         let claims = template.map(|it| data_claims(state, service, it, Slot::Replica(1)));
-        claims.iter().flatten().any(|(it, claim)| it.node == tie.node && claim.writes)
+        claims.into_iter().flatten().filter(|it| it.1.writes).map(move |it| (service, it.0))
     };
+    state.services_mounting(tie).into_iter().flat_map(|it| of_service(it.0)).collect()
+}
+
+/// Whether the copy of a tie is on a lost or drained node, where none of its services has data to wait for.
+fn is_abandoned(state: &State, tie: &Volume) -> bool {
     let is_left = |it: &Node| {
         it.status.state == NodeState::Down || it.spec.availability == Availability::Drain
     };
     state.node(tie.node).is_none_or(|it| is_left(it))
-        && !state.services_mounting(&tie.name).into_iter().any(|it| has_data(it.0))
+        && tied_data(state, &tie.name).iter().all(|(_, it)| it.node != tie.node)
 }
 
 /// The copy's node, or as much of a removed one as fills in a volume's name.
@@ -275,6 +280,15 @@ impl<'a> Search<'a, '_> {
             state.volumes_named(&mount.name).map(|it| &**it).filter(|it| !it.forgotten).collect();
         if mounts::tie(&self.template.task).as_ref() == Some(&mount.name) {
             all.retain(|it| !is_abandoned(state, it));
+            // An idle tie may be a leftover, as after a recovery. Only data says where they belong.
+            let mut data = tied_data(state, &mount.name);
+            data.retain(|it| !Policy::of(&it.0.spec.labels).is_some_and(Policy::leaves_data));
+            if let Some(&(owner, copy)) = data.first()
+                && all.iter().flat_map(|it| &it.claims).all(|it| !it.in_use)
+            {
+                return self
+                    .require(Vec::from_iter((owner.id != service.id).then_some(copy)), Vec::new());
+            }
         }
         let written = select(&all, |it| it.writers().next().is_some());
         let shared = select(&all, |it| it.content == VolumeContent::Shared);

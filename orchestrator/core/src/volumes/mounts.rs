@@ -7,7 +7,7 @@ use model::exclusive::{
     database_directories, exclusive_mounts, innermost_mount, known_directories,
 };
 use model::object::{Node, Service, Slot, Task, Template, Volume};
-use model::spec::{ModeKind, Mount, TaskSpec};
+use model::spec::{DIALECT_LABEL, ModeKind, Mount, TaskSpec};
 pub(crate) use model::storage::directory;
 use model::storage::{SAME_NODE_TARGET, VolumeName};
 
@@ -139,7 +139,23 @@ pub(crate) fn of_service(service: &Service) -> BTreeMap<VolumeName, DataMount> {
 
 /// The paths whose absence nodes report for the service.
 pub(crate) fn expected(service: &Service) -> BTreeSet<&str> {
-    service.task().expected_paths().filter(|_| service.removed.is_none()).collect()
+    let parents = made_directories(service).filter_map(|(_, path)| parents(path).next());
+    service.task().expected_paths().chain(parents).filter(|_| service.removed.is_none()).collect()
+}
+
+/// The directories that a node may make for a plain file's service, each with its path.
+pub(crate) fn made_directories(service: &Service) -> impl Iterator<Item = (VolumeName, &str)> {
+    let is_plain = service.spec.labels.contains_key(DIALECT_LABEL);
+    let own = service.task().mounts().filter(move |it| {
+        is_plain && it.r#type == "bind" && !it.read_only && !it.source.contains("{{")
+    });
+    own.filter_map(|it| Some((directory(&it.source)?, it.source.as_str())))
+}
+
+/// The directories around the path that may have data, innermost first.
+pub(crate) fn parents(path: &str) -> impl Iterator<Item = &str> {
+    let all = Path::new(path).ancestors().skip(1).filter_map(Path::to_str);
+    all.filter(|it| directory(it).is_some())
 }
 
 /// The number of its slots; `None` in the global modes.

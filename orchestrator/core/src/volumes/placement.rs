@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::NodeId;
 use model::object::{Node, Service, Slot, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
+use model::storage::VolumeName;
 
 use crate::State;
 use crate::node_filter::devices;
@@ -211,7 +212,8 @@ fn nodes_with_paths(state: &State, service: &Service) -> Vec<BTreeSet<NodeId>> {
     found.filter(|it| !it.is_empty()).collect()
 }
 
-/// For each GPU or expected path of it that only some nodes have, its name and those nodes.
+/// For each GPU, expected path or parent of a new directory that only some nodes have, its name and
+/// those nodes.
 pub(crate) fn nodes_with_devices<'a>(
     state: &State,
     service: &'a Service,
@@ -224,6 +226,24 @@ pub(crate) fn nodes_with_devices<'a>(
     let requests =
         service.templates.get(&service.template).into_iter().flat_map(|it| devices::requests(it));
     let gpus = requests.map(|gpu| ("a GPU", having(&|it| devices::can_give(&it.description, gpu))));
+    let new =
+        mounts::made_directories(service).filter(|it| state.volumes_named(&it.0).next().is_none());
+    let parents = new.filter_map(|(_, path)| {
+        let mut mounted = mounts::parents(path).map(|it| (it, nodes_mounting(state, it, service)));
+        mounted.find(|it| !it.1.is_empty()).or_else(|| {
+            // A tree that nobody uses is not worth the service's anonymous volumes.
+            let is_free = image_volumes::node(state, service).is_none();
+            let parent = mounts::parents(path).next().filter(|_| is_free)?;
+            Some((parent, having(&|it| !lacks(it.id, parent))))
+        })
+    });
     let is_rare = |it: &(_, BTreeSet<NodeId>)| (1..state.nodes().count()).contains(&it.1.len());
-    paths.chain(gpus).filter(is_rare).collect()
+    paths.chain(gpus).chain(parents).filter(is_rare).collect()
+}
+
+/// Where other services have the directory. One that they only read has no record.
+fn nodes_mounting(state: &State, path: &str, own: &Service) -> BTreeSet<NodeId> {
+    let others = state.services_mounting(&VolumeName(path.to_owned())).into_iter();
+    let tasks = others.filter(|it| it.0.id != own.id).flat_map(|it| state.wanted_tasks(it.0.id));
+    tasks.filter_map(|it| it.node).collect()
 }

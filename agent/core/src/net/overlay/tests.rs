@@ -1,5 +1,7 @@
 //! Tests of the overlay: applying the changes to a model of the kernel yields the desired state.
 
+use std::sync::Arc;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -180,6 +182,25 @@ fn the_hosts_own_routes_name_only_containers_whose_ports_the_engine_publishes() 
     task.attachments.retain(|attachment| attachment.network == NET_A);
     settle(&mut kernel, &desired(&orders, &underlay()));
     assert_eq!(own(&kernel), ["10.1.0.10/32"]);
+}
+
+#[test]
+fn host_reaches_plain_tasks_while_one_on_its_network_has_the_docker_socket() {
+    let reached = |is_plain: bool, source: &str| {
+        let mut orders = orders();
+        let app = orders.tasks.get_mut(&model::TaskId(model::Id(100))).expect("a task here");
+        app.labels.extend(is_plain.then(|| (DIALECT_LABEL.to_owned(), "compose".to_owned())));
+        let mut proxy = app.clone();
+        let container = Arc::make_mut(&mut proxy.spec).container_spec.get_or_insert_default();
+        "host".clone_into(&mut container.engine.get_or_insert_default().network_mode);
+        container.mounts.push(Mount { source: source.to_owned(), ..Mount::default() });
+        (proxy.id, proxy.attachments) = (model::TaskId(model::Id(900)), Vec::new());
+        orders.tasks.insert(proxy.id, proxy);
+        segment(&orders.networks[&NET_A], &orders, &underlay()).published
+    };
+    assert_eq!(reached(true, "/var/run/docker.sock"), [Ipv4Addr::new(10, 1, 0, 10)].into());
+    assert!(reached(true, "/config").is_empty());
+    assert!(reached(false, "/var/run/docker.sock").is_empty());
 }
 
 #[test]

@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use model::api::StackRequest;
-use model::exclusive::exclusive_mounts;
 use model::object::{StackData, StackDirectory, Task, VolumeContent};
 use model::spec::{BindOptions, Mount, Project, ServiceSpec};
 use model::storage::VolumeName;
@@ -121,16 +120,17 @@ impl DryRun {
             self.keep_or_follow(stack, (&relative, known), (new, has_content), comparisons);
         }
         let placed = self.record_new(&mut data, project, &mounts);
-        for it in mounts.iter().filter(|it| !before.directories.contains_key(&it.relative)) {
-            let is_database = exclusive_mounts(&it.spec.task_template).any(|own| own == it.mount);
-            let path = placed.get(&it.relative).filter(|it| is_database && it.starts_with("/tmp/"));
-            self.warnings.extend(path.map(|path| {
-                format!(
-                    "service {}: {} is {path} on the node, where a reboot may empty /tmp; use a named volume, or deploy from another directory",
-                    it.spec.name, it.relative
-                )
-            }));
-        }
+        // Each time, because the path stays when the stack is deployed from a permanent checkout.
+        let written = mounts.iter().filter(|it| writes_directory(it.mount));
+        let paths = written.filter_map(|it| placed.get_key_value(&it.relative));
+        let temporary = BTreeMap::from_iter(paths.filter(|(_, path)| path.starts_with("/tmp/")));
+        self.warnings.extend(temporary.into_iter().map(|(relative, path)| {
+            format!(
+                "{relative} is {path} on the node, where a reboot may empty /tmp. To keep its data, \
+                 stop its services, move it there with `mv` to the path that it has in a permanent \
+                 checkout, and deploy from that"
+            )
+        }));
         for (_, known) in data.directories.iter_mut().filter(|it| seeded.contains(it.0)) {
             known.has_seed = true;
         }

@@ -22,7 +22,7 @@ use crate::volumes::placement::nodes_with_devices;
 use crate::volumes::{Policy, image_volumes, location, mounts, node_argument};
 
 const TIED: &str = ". It has to run with the stack's other services that count on one host, as through \
-    the host's network, nested directories, or the Docker socket and `labels` or `container_name`";
+    the host's network, nested directories, or the Docker socket";
 
 /// The warnings for services that will wait for one which the files no longer have, as after a renaming.
 pub(super) fn held_by_orphans(after: &State, stack: &str, request: &StackRequest) -> Vec<String> {
@@ -78,8 +78,8 @@ pub(super) fn problems(
             let (device, node) = device_elsewhere((before, after), new, &with_data, comparisons)?;
             let (copy, host) = (copies.clone().next()?, hostname(after, node));
             return Some(format!(
-                "service {name}: it has to run with {} on {}, which lacks {device}. Move that \
-                 first: `swarmctl volume move {} {}`",
+                "service {name}: it has to run with {} on {}, but {device} is on {host}. Move the \
+                 data first: `swarmctl volume move {} {}`",
                 copy.name,
                 copy.hostname,
                 copy.name.0,
@@ -108,8 +108,8 @@ fn engine(service: &Service) -> Option<&EngineOptions> {
     service.task().container_spec.as_ref()?.engine.as_deref()
 }
 
-/// A new device or read-only path of a plain file's service that none of these nodes has, and
-/// another node that has it.
+/// A new device, read-only path or parent directory of a plain file's service that none of these nodes
+/// has, and another node that has it.
 fn device_elsewhere<'a>(
     (before, after): (&State, &State),
     service: &'a Service,
@@ -123,7 +123,8 @@ fn device_elsewhere<'a>(
     };
     let old = before.service_named(&service.spec.name);
     let known = old.map(|it| nodes_with_devices(before, it, lacks)).unwrap_or_default();
-    let mut all = nodes_with_devices(after, service, lacks).into_iter();
+    let listed = with_found_paths(after, comparisons);
+    let mut all = nodes_with_devices(&listed, service, lacks).into_iter();
     let (device, with_it) = all.find(|it| it.1.is_disjoint(nodes) && !known.contains(it))?;
     Some((device, with_it.into_iter().find(|it| is_ready(after, *it))?))
 }

@@ -3,20 +3,22 @@
 
 use std::collections::BTreeSet;
 
-use model::Timestamp;
 use model::api::StackRequest;
+use model::exclusive::{claims, exclusive_mounts, image_name};
 use model::object::Service;
 use model::reason::{Objection, Reason};
-use model::spec::{DIALECT_LABEL, DeviceRequest, Mount, Resources, ServiceSpec};
+use model::spec::{
+    DIALECT_LABEL, DeviceRequest, LOCAL_VOLUMES_LABEL, Mount, Resources, ServiceSpec,
+};
 use model::storage::VolumeName;
+use model::{ServiceId, Timestamp};
 
 use crate::State;
 use crate::node_filter::devices;
+use crate::one_shot::stays_complete;
 use crate::plan::forecast;
 use crate::released::level3;
-
-/// Asks a backup tool with the Docker socket to stop the container while it copies.
-const STOP_LABEL: &str = "docker-volume-backup.stop-during-backup";
+use crate::specs::replicas;
 
 /// `after` is `before` with the request's services.
 pub(super) fn problems(
@@ -33,26 +35,75 @@ pub(super) fn problems(
     });
     let new = plain_services(before, request).filter_map(|it| after.service_named(&it.name));
     let new = new.filter(|it| before.service(it.id).is_none_or(|old| needs(old) != needs(it)));
+    let new = new.filter(|_| knows_all_nodes(before));
     let lacking = lacking_room(after, &Vec::from_iter(new.map(AsRef::as_ref)), now);
-    let others = [taken_ports(before, request), cold_backups(before, request)].concat();
-    absent.chain(lacking).chain(others).collect()
+    let others = [taken_ports(before, request), container_tools(before, request)].concat();
+    absent.chain(lacking).chain(others).chain(second_writers(before, after, request)).collect()
 }
 
-/// A container that another stops is replaced, so that one would copy the files of a running database.
-fn cold_backups(state: &State, request: &StackRequest) -> Vec<String> {
-    let is_marked = |spec: &ServiceSpec| {
-        spec.task_template.container_spec.iter().any(|it| it.labels.contains_key(STOP_LABEL))
+/// Servers that come to claim the same exclusive data. One of them would wait for ever.
+fn second_writers(before: &State, after: &State, request: &StackRequest) -> Vec<String> {
+    let servers = plain_services(before, request).filter_map(|it| after.service_named(&it.name));
+    let servers = Vec::from_iter(servers.filter(|it| {
+        replicas(&it.spec) > Some(0)
+            && !stays_complete(it)
+            && !it.spec.labels.contains_key(LOCAL_VOLUMES_LABEL)
+            && exclusive_mounts(it.task()).next().is_some()
+    }));
+    let shared = |state: &State, one: ServiceId, other: ServiceId| {
+        let [one, other] = [one, other].map(|id| state.service(id).map(|it| it.task()));
+        let (mount, _) = claims(one?)
+            .find(|own| other.into_iter().flat_map(claims).any(|it| own.1.conflicts_with(&it.1)))?;
+        Some(mount.source.clone()).filter(|it| !it.contains("{{"))
     };
-    let new = plain_services(state, request).filter(|spec| {
-        is_marked(spec) && state.service_named(&spec.name).is_none_or(|it| !is_marked(&it.spec))
+    let found = servers.iter().enumerate().filter_map(|(index, one)| {
+        servers[..index].iter().find_map(|other| {
+            let source = shared(after, one.id, other.id)?;
+            shared(before, one.id, other.id).is_none().then(|| format!(
+                "service {}: it would wait while {} runs, because both seem to keep a database in {source}. \
+                 If they can share that, give the mount `x-exclusive: false`",
+                one.spec.name, other.spec.name
+            ))
+        })
     });
-    Vec::from_iter(new.map(|it| {
-        format!(
-            "service {}: it would not stay stopped during the backup, because a stopped container \
-             is replaced. Use `x-backup: {{mode: stop}}` under `deploy` instead of the label {STOP_LABEL}",
-            it.name
+    found.collect()
+}
+
+/// Services that come to count on a tool that stops or replaces containers. The cluster would start
+/// a stopped one again at once, and with its former image.
+fn container_tools(state: &State, request: &StackRequest) -> Vec<String> {
+    let new = plain_services(state, request).filter_map(|spec| {
+        let old = state.service_named(&spec.name).and_then(|it| tool_problem(&it.spec));
+        let problem = tool_problem(spec).filter(|_| old.is_none())?;
+        Some(format!("service {}: {problem}", spec.name))
+    });
+    new.collect()
+}
+
+fn tool_problem(spec: &ServiceSpec) -> Option<&'static str> {
+    let container = spec.task_template.container_spec.as_ref()?;
+    let only_reports =
+        container.command.iter().chain(&container.args).chain(&container.env).any(|it| {
+            matches!(
+                it.to_lowercase().as_str(),
+                "--monitor-only" | "watchtower_monitor_only=true" | "watchtower_monitor_only=1"
+            )
+        });
+    if container.labels.contains_key("docker-volume-backup.stop-during-backup") {
+        Some(
+            "it would not stay stopped during the backup, because a stopped container is replaced. \
+             Use `x-backup: {mode: stop}` under `deploy` instead of the label \
+             docker-volume-backup.stop-during-backup",
         )
-    }))
+    } else if image_name(container) == "watchtower" && !only_reports {
+        Some(
+            "Watchtower would restart services without updating them, because each keeps the image \
+             of its deploy. Remove it or set WATCHTOWER_MONITOR_ONLY=true, and repeat `swarmctl deploy` \
+             to follow tags that have moved",
+        )
+    } else {
+        None
+    }
 }
 
 /// Ports that a service comes to publish, and that the cluster needs for itself.
@@ -71,16 +122,17 @@ fn taken_ports(state: &State, request: &StackRequest) -> Vec<String> {
     found.collect()
 }
 
-/// None while a node is away, which may have what they need.
 fn plain_services<'a>(
     state: &State,
     request: &'a StackRequest,
 ) -> impl Iterator<Item = &'a ServiceSpec> {
-    request.services.iter().filter(move |it| {
-        it.labels.contains_key(DIALECT_LABEL)
-            && !level3::lets_data_go(state)
-            && state.nodes().all(|it| it.status.takes_orders() && it.inventory.is_some())
-    })
+    let all = request.services.iter();
+    all.filter(move |it| it.labels.contains_key(DIALECT_LABEL) && !level3::lets_data_go(state))
+}
+
+/// A node that is away may have the volume or the room that the others lack.
+fn knows_all_nodes(state: &State) -> bool {
+    state.nodes().all(|it| it.status.takes_orders() && it.inventory.is_some())
 }
 
 /// The external volumes that a deploy needs, and that no node has listed.
@@ -94,6 +146,7 @@ pub fn absent_volumes(state: &State, request: &StackRequest) -> BTreeSet<VolumeN
     };
     let mounts = plain_services(state, request).flat_map(|it| it.task_template.mounts());
     let names = mounts.filter(is_external).map(|it| VolumeName(it.source.clone()));
+    let names = names.filter(|_| knows_all_nodes(state));
     let is_new = |it: &VolumeName| state.services_mounting(it).is_empty();
     names.filter(|it| is_new(it) && state.volumes_named(it).next().is_none()).collect()
 }

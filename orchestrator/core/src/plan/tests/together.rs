@@ -10,6 +10,7 @@ use model::wire::inventory::Inventory;
 use serde_json::{Value, json};
 
 use super::inventory::{cluster, directory, scan};
+use super::recovery::restored;
 use crate::admission::Context;
 use crate::admission::stack::{self, DeployOptions};
 use crate::test_kit::TestCluster;
@@ -76,6 +77,42 @@ fn new_directory_is_made_where_another_stack_writes_to_its_parent() {
     assert_eq!(world.running("b_play"), "1 running w1");
     let refusal = deploy(&mut world, &[spec("c_play", &["old", "/media/music"], None)]);
     assert!(refusal.contains("no node has all of its data"), "{refusal}");
+}
+
+/// A service of a plain file, whose volumes are the stack's own.
+fn plain(name: &str, sources: &[&str]) -> Value {
+    let mut spec = spec(name, sources, None);
+    spec["Labels"][DIALECT_LABEL] = json!("compose");
+    for (index, _) in sources.iter().enumerate().filter(|it| !it.1.starts_with('/')) {
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"][index]["VolumeOptions"] =
+            json!({"Labels": {STACK_LABEL: &name[..1]}});
+    }
+    spec
+}
+
+#[test]
+fn new_directory_of_a_plain_file_is_made_where_another_stack_reads_its_parent() {
+    let (mut world, found) = (cluster(), [("w1", "old", Data)]);
+    let mut player = spec("a_play", &[], Some("w2"));
+    player["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+        json!([{"Type": "bind", "Source": "/media", "Target": "/media", "ReadOnly": true}]);
+    deploy(&mut world, &[player]);
+    scan(&mut world, &found);
+    assert_eq!(deploy(&mut world, &[plain("b_fetch", &["new", "/media/films/new"])]), "");
+    scan(&mut world, &found);
+    assert_eq!(world.running("b_fetch"), "1 running w2");
+    let refusal = deploy(&mut world, &[plain("c_fetch", &["old", "/media/books"])]);
+    assert!(refusal.contains("`swarmctl volume move old w2`"), "{refusal}");
+}
+
+#[test]
+fn new_directory_of_a_plain_file_is_made_on_the_node_with_its_parent() {
+    for host in ["w1", "w2"] {
+        let mut world = cluster();
+        assert_eq!(deploy(&mut world, &[plain("s_fetch", &["/library/books"])]), "");
+        find_devices_on(&mut world, host);
+        assert_eq!(world.running("s_fetch"), format!("1 running {host}"));
+    }
 }
 
 #[test]
@@ -261,6 +298,25 @@ fn tied_services_leave_a_lost_node_together_unless_one_has_data_there() {
 }
 
 #[test]
+fn tied_services_follow_their_data_into_a_recovered_cluster() {
+    let mut lost = cluster();
+    scan(&mut lost, &[("w1", "data", Data)]);
+    deploy(&mut lost, &[tied("s_proxy", &[]), tied("s_app", &["data"])]);
+    scan(&mut lost, &[("w1", "data", Data), ("w1", "s_same-node", Empty)]);
+    assert_eq!(lost.running("s_proxy"), "1 running w1");
+    let saved = crate::backup::take(&lost.state);
+
+    // Another host has run the stack earlier.
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[("w2", "s_same-node", Empty)]);
+    let missing = crate::volumes::recovery::uncovered(&world.state, &saved).concat();
+    assert!(missing.contains("data has no backup") && !missing.contains("same-node"), "{missing}");
+    assert!(world.newest("s_proxy", 1).node.is_none());
+    scan(&mut world, &[("w1", "data", Data), ("w2", "s_same-node", Empty)]);
+    assert_eq!([world.running("s_proxy"), world.running("s_app")], ["1 running w1"; 2]);
+}
+
+#[test]
 fn new_service_of_a_plain_file_needs_its_external_volume_and_its_reservation() {
     for (source, memory, is_plain, refusal) in [
         ("absent", 0_u64, true, "volume absent is external"),
@@ -396,14 +452,43 @@ fn plain_file_does_not_get_the_port_between_the_nodes() {
 }
 
 #[test]
-fn plain_file_cannot_count_on_a_backup_tool_stopping_its_database() {
+fn plain_file_cannot_count_on_a_tool_that_stops_containers() {
+    // No node has listed its volumes yet, which must not switch the guard off.
     let mut world = cluster();
-    scan(&mut world, &[]);
+    let mut updater = spec("s_updater", &[], None);
+    updater["Labels"][DIALECT_LABEL] = json!("compose");
+    updater["TaskTemplate"]["ContainerSpec"]["Image"] = json!("containrrr/watchtower:1.7");
+    assert!(deploy(&mut world, &[updater.clone()]).contains("without updating"));
+    updater["TaskTemplate"]["ContainerSpec"]["Args"] = json!(["--monitor-only"]);
+    assert_eq!(deploy(&mut world, &[updater]), "");
+
     let mut db = spec("s_db", &[], None);
     db["Labels"][DIALECT_LABEL] = json!("compose");
     db["TaskTemplate"]["ContainerSpec"]["Labels"] =
         json!({"docker-volume-backup.stop-during-backup": "true"});
     assert!(deploy(&mut world, &[db]).contains("x-backup"));
+}
+
+#[test]
+fn plain_servers_that_would_wait_for_each_others_volume_are_refused() {
+    for (is_exclusive, is_refused) in [(None, true), (Some("false"), false)] {
+        let mut world = cluster();
+        let mut both = ["s_web", "s_worker"].map(|name| plain(name, &["data"]));
+        for it in &mut both {
+            it["TaskTemplate"]["ContainerSpec"]["Args"] = json!(["serve", "--data-dir", "/0"]);
+        }
+        if let Some(value) = is_exclusive {
+            both[1]["TaskTemplate"]["ContainerSpec"]["Labels"] =
+                json!({"swarmctl.exclusive./0": value});
+        }
+        let refusal = deploy(&mut world, &both);
+        assert_eq!(
+            refusal.contains("s_worker: it would wait while s_web"),
+            is_refused,
+            "{refusal}"
+        );
+        assert_eq!(refusal.is_empty(), !is_refused, "{refusal}");
+    }
 }
 
 #[test]

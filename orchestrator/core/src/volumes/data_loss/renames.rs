@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::exclusive::{exclusive_mounts, runs_only_tools};
+use model::exclusive::{DatabaseKind, exclusive_mounts, runs_only_tools};
 use model::object::Service;
 use model::spec::{Mount, ServiceSpec, TaskSpec};
 use model::storage::VolumeName;
@@ -13,13 +13,6 @@ use crate::volumes::mounts;
 
 /// Unrelated programs keep their data there.
 const COMMON_PATHS: [&str; 2] = ["/config", "/data"];
-/// Words in the images, commands and paths of databases that can take each other's place.
-const DATABASE_KINDS: [&[&str]; 4] = [
-    &["postg", "pgdata", "pgsql", "pgvector", "timescale"],
-    &["mysql", "mariadb"],
-    &["mongo", "/data/db"],
-    &["redis", "valkey", "keydb"],
-];
 
 /// For a service that a deploy goes on without, while it brings `newcomers`. One with the same image,
 /// kind of database or distinctive mount point is that service under a new name. Of several, a server
@@ -104,12 +97,6 @@ fn is_tool(spec: &ServiceSpec) -> bool {
         || runs_only_tools(task, "") && !model::exclusive::is_declared(task)
 }
 
-fn database_kind(task: &TaskSpec) -> Option<usize> {
-    let (container, mount) = task.container_spec.as_ref().zip(exclusive_mounts(task).next())?;
-    let command = container.command.iter().chain(&container.args).map(String::as_str);
-    let mut texts =
-        [model::exclusive::image_name(container), mount.target.as_str()].into_iter().chain(command);
-    texts.find_map(|text| {
-        DATABASE_KINDS.iter().position(|all| all.iter().any(|it| text.contains(*it)))
-    })
+fn database_kind(task: &TaskSpec) -> Option<DatabaseKind> {
+    DatabaseKind::of(task.container_spec.as_ref()?, exclusive_mounts(task).next()?)
 }

@@ -504,13 +504,9 @@ fn deployer_needs_the_grant_for_the_path_that_is_mounted() {
 }
 
 #[test]
-fn database_in_a_temporary_checkout_gets_a_warning() {
-    for (checkout, is_database, count) in
-        [("/tmp/ci", true, 1), ("/tmp/ci", false, 0), ("/srv", true, 0)]
-    {
-        let mut request = request("shop", checkout, &["./data"]);
-        let container = request.services[0].task_template.container_spec.as_mut().expect("one");
-        container.env.extend(is_database.then(|| "PGDATA=/0".to_owned()));
+fn data_in_a_temporary_checkout_gets_a_warning() {
+    for (checkout, count) in [("/tmp/ci", 1), ("/srv", 0)] {
+        let request = request("shop", checkout, &["./data"]);
         let plan = plan(&TestCluster::with_workers(0), &request, None).expect("a plan");
         assert_eq!(plan.warnings.iter().filter(|it| it.contains("may empty /tmp")).count(), count);
     }
