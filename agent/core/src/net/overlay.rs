@@ -20,7 +20,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use model::NetworkId;
 use model::object::Subnet;
 use model::spec::{DIALECT_LABEL, MTU_OPTION, Mount};
-use model::wire::orders::{NetworkOrder, Orders, TaskOrder};
+use model::wire::orders::{NetworkOrder, Orders};
 
 pub use changes::{delete_all, diff, diff_remotes, obsolete};
 
@@ -294,7 +294,7 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
     let published = orders
         .tasks
         .values()
-        .filter(|task| !task.host_ports.is_empty() || has_proxy && is_plain(task))
+        .filter(|task| !task.host_ports.is_empty() || has_proxy)
         .flat_map(|task| &task.attachments)
         .filter(|attachment| attachment.network == order.id)
         .map(|attachment| attachment.address)
@@ -317,15 +317,11 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
     }
 }
 
-fn is_plain(task: &TaskOrder) -> bool {
-    task.labels.contains_key(DIALECT_LABEL)
-}
-
 /// Whether a task may connect from the host to addresses that the engine names, as Traefik does under
 /// Compose. It may ask through its stack's socket proxy. Without such a task, those routes could only
 /// hide hosts that have the same addresses.
 fn has_discovering_proxy(orders: &Orders) -> bool {
-    let plain = || orders.tasks.values().filter(|it| is_plain(it));
+    let plain = || orders.tasks.values().filter(|it| it.labels.contains_key(DIALECT_LABEL));
     plain().filter(|it| it.spec.has_host_network()).any(|proxy| {
         plain().any(|it| it.stack == proxy.stack && it.spec.mounts().any(Mount::is_docker_socket))
     })

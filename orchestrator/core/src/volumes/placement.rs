@@ -145,6 +145,12 @@ impl DataPlacement<'_> {
                     nodes = suitable;
                 }
             }
+            for wished in all.clone().flat_map(|it| nodes_with_parents(state, it)) {
+                let common = if nodes.is_empty() { wished } else { &nodes & &wished };
+                if !common.is_empty() {
+                    nodes = common;
+                }
+            }
             // Only its present node can pass a service's anonymous volumes on.
             let mut present = all.filter_map(|it| image_volumes::node(state, it));
             if let Some(node) = present.find(|it| !partners.is_empty() && nodes.contains(it)) {
@@ -212,8 +218,7 @@ fn nodes_with_paths(state: &State, service: &Service) -> Vec<BTreeSet<NodeId>> {
     found.filter(|it| !it.is_empty()).collect()
 }
 
-/// For each GPU, expected path or parent of a new directory that only some nodes have, its name and
-/// those nodes.
+/// For each GPU or expected path of it that only some nodes have, its name and those nodes.
 pub(crate) fn nodes_with_devices<'a>(
     state: &State,
     service: &'a Service,
@@ -226,24 +231,43 @@ pub(crate) fn nodes_with_devices<'a>(
     let requests =
         service.templates.get(&service.template).into_iter().flat_map(|it| devices::requests(it));
     let gpus = requests.map(|gpu| ("a GPU", having(&|it| devices::can_give(&it.description, gpu))));
-    let new =
-        mounts::made_directories(service).filter(|it| state.volumes_named(&it.0).next().is_none());
-    let parents = new.filter_map(|(_, path)| {
-        let mut mounted = mounts::parents(path).map(|it| (it, nodes_mounting(state, it, service)));
-        mounted.find(|it| !it.1.is_empty()).or_else(|| {
-            // A tree that nobody uses is not worth the service's anonymous volumes.
-            let is_free = image_volumes::node(state, service).is_none();
-            let parent = mounts::parents(path).next().filter(|_| is_free)?;
-            Some((parent, having(&|it| !lacks(it.id, parent))))
-        })
-    });
     let is_rare = |it: &(_, BTreeSet<NodeId>)| (1..state.nodes().count()).contains(&it.1.len());
-    paths.chain(gpus).chain(parents).filter(is_rare).collect()
+    paths.chain(gpus).filter(is_rare).collect()
 }
 
-/// Where other services have the directory. One that they only read has no record.
-fn nodes_mounting(state: &State, path: &str, own: &Service) -> BTreeSet<NodeId> {
-    let others = state.services_mounting(&VolumeName(path.to_owned())).into_iter();
-    let tasks = others.filter(|it| it.0.id != own.id).flat_map(|it| state.wanted_tasks(it.0.id));
-    tasks.filter_map(|it| it.node).collect()
+/// The paths of the service's directories that no node is known to have.
+fn new_directories<'a>(state: &State, service: &'a Service) -> impl Iterator<Item = &'a str> {
+    let all = mounts::made_directories(service);
+    all.filter(move |it| state.volumes_named(&it.0).next().is_none()).map(|it| it.1)
+}
+
+/// For each new directory inside of one that other services mount, that one and their nodes. It has
+/// no record if they only read it.
+pub(crate) fn nodes_mounting_parents<'a>(
+    state: &State,
+    service: &'a Service,
+) -> Vec<(&'a str, BTreeSet<NodeId>)> {
+    let nodes = |path: &str| {
+        let others = state.services_mounting(&VolumeName(path.to_owned())).into_iter();
+        let others = others.filter(|it| it.0.id != service.id);
+        others.flat_map(|it| state.wanted_tasks(it.0.id)).filter_map(|it| it.node).collect()
+    };
+    let found = new_directories(state, service).filter_map(|path| {
+        let mut all = mounts::parents(path).map(|it| (it, nodes(it)));
+        all.find(|it: &(_, BTreeSet<NodeId>)| !it.1.is_empty())
+    });
+    found.collect()
+}
+
+/// Where each of the service's new directories is best made, the strongest reason first.
+fn nodes_with_parents(state: &State, service: &Service) -> Vec<BTreeSet<NodeId>> {
+    // A tree that nobody uses is not worth the service's anonymous volumes.
+    let is_free = image_volumes::node(state, service).is_none();
+    let parents = new_directories(state, service).filter_map(|it| mounts::parents(it).next());
+    let present = parents.filter(|_| is_free).map(|parent| {
+        state.nodes().map(|it| it.id).filter(|it| !state.lacks_path(*it, parent)).collect()
+    });
+    let mounted = nodes_mounting_parents(state, service).into_iter().map(|it| it.1);
+    let is_rare = |it: &BTreeSet<NodeId>| (1..state.nodes().count()).contains(&it.len());
+    mounted.chain(present).filter(is_rare).collect()
 }

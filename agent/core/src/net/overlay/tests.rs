@@ -185,7 +185,7 @@ fn the_hosts_own_routes_name_only_containers_whose_ports_the_engine_publishes() 
 }
 
 #[test]
-fn host_reaches_plain_tasks_while_one_on_its_network_has_the_docker_socket() {
+fn host_reaches_tasks_while_a_plain_one_on_its_network_has_the_docker_socket() {
     let reached = |is_plain: bool, source: &str| {
         let mut orders = orders();
         let app = orders.tasks.get_mut(&model::TaskId(model::Id(100))).expect("a task here");

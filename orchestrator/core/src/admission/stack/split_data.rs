@@ -18,7 +18,7 @@ use crate::command::{Batch, Command};
 use crate::plan::forecast;
 use crate::released::level3;
 use crate::volumes::operations::{hostname, is_ready};
-use crate::volumes::placement::nodes_with_devices;
+use crate::volumes::placement::{nodes_mounting_parents, nodes_with_devices};
 use crate::volumes::{Policy, image_volumes, location, mounts, node_argument};
 
 const TIED: &str = ". It has to run with the stack's other services that count on one host, as through \
@@ -124,7 +124,8 @@ fn device_elsewhere<'a>(
     let old = before.service_named(&service.spec.name);
     let known = old.map(|it| nodes_with_devices(before, it, lacks)).unwrap_or_default();
     let listed = with_found_paths(after, comparisons);
-    let mut all = nodes_with_devices(&listed, service, lacks).into_iter();
+    let parents = nodes_mounting_parents(&listed, service);
+    let mut all = nodes_with_devices(after, service, lacks).into_iter().chain(parents);
     let (device, with_it) = all.find(|it| it.1.is_disjoint(nodes) && !known.contains(it))?;
     Some((device, with_it.into_iter().find(|it| is_ready(after, *it))?))
 }

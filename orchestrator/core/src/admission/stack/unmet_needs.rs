@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 
 use model::api::StackRequest;
-use model::exclusive::{claims, exclusive_mounts, image_name};
+use model::exclusive::{WriteClaim, claims, exclusive_mounts, image_name};
 use model::object::Service;
 use model::reason::{Objection, Reason};
 use model::spec::{
     DIALECT_LABEL, DeviceRequest, LOCAL_VOLUMES_LABEL, Mount, Resources, ServiceSpec,
 };
 use model::storage::VolumeName;
-use model::{ServiceId, Timestamp};
+use model::{TaskState, Timestamp};
 
 use crate::State;
 use crate::node_filter::devices;
-use crate::one_shot::stays_complete;
+use crate::one_shot::{awaiting, stays_complete};
 use crate::plan::forecast;
 use crate::released::level3;
 use crate::specs::replicas;
@@ -38,7 +38,47 @@ pub(super) fn problems(
     let new = new.filter(|_| knows_all_nodes(before));
     let lacking = lacking_room(after, &Vec::from_iter(new.map(AsRef::as_ref)), now);
     let others = [taken_ports(before, request), container_tools(before, request)].concat();
-    absent.chain(lacking).chain(others).chain(second_writers(before, after, request)).collect()
+    let waiting = [second_writers(before, after, request), blocked_scripts(before, after, request)];
+    absent.chain(lacking).chain(others).chain(waiting.concat()).collect()
+}
+
+/// One-shots that are to run again on the exclusive data of a running server, which awaits them.
+/// Compose would stop that server first.
+fn blocked_scripts(before: &State, after: &State, request: &StackRequest) -> Vec<String> {
+    let services = plain_services(before, request).filter_map(|it| after.service_named(&it.name));
+    let changed = services.filter(|it| {
+        replicas(&it.spec) > Some(0)
+            && before.service(it.id).is_none_or(|old| old.template != it.template)
+    });
+    let found = changed.filter_map(|script| {
+        let server = awaiting(after, script).find(|it| {
+            let old = before.service(it.id).filter(|it| !stays_complete(it));
+            replicas(&it.spec) > Some(0)
+                && before.wanted_tasks(it.id).any(|it| it.status.state == TaskState::Running)
+                && old.is_some_and(|old| contested(script, old).is_some() || upgrades(script, old))
+        })?;
+        Some(format!(
+            "service {}: it cannot run on the data of {1} while that does, and {1} waits for it. \
+             Run `swarmctl scale {1}=0` first",
+            script.spec.name, server.spec.name
+        ))
+    });
+    found.collect()
+}
+
+/// Whether it rewrites the server's files. By its own image it would pass for a backup tool.
+fn upgrades(script: &Service, server: &Service) -> bool {
+    let is_its_data =
+        |own: &Mount| exclusive_mounts(server.task()).any(|it| it.source == own.source);
+    script.task().container_spec.iter().any(|it| image_name(it) == "pgautoupgrade")
+        && exclusive_mounts(script.task()).any(is_its_data)
+}
+
+/// The source of a mount of `one` that `other` must not write to at the same time.
+fn contested<'a>(one: &'a Service, other: &Service) -> Option<&'a str> {
+    let conflicts = |own: &WriteClaim| claims(other.task()).any(|it| own.conflicts_with(&it.1));
+    let (mount, _) = claims(one.task()).find(|it| conflicts(&it.1))?;
+    Some(mount.source.as_str()).filter(|it| !it.contains("{{"))
 }
 
 /// Servers that come to claim the same exclusive data. One of them would wait for ever.
@@ -50,16 +90,11 @@ fn second_writers(before: &State, after: &State, request: &StackRequest) -> Vec<
             && !it.spec.labels.contains_key(LOCAL_VOLUMES_LABEL)
             && exclusive_mounts(it.task()).next().is_some()
     }));
-    let shared = |state: &State, one: ServiceId, other: ServiceId| {
-        let [one, other] = [one, other].map(|id| state.service(id).map(|it| it.task()));
-        let (mount, _) = claims(one?)
-            .find(|own| other.into_iter().flat_map(claims).any(|it| own.1.conflicts_with(&it.1)))?;
-        Some(mount.source.clone()).filter(|it| !it.contains("{{"))
-    };
     let found = servers.iter().enumerate().filter_map(|(index, one)| {
         servers[..index].iter().find_map(|other| {
-            let source = shared(after, one.id, other.id)?;
-            shared(before, one.id, other.id).is_none().then(|| format!(
+            let source = contested(one, other)?;
+            let old = before.service(one.id).zip(before.service(other.id));
+            old.and_then(|(one, other)| contested(one, other)).is_none().then(|| format!(
                 "service {}: it would wait while {} runs, because both seem to keep a database in {source}. \
                  If they can share that, give the mount `x-exclusive: false`",
                 one.spec.name, other.spec.name

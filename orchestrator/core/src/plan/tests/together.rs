@@ -3,7 +3,7 @@
 use model::Millis;
 use model::object::VolumeContent::{Data, Empty};
 use model::object::{OperationKind, OperationSpec};
-use model::spec::{DIALECT_LABEL, STACK_LABEL};
+use model::spec::{DIALECT_LABEL, Dependency, DependencyCondition, STACK_LABEL};
 use model::storage::{SAME_NODE_TARGET, VolumeName};
 use model::wire::agent_call::{OldPath, PathComparison};
 use model::wire::inventory::Inventory;
@@ -116,6 +116,17 @@ fn new_directory_of_a_plain_file_is_made_on_the_node_with_its_parent() {
 }
 
 #[test]
+fn path_that_a_service_reads_weighs_more_than_the_parent_of_its_new_directory() {
+    let mut world = cluster();
+    let mut player = plain("s_play", &["/project/config"]);
+    let media = json!({"Type": "bind", "Source": "/media", "Target": "/media", "ReadOnly": true});
+    player["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut().expect("a list").push(media);
+    assert_eq!(deploy(&mut world, &[player]), "");
+    find_paths(&mut world, |host, path| host == if path == "/media" { "w1" } else { "w2" });
+    assert_eq!(world.running("s_play"), "1 running w1");
+}
+
+#[test]
 fn services_that_share_new_volumes_go_to_the_data_of_any_of_them() {
     for (host, first) in ["m1", "w1", "w2"].into_iter().flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
         let mut world = cluster();
@@ -165,10 +176,16 @@ fn container_is_created_only_after_a_dependency_whose_data_it_mounts() {
 }
 
 fn find_devices_on(world: &mut TestCluster, host: &str) {
+    find_paths(world, |name, _| name == host);
+}
+
+/// Each host reports the expected paths that it lacks.
+fn find_paths(world: &mut TestCluster, has: impl Fn(&str, &str) -> bool) {
     world.settle();
     let order = world.state.inventory_order().expect("an order");
     for name in ["m1", "w1", "w2"] {
-        let missing_paths = order.expected_paths.iter().filter(|_| name != host).cloned().collect();
+        let missing_paths =
+            order.expected_paths.iter().filter(|it| !has(name, it)).cloned().collect();
         let inventory = Inventory { scan: order.scan, missing_paths, ..Inventory::default() };
         let command = world.state.inventory_changes(world.node(name), &inventory);
         world.propose(command.expect("news")).expect("written");
@@ -489,6 +506,27 @@ fn plain_servers_that_would_wait_for_each_others_volume_are_refused() {
         );
         assert_eq!(refusal.is_empty(), !is_refused, "{refusal}");
     }
+}
+
+#[test]
+fn script_on_the_data_of_a_running_server_that_awaits_it_is_refused() {
+    let (mut world, mut both) = (cluster(), ["s_init", "s_db"].map(|name| plain(name, &["data"])));
+    for it in &mut both {
+        it["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["PGDATA=/0"]);
+    }
+    assert_eq!(deploy(&mut world, &both[1..]), "");
+    scan(&mut world, &[]);
+    both[0]["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "on-failure"});
+    let (service, condition) = ("s_init".to_owned(), DependencyCondition::CompletedSuccessfully);
+    both[1]["DependsOn"] = json!([Dependency { service, condition, ..Dependency::default() }]);
+    for image in ["app:1", "pgautoupgrade/pgautoupgrade:17"] {
+        both[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+        let refusal = deploy(&mut world, &both);
+        assert!(refusal.contains("`swarmctl scale s_db=0`"), "{refusal}");
+    }
+    world.update("s_db", |it| it.mode = model::spec::ServiceMode::replicated(0));
+    world.settle();
+    assert_eq!(deploy(&mut world, &both), "");
 }
 
 #[test]
