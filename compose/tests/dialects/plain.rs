@@ -103,7 +103,7 @@ fn new_containers_get_their_names_beside_a_service_with_the_docker_socket() {
     };
     let socket = "volumes: ['/var/run/docker.sock:/s']";
     let (named, unnamed) = ((Some("db".to_owned()), "ab".to_owned()), (None, String::new()));
-    let (plain, swarm) = (read(socket), read(&format!("{socket}, deploy: {{replicas: 1}}")));
+    let (plain, swarm) = (read(socket), read(&format!("{socket}, deploy: {{mode: replicated}}")));
     assert_eq!(outcome(&read("init: true")), unnamed);
     assert_eq!(outcome(&plain), named);
     assert_eq!(outcome(&redeployed(&swarm, plain.clone()).0), unnamed);

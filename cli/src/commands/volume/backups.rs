@@ -49,7 +49,7 @@ pub struct SnapshotsArgs {
 pub struct RestoreArgs {
     #[command(flatten)]
     subject: Subject,
-    /// The snapshot to restore [default: this cluster's newest, or else another's]
+    /// The snapshot to restore; this cluster's own go before another's [default: the newest]
     #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     snapshot: Option<String>,
     /// Take a snapshot of this service or SERVICE.SLOT, which may have been removed
