@@ -81,7 +81,7 @@ fn contested<'a>(one: &'a Service, other: &Service) -> Option<&'a str> {
     Some(mount.source.as_str()).filter(|it| !it.contains("{{"))
 }
 
-/// Servers that come to claim the same exclusive data. One of them would wait for ever.
+/// Servers that come to claim the same exclusive data. One of them would wait forever.
 fn second_writers(before: &State, after: &State, request: &StackRequest) -> Vec<String> {
     let servers = plain_services(before, request).filter_map(|it| after.service_named(&it.name));
     let servers = Vec::from_iter(servers.filter(|it| {
