@@ -148,6 +148,17 @@ impl State {
         found.filter_map(|(key, writes)| Some((&**self.service(key.1)?, *writes))).collect()
     }
 
+    /// The paths inside of a directory that services mount, once for each service.
+    pub(crate) fn mounted_inside<'a>(
+        &'a self,
+        name: &VolumeName,
+    ) -> impl Iterator<Item = &'a VolumeName> + use<'a> {
+        // `0` is the character after the slash.
+        let [first, end] =
+            ["/", "0"].map(|it| (VolumeName([&name.0, it].concat()), ServiceId::from(Id(0))));
+        self.index.volumes.services.range(first..end).map(|(key, _)| &key.0)
+    }
+
     /// Whether nodes report this name if they have it.
     pub(crate) fn is_scanned(&self, name: &VolumeName) -> bool {
         !name.is_directory()

@@ -39,9 +39,17 @@ impl State {
     /// Whether the operation holds what is mounted on one of its nodes.
     fn covers(&self, spec: &OperationSpec, node: NodeId, mount: &DataMount) -> bool {
         spec.volumes.contains(&mount.name)
-            || mount.writes
-                && node == spec.node
-                && self.held_directories(spec).any(|it| mount.name.contains(it))
+            || node == spec.node
+                && (self.held_directories(spec).any(|it| mount.writes && mount.name.contains(it))
+                    || self.replaced_directories(spec).any(|it| it.contains(&mount.name)))
+    }
+
+    /// Those that a restore swaps, after which a mount of a path inside would show the old files.
+    fn replaced_directories<'a>(
+        &self,
+        spec: &'a OperationSpec,
+    ) -> impl Iterator<Item = &'a VolumeName> {
+        self.held_directories(spec).filter(|_| spec.kind.relocates())
     }
 
     /// Those that a restore replaces or a backup reads, which the writers around them could change.
@@ -57,13 +65,15 @@ impl State {
         spec.volumes.iter().filter(move |it| holds && it.is_directory())
     }
 
-    /// The operation's volumes, and the directories around them whose writers it stops too.
+    /// The operation's volumes, and the paths around and inside of them whose users it stops too.
     pub(crate) fn held_names<'a>(
         &'a self,
         spec: &'a OperationSpec,
     ) -> impl Iterator<Item = &'a VolumeName> {
         let around = self.held_directories(spec).flat_map(|it| location::written_around(self, it));
-        spec.volumes.iter().chain(around.filter(|it| it.node == spec.node).map(|it| &it.name))
+        let around = around.filter(|it| it.node == spec.node).map(|it| &it.name);
+        let inside = self.replaced_directories(spec).flat_map(|it| self.mounted_inside(it));
+        spec.volumes.iter().chain(around).chain(inside)
     }
 
     /// A task that may still write to the data. Those of a lost source do not count if nothing is

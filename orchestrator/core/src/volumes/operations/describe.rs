@@ -110,13 +110,18 @@ pub(crate) fn stopped_services<'a>(
     state: &'a State,
     spec: &OperationSpec,
 ) -> Vec<&'a Arc<Service>> {
-    let stopped =
-        state.held_names(spec).filter(|_| spec.kind.phases().contains(&OperationPhase::Stopping));
+    if !spec.kind.phases().contains(&OperationPhase::Stopping) {
+        return Vec::new();
+    }
+    let stopped = state.held_names(spec);
     let copies = stopped.flat_map(|name| spec.nodes().filter_map(|node| state.volume(name, node)));
     let claims = copies.flat_map(|copy| {
         copy.claims.iter().filter(|it| it.writes || spec.volumes.contains(&copy.name))
     });
-    let names = BTreeSet::from_iter(claims.map(|it| &it.service));
+    // A path that services only read has no claims.
+    let running = state.volume_users(spec).into_iter().filter_map(|it| state.service(it.service));
+    let names =
+        BTreeSet::from_iter(claims.map(|it| &it.service).chain(running.map(|it| &it.spec.name)));
     let users = names.into_iter().filter_map(|it| state.service_named(it));
     // One that shares a restored volume, and has lost another too, needs a restore of its own.
     let lacks_more = |it: &Service| {

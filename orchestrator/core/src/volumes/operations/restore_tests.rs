@@ -211,7 +211,7 @@ fn files_are_restored_only_for_a_database_that_reads_the_same_ones() {
 }
 
 #[test]
-fn backup_or_restore_of_an_inner_directory_pauses_the_writers_around_it() {
+fn backup_or_restore_of_a_directory_pauses_the_writers_around_it_and_a_restore_its_readers() {
     let mut world = cluster();
     let labels = json!(world.state.service_named("db").expect("db").spec.labels);
     for (name, labels, path, reads) in [
@@ -219,6 +219,7 @@ fn backup_or_restore_of_an_inner_directory_pauses_the_writers_around_it() {
         ("outer", json!({}), "/s", false),
         ("viewer", json!({}), "/s", true),
         ("beside", json!({}), "/s/upper", false),
+        ("photos", json!({}), "/s/up/photos", true),
     ] {
         let mount = json!({"Type": "bind", "Source": path, "Target": "/d", "ReadOnly": reads, "BindOptions": {"CreateMountpoint": true}});
         let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": ["node.hostname==w1"]}});
@@ -236,16 +237,17 @@ fn backup_or_restore_of_an_inner_directory_pauses_the_writers_around_it() {
             .expect("a node")
     });
     let named = describe::planned(&world.state, &last(&world).spec).services;
-    assert_eq!(Vec::from_iter(named.iter().map(|it| &it.name)), ["inner", "outer"]);
+    assert_eq!(Vec::from_iter(named.iter().map(|it| &it.name)), ["inner", "outer", "photos"]);
     let running = |world: &TestCluster| {
-        ["inner", "outer", "viewer", "beside"].map(|it| world.running(it).contains("running"))
+        ["inner", "outer", "viewer", "beside", "photos"]
+            .map(|it| world.running(it).contains("running"))
     };
     run_until(&mut world, Installing);
     world.advance(Millis::from_secs(30));
-    assert_eq!(running(&world), [false, false, true, true]);
+    assert_eq!(running(&world), [false, false, true, true, false]);
     run_until(&mut world, Done);
     world.advance(Millis::from_secs(30));
-    assert_eq!(running(&world), [true; 4]);
+    assert_eq!(running(&world), [true; 5]);
 }
 
 #[test]
