@@ -21,14 +21,13 @@ const WORDS: [(DatabaseKind, &[&str]); 4] = [
 ];
 
 impl DatabaseKind {
-    /// That of the database which keeps its data in `mount`.
+    /// Those that the database which keeps its data in `mount` may be. An image's name can have
+    /// another's word, as `postgres-mysql-fdw` has.
     #[must_use]
-    pub fn of(container: &ContainerSpec, mount: &Mount) -> Option<DatabaseKind> {
+    pub fn candidates(container: &ContainerSpec, mount: &Mount) -> Vec<DatabaseKind> {
         let command = container.command.iter().chain(&container.args).map(String::as_str);
-        let mut texts = [image_name(container), mount.target.as_str()].into_iter().chain(command);
-        texts.find_map(|text| {
-            let found = WORDS.iter().find(|(_, words)| words.iter().any(|it| text.contains(it)));
-            found.map(|(kind, _)| *kind)
-        })
+        let texts = [image_name(container), mount.target.as_str()].into_iter().chain(command);
+        let is_named = |word: &&str| texts.clone().any(|it| it.contains(word));
+        WORDS.iter().filter(|(_, words)| words.iter().any(is_named)).map(|it| it.0).collect()
     }
 }

@@ -54,7 +54,7 @@ pub struct WriteClaim {
     pub exclusivity: Exclusivity,
     /// The image's name, if nothing but the path suggests a database: it may be a backup tool.
     unknown_image: Option<String>,
-    kind: Option<DatabaseKind>,
+    kinds: Vec<DatabaseKind>,
 }
 
 impl WriteClaim {
@@ -66,7 +66,9 @@ impl WriteClaim {
             (Declared, _) | (_, Declared) => true,
             (Database, Database) => {
                 self.unknown_image == other.unknown_image
-                    && self.kind.zip(other.kind).is_none_or(|(own, other)| own == other)
+                    && (self.kinds.is_empty()
+                        || other.kinds.is_empty()
+                        || self.kinds.iter().any(|it| other.kinds.contains(it)))
             }
             _ => false,
         };
@@ -256,6 +258,6 @@ fn claim(container: &ContainerSpec, mount: &Mount) -> Option<WriteClaim> {
     };
     let unknown_image = databases::unknown_image(container).map(str::to_owned);
     let (path, device) = (root.join(&part), device.map(|it| it.join(&part)));
-    let kind = (exclusivity == Exclusivity::Database).then(|| DatabaseKind::of(container, mount));
-    Some(WriteClaim { volume, path, device, exclusivity, unknown_image, kind: kind.flatten() })
+    let kinds = DatabaseKind::candidates(container, mount);
+    Some(WriteClaim { volume, path, device, exclusivity, unknown_image, kinds })
 }

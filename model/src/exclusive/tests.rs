@@ -106,6 +106,8 @@ fn databases_share_a_directory_only_if_their_kinds_are_known_to_differ() {
         assert_eq!(redis.conflicts_with(&other), conflicts, "{other:?}");
         assert_eq!(other.conflicts_with(&redis), conflicts, "{other:?}");
     }
+    let with_other_word = |image| claim(image, "/srv/data", "/var/lib/mysql");
+    assert!(with_other_word("redis").conflicts_with(&with_other_word("mariadb")));
 }
 
 #[test]

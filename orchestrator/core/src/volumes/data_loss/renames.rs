@@ -88,7 +88,7 @@ pub(crate) fn is_same_program(one: &TaskSpec, other: &TaskSpec) -> bool {
     };
     image(one) == image(other)
         || is_built(one) && is_built(other) && one.mounts().any(is_shared)
-        || database_kind(one).is_some_and(|it| Some(it) == database_kind(other))
+        || database_kinds(one).iter().any(|it| database_kinds(other).contains(it))
 }
 
 fn is_tool(spec: &ServiceSpec) -> bool {
@@ -97,6 +97,7 @@ fn is_tool(spec: &ServiceSpec) -> bool {
         || runs_only_tools(task, "") && !model::exclusive::is_declared(task)
 }
 
-fn database_kind(task: &TaskSpec) -> Option<DatabaseKind> {
-    DatabaseKind::of(task.container_spec.as_ref()?, exclusive_mounts(task).next()?)
+fn database_kinds(task: &TaskSpec) -> Vec<DatabaseKind> {
+    let data = task.container_spec.as_ref().zip(exclusive_mounts(task).next());
+    data.map(|(container, mount)| DatabaseKind::candidates(container, mount)).unwrap_or_default()
 }
