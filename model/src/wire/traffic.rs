@@ -64,6 +64,8 @@ pub struct ServiceTraffic {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EndpointTraffic {
+    /// That of its route, because two sites of a service may have the same path.
+    pub rule: String,
     /// Such as `POST /orders/*/pay`.
     pub name: String,
     /// The time since it was last served.

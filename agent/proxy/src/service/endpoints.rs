@@ -1,4 +1,4 @@
-//! Remembers the last answers for each method and path, so that busy ones hide no broken one.
+//! Remembers the last answers for each route, method and path, so that busy ones hide no broken one.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
@@ -31,6 +31,7 @@ struct Endpoint {
 }
 
 struct Streak {
+    rule: String,
     name: String,
     began: Instant,
     failures: u64,
@@ -41,15 +42,14 @@ struct Streak {
 }
 
 impl Endpoints {
-    pub(super) fn note_served(&mut self, request: &Parts) {
-        let (key, now) = (key(request), Instant::now());
+    pub(super) fn note_served(&mut self, rule: Option<&str>, request: &Parts) {
+        let (key, served_target, now) = (key(rule, request), target(request), Instant::now());
         if let Some(known) = self.0.iter_mut().find(|it| it.key == key) {
             (known.is_repeated, known.served_at, known.last_at) = (true, now, now);
-            known.served_target = target(request);
+            known.served_target = served_target;
             known.streak.iter_mut().for_each(|it| it.failures = 0);
             return;
         }
-        let served_target = target(request);
         let new = Endpoint {
             key,
             served_target,
@@ -66,8 +66,8 @@ impl Endpoints {
         }
     }
 
-    pub(super) fn note_failed(&mut self, request: &Parts) {
-        let (key, now) = (key(request), Instant::now());
+    pub(super) fn note_failed(&mut self, rule: Option<&str>, request: &Parts) {
+        let (key, now) = (key(rule, request), Instant::now());
         let Some(known) = self.0.iter_mut().find(|it| it.key == key) else { return };
         let target = target(request);
         // Scanners send queries that no version can answer.
@@ -82,8 +82,9 @@ impl Endpoints {
             None => {
                 let is_relapse =
                     known.streak.as_ref().is_some_and(|it| it.began.elapsed() < MEMORY);
-                let name = name(request);
-                known.streak = Some(Streak { name, began: now, failures: 1, target, is_relapse });
+                let (rule, name) = (rule.unwrap_or_default().to_owned(), name(request));
+                known.streak =
+                    Some(Streak { rule, name, began: now, failures: 1, target, is_relapse });
             }
         }
     }
@@ -93,6 +94,7 @@ impl Endpoints {
         let read = |endpoint: &Endpoint| {
             let streak = endpoint.streak.as_ref().filter(|it| it.began.elapsed() < MEMORY)?;
             Some(EndpointTraffic {
+                rule: streak.rule.clone(),
                 name: streak.name.clone(),
                 unserved_for: endpoint.served_at.elapsed().into(),
                 failures: streak.failures,
@@ -115,9 +117,9 @@ fn segments(request: &Parts) -> impl Iterator<Item = &str> {
     })
 }
 
-fn key(request: &Parts) -> u64 {
+fn key(rule: Option<&str>, request: &Parts) -> u64 {
     let mut hasher = DefaultHasher::new();
-    request.method.hash(&mut hasher);
+    (rule, &request.method).hash(&mut hasher);
     segments(request).for_each(|it| it.hash(&mut hasher));
     hasher.finish()
 }
@@ -146,17 +148,17 @@ mod tests {
     #[test]
     fn failures_count_for_the_method_and_path_that_were_served_until_a_success() {
         let mut endpoints = Endpoints::default();
-        endpoints.note_served(&request("POST", "/v1/orders/17/pay"));
-        endpoints.note_failed(&request("POST", "/v1/orders/18/pay"));
-        endpoints.note_served(&request("GET", "/v1/orders/18/pay"));
-        endpoints.note_failed(&request("POST", "/v1/orders/abcdefghijklmnopqrstuvwxyz/pay"));
-        endpoints.note_failed(&request("GET", "/never-served"));
-        endpoints.note_failed(&request("POST", "/v1/orders/19/pay?card=%27"));
+        endpoints.note_served(None, &request("POST", "/v1/orders/17/pay"));
+        endpoints.note_failed(None, &request("POST", "/v1/orders/18/pay"));
+        endpoints.note_served(None, &request("GET", "/v1/orders/18/pay"));
+        endpoints.note_failed(None, &request("POST", "/v1/orders/abcdefghijklmnopqrstuvwxyz/pay"));
+        endpoints.note_failed(None, &request("GET", "/never-served"));
+        endpoints.note_failed(None, &request("POST", "/v1/orders/19/pay?card=%27"));
         assert_eq!(failures(&mut endpoints), [("POST /v1/orders/*/pay".to_owned(), 2)]);
         assert!(!endpoints.read()[0].is_flaky);
-        endpoints.note_served(&request("POST", "/v1/orders/19/pay"));
+        endpoints.note_served(None, &request("POST", "/v1/orders/19/pay"));
         assert_eq!(failures(&mut endpoints), [("POST /v1/orders/*/pay".to_owned(), 0)]);
-        endpoints.note_failed(&request("POST", "/v1/orders/20/pay"));
+        endpoints.note_failed(None, &request("POST", "/v1/orders/20/pay"));
         assert!(endpoints.read()[0].is_flaky);
     }
 
@@ -164,21 +166,31 @@ mod tests {
     fn retries_count_only_for_the_very_address_that_was_served() {
         for (path, expected) in [("/items/7?sort=name", 3), ("/items/13", 1)] {
             let mut endpoints = Endpoints::default();
-            endpoints.note_served(&request("GET", "/items/7?sort=name"));
-            (0..3).for_each(|_| endpoints.note_failed(&request("GET", path)));
+            endpoints.note_served(None, &request("GET", "/items/7?sort=name"));
+            (0..3).for_each(|_| endpoints.note_failed(None, &request("GET", path)));
             assert_eq!(failures(&mut endpoints), [("GET /items/*".to_owned(), expected)]);
         }
     }
 
     #[test]
+    fn success_of_one_route_ends_no_failures_of_another() {
+        let (mut endpoints, page) = (Endpoints::default(), request("GET", "/"));
+        endpoints.note_served(Some("admin.test"), &page);
+        endpoints.note_failed(Some("admin.test"), &page);
+        endpoints.note_served(Some("shop.test"), &page);
+        assert_eq!(failures(&mut endpoints), [("GET /".to_owned(), 1)]);
+        assert_eq!(endpoints.read()[0].rule, "admin.test");
+    }
+
+    #[test]
     fn crawler_displaces_no_endpoint_that_visitors_return_to() {
         let (mut endpoints, login) = (Endpoints::default(), request("POST", "/login"));
-        endpoints.note_served(&login);
-        endpoints.note_served(&login);
+        endpoints.note_served(None, &login);
+        endpoints.note_served(None, &login);
         for (first, second) in ('a'..='z').flat_map(|it| ('a'..='z').map(move |next| (it, next))) {
-            endpoints.note_served(&request("GET", &format!("/wiki/{first}{second}")));
+            endpoints.note_served(None, &request("GET", &format!("/wiki/{first}{second}")));
         }
-        endpoints.note_failed(&login);
+        endpoints.note_failed(None, &login);
         assert_eq!(endpoints.0.len(), MAX_ENDPOINTS);
         assert_eq!(failures(&mut endpoints), [("POST /login".to_owned(), 1)]);
     }

@@ -194,7 +194,7 @@ impl PendingRequest<'_> {
                     let is_dead_end = state.routes.count_answer(self.rule, answer);
                     state.dead_ends += u64::from(is_dead_end);
                     if !matches!(answer, pages::Answer::Refusal(_)) {
-                        state.endpoints.note_served(head);
+                        state.endpoints.note_served(self.rule, head);
                     }
                     state.long_polls.learn(head, began.elapsed(), self.service.shared.now());
                 }
@@ -207,7 +207,7 @@ impl PendingRequest<'_> {
         let lacks_task =
             matches!(result, Err(own) if own.status() == StatusCode::SERVICE_UNAVAILABLE);
         if let Some(wait) = wait.filter(|_| ended.failed() > 0 && !lacks_task) {
-            state.endpoints.note_failed(wait.head);
+            state.endpoints.note_failed(self.rule, wait.head);
         }
     }
 }
@@ -226,7 +226,7 @@ impl Drop for PendingRequest<'_> {
         {
             state.count(self.rule, RequestOutcomes { timeouts: 1, ..RequestOutcomes::default() });
             if !self.was_held.load(Relaxed) {
-                state.endpoints.note_failed(wait.head);
+                state.endpoints.note_failed(self.rule, wait.head);
             }
         }
     }

@@ -3,20 +3,21 @@
 //! The old tasks may be gone before the first round, so the nodes' history stands in for them.
 //! This decides which update is to blame. Whether a deploy has done harm is decided in `routes`.
 
+mod changes;
 mod endpoints;
+mod history;
 mod losses;
 pub(super) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::{
-    AnswerBaseline, AnswerVerdict, Answers, IncidentKind, RolloutState, Service, Task,
-};
-use model::reason::Reason;
+use model::object::{AnswerBaseline, AnswerVerdict, Answers, RolloutState, Service, Task};
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats, ServiceTraffic, TrafficSteps};
 use model::{Millis, NodeId, ServiceId, TaskState, Timestamp};
 
+use self::changes::{fix_time, is_retried, other_changes, partner_start, starts};
 use self::endpoints::{Change, Endpoints};
+use self::history::{LARGE_SAMPLE, is_better, last_requests, requests_before, strictly};
 use self::losses::DependencyLoss;
 use super::analysis::error_rate;
 use super::evidence::{Evidence, Round, SLOW_START, WARM_UP, allowed, figures, grade};
@@ -24,14 +25,10 @@ use crate::State;
 use crate::automation::traffic::Traffic;
 use crate::command::{Batch, Command};
 
-/// So many requests describe a version. Rare errors need the larger sample.
+/// So many requests describe a version.
 const SAMPLE: u64 = 20;
-const LARGE_SAMPLE: u64 = 100;
 /// This close to the start of a version, requests may have been held or lost for lack of a task.
 const GAP: Millis = Millis::from_secs(90);
-/// Errors that began so shortly before a change, and that `status` does not report, may be over.
-/// The history is too coarse to tell, so they excuse nothing.
-const BLIP: Millis = Millis::from_secs(60);
 /// After so long without a request, no answer is expected.
 const QUIET: Millis = Millis::from_secs(10);
 /// A route with a request this shortly before a change has visitors.
@@ -156,151 +153,6 @@ impl Updates {
     }
 }
 
-/// When each version of the service, or of another in its stack, began to run before `until`.
-fn version_starts(
-    state: &State,
-    service: &Service,
-    until: Timestamp,
-) -> Vec<(ServiceId, Timestamp)> {
-    let mut firsts = BTreeMap::<_, Timestamp>::new();
-    let related = state
-        .siblings(service)
-        .chain([service])
-        .filter(|it| it.job.is_none() && !it.settings.is_scheduled);
-    for task in related.flat_map(|it| state.tasks_of(it.id)).filter(|it| it.restarts.in_window == 0)
-    {
-        if let Some(start) = task.status.running_since.filter(|it| *it < until) {
-            let first = firsts.entry((task.service, task.template)).or_insert(start);
-            *first = start.min(*first);
-        }
-    }
-    firsts.into_iter().map(|((id, _), start)| (id, start)).collect()
-}
-
-/// The old version's last requests outside any gap, and how many were served at other times.
-/// No more steps than make a sample: a good hour must not hide the outage that the update is to end.
-fn last_requests(
-    state: &State,
-    service: &Service,
-    nodes: &[&TrafficSteps],
-    baseline: AnswerBaseline,
-    until: Timestamp,
-) -> (RequestStats, u64) {
-    let (mut steps, mut sum, mut served) = (TrafficSteps::new(), RequestStats::default(), 0);
-    for (start, stats) in nodes.iter().flat_map(|it| it.range(..=until.0 / 1_000)) {
-        steps.entry(*start).or_default().add(&strictly(stats), None);
-    }
-    let since = match baseline {
-        AnswerBaseline::Since(end) => end + WARM_UP,
-        AnswerBaseline::Recent | AnswerBaseline::Inherited => Timestamp::default(),
-    };
-    let is_clean = |it: &RequestStats| it.errors + it.overdue == 0 && it.exceeded_by(0) < LONG_POLL;
-    let incident = state.incident((service.id.0, IncidentKind::Errors));
-    let is_brief = incident.is_none_or(|it| it.since >= until);
-    let gaps =
-        Vec::from_iter(version_starts(state, service, until).into_iter().map(|(id, start)| {
-            let clean = steps
-                .range(start.0 / 1_000 + 1..)
-                .find(|(_, it)| is_clean(it) && !it.latency.is_empty());
-            let end = clean.map_or(start + GAP, |(seconds, _)| Timestamp(seconds * 1_000));
-            // Errors that `status` reports have outlasted the gap.
-            let lasting = incident.map(|it| it.since.max(start) + WARM_UP).filter(|it| *it < until);
-            (id, start, end.min(start + GAP).min(lasting.unwrap_or(end)))
-        }));
-    for (seconds, stats) in steps.iter().rev() {
-        let at = Timestamp(seconds * 1_000);
-        let is_steady = gaps
-            .iter()
-            .all(|&(id, start, end)| end <= at || (id != service.id && at + GAP < start));
-        let are_rare = sum.errors.max(stats.errors) < OUTAGE_ERRORS;
-        if at < since || !is_steady {
-            // A version that has mostly failed must not look better than its hotfix.
-            served += if error_rate(stats) < 0.5 { stats.requests - stats.errors } else { 0 };
-        } else if is_better(&sum, stats) && is_brief && until.since(at) <= BLIP {
-            sum = stats.clone();
-        } else if is_better(stats, &sum) || is_better(&sum, stats) {
-            break;
-        } else if sum.requests < if are_rare { LARGE_SAMPLE } else { SAMPLE } {
-            sum.add(stats, None);
-        }
-    }
-    // Retries count as errors, but not as requests.
-    sum.errors = sum.errors.min(sum.requests);
-    (sum, served)
-}
-
-fn requests_before(nodes: &[&TrafficSteps], until: Timestamp, span: Millis) -> RequestStats {
-    let (from, mut sum) = (until.0.saturating_sub(span.0), RequestStats::default());
-    for (_, stats) in nodes.iter().flat_map(|it| it.range(from / 1_000..=until.0 / 1_000)) {
-        sum.add(stats, None);
-    }
-    sum
-}
-
-/// Whether `stats` lacks most of the errors that the rate of `than` would predict. Single errors
-/// predict nothing.
-fn is_better(than: &RequestStats, stats: &RequestStats) -> bool {
-    than.errors >= OUTAGE_ERRORS
-        && error_rate(than) * stats.requests as f64 >= (2 * stats.errors + OUTAGE_ERRORS) as f64
-}
-
-/// The last start of a rollout or a version among the partners that change together with the service.
-fn partner_start(state: &State, service: &Service) -> Option<Timestamp> {
-    let began = service.rollout.as_ref()?.started_at;
-    let changes = state.partners(service).into_iter().filter_map(|it| {
-        let rollout = it.rollout.as_ref().filter(|_| state.measures_answers(it))?;
-        let first = starts(state, it).flatten().min().unwrap_or_default();
-        (rollout.state == RolloutState::Running || rollout.started_at >= began)
-            .then_some(first.max(rollout.started_at))
-    });
-    changes.max()
-}
-
-/// The other services of the stack that have changed with the update, or since.
-fn other_changes<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Service> {
-    let began = service.rollout.as_ref().map(|it| it.started_at);
-    state
-        .siblings(service)
-        .filter(move |it| !it.settings.is_scheduled && Some(it.meta.updated_at) >= began)
-}
-
-fn runs_once(state: &State, service: &Service) -> bool {
-    service.job.is_some() || state.is_awaited(service)
-}
-
-/// Whether the update has failed by its answers before, and those errors stand.
-fn is_retried(service: &Service) -> bool {
-    service.outcomes.rejected.as_ref().map(|it| it.0)
-        == service.rollout.as_ref().map(|it| it.started_at)
-        && recorded(service)
-            .is_some_and(|it| it.baseline == AnswerBaseline::Inherited && it.requests > 0)
-}
-
-/// When a possible fix of a failed update was made, or `now` while it has yet to run.
-fn fix_time(state: &State, service: &Service, now: Timestamp) -> Option<Timestamp> {
-    let times = other_changes(state, service).map(|other| {
-        let is_due = state.wanted_tasks(other.id).any(|it| {
-            // One that lacks a node or waits for another service may never run.
-            it.restarts.in_a_row == 0
-                && it.node.is_some()
-                && !state.is_out_of_reach(it)
-                && !matches!(it.waiting, Some(Reason::Dependency { .. }))
-                && !it.status.state.is_terminal()
-                && (it.status.state != TaskState::Running || runs_once(state, other))
-        });
-        if is_due { now } else { other.meta.updated_at }
-    });
-    if is_retried(service) { times.max() } else { None }
-}
-
-/// Since when each new task runs.
-fn starts(state: &State, service: &Service) -> impl Iterator<Item = Option<Timestamp>> {
-    let tasks = state
-        .wanted_tasks(service.id)
-        .filter(move |it| service.is_current(it.template) && !state.is_out_of_reach(it));
-    tasks.map(|it| it.status.running_since)
-}
-
 /// The requests that the new version keeps waiting now.
 fn overdue(state: &State, service: &Service, counted: &[&ServiceTraffic]) -> u64 {
     let is_new = |task: &Task| task.service != service.id || service.is_current(task.template);
@@ -323,11 +175,6 @@ fn has_found_outage(
             AnswerBaseline::Since(end) => counted.failing_for < Some(now.since(end)),
             AnswerBaseline::Inherited => false,
         }
-}
-
-/// Between two versions, an unfinished response counts as an error: pauses that are meant cancel out.
-fn strictly(stats: &RequestStats) -> RequestStats {
-    RequestStats { errors: stats.errors + stats.unfinished, ..stats.clone() }
 }
 
 /// The errors of a failed attempt stand until better answers are seen.

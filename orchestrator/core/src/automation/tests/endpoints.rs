@@ -12,12 +12,13 @@ use crate::diagnosis::progress::report;
 /// The seconds at which `POST /pay` is served and fails, counted from the change.
 #[derive(Clone, Debug)]
 struct Requests {
+    rule: &'static str,
     served: Vec<i64>,
     failed: Vec<i64>,
 }
 
 fn requests(served: &[i64], failed: impl IntoIterator<Item = i64>) -> Requests {
-    Requests { served: served.to_vec(), failed: failed.into_iter().collect() }
+    Requests { rule: "shop.test", served: served.to_vec(), failed: failed.into_iter().collect() }
 }
 
 fn every_four_seconds(from: i64) -> impl Iterator<Item = i64> {
@@ -31,6 +32,7 @@ impl Requests {
         let streak = Vec::from_iter(self.failed.iter().filter(|it| (served..=second).contains(it)));
         let age = |at: i64| Millis::from_secs((second - at).unsigned_abs());
         self.failed.first().filter(|it| **it <= second).map(|first| EndpointTraffic {
+            rule: self.rule.to_owned(),
             name: "POST /pay".to_owned(),
             unserved_for: age(served),
             failures: streak.len() as u64,
@@ -86,6 +88,7 @@ fn state(world: &TestCluster) -> (String, String) {
 #[test]
 fn update_fails_exactly_if_an_endpoint_was_served_and_keeps_failing() {
     let broken = requests(&[-10], every_four_seconds(1));
+    let mended = requests(&[-10, 2, 9, 19, 29], [1]);
     for (errors, nodes, has_failed) in [
         (0, vec![broken.clone()], true),
         // Another endpoint has failed before, or all have for a moment.
@@ -98,8 +101,9 @@ fn update_fails_exactly_if_an_endpoint_was_served_and_keeps_failing() {
         (0, vec![requests(&[-10], [1, 15, 30])], false),
         (1, vec![requests(&[-10, 45], [-20, 1, 10, 20, 30, 35, 40])], false),
         (1, vec![requests(&[-10, 45], [1, 10, 20, 30, 35, 40])], true),
-        // One node's success ends the failures of another.
-        (0, vec![broken, requests(&[-10, 2, 9, 19, 29], [1])], false),
+        // One node's success ends the failures of another, but not those of another site.
+        (0, vec![broken.clone(), mended.clone()], false),
+        (0, vec![broken, Requests { rule: "blog.test", ..mended }], true),
         (0, vec![requests(&[-10], [1, 20, 30]), requests(&[-20], [5, 15])], true),
     ] {
         let mut world = serving();

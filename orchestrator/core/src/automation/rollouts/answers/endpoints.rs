@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{AnswerVerdict, Answers};
-use model::wire::traffic::{OUTAGE_ERRORS, ServiceTraffic};
+use model::wire::traffic::{EndpointTraffic, OUTAGE_ERRORS, ServiceTraffic};
 use model::{Millis, Timestamp};
 
 use super::{RECENT, SLOW_START};
@@ -19,9 +19,9 @@ const SPREAD: Millis = Millis::from_secs(5);
 /// The longest wait for a further request to a failing endpoint, from the start of the newest task.
 const MAX_DOUBT: Millis = Millis::from_secs(150);
 
-/// The endpoints whose last requests have failed, by their names.
+/// The endpoints whose last requests have failed, by their routes and names.
 #[derive(Debug, Default)]
-pub(super) struct Endpoints(BTreeMap<String, Streak>);
+pub(super) struct Endpoints(BTreeMap<(String, String), Streak>);
 
 /// The failures of an endpoint on all nodes, since any of them last served it.
 #[derive(Debug)]
@@ -50,14 +50,15 @@ impl Endpoints {
         let mut reports = Vec::from_iter(counted.iter().flat_map(|it| &it.endpoints));
         reports.sort_by_key(|it| it.unserved_for);
         let (mut served, mut streaks) = (BTreeMap::new(), BTreeMap::<_, Streak>::new());
-        let flaky = BTreeSet::from_iter(reports.iter().filter(|it| it.is_flaky).map(|it| &it.name));
+        let key = |it: &EndpointTraffic| (it.rule.clone(), it.name.clone());
+        let flaky = BTreeSet::from_iter(reports.iter().filter(|it| it.is_flaky).map(|it| key(it)));
         for report in &reports {
-            let served_at = *served.entry(&report.name).or_insert(now - report.unserved_for);
+            let served_at = *served.entry(key(report)).or_insert(now - report.unserved_for);
             let (first, last) = (now - report.failing_for, now - report.idle_for);
             if report.failures > 0 && first >= served_at {
-                let is_flaky = flaky.contains(&report.name);
+                let is_flaky = flaky.contains(&key(report));
                 let new = Streak { served_at, first, last, failures: 0, found_with: 0, is_flaky };
-                let sum = streaks.entry(report.name.clone()).or_insert(new);
+                let sum = streaks.entry(key(report)).or_insert(new);
                 (sum.first, sum.last) = (sum.first.min(first), sum.last.max(last));
                 sum.failures = report.failures.saturating_add(sum.failures);
             }
@@ -76,7 +77,7 @@ impl Endpoints {
         change: &Change,
         now: Timestamp,
     ) -> Answers {
-        let judged = self.0.iter().filter_map(|(name, it)| {
+        let judged = self.0.iter().filter_map(|((_, name), it)| {
             // One failure before the change says nothing, unless most requests failed then.
             let is_stray = it.first < change.began
                 && it.found_with == 1
