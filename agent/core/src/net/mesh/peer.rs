@@ -24,6 +24,9 @@ pub(super) struct Peer {
     pub is_silent: bool,
     /// It says the same of this node.
     pub finds_us_silent: bool,
+    has_worked: bool,
+    /// When all paths were last down, for as long as its silence may stem from that.
+    cut_at: Option<Duration>,
 }
 
 /// The two paths to one key of a node.
@@ -89,6 +92,8 @@ impl Peer {
             selected: None,
             is_silent: false,
             finds_us_silent: false,
+            has_worked: false,
+            cut_at: None,
         }
     }
 
@@ -125,6 +130,11 @@ impl Peer {
         }
         let best = self.working().max_by_key(|device| (self.quality(device.generation), *device));
         self.selected = best.or(self.selected).or(self.direct_device());
+        self.has_worked |= best.is_some();
+        self.cut_at = match best {
+            None => self.has_worked.then_some(now),
+            Some(_) => self.cut_at.filter(|it| now < *it + GRACE),
+        };
     }
 
     /// The newest direct device that works, or else the oldest.
@@ -156,7 +166,7 @@ impl Peer {
 
     /// Whether WireGuard reaches it, and traffic does not.
     pub fn is_filtered(&self) -> bool {
-        self.is_silent && self.working().next().is_some()
+        self.is_silent && self.cut_at.is_none() && self.working().next().is_some()
     }
 
     pub fn fault(&self, now: Duration) -> Option<Fault> {

@@ -226,4 +226,9 @@ fn silent_data_port_is_blamed_on_a_filter_only_while_wireguard_works() {
         assert_eq!(report.filtered.contains(&THERE), works);
         assert_eq!(node.paths.describe()[0].filtered, works);
     }
+    // After a cut, the port has yet to be tried again.
+    for is_filtered in [false, true] {
+        node.run(10, |_, _| true);
+        assert_eq!(node.paths.report(node.now).filtered.contains(&THERE), is_filtered);
+    }
 }

@@ -18,6 +18,8 @@ const FLAP_WINDOW: Millis = Millis::from_secs(600);
 const FLAPS: usize = 3;
 /// An incident ends after this many times its longest recent pause, or after half its window.
 const QUIET_PAUSES: u64 = 3;
+/// A burst of crashes says little about the next pause, because restarts are delayed ever longer.
+const MIN_CRASH_QUIET: Millis = Millis::from_secs(600);
 /// For so long after a node's return, its peers may still report that they do not reach it.
 const STALE_REPORTS: Millis = Millis::from_secs(60);
 
@@ -134,6 +136,7 @@ fn crashes(state: &State, service: &Service) -> BTreeSet<Timestamp> {
 struct Rule {
     limit: usize,
     window: Millis,
+    min_quiet: Millis,
     /// Earlier failures were those of another version.
     not_before: Timestamp,
 }
@@ -143,14 +146,24 @@ impl Rule {
     fn of(state: &State, (id, kind): IncidentKey) -> Option<Rule> {
         let is_used =
             |id| state.node(id).is_some_and(|it| it.spec.availability != Availability::Drain);
-        let flaps = Rule { limit: FLAPS, window: FLAP_WINDOW, not_before: Timestamp(0) };
+        let flaps = Rule {
+            limit: FLAPS,
+            window: FLAP_WINDOW,
+            min_quiet: Millis(0),
+            not_before: Timestamp(0),
+        };
         match kind {
             IncidentKind::Errors => None,
             IncidentKind::Crashes => {
                 let service = state.live_service(ServiceId(id))?;
                 state.wanted_tasks(service.id).find(|it| it.status.state != TaskState::Complete)?;
                 let limit = AlertLimits::of(&service.spec).crashes?;
-                Some(Rule { limit, window: CRASH_WINDOW, not_before: changed_at(service) })
+                Some(Rule {
+                    limit,
+                    window: CRASH_WINDOW,
+                    min_quiet: MIN_CRASH_QUIET,
+                    not_before: changed_at(service),
+                })
             }
             IncidentKind::Flapping => is_used(NodeId(id)).then_some(flaps),
             IncidentKind::Link(peer) => (is_used(NodeId(id)) && is_used(peer)).then_some(flaps),
@@ -160,6 +173,7 @@ impl Rule {
     /// How long nothing must fail for the incident to end.
     fn quiet_time(&self, times: &[Timestamp]) -> Millis {
         let pauses = times.windows(2).rev().take(self.limit).map(|it| it[1].since(it[0]).0);
-        Millis(pauses.max().map_or(u64::MAX, |it| it * QUIET_PAUSES).min(self.window.0 / 2))
+        let usual = pauses.max().map_or(u64::MAX, |it| it * QUIET_PAUSES);
+        Millis(usual.clamp(self.min_quiet.0, self.window.0 / 2))
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
-use model::object::{Notice, NoticeCause};
+use model::object::{IncidentKind, Notice, NoticeCause};
 use model::{Millis, ServiceId, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -130,6 +130,10 @@ pub(super) fn current(
                 current.incidents.insert(problem.key.clone(), Told { key: key.clone(), seen_at });
             }
             current.ongoing.extend([key, key_of(problem)]);
+            // A service that was down with a crash has not recovered while it keeps crashing.
+            if problem.since.is_some() && problem.key.ends_with(IncidentKind::Crashes.name()) {
+                current.ongoing.insert(hashed_key(problem, "", true));
+            }
         }
     }
     if has_record {
@@ -229,6 +233,10 @@ fn key_at(problem: &ClusterProblem, critical: bool) -> String {
         }
         None => problem.remedy.as_str(),
     };
+    hashed_key(problem, cause, critical)
+}
+
+fn hashed_key(problem: &ClusterProblem, cause: &str, critical: bool) -> String {
     let cause = xxh3_64_with_seed(cause.as_bytes(), critical.into()) as u32;
     format!("{}/{}/{cause:08x}", problem.kind, problem.id)
 }

@@ -224,6 +224,22 @@ fn third_crash_is_announced_and_a_new_version_ends_it() {
 }
 
 #[test]
+fn crashes_are_not_called_resolved_after_a_short_pause_or_by_a_new_leader() {
+    let mut site = Site::new("");
+    for _ in 0..4 {
+        site.world.kill("web", 1, 1);
+        site.run(25, IDLE);
+    }
+    assert!(site.messages.concat().contains("CRITICAL: web"), "{:?}", site.messages);
+    site.run(180, IDLE);
+    site.controllers = Controllers::default();
+    site.run(240, IDLE);
+    assert!(!site.messages.concat().contains("RESOLVED"), "{:?}", site.messages);
+    site.run(600, IDLE);
+    assert!(site.messages.concat().contains("RESOLVED"), "{:?}", site.messages);
+}
+
+#[test]
 fn outages_that_are_short_but_return_are_one_problem() {
     let mut site = Site::new("");
     let each_minute: Load = |round| if round <= 5 { (0, 50) } else { (50, 0) };
@@ -264,7 +280,7 @@ fn third_oom_kill_of_a_worker_process_is_announced() {
         assert_eq!(site.status().health == ClusterHealth::Warning, kills >= 3);
     }
     site.expect_notice("for lack of memory 3 times");
-    site.run(300, IDLE);
+    site.run(600, IDLE);
     site.expect_notice("RESOLVED");
 }
 
