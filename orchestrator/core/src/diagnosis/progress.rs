@@ -3,8 +3,8 @@
 
 use model::api::{CanaryProgress, CanaryState, FailedTask, Progress, Verdict, WaitingTask};
 use model::object::{
-    AnswerBaseline, AnswerVerdict, AutomationStatus, OperationPhase, RollbackCause, Rollout,
-    RolloutKind, RolloutState, Service, Task, Trial,
+    AnswerBaseline, AnswerVerdict, AutomationStatus, OperationKind, OperationPhase, RollbackCause,
+    Rollout, RolloutKind, RolloutState, Service, Task, Trial,
 };
 use model::{Millis, NodeId, Timestamp};
 
@@ -56,8 +56,6 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
     }
     let routed = check.iter().filter(|check| !check.is_passive);
     let failed = judged.failed.iter().take(MAX_FAILURES);
-    let newest = service.spec.stack().and_then(|it| state.stack(it)?.newest());
-    let is_of_last_deploy = newest.is_none_or(|it| it.at <= service.meta.updated_at);
     let has_timed_out = service.has_timed_out(service.iteration());
     Progress {
         id: service.id.to_string(),
@@ -104,7 +102,11 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
             .any(|task| task.status.container.as_ref().is_some_and(|it| it.lacks_changes)),
         warnings: [
             warnings(state, service),
-            if is_of_last_deploy { created_directories(state, service) } else { Vec::new() },
+            if is_of_last_deploy(state, service) {
+                created_directories(state, service)
+            } else {
+                Vec::new()
+            },
             unclean_stops::warnings(state, service, now),
             tunnels::between_tasks(state, service),
             ports::unchecked(state, service),
@@ -118,6 +120,16 @@ pub fn report(state: &State, service: &Service, notes: Vec<String>, now: Timesta
         ]
         .concat(),
     }
+}
+
+/// Whether the last deploy of its stack has changed it, and was no mere repetition.
+fn is_of_last_deploy(state: &State, service: &Service) -> bool {
+    let Some(stack) = service.spec.stack() else { return true };
+    state.stack(stack).and_then(|it| it.newest()).is_none_or(|revision| {
+        let kind = state.last_deploy(stack, revision.number).map(|it| &it.spec.kind);
+        revision.at <= service.meta.updated_at
+            && !matches!(kind, Some(OperationKind::Deploy(it)) if it.is_repeated)
+    })
 }
 
 /// The replicas that were scaled away and still run. Whoever has stopped them may copy their files next.

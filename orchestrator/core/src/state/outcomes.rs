@@ -172,6 +172,12 @@ impl State {
 
     /// The answers in words. Bad ones name the partners that have changed too.
     pub(crate) fn describe_answers(&self, service: &Service, answers: &Answers) -> String {
+        let is_routed = |it: &Service| self.is_routed(&it.spec);
+        if answers.requests == 0 && !self.siblings(service).chain([service]).any(is_routed) {
+            return "its answers are not judged, now or by `swarmctl status`, because they pass no \
+                    HTTP route; for that, give it a health check or `x-routes`"
+                .to_owned();
+        }
         if answers.are_worse() && answers.predates_loss {
             return format!(
                 "{answers}; the cause may also be a dependency that is down with its node (to \
