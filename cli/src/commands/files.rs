@@ -1,6 +1,6 @@
 //! Loads a stack from Compose files or standard input, printing their problems.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
@@ -246,10 +246,13 @@ fn environment() -> BTreeMap<String, String> {
 }
 
 /// The project of the working directory, or of the nearest one above that has a Compose file.
+#[derive(Default)]
 pub(super) struct Project {
     /// The stack that `deploy` would make of it, unless it is given a name.
-    pub(super) name: String,
+    pub(super) name: Option<String>,
     pub(super) directory: String,
+    /// As its files call them.
+    pub(super) services: BTreeSet<String>,
 }
 
 /// # Errors
@@ -263,7 +266,28 @@ pub(super) fn project_here() -> anyhow::Result<Option<Project>> {
         ComposeFiles { project_directory, ..ComposeFiles::default() }.input_from_disk("")
     };
     let input = here.input_from_disk("").or_else(above).map_or_else(|| here.without_files(), Ok)?;
-    Ok(project_name(&input).map(|name| Project { name, directory: input.project_dir }))
+    let name = project_name(&input);
+    let exists = name.is_some() || !input.files.is_empty();
+    let services = service_names(&input);
+    Ok(exists.then_some(Project { name, directory: input.project_dir, services }))
+}
+
+/// With those of inactive profiles, and also if a fresh clone lacks a variable or a file.
+fn service_names(input: &Input<'_>) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for tree in input.files.iter().filter_map(parsed) {
+        names.extend(tree.entries("services").map(|(name, _)| name.as_str().to_owned()));
+    }
+    if let Some(Ok(read)) = (!input.files.is_empty()).then(|| compose::normalise(input)) {
+        let all = read.document.to_json();
+        names.extend(all["services"].as_object().into_iter().flat_map(|it| it.keys().cloned()));
+    }
+    names
+}
+
+fn parsed(file: &InputFile) -> Option<compose::yaml::Node> {
+    let text = model::encoding::decode_any(&file.bytes).0;
+    compose::yaml::parse::read(&text, compose::source::SourceId(0), &mut Vec::new()).tree
 }
 
 /// The stack's name unless the command gives one.
@@ -273,15 +297,9 @@ pub(super) fn project_name(input: &Input<'_>) -> Option<String> {
         match (!input.files.is_empty()).then(|| compose::normalise(&input))? {
             Ok(read) => read.document.to_json()["name"].as_str().map(str::to_owned),
             // A fresh clone may lack a variable or a file, and is the same project.
-            Err(_) => input.files.iter().rev().find_map(|file| {
-                let text = model::encoding::decode_any(&file.bytes).0;
-                let read = compose::yaml::parse::read(
-                    &text,
-                    compose::source::SourceId(0),
-                    &mut Vec::new(),
-                );
-                read.tree?.str("name").map(str::to_owned)
-            }),
+            Err(_) => {
+                input.files.iter().rev().find_map(|it| parsed(it)?.str("name").map(str::to_owned))
+            }
         }
     });
     name.filter(|it| !it.is_empty())
@@ -295,7 +313,7 @@ pub(super) fn deployed_here(
     stack: &str,
 ) -> Option<Input<'static>> {
     let cwd = std::env::current_dir().ok()?;
-    let named_here = project_here().ok()?.filter(|it| it.name == stack);
+    let named_here = project_here().ok()?.filter(|it| it.name.as_deref() == Some(stack));
     let begins = |input: &Input<'_>| {
         input.files.iter().map(|it| &*it.name).take(named.len()).eq(named.iter().copied())
     };

@@ -4,8 +4,8 @@
 //! remove something take no short names: `service rm web || true` must not find another `web`.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use anyhow::Context as _;
 use compose::spec::service_name;
 use http::StatusCode;
 use model::api::Service;
@@ -58,18 +58,8 @@ pub(crate) async fn resolve_among(
     {
         found = full_names(&services, service).iter().map(|it| format!("{it}.{slot}")).collect();
     }
-    if found.iter().any(|it| it != name)
-        && let Some(project) = meant_stack(client, &services, &found).await?
-    {
-        let own = services.iter().filter(|it| it.spec.stack() == Some(&project));
-        let is_own =
-            |found: &&String| own.clone().any(|it| found.split('.').next() == Some(&it.spec.name));
-        return found.iter().find(is_own).cloned().with_context(|| {
-            format!(
-                "the current project is {project}, which has no service {name}; did you mean {}?",
-                found.join(" or ")
-            )
-        });
+    if found.iter().any(|it| it != name) {
+        found = of_current_project(client, &services, name, found).await?;
     }
     anyhow::ensure!(found.len() < 2, "{name} is ambiguous: use {}", found.join(" or "));
     match (found.pop(), refusal) {
@@ -78,32 +68,82 @@ pub(crate) async fn resolve_among(
     }
 }
 
-/// The only stack whose short names count. Without it, a command in the directory of a staging
-/// stack that is down would reach production.
-async fn meant_stack(
+/// Those of the `found` names that the current project can mean, if there is one. Otherwise a command
+/// in the directory of an app that is down would reach another app's `db`.
+async fn of_current_project(
     client: &Client,
     services: &[Service],
-    found: &[String],
-) -> anyhow::Result<Option<String>> {
+    short: &str,
+    found: Vec<String>,
+) -> anyhow::Result<Vec<String>> {
     let exported = |name| std::env::var(name).ok().filter(|it| !it.is_empty());
-    if let Some(name) = exported("COMPOSE_PROJECT_NAME") {
-        return Ok(Some(name));
+    let project = match exported("COMPOSE_PROJECT_NAME") {
+        Some(name) => Some(Project { name: Some(name), ..Project::default() }),
+        None => project_here()?,
+    };
+    let Some(project) = project else { return Ok(found) };
+    // Its files may have been deployed under another name, unless their own is in use.
+    let only = project.name.as_deref().filter(|name| {
+        project.directory.is_empty()
+            || exported(compose::variables::ENV_FILES).is_some()
+            || services.iter().any(|it| it.spec.stack() == Some(name))
+    });
+    let mut rated = Vec::new();
+    for full in &found {
+        let service = services.iter().find(|it| full.split('.').next() == Some(&it.spec.name));
+        let Some(stack) = service.and_then(|it| it.spec.stack()) else { continue };
+        let fit = match only {
+            Some(name) => (name == stack).then_some(Fit::Certain),
+            None => project.fit(stack, services, last_source(client, stack).await?.as_ref()),
+        };
+        rated.extend(fit.map(|it| (it, full.clone())));
     }
-    let Some(Project { name, directory }) = project_here()? else { return Ok(None) };
-    if exported(compose::variables::ENV_FILES).is_some()
-        || services.iter().any(|it| it.spec.stack() == Some(&name))
+    // A stack of this very directory may only lack the service.
+    if rated.iter().all(|it| it.0 == Fit::Possible)
+        && only.is_none()
+        && !deployed_from(client, services, |it| it.directory == project.directory)
+            .await?
+            .is_empty()
     {
-        return Ok(Some(name));
+        rated.clear();
     }
-    // These files may have been deployed under another name than theirs.
-    let is_found =
-        |it: &&Service| found.iter().any(|full| full.split('.').next() == Some(&it.spec.name));
-    for stack in services.iter().filter(is_found).filter_map(|it| it.spec.stack()) {
-        if last_source(client, stack).await?.is_none_or(|it| it.directory == directory) {
-            return Ok(None);
+    let Some(best) = rated.iter().map(|it| it.0).max() else {
+        let why = match &project.name {
+            Some(name) => format!("the current project is {name}, which has no service {short}"),
+            None => format!("no stack with a service {short} belongs to {}", project.directory),
+        };
+        anyhow::bail!("{why}; did you mean {}?", found.join(" or "));
+    };
+    Ok(rated.into_iter().filter(|it| it.0 == best).map(|it| it.1).collect())
+}
+
+/// How sure it is that a stack was made from the project.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    Possible,
+    Certain,
+}
+
+impl Project {
+    /// `source` is that of the stack's last deploy, if its files are stored.
+    fn fit(&self, stack: &str, services: &[Service], source: Option<&StackSource>) -> Option<Fit> {
+        let Some(source) = source else { return Some(Fit::Possible) };
+        let (own, theirs) = (Path::new(&self.directory), Path::new(&source.directory));
+        // Compose names a project after its directory, so another checkout is the same one.
+        let is_checkout = own.file_name() == theirs.file_name()
+            || own.file_name().is_some_and(|it| it.eq_ignore_ascii_case(stack));
+        // Many apps keep their files in a directory called `docker`.
+        let is_same_app = services
+            .iter()
+            .filter(|it| it.spec.stack() == Some(stack))
+            .all(|it| self.services.iter().any(|own| service_name(stack, own) == it.spec.name));
+        if own == theirs {
+            Some(Fit::Certain)
+        } else {
+            (self.name.is_none() && is_same_app && (is_checkout || theirs.starts_with(own)))
+                .then_some(Fit::Possible)
         }
     }
-    Ok(Some(name))
 }
 
 /// The stacks of these services whose last deploy had such a source.
@@ -128,7 +168,7 @@ pub(super) async fn deployed_from(
 pub(super) async fn current_stack(client: &Client) -> anyhow::Result<String> {
     let services: Vec<Service> = client.get("/services").await?;
     let (name, directory) = match project_here()? {
-        Some(Project { name, directory }) => (Some(name), directory),
+        Some(Project { name, directory, .. }) => (name, directory),
         None => (None, std::env::current_dir()?.display().to_string()),
     };
     if let Some(name) = name.filter(|it| services.iter().any(|own| own.spec.stack() == Some(it))) {

@@ -220,6 +220,33 @@ async fn project_name_is_the_default_stack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn short_name_in_a_project_without_a_name_reaches_no_other_app() {
+    let world = shop().await;
+    let run = async |directory: &str, line: &str| {
+        let service = if directory.starts_with("other") { "queue" } else { "cache" };
+        let directory = world.path(directory);
+        std::fs::create_dir_all(&directory).expect("a directory");
+        let file = format!("services: {{{service}: {{image: 'demo/web:1'}}}}\n");
+        std::fs::write(directory.join("compose.yml"), file).expect("written");
+        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_swarmctl"));
+        command.args(["-H", &world.host()]).args(line.split(' '));
+        crate::world::run(&mut command, &directory, "").await
+    };
+    assert_eq!(run("wiki", "deploy docs -d").await.code, 0);
+    for directory in ["blog", "other/wiki"] {
+        let done = run(directory, "restart cache").await;
+        assert!(done.code == 1 && done.err.contains("did you mean docs_cache"), "{done:?}");
+    }
+    assert_eq!(run("blog", "deploy news -d").await.code, 0);
+    for (directory, stack) in
+        [("blog", "news"), ("wiki", "docs"), ("clone/wiki", "docs"), ("clone/News", "news")]
+    {
+        let done = run(directory, "ps cache").await;
+        assert!(done.out.contains(&format!("{stack}_cache.1")), "{directory}: {done:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn run_refuses_to_ignore_an_edit_of_its_service() {
     let world = shop().await;
     let write = |image: &str, value: &str| {

@@ -76,7 +76,11 @@ pub(crate) fn collect(
                 "it is no part of the project"
             };
             problem.clone_into(&mut source.problem);
-            source.inode = input.reader.inode(path).filter(|_| path == project);
+            let is_mounted_by_compose = is_plain
+                && uses.iter().any(|(bind, _)| is_app_directory(bind, project))
+                && has_files(input, path);
+            source.inode =
+                input.reader.inode(path).filter(|_| path == project || is_mounted_by_compose);
         } else if wants_copy || is_written {
             source.inode = input.reader.inode(path).filter(|_| is_written);
             let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);
@@ -230,6 +234,12 @@ fn is_short(mount: &Node) -> bool {
 /// Whether Compose would mount an empty directory. Only the short syntax makes a missing one.
 fn is_empty(input: &SpecSource<'_>, Bind { mount, source, .. }: &Bind<'_>) -> bool {
     !input.reader.has_content(source) && (is_short(mount) || input.reader.archive(source).is_ok())
+}
+
+/// Whether it has more than empty directories. One that cannot be read as a whole has.
+fn has_files(input: &SpecSource<'_>, path: &str) -> bool {
+    let is_hollow = |all: Archive| all.entries().all(|(_, it)| it.kind == Kind::Directory);
+    input.reader.has_content(path) && !input.reader.archive(path).is_ok_and(is_hollow)
 }
 
 /// The archive and its base64, or why there is none.

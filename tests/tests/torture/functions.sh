@@ -34,6 +34,13 @@ deploy_on_volume() { # stack, service, volume
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
+deploy_with_script() { # stack, the app's version. Nothing awaits the script
+  echo "{volumes: {data: {}}, services: {
+    app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['data:/data'], command: [sleep, '100$2']},
+    script: {image: 'swarm-demo/python:1', volumes: ['data:/data'], command: [sh, -c, 'date >>/data/runs; sleep 35']}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
 deploy_configured_redis() { # stack: it has ../STACK.conf, in a writable mount
   echo "{volumes: {data: {}}, services: {db: {image: 'swarm-demo/redis:1', command: redis-server /etc/r.conf,
     volumes: ['data:/data', './$1.conf:/etc/r.conf'], deploy: {placement: {constraints: [node.hostname==m1]}}}}}" >"../$1.yml"

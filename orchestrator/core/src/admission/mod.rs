@@ -12,7 +12,7 @@ mod addresses;
 mod channels;
 mod compare;
 mod cronjob;
-mod dependencies;
+pub(crate) mod dependencies;
 mod files;
 mod kept;
 mod label_routes;

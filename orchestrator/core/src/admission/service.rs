@@ -74,7 +74,9 @@ pub(super) fn update(
         // client has written the shown defaults back.
         let shown = status_label::with(&checked.spec, of_labels.status.as_ref());
         notes.fields = fields(&*complete(&old.shown_spec()), &*complete(&shown));
-        if source == Source::Stack && super::dependencies::needs_retry(state, old, &notes.fields) {
+        if source == Source::Stack
+            && super::dependencies::needs_retry(state, old, &notes.fields, rollback.is_some())
+        {
             spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
             notes.fields.push("TaskTemplate.ForceUpdate".to_owned());
         }

@@ -28,6 +28,7 @@ mod sharing;
 mod source;
 mod split_data;
 mod unmet_needs;
+mod unsent_files;
 mod unused;
 mod versions;
 
@@ -155,6 +156,7 @@ pub fn deploy(
     run.follow_tags(&mut request, &options.tagged_images);
     run.problems.extend(ambiguous.into_iter().filter(|_| !options.accepts_data_loss));
     refuse_any(&run.problems)?;
+    run.check_unsent_files(name, &project, &request, &options.comparisons);
     let seeds = run.choose_seeds(&before, &project, &mut request, &options.comparisons);
     let mut data = run.place_directories(&before, &project, &mut request, &seeds, options);
     let taken = run.claim_directories((&before, &mut data), &project, &written);

@@ -548,7 +548,10 @@ fn plain_service_on_the_hosts_network_stays_on_its_node() {
 
 #[test]
 fn deploy_starts_a_plain_server_that_has_ended_but_no_script() {
-    for ports in [json!([{"TargetPort": 80, "PublishedPort": 8080}]), json!([])] {
+    let port = json!([{"TargetPort": 80, "PublishedPort": 8080}]);
+    for (ports, seconds, is_server) in
+        [(port, 0, true), (json!([]), 600, false), (json!([]), 3_600, true)]
+    {
         let mut world = cluster();
         let mut app = spec("s_app", &[], None);
         app["Labels"][DIALECT_LABEL] = json!("compose");
@@ -556,13 +559,18 @@ fn deploy_starts_a_plain_server_that_has_ended_but_no_script() {
         app["EndpointSpec"] = json!({"Ports": ports});
         assert_eq!(deploy(&mut world, &[app.clone()]), "");
         scan(&mut world, &[]);
+        world.advance(Millis::from_secs(seconds));
         world.kill("s_app", 1, 0);
         world.advance(Millis::from_secs(60));
         assert_eq!(world.running("s_app"), "");
+        let service = world.state.service_named("s_app").expect("deployed");
+        let is_retried =
+            crate::admission::dependencies::needs_retry(&world.state, service, &[], true);
+        assert_eq!(is_retried, ports != json!([]), "a rollback runs no script again");
         app["Labels"]["replaces"] = json!("no task");
         assert_eq!(deploy(&mut world, &[app]), "");
         world.advance(Millis::from_secs(60));
-        assert_eq!(world.running("s_app").is_empty(), ports == json!([]));
+        assert_eq!(world.running("s_app").is_empty(), !is_server, "{ports} {seconds}");
     }
 }
 

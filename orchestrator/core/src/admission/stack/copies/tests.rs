@@ -354,6 +354,49 @@ fn absolute_directory_is_made_only_if_every_node_lacks_it() {
 }
 
 #[test]
+fn files_for_a_made_directory_are_refused_unless_the_client_has_that_very_one() {
+    let mut request = request("/srv", "", CopyPolicy::Written);
+    request.project = Some(Box::new(Project { directory: "/a".into(), ..Project::default() }));
+    let service = &mut request.services[0];
+    service.labels.insert(model::spec::DIALECT_LABEL.into(), "compose".into());
+    service.task_template.container_spec.as_mut().expect("there").mounts[0].read_only = false;
+    request.bind_sources[0].path = "/srv/conf".to_owned();
+    request.bind_sources[0].problem = "it is no part of the project".to_owned();
+    request.bind_sources[0].mounts[0].is_empty = true;
+    let mut world = TestCluster::with_workers(1);
+    // The directory on `client` has the inode 7.
+    let plan = |world: &TestCluster, request: &StackRequest, old, client| {
+        let asked = stack::paths_to_compare(&world.state, "shop", request, world.now);
+        let pairs = asked.iter().flat_map(|(node, all)| all.iter().map(move |it| (*node, it)));
+        let comparisons = pairs.map(|(node, it)| {
+            let inode = Some(if Some(node) == client { 7 } else { 8 });
+            let answer = PathComparison { old, new: VolumeContent::Missing, timeline: None, inode };
+            ((node, it.old.clone()), answer)
+        });
+        let options = DeployOptions { comparisons: comparisons.collect(), ..Default::default() };
+        stack::deploy(&world.state, "shop", request, &options, Context::simulated(world.now))
+    };
+    let first = plan(&world, &request, OldPath::Missing, None).expect("valid");
+    let _ = world.entry(first.batch.expect("a change").into_batch());
+    world.advance(model::Millis::from_secs(60));
+    let home = world.newest("web", 1).node;
+    let other = world.state.nodes().map(|it| it.id).find(|it| Some(*it) != home);
+    (request.bind_sources[0].inode, request.bind_sources[0].mounts[0].is_empty) = (Some(7), false);
+    for is_removed in [false, true] {
+        if is_removed {
+            let plan = stack::remove(&world.state, "shop", Context::simulated(world.now));
+            let _ = world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+            world.advance(model::Millis::from_secs(60));
+        }
+        assert!(plan(&world, &request, OldPath::Same, home).is_ok());
+        for client in [None, other] {
+            let refusal = plan(&world, &request, OldPath::Same, client).expect_err("refused");
+            assert!(refusal.to_string().contains("/srv/conf do not reach"), "{refusal}");
+        }
+    }
+}
+
+#[test]
 fn delivered_files_that_a_checkout_lacks_stay_unless_they_have_never_served() {
     let tree = |names: &[&str]| {
         let mut archive = Archive::default();
