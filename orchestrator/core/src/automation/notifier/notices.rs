@@ -92,6 +92,12 @@ pub(super) fn current(
         };
         // An incident stays with the notice that told of it, unless it has become worse.
         let telling = |problem: &ClusterProblem| {
+            // Repeated crashes are critical only by their effects, which are announced themselves.
+            if let Some(warning) =
+                open.get(&key_at(problem, false)).filter(|_| is_of_crashes(problem))
+            {
+                return Some(warning);
+            }
             let last = told.get(&problem.key)?;
             let notice = announced(&last.key, problem)
                 .filter(|it| is_of_cause(it) || now.since(last.seen_at) < AFTERMATH);
@@ -131,7 +137,7 @@ pub(super) fn current(
             }
             current.ongoing.extend([key, key_of(problem)]);
             // A service that was down with a crash has not recovered while it keeps crashing.
-            if problem.since.is_some() && problem.key.ends_with(IncidentKind::Crashes.name()) {
+            if is_of_crashes(problem) {
                 current.ongoing.insert(hashed_key(problem, "", true));
             }
         }
@@ -164,6 +170,10 @@ fn is_escalation(
         && service_of(problem).is_some_and(|id| is_routed(&id) && !named.contains(&id))
         && !sent.any(|it| it.outages.iter().any(is_routed));
     problem.severity == ClusterHealth::Critical && (!notice.critical || is_first_route)
+}
+
+fn is_of_crashes(problem: &ClusterProblem) -> bool {
+    problem.since.is_some() && problem.key.ends_with(IncidentKind::Crashes.name())
 }
 
 pub(super) fn service_of(problem: &ClusterProblem) -> Option<ServiceId> {

@@ -240,6 +240,36 @@ fn crashes_are_not_called_resolved_after_a_short_pause_or_by_a_new_leader() {
 }
 
 #[test]
+fn end_of_a_second_crash_loop_raises_no_alarm_and_hides_no_third() {
+    for has_new_leader in [false, true] {
+        let mut site = Site::new("");
+        for _ in 0..3 {
+            site.world.kill("web", 1, 1);
+            site.run(80, GOOD);
+        }
+        site.expect_notice("WARNING: web has crashed 3 times");
+        for round in 0..3 {
+            for _ in 0..8 {
+                site.world.kill("web", 1, 1);
+                site.run(25, BROKEN);
+            }
+            assert!(site.messages.concat().contains("CRITICAL"), "{round}: {:?}", site.messages);
+            site.messages.clear();
+            while site.world.running("web").is_empty() {
+                site.run(5, BROKEN);
+            }
+            if has_new_leader {
+                site.controllers = Controllers::default();
+            }
+            site.run(20, BROKEN);
+            site.run(200, GOOD);
+            let all = std::mem::take(&mut site.messages).concat();
+            assert!(!all.contains("CRITICAL"), "{round} {has_new_leader}: {all}");
+        }
+    }
+}
+
+#[test]
 fn outages_that_are_short_but_return_are_one_problem() {
     let mut site = Site::new("");
     let each_minute: Load = |round| if round <= 5 { (0, 50) } else { (50, 0) };

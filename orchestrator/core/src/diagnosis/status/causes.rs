@@ -102,9 +102,14 @@ pub(super) fn link(state: &State, problems: &mut [ClusterProblem]) {
                 problem.topic == ProblemTopic::Requests
                     && fails_behind(state, &links, &problems[*it], service, since.0)
             });
+            let tasks = known.get(&key("service", service.id, TASKS)).map(|it| &problems[*it]);
+            let is_crashing =
+                tasks.is_some_and(|it| it.severity == Critical && crashing(state, it).is_some());
             let of_node = of_nodes.iter().find(|it| {
                 let own = &problems[it.index];
+                // Flapping comes and goes, so a service that is down by itself is the nearer cause.
                 !is_harmless_cut(own)
+                    && !(is_crashing && own.since.is_some())
                     && it.harms(state, service, since.0)
                     && (!is_cut(own) || it.separates(state, service, problem, since.0))
             });

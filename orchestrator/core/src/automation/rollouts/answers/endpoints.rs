@@ -33,6 +33,8 @@ struct Streak {
     /// How many it had when it was first read.
     found_with: u64,
     is_flaky: bool,
+    /// With its route, if there are several.
+    name: String,
 }
 
 /// What an endpoint's failures are held against.
@@ -52,12 +54,16 @@ impl Endpoints {
         let (mut served, mut streaks) = (BTreeMap::new(), BTreeMap::<_, Streak>::new());
         let key = |it: &EndpointTraffic| (it.rule.clone(), it.name.clone());
         let flaky = BTreeSet::from_iter(reports.iter().filter(|it| it.is_flaky).map(|it| key(it)));
+        let is_shared = counted.iter().map(|it| it.routes.len()).sum::<usize>() > 1;
         for report in &reports {
             let served_at = *served.entry(key(report)).or_insert(now - report.unserved_for);
             let (first, last) = (now - report.failing_for, now - report.idle_for);
             if report.failures > 0 && first >= served_at {
                 let is_flaky = flaky.contains(&key(report));
-                let new = Streak { served_at, first, last, failures: 0, found_with: 0, is_flaky };
+                let EndpointTraffic { name, rule, .. } = report;
+                let name = if is_shared { format!("{name} of {rule}") } else { name.clone() };
+                let new =
+                    Streak { served_at, first, last, failures: 0, found_with: 0, is_flaky, name };
                 let sum = streaks.entry(key(report)).or_insert(new);
                 (sum.first, sum.last) = (sum.first.min(first), sum.last.max(last));
                 sum.failures = report.failures.saturating_add(sum.failures);
@@ -77,7 +83,7 @@ impl Endpoints {
         change: &Change,
         now: Timestamp,
     ) -> Answers {
-        let judged = self.0.iter().filter_map(|((_, name), it)| {
+        let judged = self.0.values().filter_map(|it| {
             // One failure before the change says nothing, unless most requests failed then.
             let is_stray = it.first < change.began
                 && it.found_with == 1
@@ -104,7 +110,7 @@ impl Endpoints {
                 };
                 (goes_on && it.failures >= OUTAGE_ERRORS).then_some(AnswerVerdict::Poor)?
             };
-            Some((verdict, it.failures, name))
+            Some((verdict, it.failures, &it.name))
         });
         let worst = judged.max_by_key(|(verdict, failures, _)| (severity(*verdict), *failures));
         let Some((verdict, errors, name)) =
