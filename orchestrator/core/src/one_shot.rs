@@ -2,7 +2,7 @@
 
 use model::Desired;
 use model::object::{NodeState, Service, Task};
-use model::spec::DependencyCondition;
+use model::spec::{DependencyCondition, ServiceSpec};
 
 use crate::State;
 use crate::released::{level2, level3};
@@ -36,7 +36,12 @@ pub(crate) fn is_under_way(task: &Task) -> bool {
 
 /// The restart policy starts no task after one that exited with 0.
 pub(crate) fn stays_complete(service: &Service) -> bool {
-    let policy = service.spec.task_template.restart_policy.as_ref();
+    may_end(&service.spec)
+}
+
+/// [`stays_complete`] for a spec.
+pub(crate) fn may_end(spec: &ServiceSpec) -> bool {
+    let policy = spec.task_template.restart_policy.as_ref();
     policy.is_some_and(|policy| matches!(policy.condition.as_str(), "none" | "on-failure"))
 }
 

@@ -34,6 +34,14 @@ deploy_on_volume() { # stack, service, volume
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
+deploy_with_helper() { # stack, the app's version, flags...
+  echo "{volumes: {data: {}}, services: {
+    app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['data:/data'], command: [sleep, '100$2']},
+    restore: {image: 'swarm-demo/python:1', profiles: [restore], volumes: ['data:/data'], command: [sh, -c, 'date >>/data/runs'],
+      depends_on: {app: {condition: service_started, restart: true}}}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
+}
+
 deploy_with_script() { # stack, the app's version. Nothing awaits the script
   echo "{volumes: {data: {}}, services: {
     app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['data:/data'], command: [sleep, '100$2']},

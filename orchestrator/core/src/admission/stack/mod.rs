@@ -6,6 +6,7 @@
 //! tried on a copy of the state first, so a dry run, a rejection and a deployment come from the
 //! same code, and nothing is written unless all of it can be.
 
+mod bystanders;
 mod compose_project;
 mod copies;
 mod directories;
@@ -200,7 +201,7 @@ pub fn deploy(
     finish(state, name, run)
 }
 
-/// Plans the return to a revision. Services that it lacks are removed.
+/// Plans the return to a revision. Services that it lacks are removed, but for [`bystanders`].
 ///
 /// # Errors
 /// As [`deploy`], or when the revision needs a secret that is gone.
@@ -223,13 +224,14 @@ pub fn roll_back(
         )));
     }
     let logins = logins.with_stored(services_of(state, name));
-    let options = DeployOptions { prune: Prune::Services, logins, ..DeployOptions::default() };
+    let options = DeployOptions { prune: Prune::Orphans, logins, ..DeployOptions::default() };
     let mut run = DryRun::new(state, Source::Stack, context);
+    let (mut request, warnings) = bystanders::request(state, name, target);
+    run.warnings.extend(warnings);
     if !level2::omits_outcomes(state) {
         run.is_rollback = true;
-        run.spared = one_shots::spared(state, name, &target.request, context.now);
+        run.spared = one_shots::spared(state, name, &request, context.now);
     }
-    let mut request = target.request.clone();
     run.follow_moves(name, &mut request);
     let deployed = run.deploy(name, &request, &options);
     if !accepts_data_loss {

@@ -265,6 +265,47 @@ fn only_a_dependency_that_must_be_healthy_holds_an_update_while_its_node_is_down
     }
 }
 
+#[test]
+fn rollback_neither_runs_nor_removes_the_services_of_an_inactive_profile() {
+    let service = |name: &str, tag: u8| {
+        let container = json!({"Image": format!("{name}:{tag}")});
+        let task = json!({"ContainerSpec": container, "RestartPolicy": {"Condition": "none"}});
+        let on = json!([{"Service": "web", "Restart": true}]);
+        let on = if name == "restore" { on } else { json!([]) };
+        json!({"Name": name, "Labels": {DIALECT_LABEL: "compose"}, "TaskTemplate": task, "DependsOn": on})
+    };
+    let apply = |shop: &mut Shop, plan: Result<stack::StackPlan, _>| {
+        let batch = Result::<_, crate::admission::Refusal>::expect(plan, "valid").batch;
+        let _ = shop.world.entry(batch.expect("a change").into_batch());
+        shop.world.advance(A_WHILE);
+    };
+    let deploy = |shop: &mut Shop, services: &[Value], profiles: &[&str]| {
+        let request = json!({"Services": services, "Source": {"Profiles": profiles}});
+        let request = serde_json::from_value(request).expect("a stack");
+        let context = Context::simulated(shop.world.now);
+        let plan = stack::deploy(&shop.world.state, "shop", &request, &Default::default(), context);
+        apply(shop, plan);
+    };
+    for (code, is_removed, target) in [(0, false, 1), (1, false, 1), (0, true, 1), (0, false, 2)] {
+        let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
+        let all = [service("web", 1), service("flower", 1), service("restore", 1)];
+        deploy(&mut shop, &all, &["tools"]);
+        shop.world.kill("restore", 1, code);
+        shop.world.advance(A_WHILE);
+        if is_removed {
+            let id = shop.world.state.service_named("restore").expect("deployed").id;
+            shop.world.client(crate::Command::RemoveService { id }).expect("removed");
+        }
+        deploy(&mut shop, &[service("web", 2)], &[]);
+        deploy(&mut shop, &[service("web", 3), service("new", 1)], &[]);
+        let (state, context) = (&shop.world.state, Context::simulated(shop.world.now));
+        let revision = state.stack("shop").and_then(|it| it.revision(target)).expect("kept");
+        let plan = stack::roll_back(state, "shop", revision, Default::default(), false, context);
+        apply(&mut shop, plan);
+        assert_eq!(shop.running(), format!("flower:1 web:{target}"), "{code} {is_removed}");
+    }
+}
+
 /// `app` asks to be restarted with `db`, and is not restarted after a failure.
 fn app_and_db(db: u8, is_plain: bool) -> [Value; 2] {
     let dialect = if is_plain { DIALECT_LABEL } else { "other" };
