@@ -226,8 +226,7 @@ pub fn roll_back(
     let logins = logins.with_stored(services_of(state, name));
     let options = DeployOptions { prune: Prune::Orphans, logins, ..DeployOptions::default() };
     let mut run = DryRun::new(state, Source::Stack, context);
-    let (mut request, warnings) = bystanders::request(state, name, target);
-    run.warnings.extend(warnings);
+    let mut request = run.rollback_request(name, target, accepts_data_loss);
     if !level2::omits_outcomes(state) {
         run.is_rollback = true;
         run.spared = one_shots::spared(state, name, &request, context.now);

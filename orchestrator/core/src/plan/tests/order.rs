@@ -286,24 +286,44 @@ fn rollback_neither_runs_nor_removes_the_services_of_an_inactive_profile() {
         let plan = stack::deploy(&shop.world.state, "shop", &request, &Default::default(), context);
         apply(shop, plan);
     };
-    for (code, is_removed, target) in [(0, false, 1), (1, false, 1), (0, true, 1), (0, false, 2)] {
+    let roll_back = |shop: &Shop, number, accepts| {
+        let (state, context) = (&shop.world.state, Context::simulated(shop.world.now));
+        let revision = state.stack("shop").and_then(|it| it.revision(number)).expect("kept");
+        stack::roll_back(state, "shop", revision, Default::default(), accepts, context)
+    };
+    let first = |code| {
         let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
         let all = [service("web", 1), service("flower", 1), service("restore", 1)];
         deploy(&mut shop, &all, &["tools"]);
         shop.world.kill("restore", 1, code);
         shop.world.advance(A_WHILE);
-        if is_removed {
-            let id = shop.world.state.service_named("restore").expect("deployed").id;
-            shop.world.client(crate::Command::RemoveService { id }).expect("removed");
-        }
         deploy(&mut shop, &[service("web", 2)], &[]);
-        deploy(&mut shop, &[service("web", 3), service("new", 1)], &[]);
-        let (state, context) = (&shop.world.state, Context::simulated(shop.world.now));
-        let revision = state.stack("shop").and_then(|it| it.revision(target)).expect("kept");
-        let plan = stack::roll_back(state, "shop", revision, Default::default(), false, context);
+        shop
+    };
+    for (code, has_profile, target) in
+        [(0, false, 1), (1, false, 1), (0, false, 2), (0, true, 1), (0, true, 2)]
+    {
+        let mut shop = first(code);
+        if has_profile {
+            let all = [service("web", 3), service("flower", 3), service("restore", 3)];
+            deploy(&mut shop, &all, &["tools"]);
+            shop.world.kill("restore", 1, 1);
+            shop.world.advance(A_WHILE);
+        } else {
+            deploy(&mut shop, &[service("web", 3), service("new", 1)], &[]);
+        }
+        let plan = roll_back(&shop, target, false);
         apply(&mut shop, plan);
-        assert_eq!(shop.running(), format!("flower:1 web:{target}"), "{code} {is_removed}");
+        assert_eq!(shop.running(), format!("flower:1 web:{target}"), "{code} {has_profile}");
     }
+    let mut shop = first(0);
+    let id = shop.world.state.service_named("restore").expect("deployed").id;
+    shop.world.client(crate::Command::RemoveService { id }).expect("removed");
+    let refusal = roll_back(&shop, 1, false).expect_err("refused").to_string();
+    assert!(refusal.contains("restore would be created and run again"), "{refusal}");
+    let plan = roll_back(&shop, 1, true);
+    apply(&mut shop, plan);
+    assert_eq!(shop.running(), "flower:1 restore:1 web:1");
 }
 
 /// `app` asks to be restarted with `db`, and is not restarted after a failure.
