@@ -4,6 +4,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash as _, 
 use std::time::Duration;
 
 use http::request::Parts;
+use http::{Method, Uri};
 use model::wire::traffic::EndpointTraffic;
 use tokio::time::Instant;
 
@@ -14,6 +15,18 @@ const MEMORY: Duration = Duration::from_secs(3_600);
 /// These limit a name's length. Deeper paths count as one endpoint.
 const MAX_SEGMENTS: usize = 6;
 const MAX_SEGMENT_LENGTH: usize = 19;
+
+/// What is kept of a request until the end of its response.
+pub(super) struct RequestLine {
+    method: Method,
+    uri: Uri,
+}
+
+impl RequestLine {
+    pub(super) fn of(head: &Parts) -> RequestLine {
+        RequestLine { method: head.method.clone(), uri: head.uri.clone() }
+    }
+}
 
 /// The endpoints of one service. Only a served request adds one, because scanners ask for all others.
 #[derive(Default)]
@@ -42,7 +55,7 @@ struct Streak {
 }
 
 impl Endpoints {
-    pub(super) fn note_served(&mut self, rule: Option<&str>, request: &Parts) {
+    pub(super) fn note_served(&mut self, rule: Option<&str>, request: &RequestLine) {
         let (key, served_target, now) = (key(rule, request), target(request), Instant::now());
         if let Some(known) = self.0.iter_mut().find(|it| it.key == key) {
             (known.is_repeated, known.served_at, known.last_at) = (true, now, now);
@@ -66,7 +79,7 @@ impl Endpoints {
         }
     }
 
-    pub(super) fn note_failed(&mut self, rule: Option<&str>, request: &Parts) {
+    pub(super) fn note_failed(&mut self, rule: Option<&str>, request: &RequestLine) {
         let (key, now) = (key(rule, request), Instant::now());
         let Some(known) = self.0.iter_mut().find(|it| it.key == key) else { return };
         let target = target(request);
@@ -108,7 +121,7 @@ impl Endpoints {
 }
 
 /// The path's segments with `*` for ids and tokens, which differ for each visitor and may be secret.
-fn segments(request: &Parts) -> impl Iterator<Item = &str> {
+fn segments(request: &RequestLine) -> impl Iterator<Item = &str> {
     let all = request.uri.path().split('/').skip(1).take(MAX_SEGMENTS);
     all.map(|it| {
         let is_version = it.len() <= 3 && it.starts_with('v');
@@ -117,19 +130,19 @@ fn segments(request: &Parts) -> impl Iterator<Item = &str> {
     })
 }
 
-fn key(rule: Option<&str>, request: &Parts) -> u64 {
+fn key(rule: Option<&str>, request: &RequestLine) -> u64 {
     let mut hasher = DefaultHasher::new();
     (rule, &request.method).hash(&mut hasher);
     segments(request).for_each(|it| it.hash(&mut hasher));
     hasher.finish()
 }
 
-fn target(request: &Parts) -> u64 {
+fn target(request: &RequestLine) -> u64 {
     let text = request.uri.path_and_query().map(|it| it.as_str());
     BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
 }
 
-fn name(request: &Parts) -> String {
+fn name(request: &RequestLine) -> String {
     format!("{:.16} /{}", request.method.as_str(), Vec::from_iter(segments(request)).join("/"))
 }
 
@@ -137,8 +150,11 @@ fn name(request: &Parts) -> String {
 mod tests {
     use super::*;
 
-    fn request(method: &str, path: &str) -> Parts {
-        http::Request::builder().method(method).uri(path).body(()).expect("valid").into_parts().0
+    fn request(method: &str, path: &str) -> RequestLine {
+        RequestLine {
+            method: method.parse().expect("a method"),
+            uri: path.parse().expect("a path"),
+        }
     }
 
     fn failures(endpoints: &mut Endpoints) -> Vec<(String, u64)> {

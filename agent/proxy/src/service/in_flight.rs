@@ -11,6 +11,7 @@ use model::wire::traffic::RequestOutcomes;
 use tokio::time::Instant;
 use transport::client::{BoxError, HttpBody};
 
+use super::endpoints::RequestLine;
 use super::{LONG_WAIT, STALL_TIMEOUT, Slot, is_failure, is_tunnel, media_type};
 use crate::body::Upload;
 use crate::pool::Lease;
@@ -30,6 +31,8 @@ pub(crate) struct InFlight {
     upload: Option<Arc<Upload>>,
     /// That of its route, if the route is counted.
     pub(super) rule: Option<Arc<str>>,
+    /// Set if the outcome counts for its endpoint.
+    pub(super) request: Option<RequestLine>,
     /// The end of the body decides whether the request was served.
     pub(super) is_undecided: bool,
     /// The task's figures get the attempt when its body ends or proves to be long.
@@ -67,6 +70,7 @@ impl InFlight {
             slot,
             upload,
             rule: None,
+            request: None,
             is_undecided,
             is_uncounted: is_undecided,
             latency: sent_at.elapsed().as_secs_f64() * 1e3,
@@ -157,7 +161,11 @@ impl InFlight {
         self.count(AttemptOutcome::Success);
         if std::mem::take(&mut self.is_undecided) {
             let served = RequestOutcomes { served: 1, ..RequestOutcomes::default() };
-            self.slot.0.state.lock().count(self.rule.as_deref(), served);
+            let mut state = self.slot.0.state.lock();
+            state.count(self.rule.as_deref(), served);
+            if let Some(request) = self.request.take() {
+                state.endpoints.note_served(self.rule.as_deref(), &request);
+            }
         }
     }
 
@@ -166,6 +174,9 @@ impl InFlight {
             let mut state = self.slot.0.state.lock();
             let (errors, timeouts) = (u64::from(is_broken), u64::from(!is_broken));
             state.count(self.rule.as_deref(), RequestOutcomes { served: 0, errors, timeouts });
+            if let Some(request) = self.request.take() {
+                state.endpoints.note_failed(self.rule.as_deref(), &request);
+            }
             // A stream has to end somehow.
             if !self.is_uncounted && (self.has_length || self.sent_at.elapsed() < LONG_BODY) {
                 state.balancer.count_late_error(self.lease.pool.backend.task);

@@ -34,7 +34,7 @@ use crate::pool::{Lease, Pool};
 use crate::response_body::has_grpc_error;
 use crate::shared::Shared;
 use by_route::RouteCounters;
-use endpoints::Endpoints;
+use endpoints::{Endpoints, RequestLine};
 pub(crate) use in_flight::InFlight;
 
 /// The pause after all tasks were tried; it doubles.
@@ -194,7 +194,12 @@ impl PendingRequest<'_> {
                     let is_dead_end = state.routes.count_answer(self.rule, answer);
                     state.dead_ends += u64::from(is_dead_end);
                     if !matches!(answer, pages::Answer::Refusal(_)) {
-                        state.endpoints.note_served(self.rule, head);
+                        let request = RequestLine::of(head);
+                        if in_flight.is_undecided {
+                            in_flight.request = Some(request);
+                        } else {
+                            state.endpoints.note_served(self.rule, &request);
+                        }
                     }
                     state.long_polls.learn(head, began.elapsed(), self.service.shared.now());
                 }
@@ -207,7 +212,7 @@ impl PendingRequest<'_> {
         let lacks_task =
             matches!(result, Err(own) if own.status() == StatusCode::SERVICE_UNAVAILABLE);
         if let Some(wait) = wait.filter(|_| ended.failed() > 0 && !lacks_task) {
-            state.endpoints.note_failed(self.rule, wait.head);
+            state.endpoints.note_failed(self.rule, &RequestLine::of(wait.head));
         }
     }
 }
@@ -226,7 +231,7 @@ impl Drop for PendingRequest<'_> {
         {
             state.count(self.rule, RequestOutcomes { timeouts: 1, ..RequestOutcomes::default() });
             if !self.was_held.load(Relaxed) {
-                state.endpoints.note_failed(self.rule, wait.head);
+                state.endpoints.note_failed(self.rule, &RequestLine::of(wait.head));
             }
         }
     }

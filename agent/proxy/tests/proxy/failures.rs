@@ -273,6 +273,17 @@ async fn a_response_that_breaks_off_is_one_failed_request() {
     }
 }
 
+#[tokio::test]
+async fn a_response_that_breaks_off_fails_its_endpoint() {
+    let harness = Harness::new(&[], &[1]);
+    harness.expect("GET /broken\nx-whole: yes", 200, &[]).await;
+    harness.send("GET /broken").await;
+    harness.send("GET /broken").await;
+    let endpoints = harness.proxy.traffic().services[&SERVICE].endpoints.clone();
+    let failures = Vec::from_iter(endpoints.iter().map(|it| (it.name.as_str(), it.failures)));
+    assert_eq!(failures, [("GET /broken", 2)]);
+}
+
 /// The only task's requests, and its failed, unfinished and overdue ones.
 fn figures(harness: &Harness) -> [u64; 4] {
     let traffic = &harness.proxy.traffic().services[&SERVICE];

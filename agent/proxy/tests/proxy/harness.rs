@@ -247,6 +247,7 @@ async fn respond(
             });
             return Ok(response.body(BodyExt::boxed(StreamBody::new(first.chain(rest))))?);
         }
+        (_, "/broken") if request.headers().contains_key("x-whole") => {}
         (_, "/broken") => {
             if let Some(kind) = request.headers().get("x-content-type") {
                 response = response.header("content-type", kind);

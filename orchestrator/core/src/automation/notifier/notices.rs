@@ -164,10 +164,9 @@ fn is_escalation(
     problem: &ClusterProblem,
 ) -> bool {
     let is_routed = |id: &ServiceId| state.service(*id).is_some_and(|it| state.is_routed(&it.spec));
-    let named = if notice.kind == "service" { &notice.outages } else { &notice.services };
     let mut sent = open.values().filter(|it| it.first_key() == notice.first_key());
     let is_first_route = notice.name != problem.name
-        && service_of(problem).is_some_and(|id| is_routed(&id) && !named.contains(&id))
+        && service_of(problem).is_some_and(|id| is_routed(&id) && !notice.outages.contains(&id))
         && !sent.any(|it| it.outages.iter().any(is_routed));
     problem.severity == ClusterHealth::Critical && (!notice.critical || is_first_route)
 }

@@ -484,6 +484,23 @@ fn cause_that_spreads_is_announced_again_only_for_its_first_route() {
 }
 
 #[test]
+fn notice_of_a_node_that_names_a_service_as_degraded_hides_not_its_outage() {
+    let mut it = Watched::new(ChannelKind::Ntfy);
+    let task = json!({"ContainerSpec": {"Image": "web:1"}, "Placement": {"MaxReplicas": 1}});
+    let labels = json!({"swarmctl.route.host": "web.test", "swarmctl.route.port": "80"});
+    let mode = json!({"Replicated": {"Replicas": 6}});
+    it.deploy_services(&[
+        json!({"Name": "web", "Labels": labels, "Mode": mode, "TaskTemplate": task}),
+    ]);
+    it.run(100);
+    it.world.silence("w1");
+    assert!(it.one_notice(70).contains("web: 5 of 6"));
+    let (now, suspects) = (it.world.now, [it.world.node("w1")].into());
+    it.record("web", IncidentKind::Errors, Some(Incident { suspects, ..outage(now, now) }));
+    assert!(it.one_notice(20).contains("requests failed"));
+}
+
+#[test]
 fn proxies_of_an_app_that_answers_with_errors_are_one_problem() {
     for fronts in [["a", "b"], ["b", "a"]] {
         let mut it = Watched::new(ChannelKind::Ntfy);
