@@ -13,7 +13,7 @@ use model::{Desired, TaskState};
 
 use crate::State;
 use crate::one_shot::{is_one_shot, is_running_migration, is_under_way, stays_complete};
-use crate::released::{level2, level3};
+use crate::released::level2;
 
 /// What holds a rollout.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,13 +128,7 @@ pub(crate) fn unmet_at_start<'a>(
     }
     if is_in_use(state, service, template) {
         // Its own migrations are over, and those of a later revision must not keep it from scaling.
-        // Nor must a lost node, which may never return.
-        let is_lost = |it: &Dependency| {
-            !level3::awaits_lost_dependencies(state)
-                && state.service_named(&it.service).is_some_and(|it| state.is_lost(it))
-        };
-        return unmet
-            .find(|it| it.condition != DependencyCondition::CompletedSuccessfully && !is_lost(it));
+        return unmet.find(|it| it.condition != DependencyCondition::CompletedSuccessfully);
     }
     unmet.next().or_else(|| {
         transitive(state, service).into_iter().find(|dependency| {

@@ -255,10 +255,6 @@ fn only_a_dependency_that_must_be_healthy_holds_an_update_while_its_node_is_down
         shop.world.advance(A_WHILE);
         shop.world.silence("w1");
         shop.world.advance(Millis::from_secs(60));
-        shop.world.update("web", |it| it.mode = model::spec::ServiceMode::replicated(2));
-        shop.world.advance(A_WHILE);
-        assert_eq!(shop.running(), "web:1 web:1", "scaling waits for no lost node");
-        shop.world.update("web", |it| it.mode = model::spec::ServiceMode::replicated(1));
         shop.submit(&services("web:2"));
         shop.world.advance(A_WHILE);
         assert_eq!(shop.running(), image);

@@ -38,8 +38,6 @@ omissions! {
     omits_static_addresses;
     /// A set-up container does not reach a service before that is healthy.
     hides_starting_tasks;
-    /// An added replica waits for a dependency that is down with its node.
-    awaits_lost_dependencies;
     /// The addresses of nodes are not stored.
     omits_addresses;
 }
