@@ -55,7 +55,8 @@ const IMPORT_IMAGE: &str = "set -e; mkdir -p /tmp/image/bin /tmp/image/etc; cd /
     cp $(command -v busybox) bin; for it in sh cat sleep; do ln -s busybox bin/$it; done
     for it in $(ldd bin/busybox | grep -o '/[^ ]*'); do install -D $it .$it; done
     echo app:x:1234:1234::/:/bin/sh >accounts; ln -s ../accounts etc/passwd
-    tar c . | docker -H unix:///run/docker.sock import -c 'USER app' - unprivileged:1";
+    # Each host makes its own, and a deploy refuses images whose layers differ.
+    tar c --sort=name --mtime=@0 . | docker -H unix:///run/docker.sock import -c 'USER app' - unprivileged:1";
 
 /// The only task of a service that runs: its name, its host and its id.
 fn task(cluster: &TestCluster, service: &str) -> Result<(String, String, String)> {
