@@ -49,7 +49,7 @@ pub(super) fn past_lost_node(
     let is_lost = state.service_named(other).is_some_and(|it| state.is_lost(it));
     (is_lost && matches!(blocked.cause, BlockedBy::Condition(_))).then(|| {
         if crate::one_shot::is_one_shot(state, service) {
-            return format!("It runs once {other} is back; `swarmctl explain {other}` has the ways.");
+            return format!("It runs when {other} is back. Details: `swarmctl explain {other}`.");
         }
         format!(
             "If {name} works without {other}, give that dependency `required: false` and deploy again."

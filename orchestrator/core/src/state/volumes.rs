@@ -1,6 +1,7 @@
 //! Stores and indexes the records of volumes. The rules that change them are in `volumes/records`.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -96,9 +97,7 @@ impl State {
         name: &VolumeName,
     ) -> impl Iterator<Item = &'a Volume> {
         let parents = name.0.match_indices('/').map(|(at, _)| VolumeName(name.0[..at].to_owned()));
-        // `0` is the character after the slash.
-        let [first, end] = ["/", "0"].map(|it| (VolumeName([&name.0, it].concat()), FIRST_KEY.1));
-        let inside = self.volumes.range(first..end).map(|(_, it)| it);
+        let inside = self.volumes.range(keys_inside(name)).map(|(_, it)| it);
         parents.flat_map(|it| self.volumes_named(&it)).chain(inside).map(AsRef::as_ref)
     }
 
@@ -153,10 +152,7 @@ impl State {
         &'a self,
         name: &VolumeName,
     ) -> impl Iterator<Item = &'a VolumeName> + use<'a> {
-        // `0` is the character after the slash.
-        let [first, end] =
-            ["/", "0"].map(|it| (VolumeName([&name.0, it].concat()), ServiceId::from(Id(0))));
-        self.index.volumes.services.range(first..end).map(|(key, _)| &key.0)
+        self.index.volumes.services.range(keys_inside(name)).map(|(key, _)| &key.0)
     }
 
     /// Whether nodes report this name if they have it.
@@ -268,4 +264,11 @@ impl State {
             self.index.volumes.volume(&old, false);
         }
     }
+}
+
+/// The keys of an index that pair a path inside of this directory with any id.
+fn keys_inside<I: From<Id>>(name: &VolumeName) -> Range<(VolumeName, I)> {
+    // `0` is the character after the slash.
+    let [first, end] = ["/", "0"].map(|it| (VolumeName([&name.0, it].concat()), Id(0).into()));
+    first..end
 }

@@ -6,7 +6,6 @@
 //! tried on a copy of the state first, so a dry run, a rejection and a deployment come from the
 //! same code, and nothing is written unless all of it can be.
 
-mod bystanders;
 mod compose_project;
 mod copies;
 mod directories;
@@ -21,6 +20,7 @@ mod networks;
 mod one_shots;
 mod permissions;
 mod ports;
+mod profiles;
 mod restore;
 pub mod revisions;
 mod route_changes;
@@ -201,7 +201,7 @@ pub fn deploy(
     finish(state, name, run)
 }
 
-/// Plans the return to a revision. Services that it lacks are removed, but for [`bystanders`].
+/// Plans the return to a revision. Services that it lacks are removed, except those of inactive profiles.
 ///
 /// # Errors
 /// As [`deploy`], or when the revision needs a secret that is gone.

@@ -88,7 +88,7 @@ fn state(world: &TestCluster) -> (String, String) {
 #[test]
 fn update_fails_exactly_if_an_endpoint_was_served_and_keeps_failing() {
     let broken = requests(&[-10], every_four_seconds(1));
-    let mended = requests(&[-10, 2, 9, 19, 29], [1]);
+    let recovering = requests(&[-10, 2, 9, 19, 29], [1]);
     for (errors, nodes, has_failed) in [
         (0, vec![broken.clone()], true),
         // Another endpoint has failed before, or all have for a moment.
@@ -102,8 +102,8 @@ fn update_fails_exactly_if_an_endpoint_was_served_and_keeps_failing() {
         (1, vec![requests(&[-10, 45], [-20, 1, 10, 20, 30, 35, 40])], false),
         (1, vec![requests(&[-10, 45], [1, 10, 20, 30, 35, 40])], true),
         // One node's success ends the failures of another, but not those of another site.
-        (0, vec![broken.clone(), mended.clone()], false),
-        (0, vec![broken, Requests { rule: "blog.test", ..mended }], true),
+        (0, vec![broken.clone(), recovering.clone()], false),
+        (0, vec![broken, Requests { rule: "blog.test", ..recovering }], true),
         (0, vec![requests(&[-10], [1, 20, 30]), requests(&[-20], [5, 15])], true),
     ] {
         let mut world = serving();

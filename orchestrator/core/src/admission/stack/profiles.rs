@@ -47,7 +47,7 @@ impl DryRun {
         let last = all.iter().rfind(|it| it.rollback_to.is_none()).map(|it| &it.request);
         let is_finished = |spec: &&ServiceSpec| {
             let Some(service) = state.service_named(&spec.name) else { return false };
-            // A server that a later version has ended is no helper.
+            // A server that exited only under a later revision is not a helper.
             let has_completed = state.tasks_of(service.id).any(|task| {
                 task.status.state == TaskState::Complete
                     && later.first().is_none_or(|it| task.meta.created_at < it.at)
@@ -77,7 +77,7 @@ impl DryRun {
         self.problems.extend(gone.filter(|it| may_end(it) && !accepts_data_loss).map(|it| {
             format!(
                 "service {} would be created and run again, and may be a helper that overwrites \
-                 data. If it is meant to run, add --accept-data-loss. Otherwise deploy the former \
+                 data. To run it, add --accept-data-loss. Otherwise deploy the former \
                  files without its profile",
                 it.name
             )
