@@ -60,6 +60,8 @@ services:
           exec psql -Xq -v ON_ERROR_STOP=1 -o /dev/null -d postgres \
             -c "SELECT pg_create_physical_replication_slot('dump_$$(hostname)', true, temporary => true)" \
             -c "\copy (SELECT LIMIT 0) TO PROGRAM 'pg_basebackup -D - -Ft -X fetch -c fast'"
+        # The dump stands for this directory, but comes back beside it.
+        dump_omits: [live]
         restore: |
           mkdir -m 700 /var/lib/postgresql/data/restored
           tar -x -C /var/lib/postgresql/data/restored
