@@ -56,7 +56,11 @@ pub(super) async fn apply(
         let (records, root) = (tools.local_store.beside(RECORDS), PathBuf::from(&mount.source));
         let files = tools.local_store.beside(inventory::files::LIST);
         let (mounted, is_writable) = (Mounted::by(orders), !mount.read_only);
-        let (service, id) = (task.service_name.clone(), task.service);
+        let origin = spec.labels.get(model::spec::ONE_OFF_LABEL);
+        let (service, id) = (
+            origin.unwrap_or(&task.service_name).clone(),
+            origin.is_none().then_some(task.service),
+        );
         let work = move || {
             let delivery = Delivery { service: (&service, id), archive: &archive, owner, stage };
             let conflicts = merge(&Manifests(records), &root, &delivery, &mounted)?;

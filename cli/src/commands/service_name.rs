@@ -127,21 +127,20 @@ enum Fit {
 impl Project {
     /// `source` is that of the stack's last deploy, if its files are stored.
     fn fit(&self, stack: &str, services: &[Service], source: Option<&StackSource>) -> Option<Fit> {
-        let Some(source) = source else { return Some(Fit::Possible) };
-        let (own, theirs) = (Path::new(&self.directory), Path::new(&source.directory));
+        let (own, theirs) = (Path::new(&self.directory), source.map(|it| Path::new(&it.directory)));
         // Compose names a project after its directory, so another checkout is the same one.
-        let is_checkout = own.file_name() == theirs.file_name()
+        let is_checkout = theirs
+            .is_none_or(|it| it.file_name() == own.file_name() || it.starts_with(own))
             || own.file_name().is_some_and(|it| it.eq_ignore_ascii_case(stack));
         // Many apps keep their files in a directory called `docker`.
         let is_same_app = services
             .iter()
             .filter(|it| it.spec.stack() == Some(stack))
             .all(|it| self.services.iter().any(|own| service_name(stack, own) == it.spec.name));
-        if own == theirs {
+        if Some(own) == theirs {
             Some(Fit::Certain)
         } else {
-            (self.name.is_none() && is_same_app && (is_checkout || theirs.starts_with(own)))
-                .then_some(Fit::Possible)
+            (self.name.is_none() && is_same_app && is_checkout).then_some(Fit::Possible)
         }
     }
 }

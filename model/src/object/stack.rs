@@ -59,9 +59,24 @@ pub struct DeployTerms {
     /// It is `served`, but a service did nothing but crash or answer with errors until it was replaced.
     pub has_only_failed: bool,
     /// The services that it has left unchanged, and that were changed or removed during its deploy.
+    /// In a rollback also the scripts that it has not run again.
     pub ceded: BTreeSet<String>,
+    /// The services of inactive profiles that were deployed beside it.
+    pub inactive: BTreeSet<String>,
+    /// The services that had ended when it was replaced. The command for the next revision brings them.
+    pub ended: Option<BTreeMap<String, Ending>>,
     /// By name, its routed services. A first deploy and a rollback have none.
     pub routes: BTreeMap<String, RouteAnswers>,
+}
+
+/// How a service that is not always restarted has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ending {
+    /// Its tasks have exited with 0.
+    Completed,
+    /// It has failed for good, or was scaled to 0 or removed.
+    Stopped,
 }
 
 impl DeployTerms {

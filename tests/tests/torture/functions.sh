@@ -49,6 +49,21 @@ deploy_with_script() { # stack, the app's version. Nothing awaits the script
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 
+deploy_with_shared_file() { # stack, the content of the file that an app and its helper mount, flags...
+  mkdir -p "../$1.d" && echo "$2" >"../$1.d/file"
+  echo "{services: {
+    app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['./$1.d:/d'], command: [sleep, '1000']},
+    tool: {image: 'swarm-demo/python:1', profiles: [tools], volumes: ['./$1.d:/d'], command: ['true']}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
+}
+
+deploy_with_changing_script() { # stack, the version of both, the script's last command
+  echo "{volumes: {data: {}}, services: {
+    app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['data:/data'], command: [sleep, '100$2']},
+    script: {image: 'swarm-demo/python:1', volumes: ['data:/data'], command: [sh, -c, 'echo $2 >>/data/runs; $3']}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 60s
+}
+
 deploy_configured_redis() { # stack: it has ../STACK.conf, in a writable mount
   echo "{volumes: {data: {}}, services: {db: {image: 'swarm-demo/redis:1', command: redis-server /etc/r.conf,
     volumes: ['data:/data', './$1.conf:/etc/r.conf'], deploy: {placement: {constraints: [node.hostname==m1]}}}}}" >"../$1.yml"
@@ -181,7 +196,7 @@ x-python: &python
               global value
               if role == "store":
                   value = self.path[1:] or value
-              self.send_response(500 if "broken" in (value, value.removesuffix(self.path)) else ask() if role == "site" else 200)
+              self.send_response(500 if "broken" in (value, value.removesuffix(self.path.partition("?")[0])) else ask() if role == "site" else 200)
               self.send_header("Content-Length", len(value) + (value + self.path == "cut/export"))
               self.send_header("Location", self.path)
               self.end_headers()
@@ -193,7 +208,12 @@ x-python: &python
           http.server.ThreadingHTTPServer(("", 8000), Handler).serve_forever()
 services:
   store: {<<: *python, command: [store, "200"], deploy: {placement: {constraints: ["node.hostname!=${WORKER_ON:-none}"]}}}
-  worker: {<<: *python, command: [store, "${WORKER_VERSION:-0}"], deploy: {placement: {constraints: [${WORKER_ON:+node.hostname==$WORKER_ON}]}}}
+  worker:
+    <<: *python
+    command: [store, "${WORKER_VERSION:-0}"]
+    depends_on: {${SET_UP:+set-up: {condition: service_completed_successfully\}}}
+    deploy: {placement: &worker {constraints: [${WORKER_ON:+node.hostname==$WORKER_ON}]}}
+  ${SET_UP:+set-up: {<<: *python, entrypoint: [echo, v${WORKER_VERSION:-0}], deploy: {placement: *worker\}\}}
   migrate:
     <<: *python
     command: [migrate, "${STATUS:-$3}"]
@@ -215,7 +235,7 @@ visited() { # stack, command...: requests its site while the command runs, for a
   while ((SECONDS < deadline)); do
     serves "$1" any || sleep 0.2
     if [ -n "${EXPORTS:-}${RARELY:-}" ] && ((++rounds % (${EXPORTS:+15}${RARELY:+25}) == 0)); then
-      curl -s --noproxy '*' --max-time 10 -H "Host: site.$1.test" "http://${ADDRESSES_UP%% *}${RARELY:-/export}"
+      curl -s --noproxy '*' --max-time 10 -H "Host: site.$1.test" "http://${ADDRESSES_UP%% *}${RARELY:-/export}${QUERY:+?q=$rounds}"
     fi
   done &>/dev/null &
   visitor=$!

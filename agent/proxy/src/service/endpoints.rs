@@ -37,6 +37,8 @@ struct Endpoint {
     is_repeated: bool,
     /// The path and query that it was last served with.
     served_target: u64,
+    /// It has been served with a query, as a search is.
+    takes_queries: bool,
     served_at: Instant,
     last_at: Instant,
     /// The last run of failures. It stays after a success, which ends it for the other nodes too.
@@ -57,15 +59,18 @@ struct Streak {
 impl Endpoints {
     pub(super) fn note_served(&mut self, rule: Option<&str>, request: &RequestLine) {
         let (key, served_target, now) = (key(rule, request), target(request), Instant::now());
+        let takes_queries = request.uri.query().is_some();
         if let Some(known) = self.0.iter_mut().find(|it| it.key == key) {
             (known.is_repeated, known.served_at, known.last_at) = (true, now, now);
             known.served_target = served_target;
+            known.takes_queries |= takes_queries;
             known.streak.iter_mut().for_each(|it| it.failures = 0);
             return;
         }
         let new = Endpoint {
             key,
             served_target,
+            takes_queries,
             is_repeated: false,
             served_at: now,
             last_at: now,
@@ -84,7 +89,7 @@ impl Endpoints {
         let Some(known) = self.0.iter_mut().find(|it| it.key == key) else { return };
         let target = target(request);
         // Scanners send queries that no version can answer.
-        if request.uri.query().is_some() && target != known.served_target {
+        if request.uri.query().is_some() && !known.takes_queries {
             return;
         }
         (known.is_repeated, known.last_at) = (true, now);
@@ -186,6 +191,18 @@ mod tests {
             (0..3).for_each(|_| endpoints.note_failed(None, &request("GET", path)));
             assert_eq!(failures(&mut endpoints), [("GET /items/*".to_owned(), expected)]);
         }
+    }
+
+    #[test]
+    fn other_queries_count_for_an_endpoint_that_has_served_one() {
+        let mut endpoints = Endpoints::default();
+        for path in ["/search?q=a", "/search"] {
+            endpoints.note_served(None, &request("GET", path));
+        }
+        for path in ["/search?q=b", "/search?q=c&page=2"] {
+            endpoints.note_failed(None, &request("GET", path));
+        }
+        assert_eq!(failures(&mut endpoints), [("GET /search".to_owned(), 2)]);
     }
 
     #[test]

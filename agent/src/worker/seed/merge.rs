@@ -73,7 +73,8 @@ pub(super) enum Conflict {
 
 /// What one task brings to a path.
 pub(super) struct Delivery<'a> {
-    pub(super) service: (&'a str, ServiceId),
+    /// A one-off command delivers under the name of its service, whose id it does not know.
+    pub(super) service: (&'a str, Option<ServiceId>),
     pub(super) archive: &'a Archive,
     pub(super) owner: (u32, u32),
     pub(super) stage: Stage,
@@ -146,7 +147,7 @@ pub(super) fn merge(
         next.files.clone_from(&known.files);
     }
     // Only of the same service do the managers know which files it has delivered.
-    let may_delete = before.is_some_and(|it| it.id == id);
+    let may_delete = before.is_some_and(|it| Some(it.id) == id);
     let (old, new) = (&known.files, &mut next.files);
     let (mut changed, mut conflicts, mut held) = (Vec::new(), Vec::new(), Vec::new());
     let has_own_files = |name: &str| {
@@ -255,6 +256,7 @@ pub(super) fn merge(
         written.with_context(|| format!("cannot write {}", shown(name)))?;
     }
     let version = conflicts.is_empty().then_some(version);
+    let id = id.or(before.map(|it| it.id)).unwrap_or(ServiceId(model::Id(0)));
     next.services.insert(service.to_owned(), Deliverer { id, version });
     if next != known {
         save(&next)?;

@@ -29,9 +29,16 @@ pub(super) async fn refuse(client: &Client, name: &str) -> anyhow::Result<()> {
         && let Some(request) = last_deploy(client, stack, &spec.name).await?
         && let Some(what) = edit(stack, &request, &spec)
     {
+        let profiles = request.source.iter().flat_map(|it| &it.profiles);
+        let flags = String::from_iter(profiles.map(|it| format!(" --profile {it}")));
+        let how = if flags.is_empty() {
+            flags
+        } else {
+            format!(" with{flags}, which also starts it with its own command")
+        };
         anyhow::bail!(
             "the files here give {name} {what}, but the command would get what is deployed. If you \
-             want that, add --deployed. Otherwise deploy first; a service that others await with \
+             want that, add --deployed. Otherwise deploy first{how}; a service that others await with \
              `service_completed_successfully` migrates before they start"
         );
     }

@@ -135,8 +135,9 @@ pub(crate) fn is_spared(state: &State, rollback: &StackRevision, service: &Servi
     let attempts = earlier
         .filter(|it| it.number < rollback.number)
         .take_while(|it| is_unfinished_rollback(it, &rollback.request));
-    is_one_shot(state, service)
-        && service.meta.created_at < attempts.last().map_or(rollback.at, |it| it.at)
+    rollback.terms.ceded.contains(&service.spec.name)
+        || is_one_shot(state, service)
+            && service.meta.created_at < attempts.last().map_or(rollback.at, |it| it.at)
 }
 
 pub(crate) fn is_unfinished_rollback(revision: &StackRevision, to: &StackRequest) -> bool {

@@ -74,14 +74,12 @@ pub(crate) fn add_terms(state: &State, after: &State, commands: &mut [Command], 
             Some((it.spec.name.clone(), route))
         });
         *terms = Some(Box::new(DeployTerms {
-            verify: None,
             degraded: degraded
                 .map(|it| (it.spec.name.clone(), sound_slots(state, it, now)))
                 .collect(),
             changed: changed.cloned().collect(),
-            has_only_failed: false,
-            ceded: BTreeSet::new(),
             routes: routes.collect(),
+            ..DeployTerms::default()
         }));
     }
 }
@@ -217,13 +215,16 @@ pub(super) fn excuses(
 
 /// Whether the service is down with its node, and changes when that returns, as
 /// a worker with the app's image does. The deploy must have another change to show, and one that
-/// visitors see if they would see this one.
+/// visitors see if they would see this one. A changed job is waited for, because nothing else shows
+/// who needs it.
 fn is_postponed(state: &State, revision: &StackRevision, service: &Service) -> bool {
     let mut changed = revision.terms.changed.iter().filter_map(|it| state.service_named(it));
     let is_public = |it: &Service| state.is_routed(&it.spec) || !it.endpoint.ports.is_empty();
     state.is_lost(service)
         && service.meta.created_at < revision.at
-        && !is_one_shot(state, service)
+        && (!is_one_shot(state, service)
+            || state.is_awaited(service)
+            || !revision.terms.changed.contains(&service.spec.name))
         && changed.any(|it| {
             !state.is_lost(it) && !is_one_shot(state, it) && (is_public(it) || !is_public(service))
         })

@@ -584,3 +584,34 @@ fn deploy_does_not_wait_for_a_worker_that_was_lost_before_unless_that_is_all_it_
         assert!(world.state.serves(&task) && worker.is_current(task.template));
     }
 }
+
+#[test]
+fn set_up_on_a_lost_node_holds_only_the_deploys_of_those_that_await_it() {
+    for (is_awaited_by_web, has_served) in [(false, true), (true, false)] {
+        let services = |tag: u8| {
+            let on_w1 = |name: &str| {
+                let mounts = json!([{"Type": "volume", "Source": "data", "Target": "/d"}]);
+                let task = json!({"ContainerSpec": {"Image": format!("{name}:{tag}"), "Mounts": mounts},
+                    "Placement": {"Constraints": ["node.hostname==w1"]}});
+                json!({"Name": name, "TaskTemplate": task})
+            };
+            let mut all = [on_w1("init"), on_w1("worker"), web(&format!("app:{tag}"))];
+            all[0]["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "on-failure"});
+            all[2]["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.hostname==m1"]});
+            for dependent in &mut all[1..=1 + usize::from(is_awaited_by_web)] {
+                dependent["DependsOn"] =
+                    json!([{"Service": "init", "Condition": "service_completed_successfully"}]);
+            }
+            all
+        };
+        let mut world = TestCluster::with_workers(1);
+        world.break_image("init:1", 0);
+        deploy(&mut world, &services(1));
+        record_outcomes(&mut world);
+        world.silence("w1");
+        world.advance(Millis::from_secs(60));
+        deploy(&mut world, &services(2));
+        record_outcomes(&mut world);
+        assert_eq!(outcomes(&world)[1] == Served, has_served);
+    }
+}

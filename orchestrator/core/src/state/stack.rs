@@ -84,7 +84,7 @@ impl Transaction<'_> {
         number: u64,
         (restored, rollback_to): (Option<Origin>, Option<u64>),
         request: &StackRequest,
-        terms: DeployTerms,
+        mut terms: DeployTerms,
     ) -> CommandResult {
         let first = self.state.stack(name).is_none();
         let (next, has_outcomes) =
@@ -112,6 +112,9 @@ impl Transaction<'_> {
         });
         let mut revisions =
             self.state.stacks.get(name).map(|s| s.revisions.clone()).unwrap_or_default();
+        if is_deploy && let Some(replaced) = revisions.last_mut() {
+            Arc::make_mut(replaced).terms.ended = terms.ended.take();
+        }
         let served = revisions.iter().rposition(|it| has_outcomes && it.is_good());
         revisions.push(Arc::new(StackRevision {
             number,

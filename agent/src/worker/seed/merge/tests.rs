@@ -7,6 +7,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use super::super::RECORDS;
 use super::*;
 
+const ONE_OFF: u128 = u128::MAX;
+
 struct Host(tempfile::TempDir);
 
 impl Host {
@@ -43,7 +45,7 @@ impl Host {
             &Manifests(self.path(RECORDS)),
             &self.path(root),
             &Delivery {
-                service: (name, ServiceId(model::Id(id))),
+                service: (name, (id != ONE_OFF).then_some(ServiceId(model::Id(id)))),
                 archive: &archive,
                 owner: (me.uid(), me.gid()),
                 stage,
@@ -386,5 +388,21 @@ fn manifest_alone_is_no_content() -> anyhow::Result<()> {
     host.merge("db", &[("README.md", "1")], Stage::Create)?;
     fs::remove_file(host.path("db/README.md"))?;
     assert!(!inventory::has_content(&host.path("db"))?);
+    Ok(())
+}
+
+#[test]
+fn one_off_command_delivers_only_what_its_service_has_not() -> anyhow::Result<()> {
+    let host = Host::new();
+    for (service, text, expected) in [
+        (("helper", 2), "1", "1"),
+        (("web", 1), "2", "2"),
+        (("helper", ONE_OFF), "1", "2"),
+        (("web", ONE_OFF), "3", "3"),
+        (("web", 1), "2", "2"),
+    ] {
+        assert_eq!(host.merge_as(service, "conf", &[("a", text)], Stage::Start)?, []);
+        assert_eq!(host.read("conf/a"), expected, "{service:?}");
+    }
     Ok(())
 }

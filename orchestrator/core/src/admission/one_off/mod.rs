@@ -1,5 +1,6 @@
 //! Admits a one-off command: a temporary job with a copy of a service's container.
 
+mod files;
 mod spec;
 
 use model::api::OneOffRequest;
@@ -36,7 +37,8 @@ pub(super) fn create(
         )));
     }
     let slot = first_slot(state, service);
-    let spec = spec::job(service, slot, request);
+    let mut spec = spec::job(service, slot, request);
+    files::renew(state, service, &mut spec);
     check_exclusive(state, service, slot, &spec.task_template)?;
     let spec = Box::new(check::service(state, &spec, None)?.spec);
     let stack = service.spec.stack().map(str::to_owned);

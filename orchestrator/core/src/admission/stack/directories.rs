@@ -74,8 +74,8 @@ pub fn paths_to_compare(
     let of_hosts = seeds::new_host_devices(state, request).into_iter().map(|it| it.1);
     let devices = of_volumes.chain(of_hosts).map(str::to_owned);
     let changed = super::permissions::changed_paths(state, request);
-    let unsent = super::unsent_files::mounts(&project, request).into_iter();
-    let unsent = unsent.map(|(.., path)| path.to_owned());
+    let unsent = super::unsent_files::mounts(&data, &project, request).into_iter();
+    let unsent = unsent.map(|(.., path)| path);
     for path in BTreeSet::from_iter(new.chain(devices).chain(changed).chain(unsent)) {
         for node in seeds::asked_nodes(state) {
             let own = pairs.entry(node.id).or_default();

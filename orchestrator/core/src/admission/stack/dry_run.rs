@@ -23,6 +23,10 @@ pub(super) struct DryRun {
     pub(super) is_rollback: bool,
     /// Services that are neither deployed nor pruned: see `one_shots`.
     pub(super) spared: BTreeSet<String>,
+    /// Those of them that must not run again: see `ended`.
+    pub(super) scripts: BTreeSet<String>,
+    /// The services of inactive profiles that stay deployed.
+    pub(super) inactive: BTreeSet<String>,
     /// Commands that must be written before anything else can be planned: see `ports`.
     pub(super) first: Vec<Command>,
     /// In the order in which they are to be proposed; one for each change that is not `Keep`, then
@@ -50,6 +54,8 @@ impl DryRun {
             context,
             is_rollback: false,
             spared: BTreeSet::new(),
+            scripts: BTreeSet::new(),
+            inactive: BTreeSet::new(),
             first: Vec::new(),
             commands: Vec::new(),
             amendment: None,
@@ -92,6 +98,9 @@ impl DryRun {
                     && prune.removes(request, &old.name)
             });
         }
+        let inactive = request.project.iter().flat_map(|it| &it.inactive_services);
+        self.inactive =
+            inactive.filter(|it| self.state.service_named(it).is_some()).cloned().collect();
         request.networks.iter().for_each(|spec| self.network(spec));
         let request = self.files(stack, request, options.changed_files);
         let mut left: Vec<&ServiceSpec> = request.services.iter().collect();

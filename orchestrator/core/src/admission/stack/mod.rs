@@ -10,6 +10,7 @@ mod compose_project;
 mod copies;
 mod directories;
 mod dry_run;
+mod ended;
 mod engine_networks;
 mod files;
 mod found_directories;
@@ -20,7 +21,6 @@ mod networks;
 mod one_shots;
 mod permissions;
 mod ports;
-mod profiles;
 mod restore;
 pub mod revisions;
 mod route_changes;
@@ -157,7 +157,7 @@ pub fn deploy(
     run.follow_tags(&mut request, &options.tagged_images);
     run.problems.extend(ambiguous.into_iter().filter(|_| !options.accepts_data_loss));
     refuse_any(&run.problems)?;
-    run.check_unsent_files(name, &project, &request, &options.comparisons);
+    run.check_unsent_files(&before, &project, &request, &options.comparisons);
     let seeds = run.choose_seeds(&before, &project, &mut request, &options.comparisons);
     let mut data = run.place_directories(&before, &project, &mut request, &seeds, options);
     let taken = run.claim_directories((&before, &mut data), &project, &written);
@@ -226,15 +226,19 @@ pub fn roll_back(
     let logins = logins.with_stored(services_of(state, name));
     let options = DeployOptions { prune: Prune::Orphans, logins, ..DeployOptions::default() };
     let mut run = DryRun::new(state, Source::Stack, context);
-    let mut request = run.rollback_request(name, target, accepts_data_loss);
+    let mut request = ended::rollback_request(state, name, target);
+    let mut endings = BTreeMap::new();
     if !level2::omits_outcomes(state) {
         run.is_rollback = true;
         run.spared = one_shots::spared(state, name, &request, context.now);
+        endings = ended::of(state, name, target, context.now);
+        run.spare_ended(name, &request, &endings);
     }
     run.follow_moves(name, &mut request);
     let deployed = run.deploy(name, &request, &options);
     if !accepts_data_loss {
         run.keep_data(state, name, &deployed, &Project::default());
+        run.refuse_reruns(state, &endings);
     }
     run.record(name, &deployed, Some(target.number));
     finish(state, name, run)
@@ -256,6 +260,7 @@ fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> 
     let (revision, is_final) = (run.revision(name), run.first.is_empty());
     let mut commands = if is_final { run.commands } else { run.first };
     outcomes::add_terms(state, &run.state, &mut commands, run.context.now);
+    ended::add_records(state, &run.scripts, &run.inactive, &mut commands, run.context.now);
     outcomes::add_verdict(state, name, &mut commands, run.context.now);
     outcomes::add_failures(state, &mut commands, run.context.now);
     commands.extend(run.amendment.into_iter().chain(run.data_records).filter(|_| is_final));

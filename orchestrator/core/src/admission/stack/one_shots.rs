@@ -38,7 +38,7 @@ pub(super) fn spared(
 }
 
 /// Not if it only tries again after a failure.
-fn runs(state: &State, service: &Service, now: Timestamp) -> bool {
+pub(super) fn runs(state: &State, service: &Service, now: Timestamp) -> bool {
     state.tasks_of(service.id).any(|task| is_under_way(task))
         && outcomes::of_service(state, service, now) != DeployOutcome::Failed
 }
@@ -142,12 +142,17 @@ impl DryRun {
     /// Withdraws the versions that have failed or not begun: they would run beside the old services.
     pub(super) fn withdraw_one_shots(&mut self, now: Timestamp) {
         for name in self.spared.clone() {
-            let Some(service) = self.state.service_named(&name).cloned() else { continue };
+            let Some(service) = self.state.service_named(&name).cloned() else {
+                self.warnings.push(format!("service {name} runs once and is not created again"));
+                continue;
+            };
             let is_unwanted = !runs(&self.state, &service, now)
                 && outcomes::of_service(&self.state, &service, now) != DeployOutcome::Served;
             let (id, version) = (service.id, service.meta.version);
             let back = service.last_served_spec().filter(|_| is_unwanted);
-            let stops = back.is_some_and(|spec| is_withdrawn(&self.state, &service, spec));
+            let is_script = is_unwanted && self.scripts.contains(&name);
+            let stops =
+                is_script || back.is_some_and(|spec| is_withdrawn(&self.state, &service, spec));
             let change = if stops {
                 without_tasks(&service.spec)
             } else {
@@ -157,7 +162,9 @@ impl DryRun {
                 self.try_silently(Command::update_service(&service, change));
             }
             let has_changed = self.state.service(id).is_some_and(|it| it.meta.version != version);
-            let what = if has_changed && stops {
+            let what = if has_changed && is_script {
+                "is scaled to 0, because it has not completed; the next deploy runs it"
+            } else if has_changed && stops {
                 "is scaled to 0, because the build that last completed was rolled back too"
             } else if has_changed {
                 "returns to the version that last completed; the rollback does not wait for it"

@@ -129,7 +129,9 @@ fn compare(before: &StackRevision, after: &StackRevision, summary: &mut StackRev
             Some(_) => {}
         }
     }
-    let removed = old.keys().filter(|name| !new.contains_key(*name));
+    let removed = old
+        .keys()
+        .filter(|name| !new.contains_key(*name) && !after.terms.inactive.contains(**name));
     summary.removed.extend(removed.map(|name| (*name).to_owned()));
 }
 

@@ -55,6 +55,13 @@ pub(super) struct Candidate<'a> {
     pub(super) history: History,
 }
 
+impl Candidate<'_> {
+    /// Whether Compose would mount files of the client, which no other service can make.
+    fn has_client_files(&self) -> bool {
+        !self.source.data.is_empty() || self.source.inode.is_some() && !self.used.is_empty
+    }
+}
+
 pub(super) fn candidates<'a>(
     state: &State,
     data: &StackData,
@@ -295,7 +302,7 @@ impl DryRun {
                 new_paths.insert(it.path.as_str());
             } else if !(awaits_node(state, it.spec)
                 || creates_source(it.mount)
-                || it.source.data.is_empty() && may_be_made(request, &it.mount.source))
+                || !it.has_client_files() && may_be_made(request, &it.mount.source))
             {
                 let at = &it.used.location;
                 let at = if at.is_empty() { String::new() } else { format!("{at}: ") };

@@ -3,28 +3,33 @@
 //! Compose would mount them, but only those of the project are copied.
 
 use model::api::StackRequest;
+use model::object::StackData;
 use model::spec::{BindSource, BindUse, CopyPolicy, DIALECT_LABEL, Project};
 use model::storage::VolumeName;
 
-use super::directories::{PathComparisons, are_nested, holders};
+use super::directories::{PathComparisons, are_nested, holders, place_of};
 use super::dry_run::DryRun;
 use super::seeds::BY_HAND;
 use crate::specs::creates_source;
 
-/// A plain file's mounts of such directories, each with its path.
+/// A plain file's mounts of such directories, each with its path on the hosts.
 pub(super) fn mounts<'a>(
+    data: &StackData,
     project: &Project,
     request: &'a StackRequest,
-) -> Vec<(&'a BindSource, &'a BindUse, &'a str)> {
+) -> Vec<(&'a BindSource, &'a BindUse, String)> {
     let unsent = request.bind_sources.iter().filter(|it| it.data.is_empty() && it.inode.is_some());
     let uses = unsent.flat_map(|source| source.mounts.iter().map(move |used| (source, used)));
     let filled = uses.filter(|(_, used)| used.copy == CopyPolicy::Written && !used.is_empty);
     let found = filled.filter_map(|(source, used)| {
         let spec = request.services.iter().find(|it| it.name == used.service)?;
         let mount = spec.task_template.mounts().find(|it| it.target == used.target)?;
-        let is_outside = project.relative_source(&spec.name, mount).is_none()
+        let relative = project.relative_source(&spec.name, mount);
+        // A relative directory that a service writes to counts as the project's.
+        let is_outside = (relative.is_none() || mount.read_only)
             && !are_nested(&project.directory, &mount.source);
-        let path = mount.source.as_str();
+        let place = relative.and_then(|it| place_of(data, &it));
+        let path = place.map_or_else(|| mount.source.clone(), |it| it.1);
         (is_outside && spec.labels.contains_key(DIALECT_LABEL)).then_some((source, used, path))
     });
     found.collect()
@@ -35,17 +40,18 @@ impl DryRun {
     /// has filled there may have the same files, so that gets a warning.
     pub(super) fn check_unsent_files(
         &mut self,
-        stack: &str,
+        data: &StackData,
         project: &Project,
         request: &StackRequest,
         comparisons: &PathComparisons,
     ) {
-        for (source, used, path) in mounts(project, request) {
+        for (source, used, path) in mounts(data, project, request) {
+            let path = path.as_str();
             let (state, name) = (&self.state, VolumeName(path.to_owned()));
             let inode_on = |node| Some(comparisons.get(&(node, path.to_owned()))?.inode);
             let claimed =
                 Vec::from_iter(state.volumes_named(&name).filter(|it| !it.claims.is_empty()));
-            let mut nodes = holders(state, stack, path);
+            let mut nodes = holders(state, &data.stack, path);
             nodes.extend(claimed.iter().map(|it| it.node));
             let is_own = |node| inode_on(node).is_none_or(|it| it == source.inode);
             if nodes.iter().copied().any(is_own) {

@@ -370,7 +370,8 @@ impl Window {
         // What a version has broken that never served does not excuse the next.
         let withdrawn = service.outcomes.withdrawn.filter(|(_, until)| *until >= began);
         let began = withdrawn.map_or(began, |(from, _)| from);
-        let change = Change { began, start: newest, warm_at: self.warm_at };
+        let has_lost_neighbour = losses::has_lost_neighbour(state, service);
+        let change = Change { began, start: newest, warm_at: self.warm_at, has_lost_neighbour };
         self.endpoints.judge(state, answers, &change, now)
     }
 }

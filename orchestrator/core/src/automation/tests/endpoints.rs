@@ -1,8 +1,10 @@
 //! Tests of updates and deploys that break one method and path, among many requests that are served.
 
 use model::object::DeployOutcome;
+use model::spec::STACK_LABEL;
 use model::wire::traffic::{EndpointTraffic, NodeTraffic, RequestStats, TrafficSteps};
 use model::{Millis, Timestamp};
+use serde_json::json;
 
 use super::routes::{deploy, newest};
 use super::*;
@@ -101,6 +103,8 @@ fn update_fails_exactly_if_an_endpoint_was_served_and_keeps_failing() {
         (0, vec![requests(&[-10], [1, 15, 30])], false),
         (1, vec![requests(&[-10, 45], [-20, 1, 10, 20, 30, 35, 40])], false),
         (1, vec![requests(&[-10, 45], [1, 10, 20, 30, 35, 40])], true),
+        // A rejected release has made it flaky, and no further request comes to decide.
+        (1, vec![requests(&[-10], [-20, 1, 10, 20, 30, 40])], true),
         // One node's success ends the failures of another, but not those of another site.
         (0, vec![broken.clone(), recovering.clone()], false),
         (0, vec![broken, Requests { rule: "blog.test", ..recovering }], true),
@@ -116,10 +120,17 @@ fn update_fails_exactly_if_an_endpoint_was_served_and_keeps_failing() {
 }
 
 #[test]
-fn endpoint_that_was_last_served_before_a_node_was_lost_fails_no_update() {
-    for (served, expected) in [(-100, "completed"), (-10, "paused")] {
+fn endpoint_that_was_last_served_before_a_neighbour_was_lost_fails_no_update() {
+    for (served, stack, expected) in
+        [(-100, "shop", "completed"), (-10, "shop", "paused"), (-100, "blog", "paused")]
+    {
         let mut world = serving();
         world.join("w1", 2);
+        edit(&mut world, |it| drop(it.labels.insert(STACK_LABEL.into(), "shop".into())));
+        let placement = json!({"Constraints": ["node.hostname==w1"]});
+        let task = json!({"ContainerSpec": {"Image": "db:1"}, "Placement": placement});
+        let db = json!({"Name": "db", "Labels": {STACK_LABEL: stack}, "TaskTemplate": task});
+        world.create(&db.to_string());
         pass(&mut world, 150);
         world.silence("w1");
         pass(&mut world, 60);

@@ -637,7 +637,7 @@ fn rollback_that_is_repeated_after_scaling_still_fails_with_its_job() {
     for number in [3, 4] {
         let (state, context) = (&rig.world.state, Context::simulated(rig.world.now));
         let target = state.stack("shop").and_then(|it| it.revision(1)).expect("kept");
-        let plan = stack::roll_back(state, "shop", target, Logins::default(), false, context);
+        let plan = stack::roll_back(state, "shop", target, Logins::default(), true, context);
         let _ = rig.world.entry(plan.expect("valid").batch.expect("a change").into_batch());
         rig.assert_fails(number, "job: given up");
         rig.world.update("app", |spec| spec.mode = ServiceMode::replicated(2));

@@ -19,6 +19,7 @@ mod readers;
 mod readiness;
 mod recovery;
 mod refused;
+mod scripts;
 mod second_recovery;
 mod slots;
 mod together;

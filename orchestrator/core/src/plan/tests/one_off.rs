@@ -201,3 +201,26 @@ fn command_below_level_3_is_refused() {
     let refusal = create(&mut world, json!({})).expect_err("too early").to_string();
     assert!(refusal.contains("cluster finalize"), "{refusal}");
 }
+
+#[test]
+fn helper_of_an_inactive_profile_gets_the_present_secrets() {
+    let mut world = TestCluster::with_workers(1);
+    let container = json!({"Image": "web:1", "Secrets": [{"SecretName": "key"}]});
+    for (names, data) in [(&["app", "web"][..], "b2xk"), (&["app"], "bmV3")] {
+        let services = names
+            .iter()
+            .map(|it| json!({"Name": it, "TaskTemplate": {"ContainerSpec": container}}));
+        let request = json!({"Services": Vec::from_iter(services), "Secrets": [{"Name": "key", "Data": data}]});
+        let request = serde_json::from_value(request).expect("a stack");
+        let context = Context::simulated(world.now);
+        let plan = stack::deploy(&world.state, "shop", &request, &Default::default(), context);
+        let _ = world.entry(plan.expect("valid").batch.expect("a change").into_batch());
+        world.settle();
+    }
+    let job = create(&mut world, json!({"Cmd": ["true"]})).expect("created");
+    let secret = &job.task().container_spec.as_ref().expect("a container").secrets[0];
+    assert_eq!(
+        (&*secret.secret_name, secret.file.as_ref().map(|it| &*it.name)),
+        ("key-2", Some("key"))
+    );
+}

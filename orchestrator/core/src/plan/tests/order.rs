@@ -20,6 +20,18 @@ struct Shop {
     is_job: bool,
 }
 
+/// The images of the running tasks, without that of `api`.
+pub(super) fn running(state: &crate::State) -> String {
+    let tasks = state.tasks().filter(|task| state.is_available(task));
+    let images = tasks.filter_map(|task| {
+        let template = state.service(task.service)?.templates.get(&task.template)?;
+        Some(template.task.container_spec.as_ref()?.image.as_str())
+    });
+    let mut images: Vec<&str> = images.filter(|image| *image != "api:1").collect();
+    images.sort_unstable();
+    images.join(" ")
+}
+
 impl Shop {
     /// Deployed once, with the migration as a service and as a job.
     fn both() -> [Shop; 2] {
@@ -64,17 +76,8 @@ impl Shop {
         self.world.settle();
     }
 
-    /// The images of the running tasks, without that of `api`.
     fn running(&self) -> String {
-        let state = &self.world.state;
-        let tasks = state.tasks().filter(|task| state.is_available(task));
-        let images = tasks.filter_map(|task| {
-            let template = state.service(task.service)?.templates.get(&task.template)?;
-            Some(template.task.container_spec.as_ref()?.image.as_str())
-        });
-        let mut images: Vec<&str> = images.filter(|image| *image != "api:1").collect();
-        images.sort_unstable();
-        images.join(" ")
+        running(&self.world.state)
     }
 
     fn cause(&self, name: &str) -> Option<BlockedBy> {
@@ -259,67 +262,6 @@ fn only_a_dependency_that_must_be_healthy_holds_an_update_while_its_node_is_down
         shop.world.advance(A_WHILE);
         assert_eq!(shop.running(), image);
     }
-}
-
-#[test]
-fn rollback_neither_runs_nor_removes_the_services_of_an_inactive_profile() {
-    let service = |name: &str, tag: u8| {
-        let container = json!({"Image": format!("{name}:{tag}")});
-        let task = json!({"ContainerSpec": container, "RestartPolicy": {"Condition": "none"}});
-        let on = json!([{"Service": "web", "Restart": true}]);
-        let on = if name == "restore" { on } else { json!([]) };
-        json!({"Name": name, "Labels": {DIALECT_LABEL: "compose"}, "TaskTemplate": task, "DependsOn": on})
-    };
-    let apply = |shop: &mut Shop, plan: Result<stack::StackPlan, _>| {
-        let batch = Result::<_, crate::admission::Refusal>::expect(plan, "valid").batch;
-        let _ = shop.world.entry(batch.expect("a change").into_batch());
-        shop.world.advance(A_WHILE);
-    };
-    let deploy = |shop: &mut Shop, services: &[Value], profiles: &[&str]| {
-        let request = json!({"Services": services, "Source": {"Profiles": profiles}});
-        let request = serde_json::from_value(request).expect("a stack");
-        let context = Context::simulated(shop.world.now);
-        let plan = stack::deploy(&shop.world.state, "shop", &request, &Default::default(), context);
-        apply(shop, plan);
-    };
-    let roll_back = |shop: &Shop, number, accepts| {
-        let (state, context) = (&shop.world.state, Context::simulated(shop.world.now));
-        let revision = state.stack("shop").and_then(|it| it.revision(number)).expect("kept");
-        stack::roll_back(state, "shop", revision, Default::default(), accepts, context)
-    };
-    let first = |code| {
-        let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
-        let all = [service("web", 1), service("flower", 1), service("restore", 1)];
-        deploy(&mut shop, &all, &["tools"]);
-        shop.world.kill("restore", 1, code);
-        shop.world.advance(A_WHILE);
-        deploy(&mut shop, &[service("web", 2)], &[]);
-        shop
-    };
-    for (code, has_profile, target) in
-        [(0, false, 1), (1, false, 1), (0, false, 2), (0, true, 1), (0, true, 2)]
-    {
-        let mut shop = first(code);
-        if has_profile {
-            let all = [service("web", 3), service("flower", 3), service("restore", 3)];
-            deploy(&mut shop, &all, &["tools"]);
-            shop.world.kill("restore", 1, 1);
-            shop.world.advance(A_WHILE);
-        } else {
-            deploy(&mut shop, &[service("web", 3), service("new", 1)], &[]);
-        }
-        let plan = roll_back(&shop, target, false);
-        apply(&mut shop, plan);
-        assert_eq!(shop.running(), format!("flower:1 web:{target}"), "{code} {has_profile}");
-    }
-    let mut shop = first(0);
-    let id = shop.world.state.service_named("restore").expect("deployed").id;
-    shop.world.client(crate::Command::RemoveService { id }).expect("removed");
-    let refusal = roll_back(&shop, 1, false).expect_err("refused").to_string();
-    assert!(refusal.contains("restore would be created and run again"), "{refusal}");
-    let plan = roll_back(&shop, 1, true);
-    apply(&mut shop, plan);
-    assert_eq!(shop.running(), "flower:1 restore:1 web:1");
 }
 
 /// `app` asks to be restarted with `db`, and is not restarted after a failure.

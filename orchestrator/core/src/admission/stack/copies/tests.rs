@@ -355,11 +355,19 @@ fn absolute_directory_is_made_only_if_every_node_lacks_it() {
 
 #[test]
 fn files_for_a_made_directory_are_refused_unless_the_client_has_that_very_one() {
+    [false, true].into_iter().for_each(add_files_outside_of_the_project);
+}
+
+/// A relative source is mounted read-only.
+fn add_files_outside_of_the_project(is_relative: bool) {
     let mut request = request("/srv", "", CopyPolicy::Written);
-    request.project = Some(Box::new(Project { directory: "/a".into(), ..Project::default() }));
+    let mut project = Project { directory: "/a".into(), ..Project::default() };
+    let target = request.bind_sources[0].mounts[0].target.clone();
+    project.relative_mounts.extend(is_relative.then(|| ("web".to_owned(), [target].into())));
+    request.project = Some(Box::new(project));
     let service = &mut request.services[0];
     service.labels.insert(model::spec::DIALECT_LABEL.into(), "compose".into());
-    service.task_template.container_spec.as_mut().expect("there").mounts[0].read_only = false;
+    service.task_template.container_spec.as_mut().expect("there").mounts[0].read_only = is_relative;
     request.bind_sources[0].path = "/srv/conf".to_owned();
     request.bind_sources[0].problem = "it is no part of the project".to_owned();
     request.bind_sources[0].mounts[0].is_empty = true;
@@ -390,9 +398,37 @@ fn files_for_a_made_directory_are_refused_unless_the_client_has_that_very_one() 
         }
         assert!(plan(&world, &request, OldPath::Same, home).is_ok());
         for client in [None, other] {
-            let refusal = plan(&world, &request, OldPath::Same, client).expect_err("refused");
+            let plan = plan(&world, &request, OldPath::Same, client);
+            if is_removed && is_relative {
+                // Nothing on record tells it from a directory that a user has filled on the node.
+                assert!(plan.expect("valid").warnings.concat().contains("is not copied"));
+                continue;
+            }
+            let refusal = plan.expect_err("refused");
             assert!(refusal.to_string().contains("/srv/conf do not reach"), "{refusal}");
         }
+    }
+}
+
+#[test]
+fn files_of_the_client_are_not_expected_from_the_writer_of_a_directory_above() {
+    let mut request = request("/srv", "", CopyPolicy::Written);
+    request.project = Some(Box::new(Project { directory: "/a".into(), ..Project::default() }));
+    request.bind_sources[0].problem = "it is no part of the project".to_owned();
+    let above = serde_json::json!({"Type": "bind", "Source": "/srv", "Target": "/srv"});
+    let container = request.services[0].task_template.container_spec.as_mut().expect("there");
+    container.mounts.push(serde_json::from_value(above).expect("a mount"));
+    let world = TestCluster::with_workers(1);
+    let (old, new) = (OldPath::Missing, VolumeContent::Missing);
+    let answer = || PathComparison { old, new, timeline: None, inode: None };
+    for inode in [None, Some(7)] {
+        request.bind_sources[0].inode = inode;
+        let answers = world.state.nodes().map(|it| ((it.id, "/srv/conf".to_owned()), answer()));
+        let options = DeployOptions { comparisons: answers.collect(), ..Default::default() };
+        let context = Context::simulated(world.now);
+        let plan = stack::deploy(&world.state, "shop", &request, &options, context);
+        let refusal = plan.err().map(|it| it.to_string()).unwrap_or_default();
+        assert_eq!(refusal.contains("no node has /srv/conf"), inode.is_some(), "{refusal}");
     }
 }
 

@@ -45,6 +45,8 @@ pub(super) struct Change {
     pub(super) start: Timestamp,
     /// Since when only new tasks answer, and have had their warm-up.
     pub(super) warm_at: Option<Timestamp>,
+    /// A service that the endpoint may need lacks a replica for want of a node.
+    pub(super) has_lost_neighbour: bool,
 }
 
 impl Endpoints {
@@ -88,19 +90,19 @@ impl Endpoints {
             let is_stray = it.first < change.began
                 && it.found_with == 1
                 && 2 * answers.old_errors < answers.old_requests;
-            // No file says what one endpoint needs, so it may be on any node that was lost since.
             let changed =
                 || state.nodes().map(|it| &it.status).filter(|node| node.since >= it.served_at);
-            let is_new =
-                (it.first >= change.began || is_stray) && changed().all(|it| it.takes_orders());
+            let is_excused = change.has_lost_neighbour && changed().any(|it| !it.takes_orders());
+            let is_new = (it.first >= change.began || is_stray) && !is_excused;
             let restarted_at = changed().map(|it| it.since + SLOW_START).fold(it.first, Ord::max);
             let has_lasted =
                 change.warm_at.is_some_and(|at| at.max(restarted_at) + SPREAD <= it.last);
-            // Where requests have failed before, a few in a row may be chance.
-            let enough = if it.is_flaky || is_stray { DEAD_ROUTE } else { BROKEN };
+            let expects_more = now < (it.last + RECENT).min(change.start + MAX_DOUBT);
+            // Where requests have failed before, a few in a row may be chance, so more are awaited.
+            let enough = if is_stray || it.is_flaky && expects_more { DEAD_ROUTE } else { BROKEN };
             let verdict = if is_new && has_lasted && it.failures >= enough {
                 AnswerVerdict::Worse
-            } else if is_new && now < (it.last + RECENT).min(change.start + MAX_DOUBT) {
+            } else if is_new && expects_more {
                 AnswerVerdict::Doubtful
             } else {
                 let goes_on = if is_new {

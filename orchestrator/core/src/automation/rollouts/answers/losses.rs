@@ -1,11 +1,14 @@
 //! Tells whether a lost node, and not a release, explains a service's errors.
 
 use model::object::{AnswerBaseline, Answers, Service};
+use model::reason::Reason;
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats};
 use model::{Millis, Timestamp};
 
 use super::{allowed, error_rate};
 use crate::dependencies::transitive;
+use crate::kinds::ObjectRef;
+use crate::state::overlay_networks;
 use crate::{State, outcomes};
 
 /// The errors of an earlier loss of a node are in the baseline.
@@ -65,4 +68,19 @@ fn lost_at(state: &State, service: &Service, now: Timestamp) -> Option<Timestamp
     let lost = state.tasks_of(service.id).filter(|task| state.is_out_of_reach(task));
     let last = lost.filter_map(|task| state.node_of(task)).map(|it| it.status.since).max();
     last.filter(|_| is_down(state, service, now))
+}
+
+/// Whether a service of its stack or its networks has a replica without a live node. No file says
+/// what one endpoint needs, so it may be that.
+pub(super) fn has_lost_neighbour(state: &State, service: &Service) -> bool {
+    let networks = service.templates.get(&service.template).map(|it| overlay_networks(it));
+    let users =
+        networks.into_iter().flatten().flat_map(|it| state.users_of(ObjectRef::Network(it)));
+    let all = users.chain(state.siblings(service).map(|it| it.id)).chain([service.id]);
+    all.flat_map(|it| state.wanted_tasks(it)).any(|task| {
+        let is_lost = task.node.is_some() && state.is_out_of_reach(task);
+        (is_lost || matches!(task.waiting, Some(Reason::NoSuitableNode { .. })))
+            && !task.status.state.is_terminal()
+            && !state.is_unreachable_global(task)
+    })
 }

@@ -489,7 +489,9 @@ impl Watch {
         };
         if !deploy.tolerates(service, now) {
             let warm_at = Some(self.window.new.warm_at(start));
-            let change = Change { began: deploy.doubted_since(now), start, warm_at };
+            let has_lost_neighbour = super::losses::has_lost_neighbour(deploy.state, service);
+            let began = deploy.doubted_since(now);
+            let change = Change { began, start, warm_at, has_lost_neighbour };
             let all = std::mem::take(&mut route.answers);
             route.answers = self.window.endpoints.judge(deploy.state, all, &change, now);
         }
