@@ -76,6 +76,7 @@ impl Router {
             self.turns.clone()
         } else {
             self.move_ports(&table);
+            self.hand_over_endpoints(&table, &services);
             table.routes().iter().map(|_| AtomicU64::new(rand::random())).collect()
         };
         Router {
@@ -86,6 +87,19 @@ impl Router {
             table,
             turns,
             middlewares: self.middlewares.clone(),
+        }
+    }
+
+    /// A service that takes a route over, as after a rename, is held to the pages that were served.
+    fn hand_over_endpoints(&self, next: &RouteTable, services: &Services) {
+        let routes = self.table.routes().iter();
+        let old = BTreeMap::from_iter(routes.filter_map(|it| Some((&it.summary, it.target?.0))));
+        for route in next.routes() {
+            let former = old.get(&route.summary).and_then(|id| self.services.get(id));
+            let new = route.target.and_then(|(id, _)| services.get(&id));
+            if let Some((former, new)) = former.zip(new).filter(|(a, b)| !Arc::ptr_eq(a, b)) {
+                new.inherit_endpoints(former);
+            }
         }
     }
 

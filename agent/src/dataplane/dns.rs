@@ -178,7 +178,9 @@ impl DnsContext {
             client.nameservers.iter().map(|ip| SocketAddr::new(*ip, dns::PORT)).collect()
         };
         let servers = servers.into_iter().map(|address| {
-            let is_near = matches!(address.ip(), IpAddr::V4(ip) if names.is_near(client, ip));
+            // As in Docker, a loopback address that the container names is its own.
+            let is_near = address.ip().is_loopback() && address.ip() != DNS_ADDRESS
+                || matches!(address.ip(), IpAddr::V4(ip) if names.is_near(client, ip));
             // The host's own servers are not in the cluster, whatever their addresses.
             (address, is_near && !client.nameservers.is_empty())
         });

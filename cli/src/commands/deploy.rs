@@ -135,6 +135,9 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     let (logins, unchecked) = args.images.pin(client, stack, &mut specs).await?;
     let mut request: model::api::StackRequest = specs.into();
     request.source = loaded.source.map(Box::new);
+    if let Some(source) = &mut request.source {
+        source.variable_files = args.files.variable_files(source.directory.as_ref())?;
+    }
     super::old_leader::keep_open(client, &mut request.services).await?;
     let located = |mut error: anyhow::Error| {
         if let Some(CallError::Refused { message, .. }) = error.downcast_mut() {

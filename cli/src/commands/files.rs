@@ -11,6 +11,7 @@ use compose::{
 use super::common::read_argument;
 use crate::UsageError;
 use crate::output::counted;
+use model::spec::StackSource;
 
 /// Which files make a stack.
 #[derive(Debug, Default, clap::Args)]
@@ -100,6 +101,11 @@ impl ComposeFiles {
             given => given.to_owned(),
         };
         Ok(input)
+    }
+
+    /// The arguments of `--env-file`, as another checkout of the project would find them.
+    pub(super) fn variable_files(&self, project_dir: &Path) -> std::io::Result<Vec<String>> {
+        self.env_file.iter().map(|it| Ok(shown(&std::path::absolute(it)?, project_dir))).collect()
     }
 
     /// For commands that need their standard input themselves.
@@ -305,19 +311,21 @@ pub(super) fn project_name(input: &Input<'_>) -> Option<String> {
     name.filter(|it| !it.is_empty())
 }
 
-/// The project that was deployed from the `named` files in `directory`, if the working directory
-/// belongs to it. It has its default files if those begin with the `named` ones.
-pub(super) fn deployed_here(
-    directory: &Path,
-    named: &[&str],
-    stack: &str,
-) -> Option<Input<'static>> {
+/// The project that was deployed from `source`, if the working directory belongs to it. It has its
+/// default files if those begin with the ones that were named.
+pub(super) fn deployed_here(source: &StackSource, stack: &str) -> Option<Input<'static>> {
+    let directory = Path::new(&source.directory);
+    let named = Vec::from_iter(source.files.iter().filter(|it| !it.included).map(|it| &*it.name));
+    let in_directory = |dir: &Path| ComposeFiles {
+        env_file: source.variable_files.iter().map(|it| dir.join(it)).collect(),
+        ..ComposeFiles::default()
+    };
     let cwd = std::env::current_dir().ok()?;
     let named_here = project_here().ok()?.filter(|it| it.name.as_deref() == Some(stack));
     let begins = |input: &Input<'_>| {
         input.files.iter().map(|it| &*it.name).take(named.len()).eq(named.iter().copied())
     };
-    let here = ComposeFiles::default().input_from_disk(stack);
+    let here = in_directory(Path::new(".")).input_from_disk(stack);
     let here = here.filter(|it| named_here.is_some() || Path::new(&it.project_dir) == directory);
     if here.as_ref().is_some_and(begins) {
         return here;
@@ -327,8 +335,7 @@ pub(super) fn deployed_here(
     } else {
         Path::new(&named_here.as_ref()?.directory)
     };
-    let mut files =
-        ComposeFiles { project_directory: Some(dir.to_owned()), ..ComposeFiles::default() };
+    let mut files = ComposeFiles { project_directory: Some(dir.to_owned()), ..in_directory(dir) };
     files.input_from_disk(stack).filter(begins).or_else(|| {
         files.compose_file = named.iter().map(|it| dir.join(it).display().to_string()).collect();
         files.input_from_disk(stack)

@@ -51,6 +51,17 @@ impl Check<'_> {
                 "remove `driver` and publish ports, or give the service `network_mode: host`",
             );
         }
+        let options = path.key("driver_opts");
+        for (key, entry) in network.entries("driver_opts") {
+            let value = entry.node.to_json().to_string();
+            let is_off = matches!(value.trim_matches('"'), "false" | "0");
+            if is_off && [".enable_icc", ".enable_ip_masquerade"].iter().any(|it| key.ends_with(it))
+            {
+                self.warn(entry.key, options.key(key), "this option of a bridge has no effect").help(
+                    "keep services apart with separate networks, and inside with `internal: true`",
+                );
+            }
+        }
         let Some(ipam) = network.get("ipam") else { return };
         let ipam_path = path.key("ipam");
         let config = ipam_path.key("config");

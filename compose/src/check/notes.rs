@@ -27,6 +27,11 @@ impl Check<'_> {
                     let path = path.key(key);
                     match field.fate {
                         KeyHandling::Noted(_) if entry.node.is_empty() => {}
+                        // The service would start without its migration.
+                        KeyHandling::Noted(reason) if field.name == "pre_start" => {
+                            self.error(entry.key, path, "`pre_start` is not supported")
+                                .help(reason);
+                        }
                         KeyHandling::Noted(reason) => {
                             let message = format!("`{key}` is left out: {reason}");
                             if HARMLESS.contains(&field.name) {

@@ -67,6 +67,7 @@ fn every_fault_is_told_at_its_place() {
         ("deploy: {x-route: []}", "3:14", "did you mean `x-routes`?"),
         ("deploy: {x-autoscaling: {}}", "3:14", "did you mean `x-autoscale`?"),
         ("environment: {PY: 3.10}", "3:23", "becomes `3.1`"),
+        ("pre_start: [{command: x}]", "3:5", "error: services.a.pre_start: `pre_start` is not"),
         ("imag: y", "3:5", "did you mean `image`?"),
         ("replicas: 3", "3:5", "`replicas` belongs under `deploy`"),
         ("stop_grace_period: 1y", "3:24", "unknown unit `y`"),
@@ -140,6 +141,13 @@ fn names_and_networks_that_the_managers_refuse_are_errors() {
         let found = lines.iter().any(|l| l.contains(": error: ") && l.contains(words));
         assert!(found, "{words}: {lines:#?}");
     }
+}
+
+#[test]
+fn isolation_by_a_bridge_option_is_not_dropped_silently() {
+    let options = "{driver_opts: {com.docker.network.bridge.enable_icc: 'false'}}";
+    let lines = told(&format!("services: {{a: {{image: x}}}}\nnetworks: {{default: {options}}}\n"));
+    assert!(lines.iter().any(|it| it.contains("option of a bridge has no effect")), "{lines:?}");
 }
 
 #[test]

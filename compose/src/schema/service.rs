@@ -64,7 +64,7 @@ const FIELDS: &[Field] = &[
     field("expose", &ValueKind::Set(&WORD))
         .noted("services on one network reach each other's every port"),
     field("extends", &EXTENDS).used("the other service's keys are the base of this one's"),
-    field("external_links", &TEXT_SET).noted("containers find services by network and name"),
+    field("external_links", &TEXT_SET).noted("share an `external` network, and give the other service `aliases` on it"),
     field("extra_hosts", &ValueKind::Hosts).to("TaskTemplate.ContainerSpec.Hosts"),
     field("gpus", &GPUS).to("TaskTemplate.ContainerSpec.Engine.DeviceRequests"),
     field("group_add", &ValueKind::Set(&WORD)).to("TaskTemplate.ContainerSpec.Groups"),

@@ -92,6 +92,7 @@ fn read_all(corpus: &Path) {
                 .list
                 .iter()
                 .filter(|p| p.severity == Severity::Error)
+                .filter(|p| !p.message.contains("`pre_start` is not supported"))
                 // Only a deploy needs it.
                 .filter(|p| !p.message.contains("has no image"))
                 .filter(|p| !REASONS.iter().any(|reason| p.message.contains(reason)))

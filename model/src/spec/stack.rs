@@ -66,6 +66,9 @@ pub struct StackSource {
     /// Where relative paths started.
     pub directory: String,
     pub profiles: Vec<String>,
+    /// The arguments of `--env-file`, relative to `directory` if they are inside it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub variable_files: Vec<String>,
     /// The variables that the files used, if the specs reveal their values anyway.
     pub variables: BTreeMap<String, String>,
     /// The names of the other variables that they used.

@@ -12,6 +12,10 @@ services:
     networks: [default, backend]
     ports: ["8010:7000"]
   outer: *client
+  resolver:
+    <<: *client
+    dns: 127.0.0.1
+    command: /usr/sbin/dnsmasq -k -u nobody --no-resolv --pid-file= --address=/own.test/127.0.0.7
   both: {<<: *client, networks: [backend, default]}
 networks:
   backend: {internal: true}

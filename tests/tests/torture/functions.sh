@@ -53,7 +53,22 @@ deploy_with_shared_file() { # stack, the content of the file that an app and its
   mkdir -p "../$1.d" && echo "$2" >"../$1.d/file"
   echo "{services: {
     app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['./$1.d:/d'], command: [sleep, '1000']},
-    tool: {image: 'swarm-demo/python:1', profiles: [tools], volumes: ['./$1.d:/d'], command: ['true']}}}" >"../$1.yml"
+    tool: {image: 'swarm-demo/python:1', profiles: [tools], scale: ${TOOLS:-1}, volumes: ['./$1.d${INNER:-}:/d${INNER:-}'], command: ['true']}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
+}
+
+deploy_with_schema() { # stack, version. The migration writes that into the volume
+  local image=swarm-demo/python:1 host
+  for host in $HOSTS_UP; do on "$host" "docker tag $image $image.$2"; done
+  echo "{volumes: {data: {}}, services: {
+    migrate: {image: '$image.$2', volumes: ['data:/data'], command: [sh, -c, 'echo $2 >/data/schema']},
+    app: {image: '$image.$2', init: true, restart: always, volumes: ['data:/data'], command: [sleep, '1000'],
+      depends_on: {migrate: {condition: service_completed_successfully}}}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
+deploy_with_container_name() { # stack, the service's name, flags...
+  echo "{services: {$2: {image: 'swarm-demo/python:1', container_name: $1, init: true, restart: always, command: [sleep, '1000']}}}" >"../$1.yml"
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
 }
 

@@ -29,9 +29,10 @@ impl RequestLine {
 }
 
 /// The endpoints of one service. Only a served request adds one, because scanners ask for all others.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Endpoints(Vec<Endpoint>);
 
+#[derive(Clone)]
 struct Endpoint {
     key: u64,
     is_repeated: bool,
@@ -45,6 +46,7 @@ struct Endpoint {
     streak: Option<Streak>,
 }
 
+#[derive(Clone)]
 struct Streak {
     rule: String,
     name: String,
@@ -103,6 +105,16 @@ impl Endpoints {
                 let (rule, name) = (rule.unwrap_or_default().to_owned(), name(request));
                 known.streak =
                     Some(Streak { rule, name, began: now, failures: 1, target, is_relapse });
+            }
+        }
+    }
+
+    /// Adds those that work for another service, as far as there is room.
+    pub(super) fn inherit(&mut self, former: Endpoints) {
+        for it in former.0 {
+            let works = it.streak.as_ref().is_none_or(|it| it.failures == 0);
+            if works && self.0.len() < MAX_ENDPOINTS && self.0.iter().all(|own| own.key != it.key) {
+                self.0.push(it);
             }
         }
     }

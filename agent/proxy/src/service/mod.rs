@@ -343,6 +343,11 @@ impl Service {
         }
     }
 
+    pub fn inherit_endpoints(&self, former: &Service) {
+        let endpoints = former.state.lock().endpoints.clone();
+        self.state.lock().endpoints.inherit(endpoints);
+    }
+
     /// Lets the requests that wait for a task follow their route to its new port.
     pub fn move_port(&self, from: u16, to: u16) {
         self.state.lock().moved_ports.insert(from, (to, Instant::now()));

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
-use std::path::Path;
 
 use compose::Deployed;
 use model::api::{Service, StackRequest};
@@ -26,7 +25,7 @@ pub(super) async fn refuse(client: &Client, name: &str) -> anyhow::Result<()> {
         service => service?.spec,
     };
     if let Some(stack) = spec.stack().filter(|_| spec.labels.contains_key(DIALECT_LABEL))
-        && let Some(request) = last_deploy(client, stack, &spec.name).await?
+        && let Some(request) = last_deploy(client, stack, &spec).await?
         && let Some(what) = edit(stack, &request, &spec)
     {
         let profiles = request.source.iter().flat_map(|it| &it.profiles);
@@ -62,8 +61,7 @@ fn tag(container: &ContainerSpec) -> &str {
 /// What the service of a plain file has gained since its last deploy, if its files are here.
 fn edit(stack: &str, request: &StackRequest, spec: &ServiceSpec) -> Option<String> {
     let source = request.source.as_deref()?;
-    let named = source.files.iter().filter(|it| !it.included).map(|it| it.name.as_str());
-    let mut input = deployed_here(Path::new(&source.directory), &Vec::from_iter(named), stack)?;
+    let mut input = deployed_here(source, stack)?;
     input.profiles.clone_from(&source.profiles);
     let deployed = Deployed { source, services: &request.services };
     let mut specs = compose::load_recorded(&input, Some(deployed)).ok()?.stack.specs;
@@ -81,15 +79,19 @@ fn edit(stack: &str, request: &StackRequest, spec: &ServiceSpec) -> Option<Strin
     (!names.is_empty()).then(|| format!("another value of {}", names.join(", ")))
 }
 
-/// A service in a profile stays as it is through the deploys without that profile.
+/// A service in a profile stays as it is through the deploys without that profile, and a script
+/// through a rollback.
 async fn last_deploy(
     client: &Client,
     stack: &str,
-    service: &str,
+    service: &ServiceSpec,
 ) -> anyhow::Result<Option<StackRequest>> {
     for summary in revisions_if_any(client, stack).await?.iter().rev() {
-        let request = revision(client, stack, summary.revision).await?;
-        if request.services.iter().any(|it| it.name == service) {
+        let mut request = revision(client, stack, summary.revision).await?;
+        if let Some(own) = request.services.iter_mut().find(|it| it.name == service.name) {
+            if summary.rollback_to.is_some() {
+                own.clone_from(service);
+            }
             return Ok(Some(request));
         }
     }

@@ -2,7 +2,7 @@
 //! running migration.
 
 use model::Millis;
-use model::object::{Service, Task};
+use model::object::{Service, Task, Trial};
 use model::spec::{DIALECT_LABEL, ServiceSpec};
 
 use crate::dependencies::{BlockedBy, blocked, has_failed, has_given_up};
@@ -15,8 +15,8 @@ use crate::{State, port_check};
 const LONG_RUN: Millis = Millis::from_secs(3_600);
 
 /// Whether a deploy that changes these fields has to force a new template: the service is a migration
-/// that has failed, `docker compose up` would start it again, or its update is held by a failure of
-/// the last deploy.
+/// that has failed, `docker compose up` would start it again, its update is held by a failure of
+/// the last deploy, or a rollback finds its version on trial.
 pub(crate) fn needs_retry(
     state: &State,
     service: &Service,
@@ -29,6 +29,7 @@ pub(crate) fn needs_retry(
             && (has_given_up(state, service)
                 || is_ended_server(state, service, is_rollback)
                 || still_fails(state, service)))
+        || (is_rollback && Trial::of(service).is_some())
         || blocked(state, service).is_some_and(|blocked| blocked.cause == BlockedBy::Rollback);
     is_stuck && !fields.iter().any(|field| field.starts_with("TaskTemplate"))
 }

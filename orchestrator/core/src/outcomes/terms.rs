@@ -213,21 +213,20 @@ pub(super) fn excuses(
                 || lacks_only_nodes())
 }
 
-/// Whether the service is down with its node, and changes when that returns, as
-/// a worker with the app's image does. The deploy must have another change to show, and one that
-/// visitors see if they would see this one. A changed job is waited for, because nothing else shows
-/// who needs it.
+/// Whether the service is down with its node, and gets its version when that returns, as a worker
+/// with the app's image does. A deploy that changes it must have another change to show, and one
+/// that visitors see if they would see this one. Nothing shows who needs a job that nobody awaits.
 fn is_postponed(state: &State, revision: &StackRevision, service: &Service) -> bool {
     let mut changed = revision.terms.changed.iter().filter_map(|it| state.service_named(it));
     let is_public = |it: &Service| state.is_routed(&it.spec) || !it.endpoint.ports.is_empty();
+    let is_shown = |it: &Service| {
+        !state.is_lost(it) && !is_one_shot(state, it) && (is_public(it) || !is_public(service))
+    };
     state.is_lost(service)
         && service.meta.created_at < revision.at
-        && (!is_one_shot(state, service)
-            || state.is_awaited(service)
-            || !revision.terms.changed.contains(&service.spec.name))
-        && changed.any(|it| {
-            !state.is_lost(it) && !is_one_shot(state, it) && (is_public(it) || !is_public(service))
-        })
+        && (!revision.terms.changed.contains(&service.spec.name)
+            || (!is_one_shot(state, service) || state.is_awaited(service))
+                && changed.any(|it| is_shown(it)))
 }
 
 /// Whether all replicas serve, but for those that only nodes that are down have room for.

@@ -577,6 +577,11 @@ fn deploy_does_not_wait_for_a_worker_that_was_lost_before_unless_that_is_all_it_
         deploy(&mut world, &services(app, "app:2"));
         record_outcomes(&mut world);
         assert_eq!(outcomes(&world)[1] == Served, has_served);
+        let job = json!({"Name": "job", "Mode": {"ReplicatedJob": {}}, "TaskTemplate": {"ContainerSpec": {"Image": "job"}}});
+        world.break_image("job", 0);
+        deploy(&mut world, &[&services(app, "app:2")[..], &[job]].concat());
+        record_outcomes(&mut world);
+        assert_eq!(outcomes(&world)[2], Served, "it has left the worker alone");
         world.hear("w1");
         wait(&mut world);
         let worker = service(&world, "worker");

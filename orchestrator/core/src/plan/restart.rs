@@ -9,6 +9,7 @@
 use model::lifecycle::Desired;
 use model::object::{Restarts, Service, Task};
 use model::reason::Reason;
+use model::spec::DIALECT_LABEL;
 use model::spec::TaskSpec;
 use model::{Millis, TaskState, Timestamp};
 
@@ -68,20 +69,29 @@ fn has_lost_lease(task: &Task, spec: &TaskSpec) -> bool {
     was_interrupted(task) && exit_code.is_some_and(|code| model::lease::has_expired(spec, code))
 }
 
+/// Whether its agent has stopped it for its health check, which it had passed before. Compose would
+/// leave it running, so for a plain file that uses up no attempt.
+fn was_unhealthy(task: &Task) -> bool {
+    task.status.running_since.is_some() && task.status.error.contains("unhealthy container")
+}
+
 /// Decides on a slot whose `task` exited; `before` is that task's predecessor.
 pub(super) fn verdict(
     task: &Task,
     before: Option<&Task>,
     spec: &TaskSpec,
-    is_job: bool,
+    service: &Service,
     now: Timestamp,
 ) -> RestartDecision {
+    let is_job = service.job.is_some();
+    let is_excused =
+        !is_job && service.spec.labels.contains_key(DIALECT_LABEL) && was_unhealthy(task);
     let policy = spec.restart_policy.clone().unwrap_or_default();
     let completed = task.status.state == TaskState::Complete;
     match policy.condition.as_str() {
         _ if is_job && completed => return RestartDecision::Finished,
         // Like a task on a lost node, which it would be if its host had returned later.
-        _ if has_lost_lease(task, spec) => {}
+        _ if has_lost_lease(task, spec) || is_excused => {}
         "none" if completed => return RestartDecision::Finished,
         "on-failure" if completed => return RestartDecision::Finished,
         "none" => return RestartDecision::Exhausted { attempts: task.restarts.in_window },
@@ -104,7 +114,7 @@ pub(super) fn verdict(
         return RestartDecision::Exhausted { attempts };
     }
     let interrupted = was_interrupted(task);
-    if !interrupted && limit.is_some_and(|limit| in_window >= limit) {
+    if !interrupted && !is_excused && limit.is_some_and(|limit| in_window >= limit) {
         return RestartDecision::Exhausted { attempts: in_window };
     }
     let refused = never_started(task);
@@ -120,7 +130,7 @@ pub(super) fn verdict(
         (back_off(in_a_row), Prepare::AtOnce)
     };
     let delay = delay.max(least);
-    let in_window = in_window + u64::from(!interrupted);
+    let in_window = in_window + u64::from(!interrupted && !(is_excused && limit.is_some()));
     RestartDecision::Again {
         restarts: Restarts { in_a_row, in_window, window_began, ..old },
         not_before: (delay > Millis(0)).then(|| now + delay),
@@ -168,6 +178,8 @@ fn doubled(first: Millis, times: u32) -> Millis {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -175,6 +187,26 @@ mod tests {
         let delays: Vec<u64> = (1..=10).map(|n| back_off(n).0).collect();
         assert_eq!(delays, [0, 500, 1000, 2000, 4000, 8000, 16000, 32000, 60000, 60000]);
         assert_eq!(back_off(u32::MAX), MAX_DELAY);
+    }
+
+    #[test]
+    fn unhealthy_task_of_a_plain_file_is_replaced_whatever_its_policy() {
+        let policies =
+            [json!({"Condition": "none"}), json!({"Condition": "on-failure", "MaxAttempts": 1})];
+        for (policy, label) in policies.iter().flat_map(|it| [(it, DIALECT_LABEL), (it, "other")]) {
+            let mut world = crate::test_kit::TestCluster::with_workers(0);
+            let task = json!({"ContainerSpec": {"Image": "web:1"}, "RestartPolicy": policy});
+            let spec = json!({"Name": "web", "Labels": {label: "compose"}, "TaskTemplate": task});
+            world.create(&spec.to_string());
+            world.settle();
+            let (mut task, service) =
+                (world.newest("web", 1), world.state.service_named("web").expect("there"));
+            (task.status.state, task.status.error) =
+                (TaskState::Failed, "unhealthy container".into());
+            (task.restarts.in_window, task.restarts.window_began) = (1, Some(world.now));
+            let decision = verdict(&task, None, service.task(), service, world.now);
+            assert_eq!(matches!(decision, RestartDecision::Again { .. }), label == DIALECT_LABEL);
+        }
     }
 
     #[test]

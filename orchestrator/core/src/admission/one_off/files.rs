@@ -6,29 +6,50 @@
 use model::object::Service;
 use model::spec::{ConfigSpec, SecretSpec, ServiceSpec};
 
-use crate::State;
 use crate::admission::files::FileSpec;
 use crate::admission::versions::{plain_name, rename};
+use crate::refusal::Refusal;
+use crate::{State, outcomes};
 
-pub(super) fn renew(state: &State, service: &Service, job: &mut ServiceSpec) {
-    let newest = service.spec.stack().and_then(|it| state.stack(it)?.newest());
-    let Some(newest) = newest.filter(|it| {
-        it.rollback_to.is_some()
-            || it.request.services.iter().all(|it| it.name != service.spec.name)
-    }) else {
-        return;
+/// # Errors
+/// If the command could put outdated files into a path that other services mount.
+pub(super) fn renew(
+    state: &State,
+    service: &Service,
+    job: &mut ServiceSpec,
+) -> Result<(), Refusal> {
+    let name = &service.spec.name;
+    let Some(history) = service.spec.stack().and_then(|it| state.stack(it)) else { return Ok(()) };
+    let own = history.revisions.iter().rfind(|revision| {
+        revision.request.services.iter().any(|it| it.name == *name)
+            && !(revision.rollback_to.is_some() && outcomes::is_spared(state, revision, service))
+    });
+    let Some(newest) = history.newest().filter(|it| own.is_none_or(|own| own.number < it.number))
+    else {
+        return Ok(());
     };
     let (secrets, configs) = (&newest.request.secrets, &newest.request.configs);
-    if let Some(container) = &mut job.task_template.container_spec {
-        // The stack's other services bring the present files to a writable path.
-        let outdated = container.seeds().map(|it| it.1.clone());
-        let outdated = Vec::from_iter(
-            outdated.filter(|it| other_version(state, secrets, &it.secret_name).is_some()),
-        );
-        container.secrets.retain(|it| !outdated.contains(it));
+    // A node delivers each version of a service's seeds only once, so these stay the service's own.
+    let seeds = job.task_template.container_spec.iter().flat_map(|it| it.seeds());
+    let seeds = Vec::from_iter(seeds.map(|it| it.1.secret_name.clone()));
+    let has_delivered = state
+        .tasks_of(service.id)
+        .any(|it| service.is_current(it.template) && it.status.container.is_some());
+    let are_files_same = secrets
+        .iter()
+        .filter(|it| it.is_archive())
+        .all(|new| own.is_some_and(|own| own.request.secrets.iter().any(|it| it.name == new.name)));
+    if !seeds.is_empty() && !has_delivered && !are_files_same {
+        return Err(Refusal::Conflict(format!(
+            "the project's files have changed since {name} was last deployed, and the command could \
+             put its older ones back. Deploy with its --profile first, or add --no-volumes"
+        )));
     }
-    rename::<SecretSpec>(job, |_, name| other_version(state, secrets, name));
+    rename::<SecretSpec>(job, |_, name| {
+        other_version(state, secrets, name).filter(|_| seeds.iter().all(|it| it != name))
+    });
     rename::<ConfigSpec>(job, |_, name| other_version(state, configs, name));
+    Ok(())
 }
 
 /// The name of the version of that object in `deployed`, unless it is the same.

@@ -38,7 +38,7 @@ pub(super) fn create(
     }
     let slot = first_slot(state, service);
     let mut spec = spec::job(service, slot, request);
-    files::renew(state, service, &mut spec);
+    files::renew(state, service, &mut spec)?;
     check_exclusive(state, service, slot, &spec.task_template)?;
     let spec = Box::new(check::service(state, &spec, None)?.spec);
     let stack = service.spec.stack().map(str::to_owned);

@@ -6,6 +6,7 @@ use model::api::{StackAction, StackChange, StackRequest};
 use model::object::{DeployOutcome, RollbackCause};
 use model::spec::{ConfigSpec, DIALECT_LABEL, Labels, SecretSpec, ServiceSpec};
 
+use super::one_shots::is_second_try;
 use super::{DeployOptions, Prune, stack_of};
 use crate::State;
 use crate::admission::dependencies::prune_objection;
@@ -135,7 +136,8 @@ impl DryRun {
         request
     }
 
-    /// By name: the specs that restart a plain file's services with a dependency that is replaced.
+    /// By name: the specs that restart a plain file's services with a dependency that is replaced,
+    /// and that run a migration for the second try of its release.
     fn restarted(&self, specs: &[&ServiceSpec]) -> BTreeMap<String, ServiceSpec> {
         let is_replaced = |name: &String| {
             let mut trial = DryRun::new(&self.state, self.source, self.context);
@@ -143,15 +145,22 @@ impl DryRun {
             let both = self.state.service_named(name).zip(trial.state.service_named(name));
             both.is_some_and(|(old, new)| !new.is_current(old.template))
         };
-        let found =
-            specs.iter().filter(|it| it.labels.contains_key(DIALECT_LABEL)).filter_map(|spec| {
-                let old = self.state.service_named(&spec.name)?;
-                spec.depends_on.iter().find(|it| it.restart && is_replaced(&it.service))?;
-                let mut spec = ServiceSpec::clone(spec);
-                spec.task_template.force_update =
-                    old.spec.task_template.force_update.wrapping_add(1);
-                Some((spec.name.clone(), spec))
-            });
+        let found = specs.iter().filter_map(|spec| {
+            let old = self.state.service_named(&spec.name)?;
+            let follows = spec.labels.contains_key(DIALECT_LABEL)
+                && spec.depends_on.iter().any(|it| it.restart && is_replaced(&it.service));
+            let repeats = || {
+                !self.is_rollback
+                    && is_second_try(&self.state, old, specs, is_replaced)
+                    && !is_replaced(&spec.name)
+            };
+            if !follows && !repeats() {
+                return None;
+            }
+            let mut spec = ServiceSpec::clone(spec);
+            spec.task_template.force_update = old.spec.task_template.force_update.wrapping_add(1);
+            Some((spec.name.clone(), spec))
+        });
         found.collect()
     }
 

@@ -78,7 +78,8 @@ pub(super) fn rollback_request(state: &State, stack: &str, target: &StackRevisio
     let all = Vec::from_iter(state.stack(stack).into_iter().flat_map(|it| &it.revisions));
     let (earlier, later) = all.split_at(all.partition_point(|it| it.number <= target.number));
     for name in target.terms.inactive.iter().filter(|it| spec_in(&target.request, it).is_none()) {
-        let has_changed = later.iter().any(|it| spec_in(&it.request, name).is_some());
+        let has_changed = state.service_named(name).is_none()
+            || later.iter().any(|it| spec_in(&it.request, name).is_some());
         let former = earlier.iter().rev().find_map(|it| spec_in(&it.request, name));
         request.services.extend(former.filter(|_| has_changed).cloned());
     }
@@ -114,8 +115,16 @@ impl DryRun {
 
     /// Refuses to start the other services that had ended.
     pub(super) fn refuse_reruns(&mut self, before: &State, endings: &Endings) {
-        for name in endings.keys().filter(|it| !self.spared.contains(*it)) {
+        for (name, ending) in endings.iter().filter(|it| !self.spared.contains(it.0)) {
             let (old, new) = (before.service_named(name), self.state.service_named(name));
+            // It was stopped for an upgrade, or has been repaired.
+            let is_active = |it: &Service| {
+                !has_given_up(before, it)
+                    && before.wanted_tasks(it.id).any(|it| !it.status.state.is_terminal())
+            };
+            if *ending == Ending::Stopped && old.is_some_and(|it| is_active(it)) {
+                continue;
+            }
             let starts = new.is_some_and(|new| {
                 replicas(&new.spec) != Some(0)
                     && old.is_none_or(|old| {

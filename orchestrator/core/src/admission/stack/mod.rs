@@ -19,6 +19,7 @@ mod kept_files;
 mod moved_tags;
 mod networks;
 mod one_shots;
+mod orphans;
 mod permissions;
 mod ports;
 mod restore;
@@ -179,8 +180,8 @@ pub fn deploy(
             .is_empty()
             .then(|| unmet_needs::problems(state, &run.state, &request, context.now));
         run.problems = [routers.problems, changes.problems, unmet.unwrap_or(split)].concat();
-        let held = split_data::held_by_orphans(&run.state, name, &request);
-        run.warnings.extend([routers.warnings, changes.warnings, held].concat());
+        run.warnings.extend([routers.warnings, changes.warnings].concat());
+        run.check_orphans(state, name, &request);
     }
     run.refuse_withdrawn(state, name, &deployed);
     run.succeed_project(state, name, &request, options);

@@ -15,7 +15,7 @@ use model::spec::ServiceSpec;
 use super::dry_run::DryRun;
 use super::services_of;
 use crate::command::{Command, ServiceChange};
-use crate::one_shot::{is_one_shot, is_under_way};
+use crate::one_shot::{awaiting, is_one_shot, is_under_way};
 use crate::{State, outcomes};
 
 /// The services that a rollback to `target` neither deploys nor removes.
@@ -100,6 +100,36 @@ fn is_withdrawn(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
         }
     }
     withdrawn
+}
+
+/// Whether the request tries a release again that was rolled back, but has left this migration
+/// completed. Its work may have been undone since, as by the restore of a dump.
+pub(super) fn is_second_try(
+    state: &State,
+    migration: &Service,
+    specs: &[&ServiceSpec],
+    is_replaced: impl Fn(&String) -> bool,
+) -> bool {
+    let history = migration.spec.stack().and_then(|it| state.stack(it));
+    let all = || history.iter().flat_map(|it| &it.revisions);
+    let is_undone =
+        all().rfind(|it| it.terms.changed.contains(&migration.spec.name)).is_some_and(|own| {
+            own.outcome == Some(DeployOutcome::RolledBack)
+                || all().any(|it| {
+                    it.number > own.number && it.rollback_to.is_some_and(|to| to < own.number)
+                })
+        });
+    let image =
+        |spec: &ServiceSpec| Some(spec.task_template.container_spec.as_ref()?.image.clone());
+    // Files do not name a build, so one that was withdrawn is asked for only with another of the app.
+    let needs_release = || is_withdrawn(state, migration, &migration.spec);
+    is_undone
+        && !state.tasks_of(migration.id).any(|it| is_under_way(it))
+        && awaiting(state, migration).any(|app| {
+            let name = &app.spec.name;
+            specs.iter().any(|it| it.name == *name && image(it) != image(&app.spec))
+                || !needs_release() && is_replaced(name)
+        })
 }
 
 /// `None` for a global one-shot, which cannot be scaled.

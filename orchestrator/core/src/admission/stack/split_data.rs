@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::StackRequest;
-use model::exclusive::claims;
 use model::object::{Service, Slot, Volume};
 use model::spec::{DIALECT_LABEL, EngineOptions};
 use model::storage::VolumeName;
@@ -23,26 +22,6 @@ use crate::volumes::{Policy, image_volumes, location, mounts, node_argument};
 
 const TIED: &str = ". It has to run with the stack's other services that count on one host, as through \
     the host's network, nested directories, or the Docker socket";
-
-/// The warnings for services that will wait for one which the files no longer have, as after a renaming.
-pub(super) fn held_by_orphans(after: &State, stack: &str, request: &StackRequest) -> Vec<String> {
-    let mut orphans = super::services_of(after, stack);
-    orphans.retain(|it| {
-        it.job.is_none()
-            && mounts::replicas(it) > Some(0)
-            && request.services.iter().all(|new| new.name != it.spec.name)
-    });
-    let pairs = orphans.iter().flat_map(|old| request.services.iter().map(move |new| (old, new)));
-    let held = pairs.filter_map(|(old, new)| {
-        let (mount, _) = claims(&new.task_template)
-            .find(|own| claims(old.task()).any(|other| own.1.conflicts_with(&other.1)))?;
-        Some(format!(
-            "service {} waits while {} writes to {}, although that is not in the files; to remove it, deploy with --prune",
-            new.name, old.spec.name, mount.source
-        ))
-    });
-    held.collect()
-}
 
 /// `after` is `before` with the request's services.
 pub(super) fn problems(

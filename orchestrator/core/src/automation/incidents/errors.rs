@@ -200,7 +200,7 @@ impl ErrorHistory {
             it.at + error_duration + if is_needed { DAY } else { WINDOW } > end
         };
         self.samples.truncate(self.samples.iter().enumerate().take_while(counts).count());
-        if self.has_recovered(service, limit) {
+        if self.has_recovered(service, limit, open.is_some()) {
             let ended = std::mem::take(&mut self.samples);
             self.pause = Millis(0);
             if open.is_none() {
@@ -272,7 +272,7 @@ impl ErrorHistory {
         Some(since)
     }
 
-    fn has_recovered(&self, service: &Service, limit: f64) -> bool {
+    fn has_recovered(&self, service: &Service, limit: f64, is_open: bool) -> bool {
         let is_bad = |it: &Sample| it.outcomes.failure_rate() >= limit;
         let Some(last) = self.samples.iter().position(is_bad) else { return true };
         (last..self.samples.len()).filter(|it| is_bad(&self.samples[*it])).any(|end| {
@@ -280,10 +280,16 @@ impl ErrorHistory {
             let failed_at = self.samples[end].at;
             // One stray error makes a small round bad, and must not prolong an outage.
             let is_calm = good.failure_rate() < limit.min(bad.failure_rate() * STRAY_SHARE);
+            // A few samples overstate an intermittent fault, whose lulls would then pass for its end.
+            let may_lull = is_open
+                && bad.failure_rate() < 0.5
+                && self.samples[0].at < failed_at + RELAPSE
+                && !is_replaced(service, failed_at);
+            let rate = if may_lull { limit } else { bad.failure_rate().max(limit) };
             (end == last || (last > 0 && is_calm))
                 && (is_replaced(service, failed_at)
                     || self.samples[0].at >= failed_at + self.pause + RECOVERY)
-                && good.served as f64 * bad.failure_rate().max(limit) >= AVOIDED_FAILURES
+                && good.served as f64 * rate >= AVOIDED_FAILURES
         })
     }
 

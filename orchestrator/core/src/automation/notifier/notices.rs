@@ -24,6 +24,8 @@ pub(super) struct Told {
     pub key: String,
     /// When the cause that the notice names was last seen.
     seen_at: Timestamp,
+    /// It has been less than critical.
+    was_mild: bool,
 }
 
 /// The notices that the present problems and failures call for.
@@ -101,7 +103,7 @@ pub(super) fn current(
             let last = told.get(&problem.key)?;
             let notice = announced(&last.key, problem)
                 .filter(|it| is_of_cause(it) || now.since(last.seen_at) < AFTERMATH);
-            notice.filter(|it| !is_escalation(state, open, it, problem))
+            notice.filter(|it| !is_escalation(state, open, told, it, problem))
         };
         let of_cause = telling(cause)
             .or_else(|| views.iter().copied().find_map(|it| announced(&key_of(it), it)));
@@ -121,7 +123,7 @@ pub(super) fn current(
                 {
                     current.add(problem, problem, cause_of(problem), None, now)
                 }
-                (None, Some(notice)) if is_escalation(state, open, notice, problem) => {
+                (None, Some(notice)) if is_escalation(state, open, told, notice, problem) => {
                     current.add(problem, problem, cause_of(problem), first, now)
                 }
                 (None, Some(notice)) => notice.key.clone(),
@@ -133,7 +135,10 @@ pub(super) fn current(
                 let is_left_over = open.get(&key).is_some_and(|it| !is_of_cause(it));
                 let last = told.get(&problem.key).filter(|_| is_left_over);
                 let seen_at = last.map_or(now, |it| it.seen_at);
-                current.incidents.insert(problem.key.clone(), Told { key: key.clone(), seen_at });
+                let was_mild = problem.severity < ClusterHealth::Critical
+                    || told.get(&problem.key).is_some_and(|it| it.was_mild);
+                let told = Told { key: key.clone(), seen_at, was_mild };
+                current.incidents.insert(problem.key.clone(), told);
             }
             current.ongoing.extend([key, key_of(problem)]);
             // A service that was down with a crash has not recovered while it keeps crashing.
@@ -156,19 +161,27 @@ pub(super) fn current(
     current
 }
 
-/// A cause is announced again only when it becomes critical, and when it first takes a route down.
+/// A cause is announced again only when it becomes critical, when it first takes a route down, and
+/// when a route that was only degraded goes down.
 fn is_escalation(
     state: &State,
     open: &BTreeMap<String, Notice>,
+    told: &BTreeMap<String, Told>,
     notice: &Notice,
     problem: &ClusterProblem,
 ) -> bool {
     let is_routed = |id: &ServiceId| state.service(*id).is_some_and(|it| state.is_routed(&it.spec));
-    let mut sent = open.values().filter(|it| it.first_key() == notice.first_key());
-    let is_first_route = notice.name != problem.name
-        && service_of(problem).is_some_and(|id| is_routed(&id) && !notice.outages.contains(&id))
-        && !sent.any(|it| it.outages.iter().any(is_routed));
-    problem.severity == ClusterHealth::Critical && (!notice.critical || is_first_route)
+    let sent = || open.values().filter(|it| it.first_key() == notice.first_key());
+    let outages = || sent().flat_map(|it| &it.outages);
+    let was_degraded = |id| {
+        told.get(&problem.key).is_some_and(|it| it.was_mild)
+            || sent().any(|it| it.services.contains(&id))
+    };
+    let is_new_outage = notice.name != problem.name
+        && service_of(problem).filter(is_routed).is_some_and(|id| {
+            outages().all(|it| *it != id) && (!outages().any(is_routed) || was_degraded(id))
+        });
+    problem.severity == ClusterHealth::Critical && (!notice.critical || is_new_outage)
 }
 
 fn is_of_crashes(problem: &ClusterProblem) -> bool {

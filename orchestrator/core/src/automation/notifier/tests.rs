@@ -380,6 +380,20 @@ fn notice_of_a_backend_hides_no_later_outage() {
 }
 
 #[test]
+fn outage_of_one_site_hides_not_that_another_gets_worse() {
+    let (mut it, since) = crashing_backend(&["a", "b"], "app:1");
+    it.run(20);
+    it.record("a", IncidentKind::Errors, Some(outage(since, it.world.now)));
+    assert!(it.one_notice(90).contains("a: 17 of 17"));
+    let outcomes = RequestOutcomes { served: 80, errors: 20, timeouts: 0 };
+    let evidence = IncidentEvidence::Requests { outcomes, span: INTERVAL, at: it.world.now };
+    it.record("b", IncidentKind::Errors, Some(Incident { evidence, ..outage(since, since) }));
+    it.run(60);
+    it.record("b", IncidentKind::Errors, Some(outage(since, it.world.now)));
+    assert!(it.one_notice(60).contains("b: 17 of 17"));
+}
+
+#[test]
 fn backend_waits_only_in_the_first_minute_of_failed_requests() {
     for age in [None, Some(Millis::from_secs(30))] {
         let (mut it, since) = crashing_backend(&["a"], "app:1");

@@ -105,8 +105,9 @@ fn update_fails_exactly_if_an_endpoint_was_served_and_keeps_failing() {
         (1, vec![requests(&[-10, 45], [1, 10, 20, 30, 35, 40])], true),
         // A rejected release has made it flaky, and no further request comes to decide.
         (1, vec![requests(&[-10], [-20, 1, 10, 20, 30, 40])], true),
-        // One node's success ends the failures of another, but not those of another site.
-        (0, vec![broken.clone(), recovering.clone()], false),
+        // One node's success ends the failures of another, but not later ones, or another site's.
+        (0, vec![requests(&[-10], (1..30).step_by(4)), recovering.clone()], false),
+        (0, vec![requests(&[-10], 1..200), requests(&[-10, 2], [1])], true),
         (0, vec![broken, Requests { rule: "blog.test", ..recovering }], true),
         (0, vec![requests(&[-10], [1, 20, 30]), requests(&[-20], [5, 15])], true),
     ] {

@@ -448,6 +448,16 @@ fn closed_port_is_one_problem_with_its_failed_requests() {
 }
 
 #[test]
+fn lull_does_not_end_an_intermittent_fault() {
+    let mut site = Site::new("");
+    site.run(60, |_| (4, 2));
+    for (seconds, is_open) in [(45, true), (30, false)] {
+        site.run(seconds, |_| (5, 0));
+        assert_eq!(site.world.state.incidents().count() == 1, is_open);
+    }
+}
+
+#[test]
 fn paused_update_is_an_effect_of_its_crashes() {
     let mut site = Site::new("crashes=off");
     site.world.break_image("web:2", 1);

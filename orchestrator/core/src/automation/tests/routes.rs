@@ -578,3 +578,28 @@ fn release_that_lost_the_pages_does_not_excuse_one_after_its_fix() {
     deploy(&mut world, 0);
     assert_eq!(visit(&mut world, MISSING, &[MISSING; 36]), Failed);
 }
+
+#[test]
+fn rollback_ends_the_trial_of_its_own_version() {
+    use crate::automation::rollouts::RolloutAction::Promote;
+    let mut world = TestCluster::with_workers(0);
+    for image in ["web:1", "web:2", "web:1"] {
+        if world.state.service_named("web").is_some_and(|it| model::object::Trial::of(it).is_some())
+        {
+            super::rollouts::operate(&mut world, Promote);
+            pass(&mut world, 30);
+        }
+        deploy_with(&mut world, 1, |all| {
+            all[0]["Labels"]["swarmctl.canary.manual"] = json!("true");
+            all[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+        });
+        pass(&mut world, 30);
+    }
+    assert_eq!(super::rollouts::routing(&world), "2|1");
+    let first = world.state.stack("shop").and_then(|it| it.revision(1)).expect("deployed");
+    let context = Context::simulated(world.now);
+    let plan = stack::roll_back(&world.state, "shop", first, Default::default(), false, context);
+    commit(&mut world, plan.expect("valid").batch.expect("a change").into_batch());
+    pass(&mut world, 30);
+    assert_eq!(super::rollouts::routing(&world), "1|");
+}

@@ -306,9 +306,8 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         };
         let slot = self.state.tasks_in(self.service.id, ended.slot);
         let before = slot.take_while(|t| t.id != ended.id).last().map(AsRef::as_ref);
-        let is_job = self.service.job.is_some();
         let (state, now) = (self.state, self.now);
-        match restart::verdict(ended, before, &template.task, is_job, now) {
+        match restart::verdict(ended, before, &template.task, self.service, now) {
             RestartDecision::Again { .. }
                 if self.is_migration
                     && restart::migration_gives_up(state, self.service, ended, now) =>

@@ -1,6 +1,7 @@
 //! Tests that the rollback of a stack runs no script again.
 
 use model::spec::DIALECT_LABEL;
+use model::spec::ServiceMode;
 use model::{Desired, Millis};
 use serde_json::{Value, json};
 
@@ -18,6 +19,7 @@ fn service(name: &str, tag: u8) -> Value {
     let on = match name {
         "restore" => json!([{"Service": "web", "Restart": true}]),
         "reindex" => json!([{"Service": "restore", "Condition": "service_completed_successfully"}]),
+        "app" => json!([{"Service": "migrate", "Condition": "service_completed_successfully"}]),
         _ => json!([]),
     };
     json!({"Name": name, "Labels": {DIALECT_LABEL: "compose"}, "TaskTemplate": task, "DependsOn": on})
@@ -139,4 +141,58 @@ fn services_of_an_inactive_profile_are_neither_run_nor_removed() {
             stack::revisions::summaries(&shop.0.state, history, shop.0.now)[1].removed.is_empty()
         );
     }
+}
+
+#[test]
+fn pruned_server_of_a_profile_comes_back() {
+    let mut shop = Shop::new(service("flower", 1), 0);
+    shop.deploy(&[service("web", 2)], &["flower", "restore"]);
+    shop.deploy(&[service("web", 3)], &[]);
+    assert_eq!(shop.roll_back(2, false).as_deref(), Ok("flower:1 web:2"));
+}
+
+#[test]
+fn server_that_was_stopped_for_an_upgrade_is_no_script() {
+    let mut shop = Shop::new(service("worker", 1), 0);
+    shop.0.update("worker", |it| it.mode = ServiceMode::replicated(0));
+    shop.deploy(&[service("web", 2), service("worker", 2)], &[]);
+    assert_eq!(shop.roll_back(1, false).as_deref(), Ok("web:1 worker:1"));
+}
+
+#[test]
+fn migration_runs_again_only_for_the_second_try_of_its_release() {
+    let release = |tag, web| [service("web", web), service("migrate", tag), service("app", tag)];
+    let mut shop = Shop(TestCluster::with_workers(1));
+    for tag in [1, 2] {
+        shop.deploy(&release(tag, 1), &[]);
+        shop.end("migrate", 0);
+    }
+    assert_eq!(shop.roll_back(1, false).as_deref(), Ok("app:1 web:1"));
+    let running = |shop: &Shop| super::order::running(&shop.0.state);
+    shop.deploy(&[service("web", 2), service("migrate", 2), service("app", 1)], &[]);
+    assert_eq!(running(&shop), "app:1 web:2");
+    shop.deploy(&release(2, 2), &[]);
+    assert_eq!(running(&shop), "app:1 migrate:2 web:2");
+    shop.end("migrate", 0);
+    shop.deploy(&[service("web", 2), service("migrate", 2), service("app", 3)], &[]);
+    assert_eq!(running(&shop), "app:3 web:2");
+}
+
+#[test]
+fn migration_runs_again_for_the_second_try_of_a_release_with_the_same_image() {
+    let mut shop = Shop(TestCluster::with_workers(1));
+    let deploy = |shop: &mut Shop, version: &str| {
+        let mut services = [service("migrate", 1), service("app", 1)];
+        services
+            .iter_mut()
+            .for_each(|it| it["TaskTemplate"]["ContainerSpec"]["Env"] = json!([version]));
+        shop.deploy(&services, &[]);
+    };
+    for version in ["V=1", "V=2"] {
+        deploy(&mut shop, version);
+        shop.end("migrate", 0);
+    }
+    assert_eq!(shop.roll_back(1, false).as_deref(), Ok("app:1"));
+    deploy(&mut shop, "V=2");
+    assert_eq!(super::order::running(&shop.0.state), "app:1 migrate:1");
 }

@@ -44,7 +44,9 @@ without! {
     it: Option<Mesh> { level2 => *it = None; }
     it: StackRequest {
         level2 => it.source = None;
-        level3 => it.source.iter_mut().for_each(|source| source.has_port_addresses = false);
+        level3 => for source in it.source.iter_mut() {
+            (source.has_port_addresses, source.variable_files) = Default::default();
+        };
     }
     it: Volume {
         level3 => (it.generation, it.lacks, it.dropped_at, it.global_claim) = (None, None, None, None);

@@ -19,9 +19,20 @@ const SPREAD: Millis = Millis::from_secs(5);
 /// The longest wait for a further request to a failing endpoint, from the start of the newest task.
 const MAX_DOUBT: Millis = Millis::from_secs(150);
 
-/// The endpoints whose last requests have failed, by their routes and names.
+/// The ages in two rounds give times that differ by up to this.
+const JITTER: Millis = Millis::from_secs(1);
+
+/// The route and the name of an endpoint.
+type Key = (String, String);
+
 #[derive(Debug, Default)]
-pub(super) struct Endpoints(BTreeMap<(String, String), Streak>);
+pub(super) struct Endpoints {
+    /// Of those whose last requests have failed.
+    streaks: BTreeMap<Key, Streak>,
+    /// The last success, and how many failures in a row other nodes had when it became known. Those
+    /// nodes go on counting.
+    ended: BTreeMap<Key, (Timestamp, u64)>,
+}
 
 /// The failures of an endpoint on all nodes, since any of them last served it.
 #[derive(Debug)]
@@ -57,24 +68,39 @@ impl Endpoints {
         let key = |it: &EndpointTraffic| (it.rule.clone(), it.name.clone());
         let flaky = BTreeSet::from_iter(reports.iter().filter(|it| it.is_flaky).map(|it| key(it)));
         let is_shared = counted.iter().map(|it| it.routes.len()).sum::<usize>() > 1;
+        let mut overlapping = BTreeMap::<_, u64>::new();
         for report in &reports {
             let served_at = *served.entry(key(report)).or_insert(now - report.unserved_for);
             let (first, last) = (now - report.failing_for, now - report.idle_for);
-            if report.failures > 0 && first >= served_at {
-                let is_flaky = flaky.contains(&key(report));
-                let EndpointTraffic { name, rule, .. } = report;
-                let name = if is_shared { format!("{name} of {rule}") } else { name.clone() };
-                let new =
-                    Streak { served_at, first, last, failures: 0, found_with: 0, is_flaky, name };
-                let sum = streaks.entry(key(report)).or_insert(new);
-                (sum.first, sum.last) = (sum.first.min(first), sum.last.max(last));
-                sum.failures = report.failures.saturating_add(sum.failures);
+            if report.failures == 0 {
+                continue;
             }
+            let is_flaky = flaky.contains(&key(report));
+            let EndpointTraffic { name, rule, .. } = report;
+            let name = if is_shared { format!("{name} of {rule}") } else { name.clone() };
+            if first < served_at {
+                let count = overlapping.entry(key(report)).or_default();
+                *count = report.failures.saturating_add(*count);
+            }
+            let first = first.max(served_at);
+            let new = Streak { served_at, first, last, failures: 0, found_with: 0, is_flaky, name };
+            let sum = streaks.entry(key(report)).or_insert(new);
+            (sum.first, sum.last) = (sum.first.min(first), sum.last.max(last));
+            sum.failures = report.failures.saturating_add(sum.failures);
         }
+        let before = std::mem::take(&mut self.ended);
+        for (name, count) in overlapping {
+            let Some(streak) = streaks.get_mut(&name) else { continue };
+            let known = before.get(&name).filter(|it| it.0 + JITTER >= streak.served_at);
+            let ended = known.copied().unwrap_or((streak.served_at, count));
+            streak.failures = streak.failures.saturating_sub(ended.1.min(count));
+            self.ended.insert(name, ended);
+        }
+        streaks.retain(|_, it| it.failures > 0);
         for (name, new) in &mut streaks {
-            new.found_with = self.0.get(name).map_or(new.failures, |old| old.found_with);
+            new.found_with = self.streaks.get(name).map_or(new.failures, |old| old.found_with);
         }
-        self.0 = streaks;
+        self.streaks = streaks;
     }
 
     /// `answers`, which are those of all requests, unless one endpoint is worse.
@@ -85,7 +111,7 @@ impl Endpoints {
         change: &Change,
         now: Timestamp,
     ) -> Answers {
-        let judged = self.0.values().filter_map(|it| {
+        let judged = self.streaks.values().filter_map(|it| {
             // One failure before the change says nothing, unless most requests failed then.
             let is_stray = it.first < change.began
                 && it.found_with == 1

@@ -5,7 +5,7 @@ use model::reason::Reason;
 use model::wire::traffic::{OUTAGE_ERRORS, RequestStats};
 use model::{Millis, Timestamp};
 
-use super::{allowed, error_rate};
+use super::{SAMPLE, allowed, error_rate};
 use crate::dependencies::transitive;
 use crate::kinds::ObjectRef;
 use crate::state::overlay_networks;
@@ -20,6 +20,8 @@ pub(super) struct DependencyLoss {
     pub(super) follows_baseline: bool,
     /// The old tasks are those of a version that has failed.
     is_inherited: bool,
+    /// The service names no dependencies, and the node was down before the change.
+    is_guess: bool,
 }
 
 impl DependencyLoss {
@@ -36,6 +38,7 @@ impl DependencyLoss {
             follows_baseline: last
                 .is_some_and(|at| stored.predates_loss || at + BASELINE_LAG >= began),
             is_inherited: stored.baseline == AnswerBaseline::Inherited,
+            is_guess: service.spec.depends_on.is_empty() && last.is_some_and(|at| at <= began),
         }
     }
 
@@ -45,7 +48,9 @@ impl DependencyLoss {
         let is_shared = !self.is_inherited
             && last_old.errors >= OUTAGE_ERRORS
             && (error_rate(last_old) >= 0.5 || error_rate(new) <= allowed(last_old));
-        self.follows_baseline && (error_rate(new) < 0.5 || is_shared)
+        let was_spared =
+            self.is_guess && last_old.requests >= SAMPLE && last_old.errors + last_old.overdue == 0;
+        self.follows_baseline && !was_spared && (error_rate(new) < 0.5 || is_shared)
     }
 }
 
@@ -83,4 +88,23 @@ pub(super) fn has_lost_neighbour(state: &State, service: &Service) -> bool {
             && !task.status.state.is_terminal()
             && !state.is_unreachable_global(task)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::figures;
+    use super::*;
+
+    #[test]
+    fn guessed_dependency_explains_no_errors_that_the_old_version_was_spared() {
+        for (is_guess, old, is_explained) in [
+            (true, figures(80, 0), false),
+            (true, figures(80, 1), true),
+            (true, figures(5, 0), true),
+            (false, figures(80, 0), true),
+        ] {
+            let loss = DependencyLoss { follows_baseline: true, is_inherited: false, is_guess };
+            assert_eq!(loss.explains(&figures(60, 20), &old), is_explained);
+        }
+    }
 }
