@@ -277,7 +277,7 @@ fn what_counts_on_a_single_host_is_named() {
             "services: {{a: {{image: {image}, container_name: a, volumes: ['/var/run/docker.sock:/s']}}}}"
         )
     };
-    for (image, is_named) in [("vector", false), ("vector, deploy: {mode: replicated}", true)] {
+    for (image, is_named) in [("vector", false), ("vector, deploy: {endpoint_mode: vip}", true)] {
         let warnings = stack(&named(image)).warnings.lines().concat();
         assert_eq!(warnings.contains("through the Docker socket"), is_named, "{image}");
     }

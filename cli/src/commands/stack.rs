@@ -49,11 +49,11 @@ pub enum StackCommand {
         /// Stack names
         #[arg(required = true)]
         stacks: Vec<String>,
-        /// Do not wait until the last containers have stopped; --detach=false waits
+        /// Do not wait until the last containers have stopped; --detach=false waits [default: true,
+        /// except for a stack from a plain Compose file]
         #[arg(short, long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true,
-            default_missing_value = "true", default_value = "true", value_name = "BOOL",
-            hide_possible_values = true)]
-        detach: bool,
+            default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
+        detach: Option<bool>,
         /// Maximum time to wait, such as 90s or 5m
         #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "5m")]
         timeout: Duration,
@@ -88,8 +88,15 @@ pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<Exit
                 let services = services_of(client, stack).await?;
                 rm_dependents(client, stack, &services, *timeout).await?;
                 rm(client, stack).await?;
-                if !*detach {
-                    wait::until_stopped(client, &of_stack(stack), &services, *timeout).await?;
+                match detach {
+                    Some(false) => {
+                        wait::until_stopped(client, &of_stack(stack), &services, *timeout).await?;
+                    }
+                    // People copy the data right after `docker compose down`.
+                    None if services.iter().any(is_plain) => {
+                        await_stop(client, stack, &services, *timeout).await;
+                    }
+                    _ => {}
                 }
             }
         }
@@ -143,13 +150,10 @@ async fn rm_dependents(
     services: &[Service],
     timeout: Duration,
 ) -> anyhow::Result<()> {
-    /// Beyond its own grace period. A task on a node that is down never stops.
-    const MARGIN: Duration = Duration::from_secs(25);
     let mut left = services.to_vec();
     loop {
         let needs = |one: &Service, other: &Service| {
-            one.spec.labels.contains_key(DIALECT_LABEL)
-                && one.spec.depends_on.iter().any(|it| it.service == other.spec.name)
+            is_plain(one) && one.spec.depends_on.iter().any(|it| it.service == other.spec.name)
         };
         let (next, rest): (Vec<_>, Vec<_>) = left.iter().cloned().partition(|one| {
             left.iter().any(|it| needs(one, it)) && !left.iter().any(|it| needs(it, one))
@@ -165,13 +169,23 @@ async fn rm_dependents(
             client.delete(&format!("/services/{}", service.id)).await?;
             println!("Removing service {}", service.spec.name);
         }
-        let containers = next.iter().flat_map(|it| &it.spec.task_template.container_spec);
-        let grace = containers.filter_map(|it| it.stop_grace_period).max().unwrap_or(0);
-        let limit = timeout.min(Duration::from_nanos(grace.unsigned_abs()) + MARGIN);
-        if let Err(error) = wait::until_stopped(client, &of_stack(stack), &next, limit).await {
-            eprintln!("warning: {error}");
-        }
+        await_stop(client, stack, &next, timeout).await;
         left = rest;
+    }
+}
+
+fn is_plain(service: &Service) -> bool {
+    service.spec.labels.contains_key(DIALECT_LABEL)
+}
+
+/// Waits a little longer than their grace period. A task on a node that is down never stops.
+async fn await_stop(client: &Client, stack: &str, services: &[Service], timeout: Duration) {
+    const MARGIN: Duration = Duration::from_secs(25);
+    let containers = services.iter().flat_map(|it| &it.spec.task_template.container_spec);
+    let grace = containers.filter_map(|it| it.stop_grace_period).max().unwrap_or(0);
+    let limit = timeout.min(Duration::from_nanos(grace.unsigned_abs()) + MARGIN);
+    if let Err(error) = wait::until_stopped(client, &of_stack(stack), services, limit).await {
+        eprintln!("warning: {error}");
     }
 }
 

@@ -210,7 +210,7 @@ impl Loader<'_> {
         }
         let mut source = std::mem::take(&mut self.record.source);
         source.directory.clone_from(&place.dir);
-        source.has_port_addresses = true;
+        (source.has_port_addresses, source.is_plain) = (true, crate::spec::is_plain(file));
         let prefix = format!("{}/", place.dir);
         for (name, id) in &self.record.texts {
             let file = SourceFile {

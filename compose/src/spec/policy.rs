@@ -39,7 +39,13 @@ pub(crate) fn is_plain(file: &Node) -> bool {
     } else {
         &["resources", "replicas", "restart_policy"]
     };
-    if services().any(|it| has_deploy_settings(it, common)) {
+    let is_for_swarm = |service: &Node| {
+        let has_default_mode =
+            service.get("deploy").and_then(|it| it.str("mode")) == Some("replicated");
+        let mode = (has_default_mode && !is_version_3).then_some("mode");
+        has_deploy_settings(service, &Vec::from_iter(common.iter().copied().chain(mode)))
+    };
+    if services().any(is_for_swarm) {
         return false;
     }
     let may_be_for_swarm = is_version_3 || services().any(|it| has_deploy_settings(it, &[]));

@@ -27,6 +27,7 @@ fn replicas_beside_a_restart_key_leave_a_file_plain_unless_it_has_version_3() {
     for (version, keys, is_plain) in [
         ("", "restart: always, deploy: {replicas: 2}", true),
         ("", "container_name: a, deploy: {restart_policy: {condition: any}}", true),
+        ("", "restart: always, deploy: {mode: replicated, replicas: 2}", true),
         ("", "deploy: {replicas: 2}", false),
         ("", "restart: always, deploy: {replicas: 2, update_config: {order: start-first}}", false),
         ("version: '3.8'\n", "restart: always, deploy: {replicas: 2}", false),
@@ -103,7 +104,7 @@ fn new_containers_get_their_names_beside_a_service_with_the_docker_socket() {
     };
     let socket = "volumes: ['/var/run/docker.sock:/s']";
     let (named, unnamed) = ((Some("db".to_owned()), "ab".to_owned()), (None, String::new()));
-    let (plain, swarm) = (read(socket), read(&format!("{socket}, deploy: {{mode: replicated}}")));
+    let (plain, swarm) = (read(socket), read(&format!("{socket}, deploy: {{endpoint_mode: vip}}")));
     assert_eq!(outcome(&read("init: true")), unnamed);
     assert_eq!(outcome(&plain), named);
     assert_eq!(outcome(&redeployed(&swarm, plain.clone()).0), unnamed);

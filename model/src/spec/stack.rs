@@ -84,6 +84,9 @@ pub struct StackSource {
     /// The specs have all addresses of ports. Releases before 0.3.0 kept only those of loopback.
     #[serde(skip_serializing_if = "super::is_zero")]
     pub has_port_addresses: bool,
+    /// The files are written for `docker compose`, even if older services keep Swarm's rules.
+    #[serde(skip_serializing_if = "super::is_zero")]
+    pub is_plain: bool,
 }
 
 /// A Compose file as it was written.

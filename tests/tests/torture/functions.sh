@@ -72,6 +72,11 @@ deploy_with_container_name() { # stack, the service's name, flags...
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
 }
 
+deploy_with_image_volume() { # stack, further keys of the file
+  echo "{$2 services: {app: {image: 'swarm-demo/python:1', init: true, volumes: [/data], command: [sh, -c, 'date >>/data/file; exec sleep 1000']}}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
 deploy_with_changing_script() { # stack, the version of both, the script's last command
   echo "{volumes: {data: {}}, services: {
     app: {image: 'swarm-demo/python:1', init: true, restart: always, volumes: ['data:/data'], command: [sleep, '100$2']},

@@ -105,7 +105,12 @@ pub fn describe(task_name: &str, paths: &[String]) -> String {
 /// The refusal, if `new` scales a plain file's service to 0 and so parts it from its anonymous volumes.
 /// People do that for `docker compose stop`, which keeps them.
 pub(crate) fn lost_by_stop(state: &State, old: &Service, new: &ServiceSpec) -> Option<String> {
-    old.spec.labels.get(DIALECT_LABEL).filter(|_| crate::specs::replicas(new) == Some(0))?;
+    let source = old.spec.stack().and_then(|it| state.stack(it)?.newest()?.request.source.as_ref());
+    let is_plain =
+        old.spec.labels.contains_key(DIALECT_LABEL) || source.is_some_and(|it| it.is_plain);
+    if !is_plain || crate::specs::replicas(new) != Some(0) {
+        return None;
+    }
     let kept = state.wanted_tasks(old.id).filter(|it| container(state, it).is_some());
     let paths = kept.map(|it| paths(old, it)).find(|it| !it.is_empty())?;
     let name = &old.spec.name;

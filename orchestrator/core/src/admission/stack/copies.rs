@@ -122,6 +122,9 @@ impl DryRun {
             used.copy == CopyPolicy::Always || has_copy(state, &used.service, &used.target);
         let writable = (!mount.read_only).then(|| "the mount is writable".to_owned());
         let why = match writable.or_else(|| obstacle(state, stack, source)) {
+            Some(why) if is_settled && used.is_empty => {
+                format!("{why}; remove the mount, or put a file there")
+            }
             Some(why) => format!("{why}; {OPT_OUT}"),
             None if is_settled => return true,
             None => match reason_for_host_path(state, stack, source, used, mount) {

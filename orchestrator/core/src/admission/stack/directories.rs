@@ -5,6 +5,7 @@
 //! project was moved, both paths are links to one place, or it is configuration that nobody has
 //! written to.
 
+mod split_trees;
 #[cfg(test)]
 mod tests;
 
@@ -122,6 +123,7 @@ impl DryRun {
             self.keep_or_follow(stack, (&relative, known), (new, has_content), comparisons);
         }
         let placed = self.record_new(&mut data, project, &mounts);
+        self.problems.extend(split_trees::problems(&self.state, before, &mounts, &placed));
         // Each time, because the path stays when the stack is deployed from a permanent checkout.
         let written = mounts.iter().filter(|it| writes_directory(it.mount));
         let paths = written.filter_map(|it| placed.get_key_value(&it.relative));

@@ -182,6 +182,7 @@ pub fn deploy(
         run.problems = [routers.problems, changes.problems, unmet.unwrap_or(split)].concat();
         run.warnings.extend([routers.warnings, changes.warnings].concat());
         run.check_orphans(state, name, &request);
+        run.warnings.extend(source::former_rules(state, name, &request));
     }
     run.refuse_withdrawn(state, name, &deployed);
     run.succeed_project(state, name, &request, options);

@@ -12,8 +12,6 @@ use super::services_of;
 use crate::State;
 use crate::volumes::mounts::replicas;
 
-const REMEDY: &str = "to remove it, deploy with --remove-orphans";
-
 /// A name that leads to both on a network.
 fn shared_name<'a>(one: &'a Service, other: &'a Service) -> Option<&'a str> {
     let names = |service: &'a Service| {
@@ -51,20 +49,24 @@ impl DryRun {
                     held(old, new)?
                 ))
             }));
-            let plain = request.services.iter().filter(|it| {
-                it.labels.contains_key(DIALECT_LABEL) && !self.inactive.contains(name)
-            });
+            let is_inactive = self.inactive.contains(name);
+            let (why, flag) = match is_inactive {
+                true => ("is of an inactive profile", "--prune"),
+                false => ("is not in the files", "--remove-orphans"),
+            };
+            let plain = request.services.iter().filter(|it| it.labels.contains_key(DIALECT_LABEL));
             for new in plain.filter_map(|it| self.state.service_named(&it.name)) {
-                if warnings.is_empty() {
-                    warnings
-                        .push(format!("service {name} stays, but is not in the files; {REMEDY}"));
+                if warnings.is_empty() && !is_inactive {
+                    warnings.push(format!(
+                        "service {name} stays, but {why}; to remove it, deploy with {flag}"
+                    ));
                 }
                 let was_shared =
                     before.service(new.id).is_some_and(|it| shared_name(old, it).is_some());
                 self.problems.extend(shared_name(old, new).filter(|_| !was_shared).map(|alias| {
                     format!(
-                        "service {}: the name {alias} would also lead to {name}, which is not in the \
-                         files; {REMEDY}",
+                        "service {}: the name {alias} would also lead to {name}, which {why}; \
+                         to remove it, deploy with {flag}",
                         new.spec.name
                     )
                 }));
@@ -90,7 +92,10 @@ mod tests {
             let task = json!({"ContainerSpec": {"Image": "app:1"}, "Networks": networks});
             let service =
                 json!({"Name": name, "Labels": {DIALECT_LABEL: "compose"}, "TaskTemplate": task});
-            let request = json!({"Networks": [{"Name": "net"}], "Services": [service]});
+            let project =
+                json!({"InactiveServices": if name == "gpu" { vec!["redis"] } else { vec![] }});
+            let request =
+                json!({"Networks": [{"Name": "net"}], "Services": [service], "Project": project});
             let request = serde_json::from_value(request).expect("a stack");
             let options = DeployOptions { prune, ..DeployOptions::default() };
             stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now))
@@ -103,6 +108,8 @@ mod tests {
         assert!(
             plan(&world, "valkey", "cache", Prune::Orphans).expect("valid").warnings.is_empty()
         );
+        let refusal = plan(&world, "gpu", "cache", Prune::Orphans).expect_err("refused");
+        assert!(refusal.to_string().contains("deploy with --prune"), "{refusal}");
         let warnings = plan(&world, "valkey", "store", Prune::Nothing).expect("valid").warnings;
         assert!(warnings.concat().contains("redis stays"), "{warnings:?}");
     }

@@ -55,6 +55,29 @@ impl DryRun {
     }
 }
 
+/// The warning for services that keep Swarm's rules although their file has become plain.
+pub(super) fn former_rules(
+    before: &crate::State,
+    stack: &str,
+    request: &StackRequest,
+) -> Option<String> {
+    let last = before.stack(stack)?.newest()?.request.source.as_ref()?;
+    // Older releases did not record the kind of a file.
+    request
+        .source
+        .as_ref()
+        .filter(|it| it.is_plain && !last.is_plain && last.has_port_addresses)?;
+    let old =
+        request.services.iter().filter(|it| !it.labels.contains_key(model::spec::DIALECT_LABEL));
+    let names = Vec::from_iter(old.map(|it| it.name.as_str())).join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "the file is now read as Compose reads it, but these services keep Swarm's rules: {names}. \
+             To change that, remove the stack and deploy it again, which keeps its named volumes"
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};

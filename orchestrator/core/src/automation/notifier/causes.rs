@@ -193,6 +193,7 @@ pub(super) fn may_grow(state: &State, notice: &Notice, now: Timestamp) -> bool {
     let keeps_crashing =
         notice.services.iter().any(|id| state.incident((id.0, IncidentKind::Crashes)).is_some());
     !notice.critical
+        && notice.cause.is_some()
         && !keeps_crashing
         && notice.told_by.is_none()
         && incidents.map(|it| it.since).min().is_some_and(|it| now.since(it) < SPREAD_TIME)

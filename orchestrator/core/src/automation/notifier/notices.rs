@@ -118,9 +118,7 @@ pub(super) fn current(
         for problem in members() {
             let key = match (telling(problem), of_cause) {
                 (Some(notice), _) => notice.key.clone(),
-                (None, Some(notice))
-                    if problem.since.is_some_and(|it| it.0 > notice.at + LATE_EFFECT) =>
-                {
+                (None, Some(notice)) if is_news(notice, problem) => {
                     current.add(problem, problem, cause_of(problem), None, now)
                 }
                 (None, Some(notice)) if is_escalation(state, open, told, notice, problem) => {
@@ -155,10 +153,20 @@ pub(super) fn current(
         current.ongoing.extend(needed.copied().chain(in_doubt).map(|it| it.key.clone()));
     } else {
         for notice in current.notices.values_mut() {
-            (notice.services, notice.outages, notice.cause) = Default::default();
+            (notice.services, notice.outages, notice.requests, notice.cause) = Default::default();
         }
     }
     current
+}
+
+/// Whether an effect needs a notice of its own. The loss of a node is known sooner than a share of
+/// failed requests, and does not say that visitors notice it.
+fn is_news(notice: &Notice, effect: &ClusterProblem) -> bool {
+    effect.since.is_some_and(|it| it.0 > notice.at + LATE_EFFECT)
+        || notice.kind != "service"
+            && notice.cause.is_none()
+            && (effect.topic, effect.severity) == (ProblemTopic::Requests, ClusterHealth::Warning)
+            && service_of(effect).is_some_and(|id| !notice.requests.contains(&id))
 }
 
 /// A cause is announced again only when it becomes critical, when it first takes a route down, and
@@ -218,7 +226,9 @@ impl Current {
         if problem.severity == ClusterHealth::Critical {
             notice.outages.extend(service_of(problem));
         }
-        if notice.cause.is_some() && problem.topic == ProblemTopic::Requests {
+        if (notice.cause.is_some() || notice.kind != "service")
+            && problem.topic == ProblemTopic::Requests
+        {
             notice.requests.extend(service_of(problem));
         }
         notice.services.extend(service_of(problem));

@@ -515,6 +515,24 @@ fn notice_of_a_node_that_names_a_service_as_degraded_hides_not_its_outage() {
 }
 
 #[test]
+fn notice_of_a_node_hides_no_share_of_failed_requests() {
+    for is_known_in_time in [false, true] {
+        let mut it = Watched::new(ChannelKind::Ntfy);
+        it.deploy_behind(&["a"], "app:1");
+        it.run(200);
+        it.world.silence("w1");
+        let (since, suspects) = (it.world.now, [it.world.node("w1")].into());
+        let outcomes = RequestOutcomes { served: 80, errors: 20, timeouts: 0 };
+        let evidence = IncidentEvidence::Requests { outcomes, span: INTERVAL, at: since };
+        let share = Incident { evidence, suspects, ..outage(since, since) };
+        let mut sent = it.run(if is_known_in_time { 25 } else { 70 });
+        it.record("a", IncidentKind::Errors, Some(share));
+        sent.extend(it.run(100));
+        assert_eq!(sent.concat().matches("20 of 100 requests").count(), 1, "{sent:?}");
+    }
+}
+
+#[test]
 fn proxies_of_an_app_that_answers_with_errors_are_one_problem() {
     for fronts in [["a", "b"], ["b", "a"]] {
         let mut it = Watched::new(ChannelKind::Ntfy);

@@ -371,7 +371,8 @@ impl Window {
         let withdrawn = service.outcomes.withdrawn.filter(|(_, until)| *until >= began);
         let began = withdrawn.map_or(began, |(from, _)| from);
         let has_lost_neighbour = losses::has_lost_neighbour(state, service);
-        let change = Change { began, start: newest, warm_at: self.warm_at, has_lost_neighbour };
+        let (warm_at, is_retried) = (self.warm_at, is_retried(service));
+        let change = Change { began, start: newest, warm_at, has_lost_neighbour, is_retried };
         self.endpoints.judge(state, answers, &change, now)
     }
 }

@@ -186,3 +186,17 @@ fn deploy_fails_for_an_endpoint_of_a_service_that_it_has_not_changed() {
         assert!(words.contains("for POST /pay failed"), "{words}");
     }
 }
+
+#[test]
+fn update_that_is_judged_again_passes_only_once_its_endpoint_is_served() {
+    for (served, expected) in [(&[-10][..], "paused"), (&[-10, 110], "completed")] {
+        let mut world = serving();
+        let began = update(&mut world, "pause");
+        let nodes = [requests(served, (1..40).step_by(4))];
+        visit(&mut world, began, 0, &nodes);
+        assert_eq!(state(&world).0, "paused");
+        super::rollouts::operate(&mut world, crate::automation::rollouts::RolloutAction::Resume);
+        visit(&mut world, began, 0, &nodes);
+        assert_eq!(state(&world).0, expected);
+    }
+}

@@ -448,14 +448,18 @@ fn fix_is_not_held_to_answers_from_before_the_loss_of_a_dependency() {
 }
 
 #[test]
-fn fix_of_a_file_without_dependencies_ships_just_after_a_loss() {
-    let mut world = with_lost_app(place);
-    deploy_with(&mut world, 1, |it| {
-        place(it);
-        it[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("web:2");
-    });
-    super::answers::serve(&mut world, 0, &[30; 30]);
-    assert!(!service(&world).has_open_rollout(), "{:?}", service(&world).rollout);
+fn loss_excuses_a_file_without_dependencies_only_if_the_old_version_has_errors_too() {
+    for (before, is_excused) in [(0, false), (5, true)] {
+        let mut world = with_lost_app(place);
+        deploy_with(&mut world, 1, |it| {
+            place(it);
+            it[0]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("web:2");
+        });
+        super::answers::serve(&mut world, before, &[30; 30]);
+        let rollout = service(&world).rollout.clone().expect("an update");
+        assert_eq!(service(&world).has_open_rollout(), !is_excused, "{rollout:?}");
+        assert_eq!(rollout.message.contains("failure_action: continue"), !is_excused);
+    }
 }
 
 #[test]

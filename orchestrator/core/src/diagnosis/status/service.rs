@@ -321,9 +321,12 @@ fn failed_update(
         ),
         _ => return None,
     };
-    let failed = progress.failed.first().copied();
+    // After a rollback the present version is the good one, whatever has happened to its tasks.
+    let is_undone = rollout.state == RolloutState::Completed;
+    let mut failed = progress.failed.iter().copied();
+    let failed = failed.find(|it| !is_undone || !service.is_current(it.template));
     // The message of a completed rollback says only that.
-    let message = (rollout.state != RolloutState::Completed).then(|| rollout.message.clone());
+    let message = (!is_undone).then(|| rollout.message.clone());
     let why = failed.map(|task| failure(state, task)).or(message);
     let why = why.map(|why| format!(": {why}")).unwrap_or_default();
     let is_paused = rollout.state == RolloutState::Paused;

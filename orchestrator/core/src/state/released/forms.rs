@@ -45,7 +45,7 @@ without! {
     it: StackRequest {
         level2 => it.source = None;
         level3 => for source in it.source.iter_mut() {
-            (source.has_port_addresses, source.variable_files) = Default::default();
+            (source.has_port_addresses, source.is_plain, source.variable_files) = Default::default();
         };
     }
     it: Volume {

@@ -527,3 +527,17 @@ fn directory_that_is_filled_on_the_node_stays_for_its_reader_and_is_open_to_writ
     assert_eq!(deploy(&mut world, &request("loader", "/a/one", &["./music"]), None), "");
     refused(&world, &shop("/a/one", &["./music"]), None, "stack loader keeps data");
 }
+
+#[test]
+fn directory_whose_data_lies_in_two_checkouts_is_mounted_only_with_all_its_parts() {
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, &request("shop", "/one", &["./v/db"]), KEPT);
+    deploy(&mut world, &request("shop", "/two", &["./v/db", "./v/plugins"]), KEPT);
+    let mut whole = request("shop", "/two", &["./v/db", "./v/plugins", "./v:ro"]);
+    refused(&world, &whole, KEPT, "Mount that too: ./v/plugins:/2/plugins");
+    let container = whole.services[0].task_template.container_spec.as_mut().expect("there");
+    container.mounts.push(Mount { target: "/2/plugins".into(), ..container.mounts[1].clone() });
+    let project = whole.project.as_mut().expect("a project");
+    project.relative_mounts.entry("shop_db".into()).or_default().insert("/2/plugins".into());
+    deploy(&mut world, &whole, KEPT);
+}

@@ -58,6 +58,8 @@ pub(super) struct Change {
     pub(super) warm_at: Option<Timestamp>,
     /// A service that the endpoint may need lacks a replica for want of a node.
     pub(super) has_lost_neighbour: bool,
+    /// It has failed by its answers before, and is judged again.
+    pub(super) is_retried: bool,
 }
 
 impl Endpoints {
@@ -126,9 +128,13 @@ impl Endpoints {
             let expects_more = now < (it.last + RECENT).min(change.start + MAX_DOUBT);
             // Where requests have failed before, a few in a row may be chance, so more are awaited.
             let enough = if is_stray || it.is_flaky && expects_more { DEAD_ROUTE } else { BROKEN };
-            let verdict = if is_new && has_lasted && it.failures >= enough {
+            // The failures of the last attempt stand until the endpoint is served.
+            let stands = change.is_retried && is_new && it.failures >= BROKEN;
+            let verdict = if is_new && has_lasted && it.failures >= enough
+                || stands && now >= change.start + RECENT
+            {
                 AnswerVerdict::Worse
-            } else if is_new && expects_more {
+            } else if stands || is_new && expects_more {
                 AnswerVerdict::Doubtful
             } else {
                 let goes_on = if is_new {

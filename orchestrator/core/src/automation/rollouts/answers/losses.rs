@@ -20,7 +20,7 @@ pub(super) struct DependencyLoss {
     pub(super) follows_baseline: bool,
     /// The old tasks are those of a version that has failed.
     is_inherited: bool,
-    /// The service names no dependencies, and the node was down before the change.
+    /// The service names no dependencies, so it may need none of those that are lost.
     is_guess: bool,
 }
 
@@ -38,7 +38,7 @@ impl DependencyLoss {
             follows_baseline: last
                 .is_some_and(|at| stored.predates_loss || at + BASELINE_LAG >= began),
             is_inherited: stored.baseline == AnswerBaseline::Inherited,
-            is_guess: service.spec.depends_on.is_empty() && last.is_some_and(|at| at <= began),
+            is_guess: service.spec.depends_on.is_empty(),
         }
     }
 

@@ -491,7 +491,8 @@ impl Watch {
             let warm_at = Some(self.window.new.warm_at(start));
             let has_lost_neighbour = super::losses::has_lost_neighbour(deploy.state, service);
             let began = deploy.doubted_since(now);
-            let change = Change { began, start, warm_at, has_lost_neighbour };
+            let change =
+                Change { began, start, warm_at, has_lost_neighbour, is_retried: route.is_retried };
             let all = std::mem::take(&mut route.answers);
             route.answers = self.window.endpoints.judge(deploy.state, all, &change, now);
         }
