@@ -26,6 +26,11 @@ impl Locations {
                         full_name(stack, key, Some(&entry.node))
                     ),
                 };
+                // An override that names the service need not have its ports.
+                if let Some(ports) = entry.node.list("ports").first() {
+                    let at = sources.locate(ports.span);
+                    found.insert(format!("{subject}: port"), format!("{}:{}", at.file, at.line));
+                }
                 let at = sources.locate(entry.key);
                 found.insert(subject, format!("{}:{}", at.file, at.line));
             }
@@ -39,7 +44,9 @@ impl Locations {
         let lines = refusal.lines().map(|line| {
             let subject = Vec::from_iter(line.split([' ', ':']).take(2)).join(" ");
             let service = || format!("service {}", line.split(' ').next().unwrap_or_default());
-            let found = self.0.get(&subject).or_else(|| self.0.get(&service()));
+            let port =
+                self.0.get(&format!("{subject}: port")).filter(|_| line.contains(": port '"));
+            let found = port.or(self.0.get(&subject)).or_else(|| self.0.get(&service()));
             found.map_or_else(|| line.to_owned(), |at| format!("{line} ({at})"))
         });
         Vec::from_iter(lines).join("\n")

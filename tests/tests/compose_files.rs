@@ -151,7 +151,7 @@ mod on_real_hosts {
         eventually("the first task runs", SOON, || task(&cluster, "x_db"));
         let old = writers();
 
-        cluster.swarmctl("m1", &["stack", "rm", "x"]).expect("it is removed");
+        cluster.swarmctl("m1", &["stack", "rm", "x", "--timeout", "1s"]).expect("it is removed");
         deploy("1s");
         eventually("the new task says what it waits for", SOON, || {
             let shown = cluster.swarmctl("m1", &["service", "ps", "x_db"])?;

@@ -48,10 +48,15 @@ pub(super) fn written_by(container: &Value) -> io::Result<Vec<String>> {
                 || at(file.ctime(), file.ctime_nsec()) > started
         };
         let root = Path::new(&volume.directory);
-        // A crash may have left a volume without its directory.
-        let is_gone = !root.try_exists()? && root.parent().is_some_and(Path::is_dir);
-        if !is_gone && has_file(root, is_written)? {
-            found.push(volume.path);
+        // A crash may have left a volume without its directory, or it goes with its container just now.
+        let is_gone = || {
+            matches!(root.try_exists(), Ok(false))
+                && root.ancestors().nth(2).is_some_and(Path::is_dir)
+        };
+        match has_file(root, is_written) {
+            Ok(true) => found.push(volume.path),
+            Err(error) if !is_gone() => return Err(error),
+            Ok(false) | Err(_) => {}
         }
     }
     Ok(found)
@@ -79,6 +84,16 @@ pub(super) fn has_file(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn removed_volume_has_no_data_but_an_unseen_one_may() {
+        let volumes = tempfile::tempdir().expect("a directory");
+        for (path, is_known) in [("removed/_data", true), ("unmounted/volume/_data", false)] {
+            let source = volumes.path().join(path);
+            let mount = json!({"Name": "0".repeat(64), "Driver": "local", "Source": source, "Destination": "/d"});
+            assert_eq!(written_by(&json!({"Mounts": [mount]})).is_ok(), is_known, "{path}");
+        }
+    }
 
     #[test]
     fn only_new_files_in_unmounted_volumes_count() {

@@ -49,11 +49,12 @@ pub enum StackCommand {
         /// Stack names
         #[arg(required = true)]
         stacks: Vec<String>,
-        /// Do not wait until the last containers have stopped; --detach=false waits [default: true,
-        /// except for a stack from a plain Compose file]
+        /// Do not wait until the last containers have stopped; --detach=false waits. Those of a plain
+        /// Compose file are always waited for, in the order of their dependencies
         #[arg(short, long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true,
-            default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
-        detach: Option<bool>,
+            default_missing_value = "true", default_value = "true", value_name = "BOOL",
+            hide_possible_values = true)]
+        detach: bool,
         /// Maximum time to wait, such as 90s or 5m
         #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "5m")]
         timeout: Duration,
@@ -88,15 +89,11 @@ pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<Exit
                 let services = services_of(client, stack).await?;
                 rm_dependents(client, stack, &services, *timeout).await?;
                 rm(client, stack).await?;
-                match detach {
-                    Some(false) => {
-                        wait::until_stopped(client, &of_stack(stack), &services, *timeout).await?;
-                    }
+                if !*detach {
+                    wait::until_stopped(client, &of_stack(stack), &services, *timeout).await?;
+                } else if services.iter().any(is_plain) {
                     // People copy the data right after `docker compose down`.
-                    None if services.iter().any(is_plain) => {
-                        await_stop(client, stack, &services, *timeout).await;
-                    }
-                    _ => {}
+                    await_stop(client, stack, &services, *timeout).await;
                 }
             }
         }

@@ -73,7 +73,7 @@ deploy_with_container_name() { # stack, the service's name, flags...
 }
 
 deploy_with_image_volume() { # stack, further keys of the file
-  echo "{$2 services: {app: {image: 'swarm-demo/python:1', init: true, volumes: [/data], command: [sh, -c, 'date >>/data/file; exec sleep 1000']}}}" >"../$1.yml"
+  echo "{$2 services: {app: {image: 'swarm-demo/python:1', init: true, volumes: [/data], command: [sh, -c, 'date >>/data/file; exec sleep 100${EDIT:-0}']}}}" >"../$1.yml"
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
 }
 

@@ -1,5 +1,7 @@
 //! Words for a rollout that waits for another service, or for lost replicas of its own.
 
+use std::collections::BTreeSet;
+
 use model::Timestamp;
 use model::api::{ClusterHealth, ClusterProblem, ProblemTopic};
 use model::object::{Service, Task};
@@ -48,11 +50,18 @@ pub(super) fn past_lost_node(
     let (name, other) = (&service.spec.name, &blocked.service);
     let is_lost = state.service_named(other).is_some_and(|it| state.is_lost(it));
     (is_lost && matches!(blocked.cause, BlockedBy::Condition(_))).then(|| {
-        if crate::one_shot::is_one_shot(state, service) {
-            return format!("It runs when {other} is back. Details: `swarmctl explain {other}`.");
-        }
+        // Its update also waits for what its dependencies need, such as a migration.
+        let needed = crate::dependencies::transitive(state, service).into_iter();
+        let needed = needed.filter_map(|it| state.service_named(&it.service)).map(|it| &*it.spec);
+        let holders = [&*service.spec]
+            .into_iter()
+            .chain(needed)
+            .filter(|spec| spec.depends_on.iter().any(|it| it.service == *other && !it.optional));
+        let holders = Vec::from_iter(BTreeSet::from_iter(holders.map(|it| it.name.as_str())));
         format!(
-            "If {name} works without {other}, give that dependency `required: false` and deploy again."
+            "If {name} works without {other}, give that dependency `required: false` in {}, and \
+             deploy again.",
+            holders.join(" and ")
         )
     })
 }

@@ -70,11 +70,15 @@ pub(super) fn is_needed(failure: &Notice, open: &Notices, now: Timestamp) -> boo
 
 /// Whether a later deploy may have fixed what the notice tells of, but its answers are still in doubt.
 pub(super) fn awaits_verdict(state: &State, notice: &Notice) -> bool {
-    let services = notice.services.iter().filter_map(|id| state.service(*id));
-    let mut deploys = services.filter_map(|it| judged_by(state, it));
+    let services = || notice.services.iter().filter_map(|id| state.service(*id));
+    let mut deploys = services().filter_map(|it| judged_by(state, it));
+    let mut updates = services().filter(|it| state.judges_answers(it)).flat_map(|it| &it.rollout);
     notice.critical
         && notice.kind != "node"
-        && deploys.any(|it| start_of(state, &it) > Some(notice.at))
+        && (deploys.any(|it| start_of(state, &it) > Some(notice.at))
+            || updates.any(|it| {
+                it.state == model::object::RolloutState::Running && it.started_at > notice.at
+            }))
 }
 
 /// Whether the failure has such an open problem, or may yet get one.

@@ -340,3 +340,33 @@ fn health_that_only_early_checks_have_seen_starts_no_dependent() {
         assert!(!world.running("app").is_empty());
     }
 }
+
+#[test]
+fn advice_for_a_lost_dependency_names_the_migration_that_needs_it_too() {
+    let mut shop = Shop { world: TestCluster::with_workers(1), is_job: false };
+    let services = |tag: u8| {
+        let needs = json!({"Service": "cache", "Condition": "service_healthy"});
+        let awaits = json!({"Service": "migrate", "Condition": "service_completed_successfully"});
+        let service = |name: &str, tag: u8, host: &str, on: Value| {
+            let task = json!({"ContainerSpec": {"Image": format!("{name}:{tag}")},
+                "RestartPolicy": {"Condition": "on-failure"},
+                "Placement": {"Constraints": [format!("node.hostname=={host}")]}});
+            json!({"Name": name, "TaskTemplate": task, "DependsOn": on})
+        };
+        [
+            service("cache", 1, "w1", json!([])),
+            service("migrate", tag, "m1", json!([needs])),
+            service("web", tag, "m1", json!([needs, awaits])),
+        ]
+    };
+    shop.submit(&services(1));
+    shop.end_migration(0);
+    shop.world.advance(A_WHILE);
+    shop.world.silence("w1");
+    shop.world.advance(Millis::from_secs(60));
+    shop.submit(&services(2));
+    let (state, now) = (&shop.world.state, shop.world.now);
+    let web = state.service_named("web").expect("deployed");
+    let why = report(state, web, Vec::new(), now).blocked.unwrap_or_default();
+    assert!(why.contains("`required: false` in migrate and web"), "{why}");
+}

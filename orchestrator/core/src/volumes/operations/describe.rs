@@ -132,7 +132,8 @@ pub(crate) fn stopped_services<'a>(
         });
         replica.service != it.spec.name
             && own.any(|(copy, _)| {
-                !spec.volumes.contains(&copy.name) && !super::is_ready(state, copy.node)
+                !spec.volumes.contains(&copy.name)
+                    && (!super::is_ready(state, copy.node) || !copy.is_intact())
             })
     };
     users.filter(|it| super::is_interruptible(state, it) && !lacks_more(it)).collect()
