@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use compose::{
     Colour, FileReader, Input, InputFile, Loaded, Normalised, Problems, ReadError, Severity,
 };
+use model::spec::StackSource;
 
 use super::common::read_argument;
 use crate::UsageError;
 use crate::output::counted;
-use model::spec::StackSource;
 
 /// Which files make a stack.
 #[derive(Debug, Default, clap::Args)]

@@ -343,6 +343,7 @@ impl Service {
         }
     }
 
+    /// Takes over what the service that had one of its routes knows of the pages that work.
     pub fn inherit_endpoints(&self, former: &Service) {
         let endpoints = former.state.lock().endpoints.clone();
         self.state.lock().endpoints.inherit(endpoints);

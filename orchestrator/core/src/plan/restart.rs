@@ -9,8 +9,7 @@
 use model::lifecycle::Desired;
 use model::object::{Restarts, Service, Task};
 use model::reason::Reason;
-use model::spec::DIALECT_LABEL;
-use model::spec::TaskSpec;
+use model::spec::{DIALECT_LABEL, TaskSpec};
 use model::{Millis, TaskState, Timestamp};
 
 use crate::{State, one_shot};

@@ -73,7 +73,8 @@ pub(super) fn former_rules(
     (!names.is_empty()).then(|| {
         format!(
             "the file is now read as Compose reads it, but these services keep Swarm's rules: {names}. \
-             To change that, remove the stack and deploy it again, which keeps its named volumes"
+             To change that, remove the stack and deploy it again, which keeps its named volumes. \
+             Copy the data of anonymous ones out first"
         )
     })
 }
