@@ -26,11 +26,11 @@ impl Check<'_> {
                     let Some(field) = shape.field(key) else { continue };
                     let path = path.key(key);
                     match field.fate {
-                        KeyHandling::Noted(_) if entry.node.is_empty() => {}
-                        // The service would start without its migration.
-                        KeyHandling::Noted(reason) if field.name == "pre_start" => {
-                            self.error(entry.key, path, "`pre_start` is not supported")
-                                .help(reason);
+                        KeyHandling::Noted(_) | KeyHandling::Refused(_)
+                            if entry.node.is_empty() => {}
+                        KeyHandling::Refused(advice) => {
+                            self.error(entry.key, path, format!("`{key}` is not supported"))
+                                .help(advice);
                         }
                         KeyHandling::Noted(reason) => {
                             let message = format!("`{key}` is left out: {reason}");

@@ -225,6 +225,8 @@ pub enum KeyHandling {
     Used(&'static str),
     /// It has no effect in an orchestrator; the user gets this note.
     Noted(&'static str),
+    /// It is not supported, and the service must not run without it; the user gets this advice.
+    Refused(&'static str),
 }
 
 /// A key of this kind that is used while reading.
@@ -261,6 +263,13 @@ impl Field {
     #[must_use]
     pub const fn noted(mut self, reason: &'static str) -> Field {
         self.fate = KeyHandling::Noted(reason);
+        self
+    }
+
+    /// Is an error, with this way out.
+    #[must_use]
+    pub const fn refused(mut self, advice: &'static str) -> Field {
+        self.fate = KeyHandling::Refused(advice);
         self
     }
 

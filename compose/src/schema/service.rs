@@ -108,7 +108,7 @@ const FIELDS: &[Field] = &[
     field("ports", &ValueKind::Ports).to("EndpointSpec.Ports").merge(Merge::Ports),
     field("post_start", &ValueKind::List(&HOOK)).to("TaskTemplate.ContainerSpec.Engine.PostStart"),
     field("pre_start", &ValueKind::List(&ANY))
-        .noted("make it a service that others wait for: `service_completed_successfully`"),
+        .refused("make it a service that others wait for: `service_completed_successfully`"),
     field("pre_stop", &ValueKind::List(&HOOK)).to("TaskTemplate.ContainerSpec.Engine.PreStop"),
     field("privileged", &BOOL).to("TaskTemplate.ContainerSpec.Engine.Privileged"),
     field("profiles", &TEXT_SET).used("whether the service takes part"),

@@ -107,7 +107,9 @@ fn every_key_of_the_specification_has_a_fate() {
         match field.fate {
             KeyHandling::Carried(place) => assert!(!place.is_empty(), "{key}"),
             KeyHandling::Used(purpose) => assert!(!purpose.is_empty(), "{key}"),
-            KeyHandling::Noted(reason) => assert!(!reason.is_empty(), "{key}"),
+            KeyHandling::Noted(reason) | KeyHandling::Refused(reason) => {
+                assert!(!reason.is_empty(), "{key}")
+            }
         }
     }
 }
@@ -128,6 +130,7 @@ fn the_documentation_says_what_becomes_of_every_key() {
             KeyHandling::Carried(place) => format!("| `{}` | `{place}` |", field.name),
             KeyHandling::Used(purpose) => format!("| `{}` | {purpose} |", field.name),
             KeyHandling::Noted(reason) => format!("| `{}` | note: {reason} |", field.name),
+            KeyHandling::Refused(advice) => format!("| `{}` | refused: {advice} |", field.name),
         })
         .collect();
     let missing: Vec<&String> =

@@ -13,13 +13,15 @@ pub enum Shows {
     File,
     /// The user is notified that the key has no effect.
     Note,
+    /// The file is refused because of the key.
+    Refusal,
     /// The user gets this message about the service.
     Told(&'static str),
     /// The service takes no part.
     Absent,
 }
 
-use Shows::{Absent, Body, Engine, File, Note, Spec};
+use Shows::{Absent, Body, Engine, File, Note, Refusal, Spec};
 
 /// Key, YAML input, output location, and expected value (JSON).
 pub type Case = (&'static str, &'static str, Shows, &'static str);
@@ -196,7 +198,7 @@ pub fn every_key() -> Vec<Case> {
             Engine("PostStart"),
             r#"[{"Command":["a","b"],"User":"root"}]"#,
         ),
-        ("pre_start", "pre_start: [{command: a}]", Note, ""),
+        ("pre_start", "pre_start: [{command: a}]", Refusal, ""),
         ("pre_stop", "pre_stop: [{command: [c]}]", Engine("PreStop"), r#"[{"Command":["c"]}]"#),
         ("privileged", "privileged: true", Body("/HostConfig/Privileged"), "true"),
         ("profiles", "profiles: [p]", Absent, ""),

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use cluster::Cluster;
 use keys::Case;
-use keys::Shows::{Absent, Body, Engine, File, Note, Spec, Told};
+use keys::Shows::{Absent, Body, Engine, File, Note, Refusal, Spec, Told};
 
 /// The service `a` contains `what`; `b` exists to be referenced.
 fn file(key: &str, what: &str) -> String {
@@ -38,7 +38,7 @@ fn file(key: &str, what: &str) -> String {
     )
 }
 
-fn load(text: &str) -> Loaded {
+fn load(text: &str) -> Result<Loaded, String> {
     let reader = MemoryReader::default()
         .with("/p/f.env", "A=b\n")
         .with("/p/q.env", "Q='x' $TWO\n")
@@ -56,7 +56,7 @@ fn load(text: &str) -> Loaded {
         env_files: Vec::new(),
         outer_env_files: Vec::new(),
     };
-    compose::load(&input).unwrap_or_else(|problems| panic!("{text}\n{problems}"))
+    compose::load(&input).map_err(|problems| problems.to_string())
 }
 
 /// The first container of the service `a`.
@@ -82,6 +82,12 @@ fn only_file(orders: &Orders) -> Value {
 fn found(case: &Case) -> Result<Value, String> {
     let (key, what, shows, _) = case;
     let loaded = load(&file(key, what));
+    if matches!(shows, Refusal) {
+        let problems = loaded.err().ok_or("it is accepted")?;
+        let told = problems.contains(&format!("services.a.{key}: `{key}` is not supported"));
+        return if told { Ok(Value::Null) } else { Err(problems) };
+    }
+    let loaded = loaded?;
     if matches!(shows, Note) {
         let lines = loaded.warnings.lines();
         let told =
@@ -122,7 +128,7 @@ fn found(case: &Case) -> Result<Value, String> {
             at(&task, &format!("/ContainerSpec/Engine/{field}"))
         }
         File => Ok(only_file(&orders)),
-        Spec(_) | Note | Told(_) | Absent => Ok(Value::Null),
+        Spec(_) | Note | Refusal | Told(_) | Absent => Ok(Value::Null),
     }
 }
 
