@@ -167,7 +167,7 @@ test-shop: shop-programs ## the whole shop on lab hosts (as root; CASES=browser,
 	@scripts/test-shop.sh
 
 .PHONY: test-takeover
-test-takeover: ## a real Swarm is taken over, given back and taken over again (as root; ONLY=swarm SHORT=1 KEEP=1 BINS=DIR)
+test-takeover: ## a real Swarm is taken over, given back and taken over again (as root; ONLY=swarm SHORT=1 SEEDS=1-20 KEEP=1 BINS=DIR)
 	@ONLY='$(ONLY)' KEEP='$(KEEP)' BINS='$(BINS)' scripts/test-takeover.sh
 
 .PHONY: test-compose

@@ -45,7 +45,7 @@ install_package() {
   fetch_verified "$(dpkg --print-architecture).deb"
   chmod a+rX "$work" "$file"
   apt-get update </dev/null
-  DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-remove -o Dpkg::Options::=--force-confold "$file" </dev/null
+  DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-remove -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$file" </dev/null
   echo "Installed $(/usr/bin/swarmctl --version). Next: swarmctl init, or swarmctl join"
 }
 

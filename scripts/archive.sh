@@ -10,4 +10,8 @@ shift 2
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 cp "$@" "$root/LICENSE" "$tree"
-(cd "$tree" && tar -cf - -- *) | gzip -n >"$archive"
+# Unpacked by root, the programs would otherwise belong to whoever has the builder's uid there.
+owner='--uid 0 --gid 0'
+! tar --version | grep -q GNU || owner='--owner=0 --group=0'
+# shellcheck disable=SC2086
+(cd "$tree" && tar --numeric-owner $owner -cf - -- *) | gzip -n >"$archive"

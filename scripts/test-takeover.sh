@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Takes over a real Docker Swarm on lab hosts (docs/guides/migrating-from-swarm.md). Needs root.
 #
-#   [ONLY=swarm] [SHORT=1] [KEEP=1] [BINS=DIR] [MANAGERS=3] [LAB=NAME] [SUBNET=CIDR] scripts/test-takeover.sh
+#   [ONLY=swarm] [SHORT=1] [SEEDS=1-20] [KEEP=1] [BINS=DIR] [MANAGERS=3] [LAB=NAME] [SUBNET=CIDR] scripts/test-takeover.sh
 #
 #   ONLY=swarm   only set up the Swarm with its stacks, and keep it
 #   SHORT        one takeover to its end, without the demo and Traefik
+#   SEEDS        generated Swarms with a history in place of the sample stacks
 #   KEEP         keep the lab after the test
 #   BINS         programs that are already built
 #
@@ -32,6 +33,7 @@ out=$PWD/target/test-takeover
   new_root box /home
   pack "$root" localhost/box:1 '{"Env": ["'"$path"'"]}'
 )
+[ -z "${SEEDS:-}" ] || exec python3 -B tests/takeover/history.py
 if [ -z "${SHORT:-}" ] && [ ! -e "$out/swarm-demo-traefik-1.tar" ]; then
   sample-services images --out "$out" >/dev/null
   scripts/images-traefik.sh "$out"

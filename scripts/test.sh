@@ -105,7 +105,7 @@ idle=$!
 programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vxE 'traefik|handover' | sort -u)
 slowest=(routes demo torture starts managers restarts data deploys upgrade encryption access lab drills)
 # These have one manager and at most three hosts. Four of them load the machine like two of the others.
-small=(unattended operations compose_files devices registry pipelines everyday attachments changed_files back_off dev mounted_socket projects)
+small=(unattended operations compose_files devices registry pipelines everyday attachments changed_files back_off full_disk dev mounted_socket projects)
 programs="$(printf '%s\n' "${slowest[@]}" | grep -xF "$programs") $programs"
 if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
   fail "tests on real hosts run only from tests/tests"

@@ -78,6 +78,7 @@ impl SshHost {
         let mut process = Command::new("ssh")
             .args(if may_give_up { IMPATIENT } else { PATIENT })
             .args((!may_ask).then_some("-oBatchMode=yes"))
+            .arg("-oRemoteCommand=none")
             .args(self.is_learned.then_some("-oStrictHostKeyChecking=yes"))
             .args(["-T", "-oConnectTimeout=10", "-oExitOnForwardFailure=yes", "-L"])
             .arg(format!("{}:{socket}", folder.path().join("api").display()))

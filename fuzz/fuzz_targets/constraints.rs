@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
+use model::constraint::Constraint;
 use model::object::Node;
-use orchestrator_core::constraint::Constraint;
 
 fuzz_target!(|text: &str| {
     if let Ok(constraint) = text.parse::<Constraint>() {

@@ -132,12 +132,20 @@ impl Template {
         self.task.mounts().filter(move |it| declared.is_some_and(|all| !all.contains(it)))
     }
 
-    /// The template without the added mounts; `None` if it has none.
+    /// The template without the added mounts and labels; `None` if it has none.
     #[must_use]
     pub fn as_declared(&self) -> Option<Template> {
-        self.declared_mounts.as_ref()?;
+        if self.declared_mounts.is_none() && self.sidecar_mounts.is_empty() {
+            return None;
+        }
         let mut template = self.clone();
-        template.task.container_spec.as_mut()?.mounts = template.declared_mounts.take()?;
+        let container = template.task.container_spec.as_mut()?;
+        if let Some(mounts) = template.declared_mounts.take() {
+            container.mounts = mounts;
+        }
+        for target in template.sidecar_mounts.drain(..) {
+            container.labels.remove(&crate::exclusive::label(&target));
+        }
         Some(template)
     }
 }

@@ -17,6 +17,7 @@ pub mod archive;
 pub mod automation;
 mod backoff;
 pub mod built_image;
+pub mod constraint;
 pub mod diff;
 pub mod disruption;
 pub mod duration;

@@ -21,6 +21,18 @@ const ANONYMOUS_LABEL: &str = "swarmctl.was-anonymous";
 /// No node meets it.
 pub const NOWHERE: &str = "node.id == stopped-by-swarmctl-takeover";
 
+/// Followed by a node's id. In capitals, so that it never equals a constraint of the user.
+pub const PIN: &str = "NODE.ID != ";
+
+/// Whether a takeover has written the spec only to hold the service back, or to pin its first start.
+#[must_use]
+pub fn is_temporary(spec: &ServiceSpec) -> bool {
+    let mut constraints = spec.task_template.placement.iter().flat_map(|it| &it.constraints);
+    constraints.any(|it| {
+        it.starts_with(PIN) || it == NOWHERE && !spec.labels.contains_key(COMPLETED_LABEL)
+    })
+}
+
 /// The number of tasks; `None` in the global modes.
 #[must_use]
 pub fn count(spec: &ServiceSpec) -> Option<u64> {

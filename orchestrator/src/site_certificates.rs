@@ -30,6 +30,11 @@ pub(crate) fn parse(data: &str) -> Result<Coverage, String> {
     Ok(Coverage { hosts, valid_from, valid_to })
 }
 
+/// An invalid certificate has none.
+pub(crate) fn hosts(data: &str) -> Vec<String> {
+    decode(data).map(|it| it.hosts).unwrap_or_default()
+}
+
 fn decode(data: &str) -> Result<SiteCertificate, String> {
     let pem = BASE64.decode(data.as_bytes()).map_err(|_| "its data is not standard base64")?;
     SiteCertificate::parse(&pem)

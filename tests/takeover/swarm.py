@@ -85,22 +85,26 @@ def is_settled() -> bool:
     return all(it["ServiceStatus"]["RunningTasks"] == it["ServiceStatus"]["DesiredTasks"] for it in services if "JobStatus" not in it)
 
 
-def set_up() -> None:
+def form_swarm() -> None:
     subnet = ["--subnet", os.environ["SUBNET"]] if os.environ.get("SUBNET") else []
     lab("up", "--no-cluster", "--agent", str(shutil.which("agent")), "--managers", str(MANAGERS), *subnet)
-    for image in ("localhost-box-1", "swarm-demo-postgres-1"):
-        lab("load", str(OUT / f"{image}.tar"))
+    lab("load", str(OUT / "localhost-box-1.tar"))
+    run("m1", f"{SWARM} swarm init --advertise-addr eth0")
+    for host in HOSTS[1:]:
+        token = run("m1", f"{SWARM} swarm join-token -q {'manager' if host[0] == 'm' else 'worker'}")
+        run(host, f"{SWARM} swarm join --token {token} m1:2377")
+
+
+def set_up() -> None:
+    form_swarm()
+    lab("load", str(OUT / "swarm-demo-postgres-1.tar"))
     app = (HERE / "app.yml").read_text()
     if SHORT:
         app = re.sub(r"\n  traefik:(\n    .*)+", "", app)
     else:
         lab("load", str(OUT / "demo.tar"))
         lab("load", "--into", "m1", str(OUT / "swarm-demo-traefik-1.tar"))
-    run("m1", f"{SWARM} swarm init --advertise-addr eth0")
     for host in HOSTS:
-        if host != "m1":
-            token = run("m1", f"{SWARM} swarm join-token -q {'manager' if host[0] == 'm' else 'worker'}")
-            run(host, f"{SWARM} swarm join --token {token} m1:2377")
         run(host, f"mkdir -p {STACKS} /var/acks /var/runs; cat >{STACKS}/keys.yml", (HERE / "keys.yml").read_bytes())
     run("m1", f"cat >{STACKS}/app.yml", app.encode())
     run("m1", f"cat >{STACKS}/demo.yml", demo_without_ipvs().encode())

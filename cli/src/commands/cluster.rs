@@ -179,6 +179,7 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<()> {
         println!(
             "This host, node {node}, is the only manager now. Next: remove the lost ones\n(swarmctl node demote NAME, then swarmctl node rm NAME) and promote others."
         );
+        super::access::token::name_valid(client).await;
         return Ok(());
     }
     println!("Cluster created: this host is node {node}, its first manager.\n");

@@ -29,9 +29,13 @@ pub enum ClusterCommand {
     /// Finish an upgrade and enable its features; prevents downgrading managers
     #[command(after_help = "Every manager must run the new version and answer. Workers can be \
         upgraded later. No container is restarted.\n\nExamples:\n  \
-        swarmctl cluster status\n  \
+        swarmctl cluster finalize --plan\n  \
         swarmctl cluster finalize")]
-    Finalize,
+    Finalize {
+        /// Only name the services whose behaviour would change
+        #[arg(long)]
+        plan: bool,
+    },
     /// Replace a manager's state with the leader's, and save the old one
     #[command(after_help = "Examples:\n  \
         swarmctl cluster resync m2\n  \
@@ -53,7 +57,7 @@ pub async fn run(client: &Client, command: &ClusterCommand) -> anyhow::Result<()
         ClusterCommand::Up(args) => Box::pin(up::run(args)).await,
         ClusterCommand::Upgrade(args) => Box::pin(upgrade::run(client.host(), args)).await,
         ClusterCommand::Status { format } => show(&status().await?, format),
-        ClusterCommand::Finalize => finalize(client, &status().await?).await,
+        ClusterCommand::Finalize { plan } => finalize(client, &status().await?, *plan).await,
         ClusterCommand::Resync { node } => {
             // Shows that the leader has these routes: a 404 is then about the node.
             status().await?;
@@ -124,7 +128,25 @@ fn state_of(node: &NodeVersion) -> String {
     }
 }
 
-async fn finalize(client: &Client, before: &UpgradeStatus) -> anyhow::Result<()> {
+/// What finalizing changes for the services that exist.
+pub(crate) fn behaviour_changes(status: &UpgradeStatus) -> String {
+    match status.changes.as_deref() {
+        None => "The leader's version cannot tell which services behave differently.\n".to_owned(),
+        Some([]) => "No service behaves differently after finalizing.\n".to_owned(),
+        Some(changes) => {
+            let each = changes.iter().map(|it| {
+                let names = Vec::from_iter(it.services.iter().map(String::as_str)).join(", ");
+                format!("  {}\n    {}.\n", printable(&names), printable(&it.summary))
+            });
+            format!(
+                "These services behave differently after finalizing:\n{}",
+                String::from_iter(each)
+            )
+        }
+    }
+}
+
+async fn finalize(client: &Client, before: &UpgradeStatus, is_plan: bool) -> anyhow::Result<()> {
     if before.level >= before.latest_level {
         anyhow::ensure!(
             before.level >= before.target_level(),
@@ -136,9 +158,14 @@ async fn finalize(client: &Client, before: &UpgradeStatus) -> anyhow::Result<()>
             before.level
         ));
     }
+    let changes = behaviour_changes(before);
+    if is_plan {
+        let steps = remaining_steps(before);
+        return print(&format!("{changes}Nothing was changed. To go on, {steps}.\n"));
+    }
     let after: UpgradeStatus = client.post("/swarm/finalize", &Value::Null).await?;
     print(&format!(
-        "The upgrade is finalized: feature level {} -> {}.\n",
+        "The upgrade is finalized: feature level {} -> {}.\n{changes}",
         before.level, after.level
     ))?;
     let old = after.nodes.iter().filter(|node| node.supported_level < after.level).count();

@@ -1,4 +1,4 @@
-//! Checks the programs that move and back up volumes.
+//! Checks the programs that move and back up volumes, and that SELinux lets the agent run them.
 
 use std::process::Command;
 
@@ -24,7 +24,20 @@ pub(super) fn check() -> Vec<Check> {
             ),
         }
     };
-    NEEDED.into_iter().map(one).collect()
+    NEEDED.into_iter().map(one).chain(selinux()).collect()
+}
+
+/// systemd leaves a program that is labelled as a library in its own, confined domain.
+fn selinux() -> Option<Check> {
+    std::fs::read("/sys/fs/selinux/enforce").ok().filter(|it| it.starts_with(b"1"))?;
+    let label =
+        Command::new("stat").args(["--format=%C", "/usr/lib/swarmctl/agent"]).output().ok()?;
+    String::from_utf8_lossy(&label.stdout).contains(":lib_t:").then(|| {
+        Topic("selinux").problem(
+            "the agent is labelled lib_t, so it may neither set firewall rules nor use HTTPS",
+            "semanage fcontext -a -t bin_t '/usr/lib/swarmctl(/.*)?' && restorecon -R /usr/lib/swarmctl",
+        )
+    })
 }
 
 fn version(output: &str) -> Option<(u32, u32)> {

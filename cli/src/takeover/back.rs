@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use model::api::{Service, Task};
+use model::api::{Backup, Service, Task};
 use model::takeover;
 
 use super::api::{self, say, text, until};
@@ -11,7 +11,8 @@ use super::host::{Request, Socket};
 use super::journal::{InSwarm, Member};
 use super::session::Session;
 use super::snapshot::{container_of, is_running, is_wanted, slots};
-use super::{containers, specs};
+use super::steps::Direction;
+use super::{containers, homes, specs};
 
 /// Removes services of the new cluster, and waits until their containers have ended.
 async fn remove_services(session: &Session, is_meant: impl Fn(&str) -> bool) -> anyhow::Result<()> {
@@ -56,7 +57,9 @@ pub async fn remove_added(session: &Session) -> anyhow::Result<()> {
 }
 
 pub async fn relocate(session: &mut Session, group: usize) -> anyhow::Result<()> {
-    let hosts = &session.journal.hosts;
+    let records = session.cluster.get::<Backup>("/backup").await?.volumes;
+    let journal = session.journal.clone();
+    let hosts = &journal.hosts;
     for member in &mut session.journal.groups[group].services {
         let old = api::service(&session.swarm, &member.id).await?;
         if old.is_some_and(|it| specs::is_stopped(&it.spec)) {
@@ -68,9 +71,14 @@ pub async fn relocate(session: &mut Session, group: usize) -> anyhow::Result<()>
             let slots = slots(&tasks, &service.id).into_iter();
             for (slot, task) in slots.filter(|(_, it)| container_of(it).is_some()) {
                 let host = hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&task.node_id));
+                // A node that only the new cluster's labels or constraints allow is no way back.
+                let host = host.filter(|(id, _)| {
+                    homes::objection(&journal, &session.snapshot, member, id).is_none()
+                });
                 member.homes.extend(host.map(|(id, _)| (slot, id.clone())));
             }
         }
+        member.homes.extend(homes::of_data(&journal, member, &records));
         let before = member.homes.len();
         member.homes.retain(|_, node| hosts.contains_key(node));
         // Swarm may have no other node for the tasks of one that was given up.
@@ -172,9 +180,10 @@ async fn place(session: &mut Session, members: &[Member]) -> anyhow::Result<()> 
 
 pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
     session.await_tasks(&session.swarm.clone(), group).await?;
-    let journal = &session.journal;
+    let (journal, mut strays) = (&session.journal, Vec::new());
     let tasks: Vec<Task> = session.swarm.get("/tasks").await?;
-    for member in journal.groups[group].members(InSwarm::Returned) {
+    let members = journal.groups[group].services.iter();
+    for member in members.filter(|it| it.in_swarm == InSwarm::Returned || !it.claimed.is_empty()) {
         let name = member.name();
         if !member.anonymous.is_empty() {
             say(&format!(
@@ -186,7 +195,7 @@ pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::R
         let running = tasks.iter().filter(|it| it.service_id == member.id && is_running(it));
         for task in running.filter(|_| has_data) {
             if let Some(home) = member.homes.get(&task.slot).filter(|it| **it != task.node_id) {
-                session.strays.push(format!(
+                strays.push(format!(
                     "Swarm has restarted {name}.{} on {}, but its data is on {}; give it a constraint",
                     task.slot,
                     journal.host_name(&task.node_id),
@@ -195,5 +204,12 @@ pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::R
             }
         }
     }
-    containers::connect(session, group, Socket::Engine).await
+    containers::connect(session, group, Socket::Engine).await?;
+    let journal = &mut session.journal;
+    journal.strays.extend(strays);
+    if journal.progress.direction == Direction::Forward {
+        journal.groups[group].services.iter_mut().for_each(|it| it.settle(&journal.salt));
+        journal.paused.clear();
+    }
+    Ok(())
 }

@@ -8,7 +8,8 @@ use model::takeover;
 
 use super::journal::{InSwarm, Journal, Member};
 use super::snapshot::{Snapshot, live};
-use super::specs;
+use super::steps::Direction;
+use super::{homes, specs};
 
 #[derive(Debug, Default)]
 pub struct Findings {
@@ -90,13 +91,72 @@ impl Findings {
 
     /// Services that ran in the Swarm, and do not now. `moved` are those of the new cluster.
     pub fn not_running(&mut self, journal: &Journal, moved: &[Service]) {
-        let stopped = journal.members().filter(|it| it.in_swarm == InSwarm::Stopped);
-        for name in stopped.filter(|it| it.spec.is_some() && it.running > 0).map(Member::name) {
+        for name in idle(journal, moved) {
             let service = moved.iter().find(|it| it.spec.name == name);
-            let status = service.and_then(|it| it.service_status.as_ref());
-            if status.is_none_or(|it| it.running_tasks == 0 && it.desired_tasks > 0) {
+            let is_meant = service.is_some_and(|it| {
+                !takeover::is_temporary(&it.spec)
+                    && it.service_status.as_ref().is_some_and(|it| it.desired_tasks == 0)
+            });
+            if !is_meant {
                 let what = "it ran in the Swarm, and does not run in the new cluster";
                 self.lose("service", name, what);
+            }
+        }
+    }
+
+    /// Replicas that Swarm could not start on the node that has their data.
+    pub fn unplaceable(&mut self, journal: &Journal, swarm: &Snapshot, cluster: &Backup) {
+        let stopped = journal.members().filter(|it| it.in_swarm == InSwarm::Stopped);
+        for member in stopped.filter(|it| swarm.has_service(&it.id)) {
+            for (slot, node) in homes::of_data(journal, member, &cluster.volumes) {
+                if let Some(why) = homes::objection(journal, swarm, member, &node) {
+                    self.obstacles.push(format!(
+                        "the data of {}.{slot} is on {1}, which {why} in the Swarm; change that with `docker node update {1}` there, or take the data to another node with `swarmctl volume move`",
+                        member.name(),
+                        journal.host_name(&node)
+                    ));
+                }
+            }
+        }
+    }
+
+    /// What has been removed or replaced in the new cluster, and would be as before in the Swarm.
+    /// `secrets` has the ids that the cluster's secrets have now.
+    pub fn revived(
+        &mut self,
+        journal: &Journal,
+        swarm: &Snapshot,
+        cluster: &Backup,
+        secrets: &BTreeMap<String, String>,
+    ) {
+        const REPLACED: &str =
+            "it was created again in the new cluster, and the Swarm has the old value";
+        for (name, id) in secrets {
+            if journal.secrets.get(name).is_some_and(|copied| copied != id) {
+                self.lose("secret", name, REPLACED);
+            }
+        }
+        for config in &cluster.configs {
+            if swarm
+                .configs
+                .iter()
+                .any(|it| it.spec.name == config.name && it.spec.data != config.data)
+            {
+                self.lose("config", &config.name, REPLACED);
+            }
+        }
+        if journal.progress.direction != Direction::Forward {
+            return;
+        }
+        let open = journal.progress.open_groups();
+        let arrived = journal.groups.iter().enumerate().filter(|(it, _)| !open.contains(it));
+        for member in arrived.flat_map(|(_, it)| it.members(InSwarm::Stopped)) {
+            if member.spec.is_some()
+                && swarm.has_service(&member.id)
+                && cluster.services.iter().all(|it| it.spec.name != member.name())
+            {
+                let what = "it was removed from the new cluster, and would run again in the Swarm; `docker service rm` it there";
+                self.lose("removal", member.name(), what);
             }
         }
     }
@@ -139,6 +199,17 @@ impl Findings {
             }
         }
     }
+}
+
+/// The services that ran in the Swarm, and have no running task among `moved`.
+pub fn idle<'a>(journal: &'a Journal, moved: &[Service]) -> Vec<&'a str> {
+    let runs = |name: &str| {
+        let service = moved.iter().find(|it| it.spec.name == name);
+        service.and_then(|it| it.service_status.as_ref()).is_some_and(|it| it.running_tasks > 0)
+    };
+    let stopped = journal.members().filter(|it| it.in_swarm == InSwarm::Stopped);
+    let ran = stopped.filter(|it| it.spec.is_some() && it.running > 0);
+    ran.map(Member::name).filter(|it| !runs(it)).collect()
 }
 
 fn has_changed(journal: &Journal, member: &Member, now: &ServiceSpec) -> bool {

@@ -107,6 +107,12 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
             anonymous.push(AnonymousVolume { node: node.clone(), slot, target, volume, inode });
         }
     }
+    let mut homes = member.homes.iter();
+    anyhow::ensure!(
+        homes.all(|(slot, home)| member.claimed.get(slot).is_none_or(|it| it == home)),
+        "service {} has changed nodes in the Swarm since the new cluster has noted its data; go back and begin again",
+        member.name()
+    );
     member.anonymous = anonymous;
     Ok(None)
 }

@@ -34,6 +34,12 @@ pub struct Journal {
     pub groups: Vec<Group>,
     /// Nodes of the Swarm that were active until we paused them.
     pub paused: BTreeSet<String>,
+    /// By name: the ids that the copied secrets have in the new cluster.
+    #[serde(default)]
+    pub secrets: BTreeMap<String, String>,
+    /// Tasks that the Swarm runs apart from their data.
+    #[serde(default)]
+    pub strays: Vec<String>,
     pub progress: Progress,
 }
 
@@ -79,6 +85,9 @@ pub struct Member {
     pub job_iteration: Option<u64>,
     /// The node of each slot, numbered from 1 without gaps.
     pub homes: BTreeMap<u64, String>,
+    /// The homes that the new cluster has on record, if its group has failed there and returned.
+    #[serde(default)]
+    pub claimed: BTreeMap<u64, String>,
     pub anonymous: Vec<AnonymousVolume>,
     /// How many tasks ran before the move.
     pub running: usize,

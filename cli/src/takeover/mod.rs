@@ -1,7 +1,7 @@
 //! `swarmctl takeover`: moves a running Docker Swarm into a new cluster on the same hosts, and back.
 //!
-//! `plan`, `groups`, `specs`, `findings` and `steps` decide. `runner` carries the steps out through the
-//! two APIs of this host, and through `helpers` on the others.
+//! `plan`, `groups`, `specs`, `homes`, `findings` and `steps` decide. `runner` carries the steps out
+//! through the two APIs of this host, and through `helpers` on the others.
 
 mod api;
 mod back;
@@ -10,6 +10,7 @@ mod findings;
 mod forward;
 mod groups;
 mod helpers;
+mod homes;
 mod host;
 mod journal;
 mod link;
@@ -46,8 +47,7 @@ use session::Session;
 use snapshot::Snapshot;
 use steps::{Direction, Progress, Step};
 
-const MOVED: &str = "
-Everything runs in the new cluster. The Swarm is still there, with its nodes paused.
+const MOVED: &str = "The Swarm is still there, with its nodes paused.
   Check it:           swarmctl status
   Point docker at it: export DOCKER_HOST=unix:///run/swarmctl/docker.sock
   Return to Swarm:    swarmctl takeover --back
@@ -77,6 +77,9 @@ pub struct TakeoverArgs {
     /// Give the services this user's registry logins (docker login); Swarm does not give out its own
     #[arg(long, conflicts_with_all = ["back", "finish"])]
     with_registry_auth: bool,
+    /// Leave a group that does not come up in the new cluster, to repair it there
+    #[arg(long, conflicts_with_all = ["back", "finish"])]
+    keep_failed: bool,
     /// How long to wait for each step, such as the start of a group
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = crate::wait::span)]
     timeout: Duration,
@@ -208,6 +211,9 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
     };
     journal.ports.helper = args.helper_port.unwrap_or(journal.ports.helper);
     journal.with_registry_auth = with_logins;
+    if journal.progress.direction != Direction::Back {
+        journal.strays.clear();
+    }
     let progress = journal.progress.resume(direction).or_else(refuse)?;
     if direction == Direction::Forward && progress.current().is_none() {
         return output::print(
@@ -245,17 +251,21 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
         logins,
         limit,
         pause_began: None,
-        strays: Vec::new(),
     };
-    let outcome = runner::run(&mut session, progress, is_new, !args.yes).await;
-    session.strays.iter().for_each(|it| api::say(it));
+    let outcome = runner::run(&mut session, progress, is_new, !args.yes, args.keep_failed).await;
+    session.journal.strays.iter().for_each(|it| api::say(it));
     outcome?;
     if direction == Direction::Forward {
-        return output::print(MOVED);
+        let moved: Vec<Service> = session.cluster.get("/services?status=true").await?;
+        let verdict = match findings::idle(&session.journal, &moved).as_slice() {
+            [] => "Everything runs in the new cluster.".to_owned(),
+            idle => format!("All has moved, but these run no task any more: {}.", idle.join(", ")),
+        };
+        return output::print(&format!("\n{verdict} {MOVED}"));
     }
     session.store.remove()?;
     anyhow::ensure!(
-        session.strays.is_empty(),
+        session.journal.strays.is_empty(),
         "the services are back in the Swarm, but not all with their data"
     );
     output::print(if args.back { RETURNED } else { FINISHED })
@@ -288,7 +298,11 @@ async fn review(
             let advice = "Power it off first: its tasks start elsewhere, without its volumes";
             found.absent_nodes(journal, swarm, advice);
             match cluster.get("/backup").await {
-                Ok(backup) => found.left_in_cluster(journal, swarm, &backup),
+                Ok(backup) => {
+                    found.left_in_cluster(journal, swarm, &backup);
+                    found.unplaceable(journal, swarm, &backup);
+                    found.revived(journal, swarm, &backup, &objects::secret_ids(cluster).await?);
+                }
                 // It may be half formed, or half removed.
                 Err(_) if matches!(progress.current(), None | Some(Step::Dissolve)) => {}
                 Err(error) => return Err(error).context("cannot read the new cluster"),

@@ -1,7 +1,9 @@
 //! Copies networks, secrets and configs, and checks that the new cluster accepts every service.
 
+use std::collections::BTreeMap;
+
 use anyhow::Context as _;
-use model::api::{Backup, BackupService, RestoreReply};
+use model::api::{Backup, BackupService, RestoreReply, Secret};
 use model::spec::{Availability, Role, SecretSpec};
 use serde_json::Value;
 
@@ -12,9 +14,9 @@ use super::link::Link;
 use super::session::Session;
 use crate::client::Client;
 
-pub async fn copy(session: &Session) -> anyhow::Result<()> {
+pub async fn copy(session: &mut Session) -> anyhow::Result<()> {
     say("Copying networks, secrets and configs");
-    let Session { cluster, journal, snapshot, .. } = session;
+    let Session { cluster, journal, snapshot, .. } = &*session;
     let there: Backup = cluster.get("/backup").await?;
     for spec in
         journal.networks.values().filter(|it| there.networks.iter().all(|old| old.name != it.name))
@@ -49,7 +51,14 @@ pub async fn copy(session: &Session) -> anyhow::Result<()> {
     {
         say(&format!("  warning: {warning}"));
     }
+    session.journal.secrets = secret_ids(&session.cluster).await?;
     Ok(())
+}
+
+/// By name. A secret's value never changes, so another id may mean another value.
+pub async fn secret_ids(cluster: &Client) -> anyhow::Result<BTreeMap<String, String>> {
+    let all: Vec<Secret> = cluster.get("/secrets").await?;
+    Ok(all.into_iter().map(|it| (it.spec.name, it.id)).collect())
 }
 
 /// Swarm gives secrets only to tasks, in a tmpfs. A manager has them all anyway, so it is preferred.

@@ -5,12 +5,12 @@ use std::net::Ipv4Addr;
 use model::api::{Network, Service, Task};
 use model::automation::Schedule;
 use model::object::Subnet;
-use model::spec::{Availability, Ipam, Mount, NetworkSpec, Protocol, ServiceSpec};
+use model::spec::{Availability, Ipam, Mount, NetworkSpec, Protocol, ServiceSpec, TaskSpec};
 use model::takeover;
 
 use super::findings::Findings;
 use super::journal::{Host, InSwarm, Journal, Member, Ports};
-use super::snapshot::{Snapshot, container_of, has_ended, image_of, live, slots};
+use super::snapshot::{Snapshot, container_of, has_ended, live, slots};
 use super::steps::Progress;
 use super::{groups, specs};
 
@@ -192,16 +192,22 @@ pub fn busy(service: &Service, tasks: &[Task]) -> Option<String> {
     if matches!(update, "updating" | "rollback_started") {
         Some(format!("service {name} is being updated; wait for that"))
     } else if update.ends_with("paused")
-        && live().any(|it| image_of(&it.spec) != image_of(&spec.task_template))
+        && live().any(|it| is_outdated(&it.spec, &spec.task_template))
     {
         Some(format!(
-            "the update of service {name} is paused, and all tasks would get the new image; complete it or roll it back"
+            "the update of service {name} is paused, and all tasks would get the spec that it has stopped at; complete it, or `docker service rollback {name}`"
         ))
     } else if (is_one_shot(spec) || specs::is_cron_job(spec)) && live().next().is_some() {
         Some(format!("job {name} has not ended; wait for it, or remove it"))
     } else {
         None
     }
+}
+
+/// Swarm names the runtime only in the service.
+fn is_outdated(task: &TaskSpec, wanted: &TaskSpec) -> bool {
+    let (force_update, runtime) = (task.force_update, task.runtime.clone());
+    *task != TaskSpec { force_update, runtime, ..wanted.clone() }
 }
 
 /// Whether Swarm will start no further task of it by itself.
@@ -282,6 +288,7 @@ fn member(swarm: &Snapshot, service: &Service, found: &mut Findings) -> Member {
         ports: service.endpoint.ports.clone(),
         spec: lacks.is_none().then(|| spec.clone()),
         in_swarm: if is_completed { InSwarm::Completed } else { InSwarm::Untouched },
+        job_iteration: service.job_status.as_ref().map(|it| it.job_iteration.index),
         ..Member::default()
     }
 }

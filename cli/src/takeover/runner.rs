@@ -8,12 +8,14 @@ use super::steps::{Direction, Progress, Step};
 use super::{back, forward, helpers, membership, objects, report};
 use crate::signals;
 
-/// Runs `progress` to its end. A first signal lets a group that is down come up.
+/// Runs `progress` to its end. A first signal lets a group that is down come up. One that this run has
+/// started and that fails returns to the Swarm, unless it `keeps_failed`.
 pub async fn run(
     session: &mut Session,
     progress: Progress,
     is_new: bool,
     is_attended: bool,
+    keeps_failed: bool,
 ) -> anyhow::Result<()> {
     let (is_down, is_ending, has_begun) = (Cell::new(false), Cell::new(false), Cell::new(false));
     let work = async {
@@ -28,8 +30,13 @@ pub async fn run(
         session.journal.progress = progress;
         session.save()?;
         has_begun.set(true);
-        let mut announced = None;
+        let (mut announced, mut started, mut failure) = (None, None, None);
         while let Some(step) = session.journal.progress.current() {
+            if let (Step::Locate(_), Some(failure)) = (step, &failure) {
+                anyhow::bail!(
+                    "{failure}\nThe group runs in the Swarm again. To repair it in the new cluster instead, add --keep-failed."
+                );
+            }
             let paused = session.journal.progress.paused_group();
             is_down.set(paused.is_some());
             anyhow::ensure!(is_down.get() || !is_ending.get(), "interrupted");
@@ -40,8 +47,19 @@ pub async fn run(
                 let title = report::title(&session.journal, &groups[index]);
                 say(&format!("Group {} of {}: {title}", index + 1, groups.len()));
             }
-            carry_out(session, step).await?;
-            session.journal.progress.advance();
+            if let Step::Start(group) = step {
+                started = (!keeps_failed).then_some(group);
+            }
+            match (carry_out(session, step).await, step) {
+                (Err(error), Step::Start(it) | Step::AwaitStart(it))
+                    if started == Some(it) && session.reaches_all_hosts().await =>
+                {
+                    say(&format!("  {error:#}\n  returning it to the Swarm"));
+                    failure = Some(format!("{error:#}"));
+                    session.journal.progress.retreat();
+                }
+                (outcome, _) => outcome.map(|()| session.journal.progress.advance())?,
+            }
             session.save()?;
         }
         anyhow::Ok(())

@@ -24,6 +24,7 @@ use crate::commands::login::Logins;
 const STABLE: Duration = Duration::from_secs(3);
 /// The other side retries what is still taken after this.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_IMAGES: usize = 3;
 
 pub struct Session {
@@ -40,8 +41,6 @@ pub struct Session {
     /// For each wait.
     pub limit: Duration,
     pub pause_began: Option<Instant>,
-    /// Tasks that run apart from their data.
-    pub strays: Vec<String>,
 }
 
 impl Session {
@@ -53,6 +52,12 @@ impl Session {
         self.links.get(node).with_context(|| {
             format!("node {} is not part of the takeover", self.journal.host_name(node))
         })
+    }
+
+    /// Without one of them a group could be stopped, but not started on the other side.
+    pub async fn reaches_all_hosts(&self) -> bool {
+        let all = try_join_all(self.links.values().map(|it| it.get(Socket::Engine, "/version")));
+        tokio::time::timeout(ANSWER_TIMEOUT, all).await.is_ok_and(|it| it.is_ok())
     }
 
     /// Images that the node probably has or can pull, best first; none if it takes no tasks.

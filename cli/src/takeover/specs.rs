@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::automation::Schedule;
 use model::spec::{Mount, ServiceSpec};
-use model::takeover::{self, FROM_SWARM_LABEL, NOWHERE};
+use model::takeover::{self, FROM_SWARM_LABEL, NOWHERE, PIN};
 use sha2::{Digest as _, Sha256};
 
 use super::journal::{InSwarm, Journal, Member};
@@ -135,9 +135,20 @@ impl Member {
             .hosts
             .iter()
             .filter(|(id, _)| is_pinned && self.homes.values().all(|it| it != *id));
-        // There is always one to remove, so that the stopped spec is not the one to roll back to.
-        let nodes = others.filter_map(|(_, host)| host.node.as_deref()).chain(["none"]);
-        // In capitals, so that it never equals a constraint of the user.
-        nodes.filter(|_| self.running > 0).map(|it| format!("NODE.ID != {it}")).collect()
+        let nodes = others.filter_map(|(_, host)| host.node.as_deref());
+        nodes.filter(|_| self.running > 0).map(|it| format!("{PIN}{it}")).collect()
+    }
+
+    /// Makes it what a new plan would find, after it has returned to the Swarm.
+    pub fn settle(&mut self, salt: &str) {
+        if self.in_swarm == InSwarm::Returned {
+            self.spec = self.spec.as_ref().map(|it| self.with_ports_and_volumes(it, salt));
+            self.original = self.returned(salt);
+            self.in_swarm = InSwarm::Untouched;
+            if self.original.task_template.mounts().any(Mount::is_writable_data) {
+                self.claimed = self.homes.clone();
+            }
+        }
+        self.anonymous.clear();
     }
 }

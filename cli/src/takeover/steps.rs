@@ -47,8 +47,7 @@ pub struct Progress {
 impl Progress {
     pub fn new(groups: usize) -> Progress {
         use Step::*;
-        let of_group = [Locate, NameVolumes, StopInSwarm, AwaitSwarmStop, Start, AwaitStart];
-        let moves = (0..groups).flat_map(|group| of_group.map(|step| step(group)));
+        let moves = (0..groups).flat_map(moving);
         let steps = [FormCluster, CopyObjects].into_iter().chain(moves).chain([Fence]).collect();
         Progress { direction: Direction::Forward, steps, done: 0 }
     }
@@ -72,7 +71,17 @@ impl Progress {
             Step::AwaitStart(it) | Step::AwaitSwarmStart(it) => Some(*it),
             _ => None,
         });
-        ends.collect()
+        let mut groups: Vec<usize> = ends.collect();
+        groups.dedup();
+        groups
+    }
+
+    /// Takes a group that does not come up back to the Swarm, to be moved again afterwards.
+    pub fn retreat(&mut self) {
+        let Some(Step::Start(group) | Step::AwaitStart(group)) = self.current() else { return };
+        let rest = self.steps.split_off(self.done);
+        let later = rest.into_iter().skip_while(|it| *it != Step::AwaitStart(group)).skip(1);
+        self.steps.extend(returning(group).into_iter().chain(moving(group)).chain(later));
     }
 
     /// The group that may be down.
@@ -81,6 +90,7 @@ impl Progress {
         match self.current()? {
             StopInSwarm(it) | AwaitSwarmStop(it) | Start(it) | AwaitStart(it) | Remove(it)
             | StartInSwarm(it) | AwaitSwarmStart(it) => Some(it),
+            Relocate(it) if self.direction == Direction::Forward => Some(it),
             _ => None,
         }
     }
@@ -118,15 +128,24 @@ impl Progress {
             Some(Step::Remove(it)) => Step::Relocate(it),
             _ => return self.clone(),
         };
-        let done = self.steps.iter().position(|it| *it == again).unwrap_or(self.done);
+        let done = self.steps[..self.done].iter().rposition(|it| *it == again).unwrap_or(self.done);
         Progress { done, ..self.clone() }
     }
 
     fn way_back(&self) -> Vec<Step> {
         use Step::*;
         let begun = (0..).take_while(|it| self.has_begun(Locate(*it))).count();
-        let of_group = [Relocate, Remove, AwaitSwarmStop, StartInSwarm, AwaitSwarmStart];
-        let returns = (0..begun).rev().flat_map(|group| of_group.map(|step| step(group)));
+        let returns = (0..begun).rev().flat_map(returning);
         (begun > 0).then_some(RemoveAdded).into_iter().chain(returns).chain([Dissolve]).collect()
     }
+}
+
+fn moving(group: usize) -> [Step; 6] {
+    use Step::*;
+    [Locate, NameVolumes, StopInSwarm, AwaitSwarmStop, Start, AwaitStart].map(|step| step(group))
+}
+
+fn returning(group: usize) -> [Step; 5] {
+    use Step::*;
+    [Relocate, Remove, AwaitSwarmStop, StartInSwarm, AwaitSwarmStart].map(|step| step(group))
 }

@@ -128,6 +128,38 @@ fn job_moves_only_once_it_has_ended_and_without_tasks() {
 }
 
 #[test]
+fn paused_update_is_refused_while_a_task_has_the_old_spec() {
+    let mut swarm = swarm();
+    add(&mut swarm, "api", &[], &[]);
+    swarm.services[0].update_status = read(json!({"State": "paused"}));
+    std::sync::Arc::make_mut(&mut swarm.services[0].spec).task_template.runtime =
+        "container".into();
+    assert_eq!(plan(&swarm).1.refusal(&[]), None);
+    let spec = std::sync::Arc::make_mut(&mut swarm.services[0].spec);
+    spec.task_template.container_spec.get_or_insert_default().env.push("MODE=typo".to_owned());
+    assert!(plan(&swarm).1.obstacles[0].contains("docker service rollback api"));
+}
+
+#[test]
+fn way_back_tests_the_node_against_the_swarms_constraints() {
+    for (constraint, is_met) in [
+        ("node.hostname == m1", false),
+        ("node.hostname == w1", true),
+        ("node.labels.data == yes", false),
+        ("node.id == w1", true),
+        ("node.id != w1", false),
+    ] {
+        let mut swarm = swarm();
+        add(&mut swarm, "db", &[], &["rows"]);
+        let spec = std::sync::Arc::make_mut(&mut swarm.services[0].spec);
+        model::takeover::constraints(spec).push(constraint.to_owned());
+        let journal = plan(&swarm).0;
+        let why = super::homes::objection(&journal, &swarm, &journal.groups[0].services[0], "w1");
+        assert_eq!(why, (!is_met).then(|| format!("does not meet `{constraint}`")));
+    }
+}
+
+#[test]
 fn both_sides_get_the_chosen_port_and_the_named_volume() {
     let mut swarm = swarm();
     add(&mut swarm, "db", &[], &[""]);
@@ -191,7 +223,10 @@ impl Writer {
             {
                 self.side = Side::Neither
             }
-            (Step::Start(it), _) if it == own => self.start(Side::Cluster),
+            (Step::Start(it), _) if it == own => {
+                self.start(Side::Cluster);
+                self.has_returned = false;
+            }
             (Step::StartInSwarm(it), _) if it == own => {
                 self.start(Side::Swarm);
                 self.has_returned = true;
@@ -246,6 +281,11 @@ fn interrupted_runs(seed: u64, first: u64, second: u64) {
             .filter(|it| matches!(it.side, Side::Swarm | Side::Cluster) && !it.has_returned)
         {
             it.place += draw(2);
+        }
+        if draw(3) == 0 {
+            let paused = progress.paused_group();
+            progress.retreat();
+            assert_eq!(progress.paused_group(), paused, "seed {seed}: a group is down unnoticed");
         }
         let wish = [Direction::Forward, Direction::Forward, Direction::Back, Direction::Finish]
             [draw(4) as usize];

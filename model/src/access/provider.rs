@@ -64,6 +64,9 @@ pub struct LoginOption {
     pub provider: String,
     pub interactive: bool,
     pub audience: String,
+    /// Whether its tokens are those of GitHub Actions.
+    #[serde(skip_serializing_if = "crate::spec::is_zero")]
+    pub github: bool,
 }
 
 /// A started device flow, as in RFC 8628.

@@ -32,6 +32,9 @@ pub struct IngressRoute {
     pub service: String,
     #[serde(rename = "ServiceID")]
     pub service_id: String,
+    /// The service that gets the requests, if that is another.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub target: String,
     /// In the container; 0 for a route that only redirects.
     pub port: u16,
     /// `off`, `on` or `acme`.

@@ -19,6 +19,17 @@ pub struct UpgradeStatus {
     pub remaining_steps: String,
     /// Managers first, then by name.
     pub nodes: Vec<NodeVersion>,
+    /// What finalizing changes for existing services. Absent if the leader is too old to tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub changes: Option<Vec<BehaviourChange>>,
+}
+
+/// A rule that finalizing brings, and the services that it is new to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BehaviourChange {
+    pub summary: String,
+    pub services: BTreeSet<String>,
 }
 
 impl UpgradeStatus {

@@ -17,8 +17,7 @@ pub use databases::{
     outline, redis_file, with_redis_config,
 };
 pub use kind::DatabaseKind;
-pub(crate) use unnamed::lacks_database_mount;
-pub use unnamed::{is_database, with_volume};
+pub use unnamed::{is_database, lacks_database_mount, with_volume};
 
 use crate::Millis;
 use crate::spec::{ContainerSpec, Mount, TaskSpec};
@@ -55,6 +54,29 @@ pub struct WriteClaim {
     /// The image's name, if nothing but the path suggests a database: it may be a backup tool.
     unknown_image: Option<String>,
     kinds: Vec<DatabaseKind>,
+    /// Only of a database's claim.
+    evidence: Option<ServerEvidence>,
+}
+
+/// How evidently a container runs a database's server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ServerEvidence {
+    None,
+    Possible,
+    Certain,
+}
+
+impl ServerEvidence {
+    #[must_use]
+    pub fn of(container: &ContainerSpec) -> ServerEvidence {
+        if is_server(container) {
+            ServerEvidence::Certain
+        } else if may_start_server(container) {
+            ServerEvidence::Possible
+        } else {
+            ServerEvidence::None
+        }
+    }
 }
 
 impl WriteClaim {
@@ -75,6 +97,12 @@ impl WriteClaim {
         let overlaps =
             |own: &PathBuf| other.paths().any(|it| own.starts_with(it) || it.starts_with(own));
         is_exclusive && self.paths().any(overlaps)
+    }
+
+    /// Whether both are exclusive only by default, and the other is more evidently the server.
+    #[must_use]
+    pub fn is_sidecar_of(&self, other: &WriteClaim) -> bool {
+        self.evidence.zip(other.evidence).is_some_and(|(own, other)| own < other)
     }
 
     /// Each name that the data goes by.
@@ -259,5 +287,6 @@ fn claim(container: &ContainerSpec, mount: &Mount) -> Option<WriteClaim> {
     let unknown_image = databases::unknown_image(container).map(str::to_owned);
     let (path, device) = (root.join(&part), device.map(|it| it.join(&part)));
     let kinds = DatabaseKind::candidates(container, mount);
-    Some(WriteClaim { volume, path, device, exclusivity, unknown_image, kinds })
+    let evidence = (exclusivity == Exclusivity::Database).then(|| ServerEvidence::of(container));
+    Some(WriteClaim { volume, path, device, exclusivity, unknown_image, kinds, evidence })
 }

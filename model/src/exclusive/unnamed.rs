@@ -45,7 +45,8 @@ pub fn with_volume(
 }
 
 /// Whether the task runs a database for whose data it has no mount, which its image may make up for.
-pub(crate) fn lacks_database_mount(task: &TaskSpec) -> bool {
+#[must_use]
+pub fn lacks_database_mount(task: &TaskSpec) -> bool {
     let configured = task.container_spec.iter().flat_map(databases::configured_directories);
     let bare = task.mounts().map(|it| PathBuf::from(&it.target));
     // `/data` counts for every known server.

@@ -19,6 +19,9 @@ pub struct Network {
     pub id: NetworkId,
     pub meta: Meta,
     pub spec: Arc<NetworkSpec>,
+    /// The stack that it was named after when it was created, unless it had that stack's label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// VXLAN network identifier, unique in the cluster.
     pub vni: u32,
     pub subnet: Subnet,
@@ -150,6 +153,9 @@ pub struct Secret {
     pub id: SecretId,
     pub meta: Meta,
     pub spec: Arc<SecretSpec>,
+    /// The stack that it was named after when it was created, unless it had that stack's label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }
 
 /// A config.
@@ -158,4 +164,7 @@ pub struct Config {
     pub id: ConfigId,
     pub meta: Meta,
     pub spec: Arc<ConfigSpec>,
+    /// The stack that it was named after when it was created, unless it had that stack's label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }

@@ -92,6 +92,9 @@ pub struct Template {
     /// The mounts of the spec, if `task` also has [formerly anonymous](crate::anonymous) volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declared_mounts: Option<Vec<Mount>>,
+    /// The targets of the mounts that `task`, unlike the spec, declares as not exclusive.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sidecar_mounts: Vec<String>,
 }
 
 impl Template {
@@ -119,7 +122,16 @@ impl Template {
             host_ports: ports.iter().filter(|p| p.publish_mode.is_host()).cloned().collect(),
             stack: spec.stack().map(str::to_owned),
             declared_mounts: None,
+            sidecar_mounts: Vec::new(),
         }
+    }
+
+    /// Whether a port of the host limits it to one task on each node, and it has no database, which
+    /// must not come to run on an empty volume unasked.
+    #[must_use]
+    pub fn spreads_by_port(&self) -> bool {
+        self.host_ports.iter().any(|it| it.published_port != 0)
+            && crate::exclusive::exclusive_mounts(&self.task).next().is_none()
     }
 
     /// Whether tasks of one template satisfy the other. The restart policy is read when a task

@@ -18,7 +18,6 @@ pub mod backup;
 pub mod built_images;
 pub mod check;
 pub mod command;
-pub mod constraint;
 pub mod dependencies;
 pub mod diagnosis;
 mod english;

@@ -78,7 +78,7 @@ impl Caller {
     }
 
     pub(super) fn authorizer<'a>(&'a self, state: &'a State) -> Authorizer<'a> {
-        Authorizer::new(state, &self.permissions)
+        Authorizer::new(state, &self.permissions, crate::site_certificates::hosts)
     }
 
     /// Refuses an object that it may not see. `text` is what the client called it.

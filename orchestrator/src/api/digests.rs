@@ -3,10 +3,10 @@
 use axum::http::{HeaderMap, StatusCode};
 use compose::pin::{self, Lookups, Resolved, Running, When};
 use futures_util::{StreamExt as _, stream};
+use model::constraint::architecture;
 use model::spec::ServiceSpec;
 use orchestrator_core::State;
 use orchestrator_core::admission::tag_with_login;
-use orchestrator_core::constraint::architecture;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 

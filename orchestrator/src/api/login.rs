@@ -84,6 +84,9 @@ pub(super) async fn options(api: Api) -> ApiResult {
         provider: spec.name.clone(),
         interactive: spec.interactive,
         audience: spec.audience.clone(),
+        // Enterprises append their name, and their own servers have this path.
+        github: spec.issuer.starts_with("https://token.actions.")
+            || spec.issuer.ends_with("/_services/token"),
     });
     ok(&Vec::from_iter(options))
 }
@@ -106,8 +109,10 @@ pub(super) async fn exchange(api: Api, JsonBody(proof): JsonBody<LoginProof>) ->
         | LoginProof::AuthorizationCode { provider, .. } => interactive(&api, provider).await?,
     };
     let result = match oidc::claims(&api.0.issuers, &provider.spec, &proof).await {
-        Err(OidcError::Refused { code }) if code == "authorization_pending" => LoginResult::Pending,
-        Err(OidcError::Refused { code }) if code == "slow_down" => LoginResult::SlowDown,
+        Err(OidcError::Refused { code, .. }) if code == "authorization_pending" => {
+            LoginResult::Pending
+        }
+        Err(OidcError::Refused { code, .. }) if code == "slow_down" => LoginResult::SlowDown,
         claims => open_session(&api, &provider, &claims?).await?,
     };
     ok(&result)

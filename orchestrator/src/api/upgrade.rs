@@ -5,6 +5,7 @@ use model::FeatureLevel;
 use model::api::{NodeVersion, UpgradeStatus};
 use model::object::Node;
 use model::spec::Role;
+use orchestrator_core::state::released::behaviour::behaviour_changes;
 use orchestrator_core::upgrade::{self, ManagerStates};
 
 use super::response::{ApiError, ApiResult, ok};
@@ -29,7 +30,8 @@ pub(super) async fn show(api: Api) -> ApiResult {
     let (level, latest_level) = (state.level(), FeatureLevel::LATEST);
     let remaining_steps =
         if level < latest_level { upgrade::remaining_steps(&state) } else { String::new() };
-    ok(&UpgradeStatus { level, latest_level, remaining_steps, nodes })
+    let changes = Some(behaviour_changes(&state));
+    ok(&UpgradeStatus { level, latest_level, remaining_steps, nodes, changes })
 }
 
 pub(super) async fn finalize(api: Api) -> ApiResult {

@@ -23,6 +23,9 @@ use super::types::{SnapshotMeta, TypeConfig};
 /// Plain bytes of one piece.
 const PIECE_BYTES: usize = 1 << 20;
 
+/// What a snapshot leaves free at least.
+const SPARE_BYTES: u64 = 16 << 20;
+
 /// The format that this version writes and reads.
 const VERSION: u32 = 1;
 
@@ -114,6 +117,14 @@ impl Snapshots {
     /// thread, and the next user of the directory needs exclusive access.
     pub(crate) fn close(&self) {
         *self.closed.write() = true;
+    }
+
+    /// Whether the disk has room for another one, with some to spare.
+    pub(crate) fn has_room(&self) -> bool {
+        let newest = self.files("snapshot").unwrap_or_default().into_iter().next();
+        let size = newest.and_then(|it| fs::metadata(it).ok()).map_or(0, |it| it.len());
+        let free = rustix::fs::statvfs(&self.folder).map(|it| it.f_bavail * it.f_frsize);
+        free.ok().is_none_or(|free| free > 2 * size + SPARE_BYTES)
     }
 
     /// Writes a snapshot of `meta`, whose content `save` produces. Not yet the current one.

@@ -276,6 +276,14 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Driver<M> {
         Ok(())
     }
 
+    /// A snapshot that cannot be written stops the manager, so it waits while the disk is full.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<M>> {
+        if !force && !self.snapshots.has_room() {
+            return None;
+        }
+        Some(self.get_snapshot_builder().await)
+    }
+
     async fn get_snapshot_builder(&mut self) -> Builder<M> {
         let (meta, snapshots) = (self.meta.clone(), self.snapshots.clone());
         Builder { machine: Some(self.machine.clone()), meta, snapshots }

@@ -1,15 +1,20 @@
 //! The device flow and the authorization code flow. The managers talk to the provider, so clients
 //! need neither its certificate nor the client secret.
 
+use data_encoding::BASE64URL_NOPAD;
 use model::access::{DeviceAuthorization, LoginProof, ProviderSpec};
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 
 use super::{Issuers, OidcError, http};
 
 /// Anybody can begin a login.
 static CONCURRENT: Semaphore = Semaphore::const_new(16);
+
+/// The client carries the verifier of PKCE after its device code, so that any leader can go on.
+const VERIFIER_MARK: &str = "~verifier~";
 
 #[derive(Deserialize)]
 struct TokenResponse {
@@ -53,7 +58,19 @@ pub(crate) async fn start_device_flow(
     let issuer = issuers.get(spec).await?;
     let url =
         endpoint(issuer.metadata.device_authorization_endpoint.as_deref(), "the device flow")?;
-    http::post(spec, url, &[("scope", &scope(spec))]).await
+    let scope = scope(spec);
+    match http::post(&issuer, spec, url, &[("scope", &scope)]).await {
+        // No standard has PKCE in this flow, but Keycloak demands it if the dashboard has to use it.
+        Err(OidcError::Refused { description, .. }) if description.contains("code_challenge") => {}
+        result => return result,
+    }
+    let verifier = BASE64URL_NOPAD.encode(&rand::random::<[u8; 32]>());
+    let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(&verifier));
+    let fields =
+        [("scope", &*scope), ("code_challenge", &challenge), ("code_challenge_method", "S256")];
+    let mut flow: DeviceAuthorization = http::post(&issuer, spec, url, &fields).await?;
+    flow.device_code += &format!("{VERIFIER_MARK}{verifier}");
+    Ok(flow)
 }
 
 /// The verified claims of the user who has this proof.
@@ -65,10 +82,10 @@ pub(crate) async fn claims(
     match proof {
         LoginProof::IdentityToken(token) => issuers.verify(spec, token).await,
         LoginProof::DeviceCode { code, .. } => {
-            let grant = [
-                ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
-                ("device_code", code),
-            ];
+            let mut grant = vec![("grant_type", "urn:ietf:params:oauth:grant-type:device_code")];
+            grant.extend(
+                ["device_code", "code_verifier"].into_iter().zip(code.split(VERIFIER_MARK)),
+            );
             redeem(issuers, spec, &grant, None).await
         }
         LoginProof::AuthorizationCode { code, verifier, nonce, redirect_uri, .. } => {
@@ -91,9 +108,13 @@ async fn redeem(
 ) -> Result<Value, OidcError> {
     let _permit = CONCURRENT.try_acquire().map_err(|_| OidcError::Busy)?;
     let issuer = issuers.get(spec).await?;
-    let tokens: TokenResponse =
-        http::post(spec, endpoint(issuer.metadata.token_endpoint.as_deref(), "logins")?, grant)
-            .await?;
+    let tokens: TokenResponse = http::post(
+        &issuer,
+        spec,
+        endpoint(issuer.metadata.token_endpoint.as_deref(), "logins")?,
+        grant,
+    )
+    .await?;
     let missing = || {
         OidcError::Unsupported("the identity provider sent no ID token; allow the scope openid for this client and user".to_owned())
     };

@@ -1,6 +1,7 @@
 //! Requests to an identity provider.
 
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use data_encoding::BASE64;
@@ -13,7 +14,7 @@ use serde_json::Value;
 use transport::client::{self, BoxError, encoded, error_chain, full};
 use transport::{ConnectError, tls};
 
-use super::OidcError;
+use super::{Issuer, OidcError};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE: usize = 1 << 20;
@@ -50,27 +51,68 @@ pub(super) async fn get<T: DeserializeOwned>(
 }
 
 /// Posts a form as the provider's client.
+///
+/// Discovery lists the ways to send a secret, but not which one this client was registered for. The
+/// form comes first: Dex's device flow reads only that, and Okta refuses `client_id` beside a header.
 pub(super) async fn post<T: DeserializeOwned>(
+    issuer: &Issuer,
     spec: &ProviderSpec,
     url: &str,
     fields: &[(&str, &str)],
 ) -> Result<T, OidcError> {
-    let mut request = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    if !spec.client_secret.is_empty() {
-        let pair = format!("{}:{}", encoded(&spec.audience), encoded(&spec.client_secret));
-        request =
-            request.header(AUTHORIZATION, format!("Basic {}", BASE64.encode(pair.as_bytes())));
+    let fields = [&[("client_id", &*spec.audience)], fields].concat();
+    let (request, secret) = (|| Request::post(url), &*spec.client_secret);
+    if secret.is_empty() {
+        return post_form(spec, url, request(), &fields).await;
     }
-    let (status, body) =
-        send(spec, url, request, form(&[&[("client_id", &*spec.audience)], fields].concat()))
-            .await?;
-    if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS {
-        // Its description may quote the code or the client's secret.
-        return Err(OidcError::Refused {
-            code: format!("{:.64}", body["error"].as_str().unwrap_or(status.as_str())),
-        });
+    let mut refusal = None;
+    if issuer.takes_secret_in_form.load(Ordering::Relaxed) {
+        let fields = [&fields[..], &[("client_secret", secret)]].concat();
+        match post_form(spec, url, request(), &fields).await {
+            Err(error) if refuses_client(&error) => refusal = Some(error),
+            result => return result,
+        }
     }
-    parse(url, status, body)
+    let pair = format!("{}:{}", encoded(&spec.audience), encoded(secret));
+    let header = format!("Basic {}", BASE64.encode(pair.as_bytes()));
+    match post_form(spec, url, request().header(AUTHORIZATION, header), &fields).await {
+        Err(error) if refuses_client(&error) => Err(refusal.unwrap_or(error)),
+        result => {
+            if !matches!(result, Err(OidcError::Unavailable { .. })) {
+                issuer.takes_secret_in_form.store(false, Ordering::Relaxed);
+            }
+            result
+        }
+    }
+}
+
+/// Whether the provider may have objected to how the client has identified itself.
+fn refuses_client(error: &OidcError) -> bool {
+    const CODES: [&str; 5] =
+        ["invalid_client", "unauthorized_client", "invalid_request", "401", "403"];
+    matches!(error, OidcError::Refused { code, .. } if CODES.contains(&code.as_str()))
+}
+
+async fn post_form<T: DeserializeOwned>(
+    spec: &ProviderSpec,
+    url: &str,
+    request: Builder,
+    fields: &[(&str, &str)],
+) -> Result<T, OidcError> {
+    let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+    let (status, body) = send(spec, url, request, form(fields)).await?;
+    if !status.is_client_error() || status == StatusCode::TOO_MANY_REQUESTS {
+        return parse(url, status, body);
+    }
+    let codes = fields.iter().filter(|(name, _)| name.contains("code")).map(|it| it.1);
+    let secrets = codes.chain([&*spec.client_secret]).filter(|it| !it.is_empty());
+    let description = body["error_description"].as_str().unwrap_or_default().to_owned();
+    let description =
+        secrets.fold(description, |text, it| text.replace(it, "…").replace(&encoded(it), "…"));
+    Err(OidcError::Refused {
+        code: format!("{:.64}", body["error"].as_str().unwrap_or(status.as_str())),
+        description: format!("{:.400}", description.replace(char::is_control, " ")),
+    })
 }
 
 async fn send(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
@@ -33,11 +34,14 @@ pub(crate) struct Metadata {
     pub(super) device_authorization_endpoint: Option<String>,
     pub(super) token_endpoint: Option<String>,
     pub(super) userinfo_endpoint: Option<String>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 /// What a provider published at one time.
 pub(crate) struct Issuer {
     pub(crate) metadata: Metadata,
+    /// Whether the client's secret is first sent in the form, and not in a header.
+    pub(super) takes_secret_in_form: AtomicBool,
     keys: KeySet,
     fetched_at: Instant,
 }
@@ -55,7 +59,9 @@ impl Issuer {
             )));
         }
         let keys = http::get(spec, &metadata.jwks_uri, None).await?;
-        Ok(Issuer { metadata, keys, fetched_at: Instant::now() })
+        let mut methods = metadata.token_endpoint_auth_methods_supported.iter().flatten();
+        let takes_secret_in_form = methods.any(|it| it == "client_secret_post").into();
+        Ok(Issuer { metadata, takes_secret_in_form, keys, fetched_at: Instant::now() })
     }
 }
 

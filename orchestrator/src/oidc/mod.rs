@@ -19,10 +19,14 @@ pub(crate) enum OidcError {
     #[error("{0}")]
     Unsupported(String),
     /// An error response as in RFC 6749, section 5.2.
-    #[error("the identity provider refused the login: {code}")]
-    Refused { code: String },
+    #[error("the identity provider refused the login: {code}{}", in_brackets(description))]
+    Refused { code: String, description: String },
     #[error("invalid identity token: {0}")]
     Token(#[from] JwtError),
     #[error("invalid identity token: it belongs to another login")]
     Nonce,
+}
+
+fn in_brackets(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!(" ({text})") }
 }

@@ -34,9 +34,17 @@ impl ExclusiveClaims {
             // Two unanswered starts of an older agent must not wait for each other.
             id != task && other.may_have_started() && !(is_retry && is_idle && task < id)
         };
-        claims(&orders.tasks[&task].spec).find_map(|(_, own)| {
-            let (other, _) =
-                self.0.iter().find(|(id, claim)| own.conflicts_with(claim) && is_ahead(*id))?;
+        let order = &orders.tasks[&task];
+        claims(&order.spec).find_map(|(_, own)| {
+            // Below feature level 4 no order marks a sidecar of release 0.1.0, so the planner decides.
+            let is_paired = |id: &TaskId, other: &WriteClaim| {
+                !orders.cluster.records_anonymous_volumes
+                    && orders.tasks[id].service != order.service
+                    && (own.is_sidecar_of(other) || other.is_sidecar_of(&own))
+            };
+            let (other, _) = self.0.iter().find(|(id, claim)| {
+                own.conflicts_with(claim) && is_ahead(*id) && !is_paired(id, claim)
+            })?;
             let name = &orders.tasks[other].name;
             Some(format!("waiting for exclusive {}: task {name} uses it", own.volume))
         })

@@ -142,3 +142,14 @@ async fn list(client: &Client, stack: Option<&str>, format: &Format) -> anyhow::
     }
     format.print(&all, &table)
 }
+
+/// Grants outlive a stack and its tokens, so the next user of its name has them.
+pub(super) async fn name_existing(client: &Client, stacks: &[String]) {
+    let all: Vec<StackGrants> = client.get(PATH).await.unwrap_or_default();
+    for StackGrants { stack, grants } in all {
+        if stacks.iter().any(|it| matches_pattern(&stack, it) || matches_pattern(it, &stack)) {
+            let list = Vec::from_iter(grants.iter().map(Grant::to_string)).join(", ");
+            eprintln!("Stack {} has these grants already: {}", printable(&stack), printable(&list));
+        }
+    }
+}

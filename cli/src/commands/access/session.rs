@@ -100,7 +100,11 @@ async fn provider(client: &Client, args: &LoginArgs) -> anyhow::Result<LoginOpti
         "the cluster has no identity provider for this kind of login; an admin can add one with `swarmctl oidc add`"
     );
     let names = Vec::from_iter(options.iter().map(|it| it.provider.as_str())).join(", ");
-    options.retain(|it| args.provider.as_ref().is_none_or(|name| it.provider == *name));
+    match &args.provider {
+        Some(name) => options.retain(|it| it.provider == *name),
+        None if options.iter().any(|it| it.github) => options.retain(|it| it.github),
+        None => {}
+    }
     let [only] = options
         .try_into()
         .map_err(|_| UsageError(format!("name one of the cluster's providers: {names}")))?;

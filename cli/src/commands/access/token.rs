@@ -70,6 +70,7 @@ pub async fn run(client: &Client, command: &TokenCommand) -> anyhow::Result<()> 
                 identity.roles,
                 expiry(identity.expires_at)
             );
+            super::grants::name_existing(client, &request.binding.stacks).await;
             print(&format!("{token}\n"))
         }
         TokenCommand::Ls { format } => {
@@ -94,6 +95,25 @@ pub async fn run(client: &Client, command: &TokenCommand) -> anyhow::Result<()> 
                 );
             }
             common::remove(client, &all, |name| format!("{PATH}/{name}")).await
+        }
+    }
+}
+
+/// After a forced start, whose disk may be from before a revocation.
+pub async fn name_valid(client: &Client) {
+    const ADVICE: &str =
+        "if this disk is older than a revocation, that token or grant is valid again";
+    let tokens = client.get::<Vec<ApiToken>>(PATH).await;
+    match tokens.as_deref() {
+        Ok([]) => {}
+        Ok(all) => {
+            let names = Vec::from_iter(all.iter().map(|it| printable(&it.name))).join(", ");
+            eprintln!(
+                "warning: {ADVICE}. The tokens are {names}; see also `swarmctl stack grants`"
+            );
+        }
+        Err(_) => {
+            eprintln!("warning: {ADVICE}; see `swarmctl token ls` and `swarmctl stack grants`")
         }
     }
 }

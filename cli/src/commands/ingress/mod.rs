@@ -131,7 +131,7 @@ fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
     for route in &status.routes {
         table.row([
             route.rule.as_str(),
-            &route.service,
+            if route.target.is_empty() { &route.service } else { &route.target },
             &if route.port == 0 { "-".to_owned() } else { route.port.to_string() },
             &route.tls,
             &route.weight.map_or("-".to_owned(), |weight| weight.to_string()),

@@ -275,7 +275,12 @@ async fn finalize(manager: &Remote, is_requested: bool) -> anyhow::Result<()> {
         .await;
     match status {
         Ok([status]) if status.level >= status.target_level() => return Ok(()),
-        Ok([status]) if status.old_managers().is_empty() => {}
+        Ok([status]) if status.old_managers().is_empty() => {
+            // Finalizing prints them too.
+            if !is_requested {
+                print!("{}", crate::commands::upgrade::behaviour_changes(&status));
+            }
+        }
         _ => {
             let text = "the upgrade can be finalized once all managers have it and answer (swarmctl cluster status)";
             ensure!(!is_requested, text);

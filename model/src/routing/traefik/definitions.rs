@@ -17,6 +17,7 @@ pub(super) enum Provider {
 /// The labels of one service, or of an imported part, with their names in lower case.
 pub(super) struct Source {
     pub owner: ServiceId,
+    pub stack: Option<String>,
     pub provider: Provider,
     pub labels: Labels,
 }
@@ -37,19 +38,21 @@ pub(super) enum LookupError {
 impl<'a> Definitions<'a> {
     pub fn new(services: &'a [RoutedService], imported: &'a TraefikSettings) -> Definitions<'a> {
         let enabled = services.iter().filter(|service| is_enabled(&service.labels));
-        let all = enabled.map(|service| (service.id, Provider::Labels, &service.labels)).chain([
-            (Route::IMPORTED, Provider::Labels, &imported.own_labels),
-            (Route::IMPORTED, Provider::File, &imported.file_labels),
-        ]);
-        let sources = all.map(|(owner, provider, labels)| Source {
+        let all =
+            enabled.map(|it| (it.id, it.stack.clone(), Provider::Labels, &it.labels)).chain([
+                (Route::IMPORTED, None, Provider::Labels, &imported.own_labels),
+                (Route::IMPORTED, None, Provider::File, &imported.file_labels),
+            ]);
+        let sources = all.map(|(owner, stack, provider, labels)| Source {
             owner,
+            stack,
             provider,
             labels: labels.iter().map(|(key, value)| (key.to_lowercase(), value.clone())).collect(),
         });
         Definitions { sources: sources.collect(), services, imported }
     }
 
-    /// The definitions of a name as `from` sees it, its own first.
+    /// The definitions of a name as `from` sees it: its own first. Those of its stack hide others.
     pub fn all(&self, kind: &str, name: &str, from: &Source) -> (String, Vec<&Source>) {
         let (short, provider) = match name.split_once('@') {
             Some((short, "file")) => (short, Provider::File),
@@ -65,6 +68,11 @@ impl<'a> Definitions<'a> {
         // What a file defined can be defined by labels under the same name.
         if found.is_empty() && provider == Provider::File {
             found = of(Provider::Labels);
+        }
+        // Teams choose the same names.
+        let is_near = |it: &&Source| it.owner != Route::IMPORTED && it.stack == from.stack;
+        if from.owner != Route::IMPORTED && found.iter().any(is_near) {
+            found.retain(is_near);
         }
         found.sort_by_key(|it| it.owner != from.owner);
         (prefix, found)

@@ -1,7 +1,8 @@
 //! Routes from the labels of Traefik 2 and 3, and from what was imported of its own configuration.
 //!
-//! Names of services and middlewares are global, as in Traefik. A setting that is not understood makes
-//! its route invalid, unless it is known to be safe to ignore: it might restrict access.
+//! Names of services and middlewares are global, as in Traefik, but a stack's own hide those of others.
+//! A setting that is not understood makes its route invalid, unless it is known to be safe to ignore:
+//! it might restrict access.
 
 mod constraints;
 mod definitions;

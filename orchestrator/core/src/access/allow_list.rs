@@ -32,7 +32,10 @@ const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID
     NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
 
 /// The others connect from the host.
-const LOG_DRIVERS: [&str; 4] = ["", "json-file", "local", "none"];
+const LOG_DRIVERS: [&str; 5] = ["", "journald", "json-file", "local", "none"];
+
+/// Reading these tells only the host's time zone.
+const TIME_ZONE_PATHS: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
 
 /// The grants that a spec needs.
 #[derive(Default)]
@@ -153,7 +156,8 @@ impl Needs {
             driver.is_some_and(|it| !["", "local"].contains(&&*it.name) || !it.options.is_empty()),
             "Mount.DriverConfig",
         );
-        if !["volume", "tmpfs", "image"].contains(&&*mount.r#type) {
+        let is_harmless = mount.read_only && TIME_ZONE_PATHS.contains(&&*mount.source);
+        if !is_harmless && !["volume", "tmpfs", "image"].contains(&&*mount.r#type) {
             // A colon in the source must not pass for the mode.
             let source = mount.source.replace(':', "%3A");
             self.add(GrantKind::HostPath, &(source + if mount.read_only { ":ro" } else { "" }));

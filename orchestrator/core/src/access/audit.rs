@@ -2,7 +2,9 @@
 
 use model::access::{AuditRecord, ClaimMapping, GrantsUpdate};
 use model::api_routes::ApiRoute;
+use model::diff::{Lists, differences};
 use model::spec::Labels;
+use serde_json::{Value, json};
 
 use super::ownership;
 use crate::State;
@@ -30,7 +32,9 @@ pub fn describe(state: &State, mut record: AuditRecord, command: Option<&Command
         _ => found.and_then(|it| ownership::of_object(state, it)),
     };
     stack.unwrap_or_default().clone_into(&mut record.stack);
-    if let Some(command) = command.filter(|_| !matches!(noun, "stack" | "cluster")) {
+    if let Some(command) = command.filter(|_| noun == "cluster") {
+        describe_settings(state, &mut record, command);
+    } else if let Some(command) = command.filter(|_| noun != "stack") {
         describe_command(state, &mut record, command);
     }
     record.bounded()
@@ -91,6 +95,27 @@ fn find(state: &State, noun: &str, text: &str) -> Option<ObjectRef> {
         }
         _ => return None,
     })
+}
+
+/// Names the settings that change. Free text is not shown, because it may be a key.
+fn describe_settings(state: &State, record: &mut AuditRecord, command: &Command) {
+    let Command::UpdateCluster { spec, rotate_worker_token, rotate_manager_token, .. } = command
+    else {
+        return;
+    };
+    let (old, new) = (json!(state.cluster().map(|it| &it.spec)), json!(spec));
+    let changes = differences(&old, &new, "", Lists::Whole).into_iter().map(|it| match it.after {
+        Some(value @ (Value::Bool(_) | Value::Number(_))) => format!("{}={value}", it.path),
+        Some(Value::String(scope)) if it.path == "NetworkEncryption.Scope" => {
+            format!("{}={scope}", it.path)
+        }
+        Some(_) => it.path,
+        None => format!("{} unset", it.path),
+    });
+    let tokens = [("worker", rotate_worker_token), ("manager", rotate_manager_token)];
+    let rotated = tokens.iter().filter(|it| it.1.is_some());
+    let all = changes.chain(rotated.map(|(role, _)| format!("new {role} join token")));
+    record.detail = Vec::from_iter(all).join(", ");
 }
 
 /// Adds the names that are in the body of a request.

@@ -9,7 +9,10 @@ use model::ServiceId;
 use model::access::{AccessRole, Grant, GrantKind, Permissions};
 use model::api::StackRequest;
 use model::object::{OperationKind, Task};
-use model::spec::{Labels, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec, VERSION_OF_LABEL};
+use model::routing::IngressSecret;
+use model::spec::{
+    Labels, NetworkSpec, STACK_LABEL, SecretSpec, ServiceMode, ServiceSpec, VERSION_OF_LABEL,
+};
 
 use super::allow_list::Needs;
 use super::ownership;
@@ -25,6 +28,8 @@ use crate::volumes::stack_data;
 pub struct Authorizer<'a> {
     state: &'a State,
     permissions: &'a Permissions,
+    /// The hosts of the certificate in a secret's data. The core has no X.509 code.
+    hosts_of: fn(&str) -> Vec<String>,
     created: BTreeSet<Grant>,
     problems: Vec<String>,
     /// By stack.
@@ -33,10 +38,15 @@ pub struct Authorizer<'a> {
 
 impl<'a> Authorizer<'a> {
     #[must_use]
-    pub fn new(state: &'a State, permissions: &'a Permissions) -> Authorizer<'a> {
+    pub fn new(
+        state: &'a State,
+        permissions: &'a Permissions,
+        hosts_of: fn(&str) -> Vec<String>,
+    ) -> Authorizer<'a> {
         Authorizer {
             state,
             permissions,
+            hosts_of,
             created: BTreeSet::new(),
             problems: Vec::new(),
             missing: BTreeMap::new(),
@@ -166,13 +176,17 @@ impl<'a> Authorizer<'a> {
                 self.create(GrantKind::Network, &spec.name, &spec.labels)
             }
             Command::CreateSecret { spec } => {
-                self.create(GrantKind::Secret, &spec.name, &spec.labels)
+                self.create(GrantKind::Secret, &spec.name, &spec.labels);
+                self.certificate(spec, &spec.data);
             }
             Command::CreateConfig { spec } => {
                 self.create(GrantKind::Config, &spec.name, &spec.labels)
             }
             Command::UpdateSecret { id, spec, .. } => {
-                self.relabel(ObjectRef::Secret(*id), &spec.name, &spec.labels)
+                self.relabel(ObjectRef::Secret(*id), &spec.name, &spec.labels);
+                if let Some(old) = self.state.secret(*id).filter(|it| !is_certificate(&it.spec)) {
+                    self.certificate(spec, &old.spec.data);
+                }
             }
             Command::UpdateConfig { id, spec, .. } => {
                 self.relabel(ObjectRef::Config(*id), &spec.name, &spec.labels)
@@ -223,8 +237,11 @@ impl<'a> Authorizer<'a> {
             None => ownership::is_named_after(self.state, name, stack),
         };
         if !is_own {
+            let is_prefixed = name.starts_with(&format!("{stack}_"));
+            let remedy =
+                if is_prefixed { "choose another name" } else { "in a file, drop its `name:`" };
             self.problems.push(format!(
-                "{kind} {name} is not of stack {stack}, whose names begin with {stack}_"
+                "{kind} {name} is not of stack {stack}, whose names begin with {stack}_ ({remedy})"
             ));
         }
         self.created.insert(Grant::new(kind, name));
@@ -251,10 +268,19 @@ impl<'a> Authorizer<'a> {
         self.file_labels(stack, &subject, labels);
     }
 
+    /// A certificate serves every route of its hosts, so these must be the stack's.
+    fn certificate(&mut self, spec: &SecretSpec, data: &str) {
+        let stack = ownership::of_labelled(self.state, &spec.name, &spec.labels);
+        if let Some(stack) = stack.filter(|_| is_certificate(spec)) {
+            let needs = self.scope(stack).certificate_needs(&(self.hosts_of)(data));
+            self.require(stack, &format!("certificate {}", spec.name), needs);
+        }
+    }
+
     fn relabel(&mut self, object: ObjectRef, name: &str, labels: &Labels) {
         let Some(stack) = self.existing(object) else { return };
         let subject = format!("{} {name}", object.kind());
-        self.stays_in(stack, &subject, ownership::of_labelled(self.state, name, labels));
+        self.stays_in(stack, &subject, ownership::with_labels(self.state, object, labels));
         self.file_labels(stack, &subject, labels);
     }
 
@@ -323,6 +349,10 @@ impl<'a> Authorizer<'a> {
             self.missing.entry(stack.to_owned()).or_default().extend(needs);
         }
     }
+}
+
+fn is_certificate(spec: &SecretSpec) -> bool {
+    IngressSecret::of(&spec.labels) == Some(IngressSecret::Certificate)
 }
 
 /// A deployer chooses these words, and an admin pastes them into a shell.

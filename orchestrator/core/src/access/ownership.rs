@@ -2,7 +2,8 @@
 //!
 //! The stack's label decides. A secret, config or network without one belongs to the stack that it
 //! is named after: `shop_password` is of `shop`, but outlives `stack rm`. So does a volume that no
-//! stack has declared.
+//! stack has declared. The owner is recorded at creation if the cluster knows that stack, so that
+//! no later stack takes the object by its choice of a name.
 
 use model::access::{AccessRole, Grant, GrantKind, Permissions, matches_pattern};
 use model::object::Service;
@@ -11,25 +12,12 @@ use model::spec::{Labels, VERSION_OF_LABEL};
 use crate::State;
 use crate::admission::stack::stack_of;
 use crate::command::ObjectRef;
+pub use crate::state::owners::{of_labelled, of_name};
 
 /// A one-off command belongs to the stack of its service.
 #[must_use]
 pub fn of_service(service: &Service) -> Option<&str> {
     service.one_off.as_ref().map_or(service.spec.stack(), |it| it.origin.stack.as_deref())
-}
-
-/// `shop_test_db` is of `shop_test` if the cluster knows such a stack, and otherwise of `shop`.
-#[must_use]
-pub fn of_name<'a>(state: &State, name: &'a str) -> Option<&'a str> {
-    let mut prefixes = name.match_indices('_').map(|(at, _)| &name[..at]);
-    let shortest = prefixes.next()?;
-    let is_known = |stack: &&str| {
-        let mapped =
-            state.providers().flat_map(|it| &it.mappings).flat_map(|it| &it.binding.stacks);
-        state.has_stack(stack)
-            || state.tokens().flat_map(|it| it.roles.stacks()).chain(mapped).any(|it| it == stack)
-    };
-    Some(prefixes.rfind(is_known).unwrap_or(shortest))
 }
 
 /// The stack that has declared the volume, or else the one that it is named after.
@@ -44,23 +32,30 @@ pub(super) fn is_named_after(state: &State, name: &str, stack: &str) -> bool {
         && of_name(state, name).is_some_and(|owner| owner.len() <= stack.len())
 }
 
-/// The stack of a secret, config or network.
-#[must_use]
-pub fn of_labelled<'a>(state: &State, name: &'a str, labels: &'a Labels) -> Option<&'a str> {
-    // The ingress names its certificates after their hosts.
-    let is_ours = labels.keys().any(|key| key.starts_with("swarmctl."));
-    stack_of(labels).or_else(|| of_name(state, name).filter(|_| !is_ours))
-}
-
 /// The stack of any object; `None` also if the object does not exist.
 #[must_use]
 pub fn of_object(state: &State, object: ObjectRef) -> Option<&str> {
     match object {
         ObjectRef::Service(id) => of_service(state.service(id)?),
         ObjectRef::Task(id) => of_service(state.service(state.task(id)?.service)?),
-        _ => name_and_labels(state, object)
-            .and_then(|(name, labels)| of_labelled(state, name, labels)),
+        _ => with_labels(state, object, name_and_labels(state, object)?.1),
     }
+}
+
+/// The stack of a secret, config or network if it had these labels.
+pub(super) fn with_labels<'a>(
+    state: &'a State,
+    object: ObjectRef,
+    labels: &'a Labels,
+) -> Option<&'a str> {
+    let recorded = match object {
+        ObjectRef::Secret(id) => &state.secret(id)?.owner,
+        ObjectRef::Config(id) => &state.config(id)?.owner,
+        ObjectRef::Network(id) => &state.network(id)?.owner,
+        _ => &None,
+    };
+    let by_name = || of_labelled(state, name_and_labels(state, object)?.0, labels);
+    stack_of(labels).or(recorded.as_deref()).or_else(by_name)
 }
 
 fn name_and_labels(state: &State, object: ObjectRef) -> Option<(&String, &Labels)> {

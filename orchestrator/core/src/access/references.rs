@@ -6,7 +6,7 @@ use model::ServiceId;
 use model::access::{Grant, GrantKind, matches_pattern};
 use model::automation::BACKUP;
 use model::object::Service;
-use model::routing::{Middleware, Route, host_matches};
+use model::routing::{Middleware, Route, RouteTable, has_traefik_labels, host_matches};
 use model::spec::{NetworkAttachmentConfig, ServiceSpec, TaskSpec};
 
 use super::allow_list::Needs;
@@ -19,6 +19,9 @@ use crate::volumes::mounts::expand;
 const API_PORTS: [u16; 3] = [2375, 2376, 2377];
 
 const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
+
+/// Stands for a service that has no id yet.
+const NEW_SERVICE: ServiceId = ServiceId(model::Id(1));
 
 /// The cluster from the point of view of one stack.
 pub(super) struct StackScope<'a> {
@@ -160,36 +163,68 @@ impl StackScope<'_> {
         }
     }
 
+    pub(super) fn certificate_needs(&self, hosts: &[String]) -> Needs {
+        let (existing, mut needs) = (self.state.route_table(), Needs::default());
+        for host in hosts.iter().filter(|it| !self.may_use(&existing, it)) {
+            needs.add(GrantKind::Domain, host);
+        }
+        needs
+    }
+
+    fn owns_id(&self, service: ServiceId) -> bool {
+        self.state.service(service).is_some_and(|it| self.owns(it))
+    }
+
     /// A domain is the stack's if it routes it already, or if no other stack does or has a grant.
+    fn may_use(&self, existing: &RouteTable, host: &str) -> bool {
+        let is_routed = |by_own: bool, test: &dyn Fn(&str) -> bool| {
+            let mut routes = existing.routes().iter().filter(|it| self.owns_id(it.owner) == by_own);
+            routes.any(|route| hosts(route).into_iter().any(test))
+        };
+        let reserved = self
+            .is_reserved(GrantKind::Domain, |it| it == host)
+            .or_else(|| self.is_reserved(GrantKind::Domain, |it| host_matches(it, host)));
+        let takes_from = |other: &str| {
+            other == host || reserved.is_none() && (other == "*" || host_matches(other, host))
+        };
+        let is_free =
+            !host.starts_with('*') && reserved != Some(false) && !is_routed(false, &takes_from);
+        is_free || is_routed(true, &|own| own == host) && !is_routed(false, &|other| other == host)
+    }
+
+    /// Traefik's names are global, so a definition could draw the requests of others' routes.
+    fn drawn_routes(&self, needs: &mut Needs, existing: &RouteTable, spec: &ServiceSpec) {
+        let id = self.state.service_named(&spec.name).map(|it| it.id).unwrap_or(NEW_SERVICE);
+        let others = self.state.routed_services().filter(|it| it.id != id);
+        let after = self.state.table_of(others.map(|it| (it.id, &*it.spec)).chain([(id, spec)]));
+        let is_drawn = |route: &&Route| {
+            route.owner != id
+                && !self.owns_id(route.owner)
+                && route.targets().any(|(target, _)| target == id)
+        };
+        let known = Vec::from_iter(existing.routes().iter().filter(is_drawn).map(|it| &it.rule));
+        for route in after.routes().iter().filter(is_drawn).filter(|it| !known.contains(&&it.rule))
+        {
+            hosts(route).into_iter().for_each(|host| needs.add(GrantKind::Domain, host));
+        }
+    }
+
     fn routes(&self, needs: &mut Needs, spec: &ServiceSpec) {
         let existing = self.state.route_table();
-        let is_own =
-            |route: &Route| self.state.service(route.owner).is_some_and(|it| self.owns(it));
-        let is_routed = |by_own: bool, test: &dyn Fn(&str) -> bool| {
-            let mut routes = existing.routes().iter().filter(|route| is_own(route) == by_own);
-            routes.any(|route| route.rule.hosts().unwrap_or(vec!["*"]).into_iter().any(test))
-        };
+        if has_traefik_labels(spec) {
+            self.drawn_routes(needs, &existing, spec);
+        }
         let wanted = self.state.table_of([(ServiceId::default(), spec)]);
         for route in wanted.routes().iter().filter(|it| it.owner == ServiceId::default()) {
-            for host in route.rule.hosts().unwrap_or(vec!["*"]) {
-                let reserved = self
-                    .is_reserved(GrantKind::Domain, |it| it == host)
-                    .or_else(|| self.is_reserved(GrantKind::Domain, |it| host_matches(it, host)));
-                let takes_from = |other: &str| {
-                    other == host
-                        || reserved.is_none() && (other == "*" || host_matches(other, host))
-                };
-                let is_free = !host.starts_with('*')
-                    && reserved != Some(false)
-                    && !is_routed(false, &takes_from);
+            for host in hosts(route) {
                 // With a route for any host, a longer path would take requests from all stacks.
-                let is_kept = if host == "*" {
-                    let mut own = existing.routes().iter().filter(|it| is_own(it));
+                let is_allowed = if host == "*" {
+                    let mut own = existing.routes().iter().filter(|it| self.owns_id(it.owner));
                     own.any(|it| it.rule == route.rule && it.priority == route.priority)
                 } else {
-                    is_routed(true, &|own| own == host) && !is_routed(false, &|other| other == host)
+                    self.may_use(&existing, host)
                 };
-                if !is_free && !is_kept {
+                if !is_allowed {
                     needs.add(GrantKind::Domain, host);
                 }
             }
@@ -205,6 +240,10 @@ impl StackScope<'_> {
             }
         }
     }
+}
+
+fn hosts(route: &Route) -> Vec<&str> {
+    route.rule.hosts().unwrap_or(vec!["*"])
 }
 
 fn published_ports(spec: &ServiceSpec) -> impl Iterator<Item = u16> {

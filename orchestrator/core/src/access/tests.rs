@@ -142,3 +142,25 @@ fn released_routes_keep_their_role_action_and_use_by_the_dashboard() {
         assert_eq!(is_for_dashboard(method, path), columns[4] == "yes", "{line}");
     }
 }
+
+#[test]
+fn audit_names_the_settings_of_the_cluster_that_change() {
+    let state = TestCluster::with_workers(0).state;
+    let cluster = state.cluster().expect("a cluster");
+    let mut spec = Box::new(cluster.spec.clone());
+    spec.encryption_config.auto_lock_managers = true;
+    spec.labels.insert("note".to_owned(), "hunter2".to_owned());
+    let command = Command::UpdateCluster {
+        version: cluster.meta.version,
+        spec,
+        rotate_worker_token: Some("hunter2".to_owned()),
+        rotate_manager_token: None,
+        unlock_key: None,
+        root: None,
+    };
+    let record = AuditRecord { request: "POST /swarm/update".to_owned(), ..AuditRecord::default() };
+    assert_eq!(
+        audit::describe(&state, record, Some(&command)).detail,
+        "EncryptionConfig.AutoLockManagers=true, Labels.note, new worker join token"
+    );
+}

@@ -63,6 +63,23 @@ pub(super) fn mount_order(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
 }
 
+/// Clients of 0.1.0 let nodes create every relative source, and later ones none that has content.
+/// That replaces no task of a server, so it must not run a job again.
+pub(super) fn job_mounts(old: &ServiceSpec, new: &mut ServiceSpec) {
+    let is_job = crate::specs::is_job(new);
+    let containers = (&old.task_template.container_spec, &mut new.task_template.container_spec);
+    let (Some(old), Some(new)) = containers else { return };
+    if is_job && (&old.image, &old.command, &old.args) == (&new.image, &new.command, &new.args) {
+        let created = BindOptions { create_mountpoint: true, ..BindOptions::default() };
+        for mount in new.mounts.iter_mut().filter(|it| it.bind_options.is_none()) {
+            let former = Mount { bind_options: Some(created.clone()), ..mount.clone() };
+            if old.mounts.contains(&former) {
+                *mount = former;
+            }
+        }
+    }
+}
+
 /// Decides which bind mount directories may be created on the hosts. A service that has run with
 /// existing directories keeps requiring them: a new one on another node would be empty.
 pub(super) fn mounts(state: &State, spec: &mut ServiceSpec) {
@@ -84,5 +101,31 @@ pub(super) fn mounts(state: &State, spec: &mut ServiceSpec) {
             options.create_mountpoint &= !is_found;
         }
         mount.bind_options = mount.bind_options.take().filter(|o| *o != BindOptions::default());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::admission::{Context, Source, admit_command};
+    use crate::command::{Command, ServiceChange};
+    use crate::test_kit::TestCluster;
+
+    #[test]
+    fn unchanged_file_does_not_run_an_older_clients_job_again() {
+        let mut world = TestCluster::with_workers(0);
+        let job = |options: Value| {
+            let mount = json!({"Type": "bind", "Source": "/p/sql", "Target": "/sql", "ReadOnly": true, "BindOptions": options});
+            let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}});
+            json!({"Name": "seed", "Mode": {"ReplicatedJob": {}}, "TaskTemplate": task})
+        };
+        world.create(&job(json!({"CreateMountpoint": true})).to_string());
+        let spec = serde_json::from_value(job(Value::Null)).expect("a spec");
+        let old = world.state.service_named("seed").expect("created");
+        let mut command = Command::update_service(old, ServiceChange::Spec(spec));
+        let context = Context::simulated(world.now);
+        let notes = admit_command(&world.state, &mut command, Source::Stack, context);
+        assert!(notes.expect("admitted").is_unchanged);
     }
 }

@@ -297,6 +297,9 @@ fn fill_in(state: &State, spec: &mut ServiceSpec, old: Option<&Service>, source:
         versions::follow(state, spec, None);
     }
     kept::mounts(state, spec);
+    if let Some(old) = old {
+        kept::job_mounts(old, spec);
+    }
     // That of a backup is out of date.
     if !level1::ignores_automation(state) {
         status_label::take(spec);

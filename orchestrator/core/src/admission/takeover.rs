@@ -4,8 +4,8 @@ use model::object::{Service, Template};
 use model::spec::{DnsConfig, Privileges, ServiceSpec, VolumeOptions};
 use model::takeover::{self, COMPLETED_LABEL, FROM_SWARM_LABEL, SWARM_ID_LABEL};
 
-use crate::constraint::{Constraint, Property};
 use crate::{State, check};
+use model::constraint::{Constraint, Property};
 
 /// Replaces Swarm's node ids in constraints.
 pub(super) fn map_node_ids(state: &State, spec: &mut ServiceSpec) {

@@ -9,9 +9,9 @@ use model::spec::{
 
 use super::{Findings, container, endpoint, names};
 use crate::command::CommandError;
-use crate::constraint::{Constraint, Property};
 use crate::released::level2;
 use crate::volumes::Policy;
+use model::constraint::{Constraint, Property};
 
 /// The least that an engine accepts, bytes.
 const MIN_MEMORY: i64 = 4 << 20;

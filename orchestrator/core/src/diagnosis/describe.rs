@@ -11,7 +11,7 @@ use model::spec::{ModeKind, ServiceSpec};
 pub use crate::english::slot_name;
 use crate::node_filter::devices;
 use crate::state::State;
-use crate::{constraint, volumes};
+use crate::volumes;
 
 /// `service.slot.id`, which is also the container's name.
 pub fn task_name(state: &State, task: &object::Task) -> String {
@@ -134,7 +134,7 @@ pub fn with_constraints(
 /// The constraints of a task that no node meets.
 pub fn unmet_constraints(state: &State, task: &object::Task) -> Option<String> {
     let constraints = &state.template_of(task)?.task.placement.as_ref()?.constraints;
-    constraint::unmet(constraints, &state.nodes().map(AsRef::as_ref).collect::<Vec<_>>())
+    model::constraint::unmet(constraints, &state.nodes().map(AsRef::as_ref).collect::<Vec<_>>())
 }
 
 /// Fills in the fields that clients require and Docker's engine always shows: the mode's counts,

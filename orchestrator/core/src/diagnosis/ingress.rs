@@ -82,6 +82,10 @@ pub fn status(
             rule: route.summary.clone(),
             service: owner(state, route),
             service_id: route.owner.to_string(),
+            target: route
+                .target
+                .and_then(|(id, _)| state.service(id).filter(|_| id != route.owner))
+                .map_or_default(|it| it.spec.name.clone()),
             port: route.target.map_or(0, |(_, port)| port),
             tls: match route.tls {
                 Tls::Off => "off",

@@ -195,7 +195,7 @@ impl<'a> PlanBuilder<'a> {
         }
         let stays = |task: &Task| !self.stopped.contains(&task.id);
         let mut placed = self.writers.get(&node).into_iter().flatten();
-        let conflicts = placed.any(|other| claims.conflict(other).is_some())
+        let conflicts = placed.any(|other| claims.conflict(self.state, other).is_some())
             || claims.holder(self.state, node, stays).is_some();
         // Released clients cannot read a new objection; `diagnosis::exclusive` words this one.
         conflicts.then_some(Objection::MaxReplicas)

@@ -179,6 +179,9 @@ impl SeenServices {
             && before.spec.update_config.is_none() == now.spec.update_config.is_none()
             && before.removed == now.removed
             && before.registry_auth == now.registry_auth
+            && before.templates.iter().all(|(version, was)| {
+                now.templates.get(version).is_none_or(|it| it.sidecar_mounts == was.sidecar_mounts)
+            })
     }
 }
 

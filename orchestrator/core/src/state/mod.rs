@@ -29,6 +29,7 @@ mod notifications;
 mod one_off;
 mod operations;
 mod outcomes;
+pub(crate) mod owners;
 mod pool;
 mod read;
 pub mod released;

@@ -86,6 +86,7 @@ impl Transaction<'_> {
             id,
             meta: self.fresh(),
             spec: Arc::new(spec.clone()),
+            owner: self.owner_of(&spec.name, &spec.labels),
             vni,
             subnet,
             gateways: std::collections::BTreeMap::new(),
@@ -250,7 +251,8 @@ impl Transaction<'_> {
     pub(super) fn create_secret(&mut self, spec: &SecretSpec) -> CommandResult {
         check::logged::unique(self.state.secret_named(&spec.name), ObjectKind::Secret, &spec.name)?;
         let id = SecretId(self.make_id());
-        self.put_secret(Secret { id, meta: self.fresh(), spec: Arc::new(spec.clone()) });
+        let owner = self.owner_of(&spec.name, &spec.labels);
+        self.put_secret(Secret { id, meta: self.fresh(), spec: Arc::new(spec.clone()), owner });
         Ok(Response::Created { id: id.0, warnings: Vec::new() })
     }
 
@@ -280,7 +282,8 @@ impl Transaction<'_> {
     pub(super) fn create_config(&mut self, spec: &ConfigSpec) -> CommandResult {
         check::logged::unique(self.state.config_named(&spec.name), ObjectKind::Config, &spec.name)?;
         let id = ConfigId(self.make_id());
-        self.put_config(Config { id, meta: self.fresh(), spec: Arc::new(spec.clone()) });
+        let owner = self.owner_of(&spec.name, &spec.labels);
+        self.put_config(Config { id, meta: self.fresh(), spec: Arc::new(spec.clone()), owner });
         Ok(Response::Created { id: id.0, warnings: Vec::new() })
     }
 

@@ -15,8 +15,8 @@ use model::spec::{Availability, DeviceRequest, Platform, PortConfig};
 use model::wire::mesh::Generation;
 
 use crate::State;
-use crate::constraint::{Constraint, architecture};
 use crate::state::{Claim, NodeUse, generic, overlay_networks};
+use model::constraint::{Constraint, architecture};
 
 /// A task's requirements for its node.
 #[derive(Clone, Debug)]

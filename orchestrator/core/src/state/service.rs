@@ -148,6 +148,7 @@ impl Transaction<'_> {
 
     /// Stores a service whose spec is new.
     fn put_with_spec(&mut self, mut service: Service) {
+        crate::volumes::sidecars::keep(&mut service);
         self.keep_named_volumes(&mut service);
         released::status::derive(&mut service, self.state.level);
         self.put_service(service);
@@ -235,6 +236,11 @@ impl Transaction<'_> {
             });
             let outcome = if outcome == DeployOutcome::Pending { unfinished } else { outcome };
             retire_spec(&mut service, outcome, goes_back);
+            if !level3::rolls_back_into_takeovers(self)
+                && service.previous_spec.take_if(|it| model::takeover::is_temporary(it)).is_some()
+            {
+                (service.outcomes.previous, service.automation.previous) = (None, None);
+            }
         }
         // A scheduled run goes on through an update that leaves its tasks as they are.
         let keeps_run = !level2::omits_run_records(self)

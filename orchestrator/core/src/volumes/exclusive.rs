@@ -10,6 +10,7 @@ use model::exclusive::{WriteClaim, claims, exclusive_mounts};
 use model::object::{Service, Task, Template, TemplateVersion};
 use model::{Desired, NodeId, ServiceId};
 
+use crate::released::level2;
 use crate::{State, is_live};
 
 /// What all tasks of one template write to.
@@ -30,9 +31,15 @@ impl TemplateClaims {
     }
 
     /// The first of these claims that conflicts with one of the others.
-    pub(crate) fn conflict(&self, others: &TemplateClaims) -> Option<&WriteClaim> {
+    pub(crate) fn conflict(&self, state: &State, others: &TemplateClaims) -> Option<&WriteClaim> {
+        let allows_sidecars = self.service != others.service && level2::allows_sidecars(state);
         self.claims.iter().find(|own| {
-            others.claims.iter().any(|other| own.conflicts_with(other))
+            let is_paired =
+                |other: &WriteClaim| own.is_sidecar_of(other) || other.is_sidecar_of(own);
+            others
+                .claims
+                .iter()
+                .any(|it| own.conflicts_with(it) && !(allows_sidecars && is_paired(it)))
                 && (self.service == others.service || !has_placeholder(own, ".Service."))
         })
     }
@@ -50,7 +57,7 @@ impl TemplateClaims {
                 return None;
             }
             let template = state.template_of(task)?;
-            Some((task, self.conflict(&TemplateClaims::of(task.service, template))?))
+            Some((task, self.conflict(state, &TemplateClaims::of(task.service, template))?))
         })
     }
 }

@@ -398,7 +398,8 @@ impl<'a> Search<'a, '_> {
     fn may_add_copy(&self, initial_replicas: u64) -> bool {
         let position = self.slot + u64::from(self.service.job.is_some());
         // Under Compose all replicas have the same volume.
-        (position <= initial_replicas && !self.service.spec.labels.contains_key(DIALECT_LABEL))
+        ((position <= initial_replicas || self.template.spreads_by_port())
+            && !self.service.spec.labels.contains_key(DIALECT_LABEL))
             || self.template.task.placement.as_ref().is_some_and(|it| it.max_replicas > 0)
             || Policy::of(&self.service.spec.labels) == Some(Policy::Move)
     }

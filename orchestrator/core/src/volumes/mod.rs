@@ -32,6 +32,7 @@ pub mod requests;
 pub mod restores;
 mod server_config;
 pub(crate) mod shared_writers;
+pub(crate) mod sidecars;
 pub(crate) mod slots;
 pub(crate) mod stack_data;
 pub(crate) mod unclean_stops;

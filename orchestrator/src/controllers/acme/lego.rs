@@ -17,6 +17,7 @@ const INHERITED: [&str; 7] =
     ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR"];
 /// A value that is shorter is a setting, and replacing it would garble a message.
 const MIN_SECRET: usize = 8;
+const MISSING: &str = "cannot run lego; install it on every manager";
 
 /// The chain for the signing request. `variables` has lines of `NAME=value`, for the provider.
 pub(super) async fn obtain(
@@ -39,22 +40,34 @@ pub(super) async fn obtain(
         fs::write(path.join("root.pem"), root)?;
         lego.env("LEGO_CA_CERTIFICATES", path.join("root.pem"));
     }
+    // Version 5 takes its flags after the command, and version 4 before it.
+    let (before, after) =
+        if has_global_flags().await? { (None, Some("run")) } else { (Some("run"), None) };
     lego.envs(variables.iter().copied())
+        .args(before)
         .args(["--accept-tos", "--path=.", "--csr=request.pem"])
         .args([format!("--email={email}"), format!("--dns={provider}")])
         .arg(format!("--server={}", settings.acme_directory))
         // Some authorities make lego insist on it. The account is registered, so it needs no key.
         .arg("--eab")
         .args(&settings.acme_dns_flags)
-        .arg("run");
-    let output = lego.output().await.context("cannot run lego; install it on every manager")?;
+        .args(after);
+    let output = lego.output().await.context(MISSING)?;
     if !output.status.success() {
-        bail!("lego failed: {}", reason(&String::from_utf8_lossy(&output.stderr), &variables));
+        let log = [output.stdout, output.stderr].concat();
+        bail!("lego failed: {}", reason(&String::from_utf8_lossy(&log), &variables));
     }
     let files = fs::read_dir(path.join("certificates"))?.filter_map(|file| Some(file.ok()?.path()));
     let is_chain = |name: &str| name.ends_with(".crt") && !name.ends_with(".issuer.crt");
     let mut chains = files.filter(|file| file.to_str().is_some_and(is_chain));
     Ok(fs::read_to_string(chains.next().context("lego has written no certificate")?)?)
+}
+
+/// Asks the help text, because Debian's build calls its version `dev`.
+async fn has_global_flags() -> Result<bool> {
+    let mut help = Command::new("lego");
+    let output = help.arg("--help").stdin(Stdio::null()).kill_on_drop(true).output().await;
+    Ok(String::from_utf8_lossy(&output.context(MISSING)?.stdout).contains("--accept-tos"))
 }
 
 fn private_directory() -> std::io::Result<tempfile::TempDir> {
@@ -80,25 +93,29 @@ fn parse(text: &str) -> Result<Vec<(&str, &str)>> {
 
 /// The end of lego's log, without the values of the variables.
 fn reason(log: &str, variables: &[(&str, &str)]) -> String {
-    let lines: Vec<&str> = log.lines().map(str::trim).filter(|it| !it.contains("[INFO]")).collect();
-    let end = lines[lines.len().saturating_sub(3)..].join(" ");
+    let lines: Vec<&str> = log.lines().map(str::trim).filter(|it| !it.contains("INFO")).collect();
+    let mut end = lines[lines.len().saturating_sub(3)..].join(" ");
+    if end.contains("unrecognized DNS provider") {
+        end += "; Debian's lego lacks many providers, so install a release from its makers";
+    }
     let secrets = variables.iter().filter(|(_, value)| value.len() >= MIN_SECRET);
     secrets.fold(end, |text, (name, value)| text.replace(value, &format!("${name}")))
 }
 
-/// In the layout of lego 4.
+/// In the layouts of lego 4 and 5 at once: each ignores what only the other reads.
 fn write_account(root: &Path, email: &str, account: &AcmeAccount) -> Result<()> {
     anyhow::ensure!(!email.contains('/'), "lego takes no email address with a slash");
     let url: http::Uri = account.directory.parse()?;
     let server = url.authority().context("the directory has no host")?.as_str().replace(':', "_");
     let home = root.join("accounts").join(server).join(email);
     fs::create_dir_all(home.join("keys"))?;
-    let registration = json!({"body": {"status": "valid"}, "uri": account.id});
-    let record = json!({"email": email, "registration": registration});
+    let registration = json!({"body": {"status": "valid"}, "uri": account.id, "status": "valid", "accountURL": account.id});
+    let record = json!({"id": email, "email": email, "server": account.directory, "registration": registration});
     fs::write(home.join("account.json"), record.to_string())?;
     let key = BASE64URL_NOPAD.decode(account.key_pkcs8.as_bytes()).ok().and_then(|der| sec1(&der));
     let key = BASE64.encode(&key.context("the stored account is invalid")?);
     let pem = format!("-----BEGIN EC PRIVATE KEY-----\n{key}\n-----END EC PRIVATE KEY-----\n");
+    fs::write(home.join(format!("{email}.key")), &pem)?;
     Ok(fs::write(home.join("keys").join(format!("{email}.key")), pem)?)
 }
 

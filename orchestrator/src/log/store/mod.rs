@@ -9,6 +9,7 @@
 //! work after a restart, and the leader resends it.
 
 mod file;
+mod reserve;
 #[cfg(test)]
 pub(super) mod simulated;
 mod tail;
@@ -89,8 +90,9 @@ impl Store {
         if !file.try_exists()? {
             file::create(file)?;
         }
+        let backend = reserve::ReservedFile::open(file)?;
         let (store, writer) =
-            Store::of(|builder| builder.create(file), file::open_wal(file)?, seal)?;
+            Store::of(|builder| builder.create_with_backend(backend), file::open_wal(file)?, seal)?;
         writer.spawn()?;
         Ok(store)
     }

@@ -5,6 +5,7 @@ mod keyed_kinds;
 mod oidc;
 mod roles;
 mod specs;
+mod teams;
 
 use axum::body::Body;
 use axum::http::Request;

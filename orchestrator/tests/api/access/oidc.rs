@@ -1,5 +1,7 @@
 //! Logins and identity tokens, with a real provider.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -21,8 +23,12 @@ fn mapping() -> Value {
 }
 
 async fn cluster_of(provider: &Glewlwyd, client_id: &str, secret: &str) -> Client {
+    cluster_at(&provider.issuer(), client_id, secret).await
+}
+
+async fn cluster_at(issuer: &str, client_id: &str, secret: &str) -> Client {
     let client = Client::new(0);
-    let spec = json!({"Name": "company", "Issuer": provider.issuer() + "/", "Audience": client_id,
+    let spec = json!({"Name": "company", "Issuer": format!("{issuer}/"), "Audience": client_id,
         "ClientSecret": secret, "Interactive": true, "SessionSeconds": 3600});
     client.post("/access/providers", &spec).await.ok();
     client.post("/access/providers/company/map", &mapping()).await.ok();
@@ -156,4 +162,37 @@ async fn sessions_outlast_an_outage_and_a_key_rotation_of_the_provider() {
     await_holder(&client, &provider.run(&["token", "ann", "swarmctl"]), "ann@example.com").await;
     assert!(holder(&client, &old).await.ends_with("not signed with a key of its issuer"));
     assert_eq!(holder(&client, &token).await, "company:ann@example.com");
+}
+
+#[tokio::test]
+async fn second_provider_logs_every_kind_of_client_in_and_is_quoted() {
+    let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    if !root.join("node_modules/oidc-provider").exists() {
+        return test_kit::skip("no oidc-provider; run `make web`");
+    }
+    let mut node = Command::new("node");
+    node.arg(root.join("tests/oidc-provider.ts")).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut server = node.stderr(Stdio::null()).spawn().expect("node starts");
+    // The pipe stays open, because the library prints notices there.
+    let mut lines = BufReader::new(server.stdout.take().expect("a pipe")).lines();
+    let mut printed = lines.by_ref().map_while(Result::ok);
+    let issuer = printed.find(|it| it.starts_with("http://")).expect("an issuer");
+    let secret = "hunter2 & more";
+    for (client_id, secret) in [("header", secret), ("form", secret), ("public", ""), ("pkce", "")]
+    {
+        let client = cluster_at(&issuer, client_id, secret).await;
+        let flow = anonymous(&client, "POST /login/device/company", Value::Null).await.ok();
+        let proof = json!({"DeviceCode": {"Provider": "company", "Code": flow["device_code"]}});
+        assert_eq!(anonymous(&client, "POST /login/token", proof.clone()).await.ok(), "Pending");
+        let url = format!("{issuer}/approve/{}", flow["user_code"].as_str().expect("a code"));
+        let visit = Command::new("curl").args(["-sf", "--noproxy", "*", &url]).status();
+        assert!(visit.expect("curl starts").success());
+        let token = session(anonymous(&client, "POST /login/token", proof).await);
+        assert_eq!(holder(&client, &token).await, "company:ann@example.com", "{client_id}");
+    }
+    let client = cluster_at(&issuer, "form", "mistyped").await;
+    let refusal = anonymous(&client, "POST /login/device/company", Value::Null).await;
+    let expected = "invalid_client (client authentication failed)";
+    assert!(refusal.message().ends_with(expected), "{}", refusal.text);
+    server.wait().expect("it ends with its input");
 }

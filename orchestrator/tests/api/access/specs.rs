@@ -83,7 +83,7 @@ fn shop_with(patch: &Value) -> Value {
 }
 
 /// `action` is `Add` or `Remove`.
-async fn grant(client: &Client, stack: &str, action: &str, need: &str) {
+pub(super) async fn grant(client: &Client, stack: &str, action: &str, need: &str) {
     let (kind, value) = need.split_once(' ').expect("a kind and a value");
     client
         .post("/access/grants", &json!({"Stack": stack, action: [{"Kind": kind, "Value": value}]}))
@@ -229,7 +229,16 @@ async fn backup_restores_grants_but_no_tokens() {
         !String::from_utf8_lossy(&old.cluster.state().to_bytes())
             .contains(issued["Token"].as_str().expect("a token"))
     );
-    new.post("/backup", &old.get("/backup").await.ok()).await.ok();
+    let mut backup = old.get("/backup").await.ok();
+    grant(&old, "shop", "Remove", "port 25").await;
+    let reply = old.post("/backup?replace=true", &backup).await;
+    assert!(reply.text.contains("give it again): port 25 for stack shop"), "{}", reply.text);
+    assert_eq!(old.get("/access/grants").await.ok(), json!([]));
+
+    // Clusters in memory all have one id.
+    backup["ClusterID"] = json!("another");
+    let reply = new.post("/backup", &backup).await;
+    assert!(reply.text.contains("after the backup: port 25 for stack shop"), "{}", reply.text);
     assert_eq!(new.get("/access/grants").await.ok()[0]["Grants"][0]["Value"], "25");
     assert_eq!(new.get("/access/tokens").await.ok(), json!([]));
 }

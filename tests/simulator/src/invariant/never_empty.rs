@@ -79,7 +79,8 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         let is_placement = before.is_none_or(|it| it.state < TaskState::Assigned)
             && matches!(task.slot, Slot::Replica(_))
             && state.level() >= FeatureLevel::V3;
-        let is_spread = template.task.placement.as_ref().is_some_and(|it| it.max_replicas > 0);
+        let is_spread = template.spreads_by_port()
+            || template.task.placement.as_ref().is_some_and(|it| it.max_replicas > 0);
         for mount in template.task.mounts().filter(|mount| mount.is_local_volume()) {
             let (slot, volume) = ((service.spec.name.clone(), task.slot), &mount.source);
             let is_new_copy = data.visited.insert((volume.clone(), host))

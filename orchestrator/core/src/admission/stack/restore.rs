@@ -210,14 +210,18 @@ fn channels(run: &mut DryRun, state: &State, backup: &Backup, mode: RestoreMode)
     }
 }
 
-/// A cluster that has providers or grants keeps them, so that nobody regains access.
+/// Nobody must regain access. The backup's own cluster has revoked what it lacks, and one that has
+/// providers or grants keeps them. A new cluster cannot know, so it lists what is valid again.
 fn access(run: &mut DryRun, state: &State, backup: &Backup) {
-    let mut changes = Vec::new();
+    let is_own = state.cluster().is_some_and(|it| it.id.to_string() == backup.cluster_id);
+    let (mut changes, mut listed) = (Vec::new(), Vec::new());
     for provider in backup.identity_providers.iter().filter(|_| state.providers().next().is_none())
     {
         let name = &provider.spec.name;
         changes.push(("provider", name, AccessChange::SetProvider(provider.spec.clone())));
         for mapping in provider.mappings.iter().cloned() {
+            let claims = mapping.claims.iter().map(|(name, value)| format!(" {name}={value}"));
+            listed.push(format!("{name}{} as {}", String::from_iter(claims), mapping.binding));
             let change = AccessChange::AddMapping { provider: name.clone(), mapping };
             changes.push(("mapping", name, change));
         }
@@ -225,11 +229,20 @@ fn access(run: &mut DryRun, state: &State, backup: &Backup) {
     for StackGrants { stack, grants } in
         backup.grants.iter().filter(|_| state.grants().next().is_none())
     {
+        listed.extend(grants.iter().map(|it| format!("{it} for stack {stack}")));
         let add = grants.iter().cloned().collect();
         let update = GrantsUpdate { stack: stack.clone(), add, remove: Vec::new() };
         changes.push(("grants", stack, AccessChange::UpdateGrants(update)));
     }
-    for (kind, name, change) in changes {
+    if !listed.is_empty() {
+        let what = if is_own {
+            "left out, because this cluster may have revoked it (`swarmctl stack grant` and `swarmctl oidc` give it again)"
+        } else {
+            "valid again, even if it was revoked after the backup"
+        };
+        run.warnings.push(format!("this access is {what}: {}", listed.join("; ")));
+    }
+    for (kind, name, change) in changes.into_iter().filter(|_| !is_own) {
         let mut command = change.into();
         if let Err(error) = run.apply(&mut command, Source::Backup) {
             run.warnings.push(format!("left out {kind} {name}: {error}"));

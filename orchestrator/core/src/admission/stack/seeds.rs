@@ -468,7 +468,7 @@ fn awaits_node(state: &State, spec: &ServiceSpec) -> bool {
     spec.task_template
         .placement
         .iter()
-        .any(|it| crate::constraint::unmet(&it.constraints, &nodes).is_some())
+        .any(|it| model::constraint::unmet(&it.constraints, &nodes).is_some())
 }
 
 /// Whether another service may create the path.

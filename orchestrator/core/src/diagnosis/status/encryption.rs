@@ -34,7 +34,11 @@ pub fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
         return vec![problem(
             outage,
             format!("WireGuard does not work on {host}: {error}."),
-            "It needs the kernel module `wireguard` or /dev/net/tun, and its ports free (`ss -lnup`).",
+            if error.contains("No space left") {
+                "Free some space on its disk."
+            } else {
+                "It needs the kernel module `wireguard` or /dev/net/tun, and its ports free (`ss -lnup`)."
+            },
         )];
     }
     let outages = tunnels::mesh_outages(state, node).into_iter();

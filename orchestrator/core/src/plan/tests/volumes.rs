@@ -233,6 +233,7 @@ fn volumes_on_file_servers_and_in_memory_bind_no_task() {
             host_ports: Vec::new(),
             stack: None,
             declared_mounts: None,
+            sidecar_mounts: Vec::new(),
         };
         volumes::local_volumes(&template).count()
     };

@@ -33,6 +33,8 @@ omissions! {
     has_only_plain_secrets;
     /// An invalid label blocks an update even if the service has it already.
     refuses_stored_labels;
+    /// A service with a database's image and a command of its own runs beside that database.
+    allows_sidecars;
 }
 
 /// Whether the cluster has records of volumes. Without them `task_volumes` locates data.

@@ -40,6 +40,10 @@ omissions! {
     hides_starting_tasks;
     /// The addresses of nodes are not stored.
     omits_addresses;
+    /// The specs with which a takeover holds a service back can be targets of a rollback.
+    rolls_back_into_takeovers;
+    /// A secret, config or network without a stack's label belongs to whom its name suggests today.
+    omits_owners;
 }
 
 /// Its agent opens no ingress port on a host's address.

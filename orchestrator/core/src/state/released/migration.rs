@@ -1,7 +1,7 @@
 //! The step to a higher feature level, which converts what the lower one stored.
 
 use model::FeatureLevel;
-use model::object::{Node, RolloutState};
+use model::object::{Config, Network, Node, RolloutState, Secret};
 
 use crate::command::{CommandResult, Response};
 use crate::state::transaction::Transaction;
@@ -23,6 +23,10 @@ impl Transaction<'_> {
             self.migrate_outcomes();
             self.state.migrate_volumes();
         }
+        if from < FeatureLevel::V4 && to >= FeatureLevel::V4 {
+            self.record_sidecars();
+            self.record_owners();
+        }
         // Notes the new level as a change of the cluster.
         self.edit_cluster(|_| {});
         Ok(Response::Done)
@@ -33,6 +37,25 @@ impl Transaction<'_> {
         for service in self.state.services.clone().values() {
             if service.rollout.as_ref().is_none_or(|it| it.state == RolloutState::Completed) {
                 self.record_served(service.id, service.meta.version);
+            }
+        }
+    }
+
+    fn record_owners(&mut self) {
+        let state = self.state.clone();
+        for it in state.secrets() {
+            if let owner @ Some(_) = self.owner_of(&it.spec.name, &it.spec.labels) {
+                self.put_secret(Secret { owner, ..Secret::clone(it) });
+            }
+        }
+        for it in state.configs() {
+            if let owner @ Some(_) = self.owner_of(&it.spec.name, &it.spec.labels) {
+                self.put_config(Config { owner, ..Config::clone(it) });
+            }
+        }
+        for it in state.networks() {
+            if let owner @ Some(_) = self.owner_of(&it.spec.name, &it.spec.labels) {
+                self.put_network(Network { owner, ..Network::clone(it) });
             }
         }
     }

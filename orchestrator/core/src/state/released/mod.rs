@@ -6,7 +6,8 @@
 //! - `forms` lowers commands, reports, orders and records to the cluster's level.
 //! - `level1`, `level2` and `level3` each say what that level and those below it omit or decide
 //!   otherwise. To drop the oldest level, delete its file and the calls to it.
-//! - `migration` brings the state from one level to a higher one.
+//! - `migration` brings the state from one level to a higher one, and [`behaviour`] tells users what
+//!   that changes.
 //! - `status` and [`acme_secrets`] convert between fields and the labels and secrets of level 2.
 //! - `task_volumes` locates data without records of volumes, helped by what `volume_nodes` remembers.
 //! - This file knows the agents and the snapshots of release 0.1.0.
@@ -23,6 +24,7 @@ macro_rules! omissions {
 }
 
 pub mod acme_secrets;
+pub mod behaviour;
 mod forms;
 pub(crate) mod level1;
 pub(crate) mod level2;

@@ -60,7 +60,7 @@ pub(super) fn replaced(
         saved_as.retain(|own, _| !volumes.contains(own));
         if let Some((own, saved)) = saved_as.first_key_value() {
             return Err(format!(
-                "the snapshot has {saved} where {replica} now has {own}; to put it there, add --from {replica}"
+                "the snapshot has {saved} where {replica} now has {own}. If another service has backed that up, name it with --from (`swarmctl repository snapshots` lists all). To put the data of {saved} there, add --from {replica}"
             ));
         }
     } else {

@@ -480,7 +480,9 @@ fn colliding_volume_belongs_to_the_stack_that_declared_it() {
     assert_eq!(ownership::of_volume(&world.state, "shop_api_data"), Some("shop"));
     let may_deploy = |request: &StackRequest| {
         let permissions = deployer(stack_name(request));
-        Authorizer::new(&world.state, &permissions).deploy(stack_name(request), request).is_ok()
+        Authorizer::new(&world.state, &permissions, |_| Vec::new())
+            .deploy(stack_name(request), request)
+            .is_ok()
     };
     assert!(may_deploy(&shop("/a/one", &["api_data"])) && !may_deploy(&api));
 }
@@ -494,7 +496,7 @@ fn deployer_needs_the_grant_for_the_path_that_is_mounted() {
     let permissions = deployer("shop");
     let is_allowed = |request: &StackRequest, answer| {
         let batch = plan(&world, request, answer).expect("valid").batch.expect("a batch");
-        let authorizer = || Authorizer::new(&world.state, &permissions);
+        let authorizer = || Authorizer::new(&world.state, &permissions, |_| Vec::new());
         authorizer().deploy("shop", request).and(authorizer().admitted(batch.commands())).is_ok()
     };
     let other = shop("/b/two", &["./data"]);

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use model::object::{Node, Subnet};
-use model::spec::Labels;
+use crate::object::{Node, Subnet};
+use crate::spec::Labels;
 
 /// One constraint, read.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,0 +1,61 @@
+//! Where each replica has to run when it returns to the Swarm, and whether Swarm can put it there. Pure.
+
+use std::collections::BTreeMap;
+
+use model::api::Node;
+use model::constraint::{Constraint, Property};
+use model::object::Volume;
+use model::spec::Availability;
+use model::takeover;
+
+use super::journal::{Journal, Member};
+use super::snapshot::Snapshot;
+
+/// The Swarm's node with each slot's data, by the new cluster's records. Unlike tasks, these know of
+/// data that was moved and then not used.
+pub fn of_data(journal: &Journal, member: &Member, volumes: &[Volume]) -> BTreeMap<u64, String> {
+    let current = || volumes.iter().filter(|it| !it.forgotten && !it.superseded);
+    let claims = || {
+        let all = current().flat_map(|volume| volume.claims.iter().map(move |it| (volume, it)));
+        all.filter(|(_, claim)| claim.writes && !claim.released)
+    };
+    let home = |slot: u64| {
+        let own = claims().filter(|(_, it)| it.service == member.name() && it.slot == slot);
+        let own = own.max_by_key(|(_, claim)| claim.generation);
+        // A reader follows the writers, unless they have a copy each.
+        let mounts = || member.original.task_template.mounts();
+        let mut read = claims().filter(|(it, _)| mounts().any(|mount| mount.source == it.name.0));
+        let only = read.next().filter(|first| read.all(|other| other.0.node == first.0.node));
+        let is_reader = !mounts().any(|it| it.is_writable_data());
+        let node = own.or(only.filter(|_| is_reader))?.0.node.to_string();
+        let host = journal.hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&node))?;
+        Some((slot, host.0.clone()))
+    };
+    let is_replicated = member.original.mode.replicated.is_some();
+    let count = takeover::count(&member.original).filter(|_| is_replicated).unwrap_or(0);
+    (1..=count).filter_map(home).collect()
+}
+
+/// Why Swarm would not place a task of the service on the node.
+pub fn objection(journal: &Journal, swarm: &Snapshot, member: &Member, id: &str) -> Option<String> {
+    let node = swarm.nodes.iter().find(|it| it.id == id)?;
+    let is_paused_by_us =
+        node.spec.availability == Availability::Pause && journal.paused.contains(id);
+    if node.spec.availability != Availability::Active && !is_paused_by_us {
+        return Some("takes no tasks".to_owned());
+    }
+    let mut all = member.original.task_template.placement.iter().flat_map(|it| &it.constraints);
+    let unmet = all.find(|text| text.parse().is_ok_and(|it| !meets(node, &it)))?;
+    Some(format!("does not meet `{unmet}`"))
+}
+
+fn meets(node: &Node, constraint: &Constraint) -> bool {
+    if constraint.property == Property::Id {
+        return node.id.eq_ignore_ascii_case(&constraint.value) == constraint.equal;
+    }
+    let mut known = model::object::Node { spec: node.spec.clone(), ..Default::default() };
+    let (to, from) = (&mut known.description, &node.description);
+    (to.hostname, to.address) = (from.hostname.clone(), node.status.addr.clone());
+    (to.platform, to.engine.labels) = (from.platform.clone(), from.engine.labels.clone());
+    constraint.met_by(&known)
+}

@@ -1,0 +1,158 @@
+"""Seeded Swarms with a history are taken over, changed and given back.
+
+Each ends with its current data and secret, or is refused while everything still runs.
+"""
+
+import os
+import random
+import signal
+import sys
+
+from swarm import CLUSTER, HOSTS, SWARM, Failure, attempt, expect, form_swarm, get, lab, run, say, until
+
+CREATE = f"{SWARM} service create -d --no-resolve-image --stop-grace-period 1s"
+BOX = "localhost/box:1"
+TAKEOVER = "swarmctl takeover --yes --timeout 45s"
+
+
+def containers() -> dict[str, list[tuple[str, str]]]:
+    """The hosts and ids of the running containers, by service."""
+    found: dict[str, list[tuple[str, str]]] = {}
+    for host in HOSTS:
+        for it in get(host, SWARM, "/containers/json"):
+            name = it["Labels"].get("com.docker.swarm.service.name", "")
+            if not name.startswith("swarmctl-takeover-"):
+                found.setdefault(name, []).append((host, it["Id"]))
+    return found
+
+
+def hosts_of(name: str) -> list[str]:
+    return [host for host, _ in containers().get(name, [])]
+
+
+def inside(name: str, script: str) -> str:
+    until(f"{name} runs once", lambda: len(hosts_of(name)) == 1)
+    [(host, container)] = containers()[name]
+    return run(host, f"{SWARM} exec {container} sh -ec '{script}'")
+
+
+def refused(flags: str, text: str) -> None:
+    before, done = containers(), attempt("m1", f"{TAKEOVER} {flags}")
+    output = (done.stdout + done.stderr).decode()
+    expect(done.returncode == 2 and text in output, f"{flags} is not refused for {text}:\n{output}")
+    expect(containers() == before, f"{flags} was refused after something had stopped")
+    say(f"refused: {text}")
+
+
+class Database:
+    """A service whose volume gets a line at each stage."""
+
+    def __init__(self, name: str, draw: random.Random):
+        self.name, self.draw, self.lines = name, draw, []
+        self.home, self.other, stale = draw.sample(HOSTS, 3)
+        self.constraint = draw.choice([f"node.hostname=={self.home}", f"node.labels.{name}==yes"])
+        run("m1", f"{SWARM} node update --label-add {name}=yes {self.home}")
+        run(stale, f"{SWARM} run --rm --network none -v {name}:/data {BOX} sh -c 'echo stale >/data/log'")
+        run("m1", f"{CREATE} --name {name} --constraint {self.constraint} --mount src={name},dst=/data {BOX} sleep 9999")
+
+    def write(self, word: str) -> None:
+        self.lines.append(word)
+        found = inside(self.name, f"echo {word} >>/data/log; cat /data/log").split()
+        expect(found == self.lines, f"{self.name} has {found} in place of {self.lines}")
+
+    def move(self, to: str) -> None:
+        run("m1", f"swarmctl volume move {self.name} {to}")
+        self.write(f"on-{to}")
+
+    def change(self) -> list[str]:
+        """Moves it where Swarm would not put it, and resolves that. Returns the losses to accept."""
+        run("m1", f"{CLUSTER} service update -d --constraint-rm {self.constraint} {self.name}")
+        self.move(self.other)
+        refused("--back", f"does not meet `{self.constraint}`")
+        if "labels" in self.constraint:
+            run("m1", f"{SWARM} node update --label-add {self.name}=yes {self.other}")
+        else:
+            self.move(self.home)
+        if self.draw.random() < 0.7:
+            run("m1", f"swarmctl scale {self.name}=0")
+            return [f"update:{self.name}"]
+        return []
+
+
+def paused_update() -> None:
+    run("m1", f"{CREATE} --name api --replicas 2 --update-delay 600s -e MODE=good {BOX} sh -c '[ $MODE = good ] && exec sleep 9999'")
+    until("api runs", lambda: len(hosts_of("api")) == 2)
+    run("m1", f"{SWARM} service update -d --restart-condition none --env-add MODE=typo api")
+    until("the update pauses", lambda: get("m1", SWARM, "/services/api").get("UpdateStatus", {}).get("State") == "paused")
+    refused("", "docker service rollback api")
+    run("m1", f"{SWARM} service rm api")
+    until("api has gone", lambda: not hosts_of("api"))
+
+
+def group_that_fails() -> None:
+    """While its gate is closed, it starts only with the node id of the Swarm. It has an anonymous volume."""
+    script = "[ ! -e /gate/closed ] || [ $NODE = $(cat /gate/closed) ] && exec sleep 9999"
+    mounts = "--mount dst=/kept --mount type=bind,src=/var/gate,dst=/gate,readonly"
+    node = get("w1", SWARM, "/info")["Swarm"]["NodeID"]
+    run("w1", f"mkdir -p /var/gate; echo {node} >/var/gate/closed")
+    run("m1", f"{CREATE} --name fussy --constraint node.hostname==w1 {mounts} -e 'NODE={{{{.Node.ID}}}}' {BOX} sh -c '{script}'")
+    inside("fussy", "echo before >/kept/row")
+    done = attempt("m1", TAKEOVER)
+    expect(done.returncode == 1 and b"runs in the Swarm again" in done.stderr, f"no return:\n{done.stderr.decode()}")
+    expect(inside("fussy", "cat /kept/row; echo $NODE").split() == ["before", node], "fussy is not back with its data")
+    run("w1", "rm /var/gate/closed")
+    say("a group that failed has returned by itself")
+
+
+def scenario(seed: int) -> None:
+    draw = random.Random(seed)
+    has_paused, has_fussy, replaces_secret, removes = (draw.random() < 0.6 for _ in range(4))
+    run("m1", f"echo old | {SWARM} secret create key -; {CREATE} --name extra {BOX} sleep 9999")
+    databases = [Database(f"db{it}", draw) for it in range(draw.randint(1, 2))]
+    for it in databases:
+        it.write("swarm")
+    if has_paused:
+        paused_update()
+    if has_fussy:
+        group_that_fails()
+    expect("Everything runs" in run("m1", TAKEOVER), "not everything runs")
+    for it in databases:
+        it.write("moved")
+        expect(attempt("m1", f"swarmctl service rollback {it.name}").returncode, "a rollback goes to the takeover's spec")
+    losses = []
+    if replaces_secret:
+        run("m1", "swarmctl secret rm key; echo new | swarmctl secret create key -")
+        losses.append("secret:key")
+    if removes:
+        run("m1", "swarmctl service rm extra")
+        until("extra has gone", lambda: not hosts_of("extra"))
+        losses.append("removal:extra")
+    for it in databases:
+        losses += it.change()
+    for loss in losses:
+        refused("--back", loss)
+    run("m1", f"{TAKEOVER} --back " + "".join(f" --accept {it}" for it in losses))
+    for it in databases:
+        it.write("returned")
+    expect(not has_fussy or inside("fussy", "cat /kept/row") == "before", "fussy has lost its data")
+
+
+def main() -> int:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    first, _, last = os.environ["SEEDS"].partition("-")
+    for seed in range(int(first), int(last or first) + 1):
+        try:
+            form_swarm()
+            scenario(seed)
+        except Failure as failure:
+            say(f"seed {seed} FAILED: {failure}")
+            return 1
+        finally:
+            if not os.environ.get("KEEP"):
+                lab("down")
+        say(f"seed {seed}: ok")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
