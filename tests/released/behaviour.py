@@ -22,6 +22,8 @@ HOSTS = ["w1", "w2", "m1"]
 ROUNDS = ["released", "upgraded", "finalized"]
 # How long a service gets to reach its replicas, before it counts as waiting.
 PATIENCE = 40
+# Later releases never start one beside its database.
+SIDECARS = int(RELEASE == "11aa27a")
 DOCKER = "docker -H unix:///run/swarmctl/docker.sock"
 ENGINE = "docker -H unix:///run/docker.sock"
 
@@ -40,7 +42,7 @@ services:
     <<: *box
     image: localhost/postgres:1
     volumes: ["rows:/var/lib/postgresql/data"]
-    deploy: {placement: {constraints: [node.hostname == m1]}}
+    deploy: {replicas: SIDECARS, placement: {constraints: [node.hostname == m1]}}
   logger:
     <<: *box
     volumes: ["/var/applogs:/logs"]
@@ -150,7 +152,7 @@ def rounds(installed: Path) -> list[dict[str, str]]:
     for host in HOSTS:
         on(host, "mkdir -p /var/applogs")
     for port, stack in enumerate(ROUNDS, 8101):
-        text = STACK.replace("PORT", str(port)).replace("STACK", stack)
+        text = STACK.replace("PORT", str(port)).replace("STACK", stack).replace("SIDECARS", str(SIDECARS))
         on("m1", f"mkdir -p /var/{stack}/sql; cd /var/{stack}; echo select >sql/a; cat >stack.yml <<'END'{text}END")
         outcome("m1", f"cd /var/{stack}; {OLD}/swarmctl deploy --timeout 60s --resolve-image never -c stack.yml {stack}")
     seen = [play(ROUNDS[0], OLD / "swarmctl")]

@@ -17,6 +17,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use transport::disk::{self, Care};
 
+use crate::volumes::sqlite_journals::may_have_one;
+
 /// In the agent's data directory. It outlives the cluster.
 pub(crate) const LIST: &str = "mounted-files.json";
 
@@ -66,7 +68,9 @@ pub(crate) fn look(list: &Path, path: &str, access: Access) -> io::Result<Volume
         let is_written = known.is_written || known.modified != modified;
         found = MountedFile { is_written, ..known.clone() };
     }
-    found.is_written |= access == Access::Delivered;
+    // SQLite commits to a journal in the container, and may leave the file untouched for days.
+    let is_mounted = access == Access::Writable || known.is_some();
+    found.is_written |= access == Access::Delivered || is_mounted && may_have_one(path.as_ref());
     let is_written = found.is_written;
     if (access != Access::None || is_written) && known != Some(&found) {
         all.insert(path.to_owned(), found);
@@ -110,6 +114,17 @@ mod tests {
         assert!(is_data(Access::None));
         replace(5)?;
         assert!(is_data(Access::Writable), "it stays data");
+        Ok(())
+    }
+
+    #[test]
+    fn database_in_wal_mode_is_data_once_a_task_has_it() -> io::Result<()> {
+        let home = tempfile::tempdir()?;
+        let [list, file] = [LIST, "app.db"].map(|it| home.path().join(it));
+        fs::write(&file, "SQLite format 3\0\x10\0\x02")?;
+        let content = |access| look(&list, &file.to_string_lossy(), access).map(|it| it.content);
+        assert_eq!(content(Access::None)?, VolumeContent::Empty);
+        assert_eq!(content(Access::Writable)?, VolumeContent::Data);
         Ok(())
     }
 }

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use walkdir::WalkDir;
 
 use crate::inventory::has_content;
+use crate::volumes::sqlite_journals::may_have_one;
 
 /// A larger tree counts as written, so that the answer comes in time.
 const MAX_ENTRIES: usize = 200_000;
@@ -31,6 +32,7 @@ fn compare(pair: &PathPair, now: SystemTime) -> PathComparison {
         VolumeContent::Missing => OldPath::Missing,
         _ if inode(old).is_some_and(|it| Some(it) == inode(new)) => OldPath::Same,
         VolumeContent::Empty => OldPath::Unwritten,
+        _ if may_have_one(old) => OldPath::Written,
         _ if since.is_some_and(|since| is_older(old, since)) => OldPath::Unwritten,
         _ => OldPath::Written,
     };
@@ -92,6 +94,8 @@ mod tests {
         assert_eq!(old("link", "one", None), OldPath::Same);
         assert_eq!(old("empty", "one", None), OldPath::Unwritten);
         assert_eq!(old("one", "two", None), OldPath::Written);
+        fs::write(path("wal.db"), "SQLite format 3\0\x10\0\x02").expect("written");
+        assert_eq!(old("wal.db", "two", hour), OldPath::Written);
         for (modified, expected) in
             [(SystemTime::now(), OldPath::Unwritten), (later, OldPath::Written)]
         {
