@@ -57,8 +57,8 @@ services:
     deploy: {placement: {constraints: [node.hostname == m1]}}
   seed:
     <<: *box
-    command: [sh, -c, "echo run >>/logs/STACK"]
-    volumes: ["./sql:/sql:ro", "/var/applogs:/logs"]
+    command: [sh, -c, "echo run >>/runs/STACK"]
+    volumes: ["./sql:/sql:ro", "/var/runs:/runs"]
     deploy: {mode: replicated-job, placement: {constraints: [node.hostname == m1]}}
 volumes: {rows: , cache: , notes: }
 """
@@ -105,7 +105,7 @@ def play(stack: str, client: Path) -> dict[str, str]:
     before = [tasks(it) for it in names]
     seen["deploy again"] = outcome("m1", deploy)
     seen["tasks after it"] = "stay" if [tasks(it) for it in names] == before else "are replaced"
-    seen["runs of the job"] = on("m1", f"wc -l </var/applogs/{stack}")
+    seen["runs of the job"] = on("m1", f"wc -l </var/runs/{stack}")
 
     for name, count in (("web", 2), ("db", 1)):
         old = dict([tasks(f"{stack}_{name}").popitem()])
@@ -150,7 +150,7 @@ def rounds(installed: Path) -> list[dict[str, str]]:
     lab("load", sys.argv[4])
     on("m1", f"{ENGINE} tag localhost/box:1 localhost/postgres:1")
     for host in HOSTS:
-        on(host, "mkdir -p /var/applogs")
+        on(host, "mkdir -p /var/applogs /var/runs")
     for port, stack in enumerate(ROUNDS, 8101):
         text = STACK.replace("PORT", str(port)).replace("STACK", stack).replace("SIDECARS", str(SIDECARS))
         on("m1", f"mkdir -p /var/{stack}/sql; cd /var/{stack}; echo select >sql/a; cat >stack.yml <<'END'{text}END")

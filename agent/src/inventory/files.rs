@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use transport::disk::{self, Care};
 
-use crate::volumes::sqlite_journals::may_have_one;
+use crate::sqlite_files::may_have_journal;
 
 /// In the agent's data directory. It outlives the cluster.
 pub(crate) const LIST: &str = "mounted-files.json";
@@ -70,7 +70,8 @@ pub(crate) fn look(list: &Path, path: &str, access: Access) -> io::Result<Volume
     }
     // SQLite commits to a journal in the container, and may leave the file untouched for days.
     let is_mounted = access == Access::Writable || known.is_some();
-    found.is_written |= access == Access::Delivered || is_mounted && may_have_one(path.as_ref());
+    found.is_written |=
+        access == Access::Delivered || is_mounted && may_have_journal(path.as_ref());
     let is_written = found.is_written;
     if (access != Access::None || is_written) && known != Some(&found) {
         all.insert(path.to_owned(), found);

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use walkdir::WalkDir;
 
 use crate::inventory::has_content;
-use crate::volumes::sqlite_journals::may_have_one;
+use crate::sqlite_files::may_have_journal;
 
 /// A larger tree counts as written, so that the answer comes in time.
 const MAX_ENTRIES: usize = 200_000;
@@ -32,7 +32,7 @@ fn compare(pair: &PathPair, now: SystemTime) -> PathComparison {
         VolumeContent::Missing => OldPath::Missing,
         _ if inode(old).is_some_and(|it| Some(it) == inode(new)) => OldPath::Same,
         VolumeContent::Empty => OldPath::Unwritten,
-        _ if may_have_one(old) => OldPath::Written,
+        _ if may_have_journal(old) => OldPath::Written,
         _ if since.is_some_and(|since| is_older(old, since)) => OldPath::Unwritten,
         _ => OldPath::Written,
     };

@@ -24,9 +24,7 @@ use super::error::{Result, blocking, permanent};
 use super::relay::reader_of;
 use crate::disk;
 use crate::engine::Docker;
-use crate::sqlite_files::{WAL, is_database, write_version};
-
-const SUFFIXES: [&str; 2] = ["-wal", "-journal"];
+use crate::sqlite_files::{SUFFIXES, WAL, is_database, journal, kept, write_version};
 
 /// Journals that a container has got. The host's are out of date once it has started.
 #[derive(Default)]
@@ -232,24 +230,6 @@ fn unpack(archive: impl Read, name: &str, file: &Path, since: u64) -> io::Result
         File::open(directory)?.sync_all()?;
     }
     Ok(())
-}
-
-/// The suffixes of the journals that were kept for the file as it is.
-fn kept(file: &Path) -> impl Iterator<Item = &'static str> {
-    let modified = |it: fs::Metadata| it.is_file().then(|| (it.mtime(), it.mtime_nsec()));
-    let own = fs::metadata(file).ok().and_then(modified);
-    SUFFIXES.into_iter().filter(move |suffix| {
-        own.is_some() && own == fs::symlink_metadata(journal(file, suffix)).ok().and_then(modified)
-    })
-}
-
-fn journal(file: &Path, suffix: &str) -> PathBuf {
-    format!("{}{suffix}", file.display()).into()
-}
-
-/// Whether the file has a journal here, or is in WAL mode and so may have one in a container.
-pub(crate) fn may_have_one(file: &Path) -> bool {
-    write_version(file) == Some(WAL) || kept(file).next().is_some()
 }
 
 /// `None` if that has not happened, or a power loss left no record.

@@ -136,7 +136,7 @@ impl Tree {
             self.find(name, false).is_ok_and(|(_open, it)| it.symlink_metadata().is_ok())
         };
         if name.is_empty() {
-            return crate::volumes::sqlite_journals::may_have_one(&self.parent.join(&self.name));
+            return crate::sqlite_files::may_have_journal(&self.parent.join(&self.name));
         }
         model::storage::SQLITE_JOURNALS.iter().any(|suffix| {
             name.strip_suffix(suffix).is_some_and(exists) || exists(&format!("{name}{suffix}"))

@@ -176,7 +176,10 @@ fn backup_of_each_release_restores_whole() {
         let mut world = TestCluster::with_workers(1);
         world.join("m2", 12);
         world.join("m3", 13);
-        assert_eq!(restore(&mut world, &saved, Jobs::Run), Ok(Vec::new()));
+        let warnings = restore(&mut world, &saved, Jobs::Run).expect("restored");
+        assert_eq!(warnings.len(), usize::from(!saved.grants.is_empty()), "{warnings:?}");
+        assert!(warnings.iter().all(|it| it.starts_with("this access is valid again")));
+        assert_eq!(Vec::from_iter(world.state.grants().cloned()), saved.grants);
         assert_eq!(contents(backup::take(&world.state)), contents(saved));
     }
 }
