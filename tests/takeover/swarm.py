@@ -72,6 +72,8 @@ def demo_without_ipvs() -> str:
     text = Path("specs/demo.yml").read_text().replace("    replicas: 1\n", "    replicas: 1\n    endpoint_mode: dnsrr\n")
     # Health checks every 2 s would take most of a small machine.
     text = text.replace(" interval: 2s", " interval: 10s").replace("timeout: 2s", "timeout: 20s")
+    # Engine 20.10 drops this key, so a later deploy would rightly replace the tasks.
+    text = re.sub(r" *start_interval: .*\n", "", text)
     return re.sub(r'"(\d+):(\d+)"', r"{published: \1, target: \2, mode: host}", text)
 
 
