@@ -4,8 +4,8 @@ services:
   many:
     image: localhost/box:1
     init: true
-    entrypoint: [sleep]
-    command: ["86400"]
+    entrypoint: [httpd]
+    command: [-f, -p, "9001"]
     user: "7:7"
     hostname: "many{{.Task.Slot}}"
     working_dir: /tmp
