@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 /// The write version of a database with a write-ahead log.
 pub(crate) const WAL: u8 = 2;
-/// Those of its journals.
+/// The suffixes of the journals that hold data. SQLite rebuilds its `-shm` file from them.
 pub(crate) const SUFFIXES: [&str; 2] = ["-wal", "-journal"];
 
 pub(crate) fn is_database(file: &Path) -> bool {
@@ -31,6 +31,7 @@ pub(crate) fn kept(file: &Path) -> impl Iterator<Item = &'static str> {
     })
 }
 
+/// The path of the journal with this suffix, beside the database.
 pub(crate) fn journal(file: &Path, suffix: &str) -> PathBuf {
     format!("{}{suffix}", file.display()).into()
 }

@@ -1,6 +1,6 @@
 //! Keeps a sidecar beside the database that it ran with before that one's volume became exclusive.
 //!
-//! Otherwise whichever of the two ended first would wait for the other for ever. Templates change in
+//! Otherwise whichever of the two ended first would wait for the other forever. Templates change in
 //! place, so no task is replaced, and the spec stays as its author wrote it.
 
 use std::sync::Arc;
