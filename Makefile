@@ -162,6 +162,10 @@ test-slow-links: ## a cluster keeps its leader and tasks over slow and lossy lin
 test-backups: ## every backup recipe, with its database under writes (as root, with micromamba; ONLY=mysql BINS=DIR)
 	@ONLY='$(ONLY)' BINS='$(BINS)' scripts/test-backups.sh
 
+.PHONY: test-programs
+test-programs: ## moves, backups and DNS challenges with the newest restic, rsync and lego of Debian (as root)
+	@scripts/test-programs.sh
+
 .PHONY: test-shop
 test-shop: shop-programs ## the whole shop on lab hosts (as root; CASES=browser,alerts,delivery,chaos,planted BINS=DIR)
 	@scripts/test-shop.sh

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Makes the Docker Engine of another Debian suite runnable beside the installed one.
 #
-#   scripts/get-engine.sh SUITE DIR        scripts/get-engine.sh trixie /opt/engines/trixie
-#   swarmctl lab up --engine DIR           hosts that run it
+#   scripts/get-engine.sh SUITE DIR [PROGRAM...]    scripts/get-engine.sh trixie /opt/engines/trixie restic
+#   swarmctl lab up --engine DIR                    hosts that run it, and the suite's other programs
 #
 # Nothing of the system changes: the suite's package lists and programs lie below DIR. DIR/bin has every program
 # of that engine; each uses the suite's own loader and libraries, also when it starts itself again, as runc does.
@@ -21,8 +21,8 @@ die() {
   exit 1
 }
 
-if [ $# -ne 2 ]; then
-  echo "usage: $0 SUITE DIR" >&2
+if [ $# -lt 2 ]; then
+  echo "usage: $0 SUITE DIR [PROGRAM...]" >&2
   exit 2
 fi
 suite=$1
@@ -73,7 +73,12 @@ apt-get "${options[@]}" -qq update >"$work/log" 2>&1 || die "apt-get has no list
 # The init of `docker run --init` runs in containers, so it must be the static one. It lies in `tini` or in `tini-static`.
 init=$(apt-cache "${options[@]}" show docker.io 2>/dev/null | grep '^Depends' | grep -oE 'tini(-static)?' | head -n 1) ||
   die "$suite has no Docker Engine"
-packages=(docker.io docker-cli containerd runc libc6 libsystemd0 libseccomp2 libcap2 libgcc-s1 "$init")
+packages=(docker.io docker-cli containerd runc libc6 libsystemd0 libseccomp2 libcap2 libgcc-s1 "$init" "${@:3}")
+names=(-name 'docker*' -o -name 'containerd*' -o -name ctr -o -name runc)
+for program in "${@:3}"; do
+  names+=(-o -name "$program")
+  mapfile -t -O ${#packages[@]} packages < <(apt-cache "${options[@]}" depends --recurse --important "$program" | grep -E '^(lib|zlib)')
+done
 (cd "$work/packages" && apt-get "${options[@]}" -qq download "${packages[@]}" >"$work/log" 2>&1) ||
   die "apt-get could not get the engine: $(grep -m 1 '^E:' "$work/log" || tail -n 1 "$work/log")"
 for package in "$work"/packages/*.deb; do
@@ -102,7 +107,7 @@ while read -r program; do
   fi
   ln -s "$program" "$dir/programs/$(basename "$program")"
 done < <(find "$dir/root" -type f -perm -u+x \( -path '*/bin/*' -o -path '*/sbin/*' -o -path '*/libexec/*' \) \
-  \( -name 'docker*' -o -name 'containerd*' -o -name ctr -o -name runc \))
+  \( "${names[@]}" \))
 ln -s "$dir/root/usr/bin/tini-static" "$dir/programs/docker-init"
 
 for program in containerd runc docker docker-init; do

@@ -1,4 +1,4 @@
-//! Stores generations in an extended attribute of each volume's directory. The rules are in
+//! Stores generations in an extended attribute of each volume's directory or file. The rules are in
 //! [`agent_core::generations`].
 //!
 //! There they outlive the agent's own files, follow a rename, and end with the directory. Without
@@ -26,7 +26,7 @@ static LOCKS: [Mutex<()>; 64] = [const { Mutex::new(()) }; 64];
 /// A stamp that cannot be written, as on a full disk, is logged and leaves the old one in place.
 ///
 /// # Errors
-/// If the path is not a directory, or its file system lacks extended attributes.
+/// If the path is neither a directory nor a regular file, or its file system lacks extended attributes.
 pub(crate) fn update(
     path: &Path,
     decide: impl FnOnce(&FoundCopy) -> Option<Stamp>,
@@ -63,6 +63,11 @@ pub(crate) fn update(
     Ok(found.generation())
 }
 
+/// Whether a service has had it as its data, here or where it was copied from.
+pub(crate) fn is_stamped(path: &Path) -> bool {
+    matches!(open(path).and_then(|it| read(&it)), Ok(Some(_)))
+}
+
 /// Gives the directory a generation that was not written in it, such as a snapshot's, or none.
 pub(crate) fn replace(path: &Path, generation: Option<Generation>) -> io::Result<()> {
     match fremovexattr(open(path)?, ATTRIBUTE) {
@@ -79,7 +84,9 @@ pub(crate) fn replace(path: &Path, generation: Option<Generation>) -> io::Result
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    // Opening a device has effects of its own.
+    let kind = if path.is_file() { OFlags::NONBLOCK } else { OFlags::DIRECTORY };
+    let flags = OFlags::RDONLY | kind | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
 

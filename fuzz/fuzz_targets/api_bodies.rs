@@ -43,8 +43,11 @@ fn entry(command: Command) -> Entry {
 fuzz_target!(|bytes: &[u8]| {
     let Some((kind, bytes)) = bytes.split_first() else { return };
     let command = match kind % 5 {
-        0 => stable::<ServiceSpec>(bytes)
-            .map(|spec| Command::CreateService { spec: Box::new(spec), registry_auth: None }),
+        0 => stable::<ServiceSpec>(bytes).map(|spec| Command::CreateService {
+            spec: Box::new(spec),
+            registry_auth: None,
+            is_held: false,
+        }),
         1 => stable::<NetworkSpec>(bytes).map(|s| Command::CreateNetwork { spec: Box::new(s) }),
         2 => stable::<SecretSpec>(bytes).map(|s| Command::CreateSecret { spec: Box::new(s) }),
         3 => stable::<ConfigSpec>(bytes).map(|s| Command::CreateConfig { spec: Box::new(s) }),

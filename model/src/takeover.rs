@@ -18,10 +18,11 @@ pub const COMPLETED_LABEL: &str = "swarmctl.completed-in-swarm";
 /// The label of a volume with the data of an anonymous one: `image` or `mount`, whichever asked for it.
 const ANONYMOUS_LABEL: &str = "swarmctl.was-anonymous";
 
-/// No node meets it.
+/// No node meets it. It stops a service in the Swarm, which has no other way to hold one.
 pub const NOWHERE: &str = "node.id == stopped-by-swarmctl-takeover";
 
-/// Followed by a node's id. In capitals, so that it never equals a constraint of the user.
+/// With which 0.2.0 pins a first start, followed by a node's id. In capitals, so that it never equals
+/// a constraint of the user.
 pub const PIN: &str = "NODE.ID != ";
 
 /// Whether a takeover has written the spec only to hold the service back, or to pin its first start.

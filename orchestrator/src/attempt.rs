@@ -34,7 +34,9 @@ pub fn note_write<A>(outcome: &Result<CommittedEntry<A>, LogProposeError>) {
     match outcome {
         Err(LogProposeError::NotLeader { .. }) => note(NO_LEADER),
         Err(LogProposeError::Refused { .. }) => {}
-        Ok(_) | Err(LogProposeError::Unknown { .. }) => note(WRITTEN),
+        Ok(_) | Err(LogProposeError::Unknown { .. } | LogProposeError::Stopped { .. }) => {
+            note(WRITTEN)
+        }
     }
 }
 

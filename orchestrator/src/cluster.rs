@@ -67,6 +67,7 @@ impl ClusterApi for LiveCluster {
                 log::LogProposeError::NotLeader { .. } => ProposeError::NoLeader,
                 log::LogProposeError::Refused { why } => ProposeError::Refused { why },
                 log::LogProposeError::Unknown { waited_ms } => ProposeError::Unknown { waited_ms },
+                log::LogProposeError::Stopped { why } => ProposeError::Stopped { why },
             })
         }
         .boxed()

@@ -98,12 +98,19 @@ pub fn requests(
         create["NetworkingConfig"] = json!({"EndpointsConfig": endpoints});
     }
     if engine.init
-        && (!request.endpoints.is_empty() || super::lease::is_mounted(&create))
+        && (!request.endpoints.is_empty() && !is_sandboxed(&create)
+            || super::lease::is_mounted(&create))
         && let Some(gates) = gates
     {
         hold(&mut create, gates, None);
     }
     EngineRequests { create, connect }
+}
+
+/// gVisor and Kata have their own network stack, in which the gate would never hear of the data plane.
+fn is_sandboxed(create: &Value) -> bool {
+    let runtime = create["HostConfig"]["Runtime"].as_str().unwrap_or("");
+    ["runsc", "gvisor", "kata"].iter().any(|it| runtime.contains(it))
 }
 
 /// Puts the gate in front of the container's program, with a mount that it needs.
@@ -190,6 +197,12 @@ mod tests {
         assert_eq!(old.create["NetworkingConfig"]["EndpointsConfig"], first);
         assert_eq!(old.create["MacAddress"], "02:42:0a:00:01:0a");
         assert_eq!(old.connect, request.endpoints[1..]);
+    }
+
+    #[test]
+    fn sandbox_with_its_own_network_stack_gets_no_gate() {
+        let create = requests(&request(json!({"Runtime": "runsc"})), NEW, Some(&gates())).create;
+        assert_eq!(create["HostConfig"], json!({"Runtime": "runsc"}));
     }
 
     #[test]

@@ -17,7 +17,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use transport::disk::{self, Care};
 
-use crate::sqlite_files::may_have_journal;
+use crate::generations::is_stamped;
+use crate::sqlite_files::{is_database, may_have_journal};
 
 /// In the agent's data directory. It outlives the cluster.
 pub(crate) const LIST: &str = "mounted-files.json";
@@ -70,8 +71,9 @@ pub(crate) fn look(list: &Path, path: &str, access: Access) -> io::Result<Volume
     }
     // SQLite commits to a journal in the container, and may leave the file untouched for days.
     let is_mounted = access == Access::Writable || known.is_some();
-    found.is_written |=
-        access == Access::Delivered || is_mounted && may_have_journal(path.as_ref());
+    found.is_written |= access == Access::Delivered
+        || is_stamped(path.as_ref())
+        || is_mounted && may_have_journal(path.as_ref());
     let is_written = found.is_written;
     if (access != Access::None || is_written) && known != Some(&found) {
         all.insert(path.to_owned(), found);
@@ -81,7 +83,8 @@ pub(crate) fn look(list: &Path, path: &str, access: Access) -> io::Result<Volume
         }
     }
     let content = if is_written { VolumeContent::Data } else { VolumeContent::Empty };
-    Ok(VolumeReport { modified: Some(modified.into()), is_file: true, ..content.into() })
+    let (modified, has_sqlite) = (Some(modified.into()), is_database(path.as_ref()));
+    Ok(VolumeReport { modified, is_file: true, has_sqlite, ..content.into() })
 }
 
 #[cfg(test)]

@@ -28,12 +28,6 @@ pub(crate) async fn inspect(
     let mut found = InspectedCopies::from_iter(reports.into_iter().map(|(name, it)| {
         (name, InspectedCopy { content: it.content, generation: None, created: None, usage: None })
     }));
-    let read = |_: &_, path: &str| crate::generations::update(path.as_ref(), |_| None);
-    for (path, generation) in prober.visit(places.keys().cloned().collect(), read).await {
-        if let Some(copy) = found.get_mut(&places[&path]) {
-            copy.generation = generation.flatten();
-        }
-    }
     // The others are absent, or single files.
     let others = directories.iter().filter(|it| !found.contains_key(*it));
     places.extend(others.map(|it| (it.0.clone(), it.clone())));
@@ -49,6 +43,12 @@ pub(crate) async fn inspect(
                 name.clone(),
                 InspectedCopy { content, generation: None, created, usage: None },
             );
+        }
+    }
+    let read = |_: &_, path: &str| crate::generations::update(path.as_ref(), |_| None);
+    for (path, generation) in prober.visit(places.keys().cloned().collect(), read).await {
+        if let Some(copy) = found.get_mut(&places[&path]) {
+            copy.generation = generation.flatten();
         }
     }
     Ok(found)

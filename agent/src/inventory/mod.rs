@@ -11,6 +11,7 @@ mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -217,9 +218,10 @@ async fn scan(
             }
         }
     }
-    let is_file = |name| volumes.get(name).is_some_and(|it| it.is_file);
-    let ordered = copies.keys().filter(|it| it.is_directory() && !is_file(*it));
-    places.extend(ordered.map(|name| (name.0.clone(), name.clone())));
+    let written: BTreeSet<VolumeName> =
+        volumes.iter().filter(|(_, it)| it.is_file).map(|(name, _)| name.clone()).collect();
+    let ordered = copies.keys().filter(|it| it.is_directory() && !files.contains(*it));
+    places.extend(ordered.chain(&written).map(|name| (name.0.clone(), name.clone())));
     let mut kept = places.clone();
     kept.retain(|_, name| matches!(copies.get(name), Some(CopyOrder::Keep { .. })));
     let is_empty = |name| volumes.get(name).is_some_and(|it| it.content == VolumeContent::Empty);
@@ -231,7 +233,7 @@ async fn scan(
         Ok(())
     });
     noted.await;
-    let generations = update_generations(prober, places, orders).await;
+    let generations = update_generations(prober, places, written, orders).await;
     let unused = Vec::from_iter(volumes.iter().filter_map(|(name, it)| {
         let is_used = copies.contains_key(name) || matches!(generations.get(name), Some(Some(_)));
         (name.is_directory() && !it.is_file && it.content == VolumeContent::Data && !is_used)
@@ -309,12 +311,15 @@ async fn look(
 async fn update_generations(
     prober: &mut Prober,
     places: BTreeMap<String, VolumeName>,
+    written_files: BTreeSet<VolumeName>,
     orders: &LatestOrders,
 ) -> BTreeMap<VolumeName, Option<Generation>> {
     let (paths, places, orders) =
         (places.keys().cloned().collect(), Arc::new(places), orders.clone());
     let found = prober.visit(paths, move |_, path| {
         let name = &places[path];
+        let has_content =
+            |path| Ok::<_, io::Error>(written_files.contains(name) || has_content(path)?);
         let (mut is_left_over, mut unmarked_since) = (false, None);
         let mut generation = crate::generations::update(path.as_ref(), |found| {
             // Read under the stamp's lock: the worker may have acted on newer orders than the scan's.

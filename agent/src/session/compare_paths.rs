@@ -37,7 +37,6 @@ fn compare(pair: &PathPair, now: SystemTime) -> PathComparison {
         _ => OldPath::Written,
     };
     let mut timeline = None;
-    // A file has none.
     let _ = crate::generations::update(new, |found| {
         timeline = found.stamp.as_ref().map(|it| it.generation.timeline);
         None

@@ -256,7 +256,7 @@ async fn replace(
     }
     let kept = context.engine.locate(&aside).await?.map(|it| it.path).filter(|it| it.exists());
     // Under another name it is no old copy, and may be mounted.
-    if let Some(kept) = kept.clone().filter(|it| it.is_dir()) {
+    if let Some(kept) = kept.clone() {
         blocking(move || crate::generations::replace(&kept, None)).await?;
     }
     // A new volume's directory is new too.

@@ -129,8 +129,9 @@ async fn check(
     let (cluster, node) = (orders.cluster.id, orders.node.id);
     on_thread(name, move || {
         let mut obstacle = None;
-        // Its order is from before this node has reported that it is a file.
-        if path.is_file() {
+        // A file is configuration until it is written to, and gets its first stamp from a scan.
+        let is_new = matches!(order, CopyOrder::Keep { known: None, .. });
+        if is_new && path.is_file() && !generations::is_stamped(&path) {
             return None;
         }
         // Where there can be no generation, the managers know of none either.

@@ -284,13 +284,18 @@ async fn print_join(client: &Client, role: Role) -> anyhow::Result<()> {
     let token = swarm.token(role);
     // Only the list of managers has the port, but it lags behind a change of address.
     let own = info.remote_managers.iter().flatten().find(|it| it.node_id == info.node_id);
-    let mut address = with_port(&info.node_addr);
+    let (mut address, mut listen) = (with_port(&info.node_addr), String::new());
     if let Some((_, port)) = own.and_then(|it| it.addr.rsplit_once(':'))
         && let Some((host, _)) = address.rsplit_once(':')
     {
+        // Its firewalls were opened for that port, and a worker may be promoted.
+        if swarm.spec["Labels"].get(model::takeover::SWARM_ID_LABEL).is_some() {
+            let any = if host.contains(':') { "[::]" } else { "0.0.0.0" };
+            listen = format!(" --listen-addr {any}:{port}");
+        }
         address = format!("{host}:{port}");
     }
-    println!("    swarmctl join --token {token} {address}");
+    println!("    swarmctl join --token {token}{listen} {address}");
     Ok(())
 }
 

@@ -144,6 +144,7 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     checks.extend(addresses::check(&host));
     checks.extend(disk::check(&host));
     checks.extend(programs::check());
+    checks.extend(programs::lego(client).await);
     let (ports, mtu, clock, names) = tokio::join!(
         ports::PortFacts::gather(&host),
         mtu::gather(&host),

@@ -1,9 +1,11 @@
 //! Calls and waits that are the same for the Swarm and for the new cluster.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-use model::api::{Node, Service, Task};
+use model::NodeId;
+use model::api::{Node, Service, ServiceRelease, Task};
 use model::spec::{NodeSpec, ServiceSpec};
 use serde_json::Value;
 use transport::backoff::Backoff;
@@ -79,6 +81,22 @@ pub async fn update_service(
         {
             let path = format!("/services/{}/update?version={}", old.id, old.version.index);
             client.post::<_, Value>(&path, &spec).await?;
+        }
+        Ok(None)
+    })
+    .await
+}
+
+/// Lets a service on hold run on these nodes, or without any on all.
+pub async fn release_service(
+    client: &Client,
+    name: &str,
+    nodes: BTreeSet<NodeId>,
+) -> anyhow::Result<()> {
+    let request = ServiceRelease { nodes };
+    until(WRITE_TIMEOUT, async || {
+        if let Some(held) = service(client, name).await? {
+            client.post::<_, Value>(&format!("/services/{}/release", held.id), &request).await?;
         }
         Ok(None)
     })

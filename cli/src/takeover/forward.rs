@@ -1,10 +1,12 @@
 //! The steps that move a group from the Swarm into the new cluster.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Context as _;
 use model::api::{SlotNode, Task, VolumeClaims};
+use model::spec::ServiceSpec;
 use model::takeover::{self, FROM_SWARM_LABEL};
 use serde_json::{Value, json};
 
@@ -190,9 +192,8 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
         if api::service(cluster, &spec.name).await?.is_none() {
             let login = session.logins.header(image_of(&spec.task_template));
             let headers = Vec::from_iter(login.as_deref().map(|it| (HEADER, it)));
-            let created = cluster
-                .post_with::<_, Value>("/services/create", &headers, &specs::stopped(spec))
-                .await;
+            let created =
+                cluster.post_with::<_, Value>("/services/create?hold=true", &headers, spec).await;
             created.with_context(|| format!("service {}", spec.name))?;
         }
         if spec.task_template.mounts().any(|it| it.is_writable_data()) {
@@ -204,14 +205,19 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
             cluster.post::<_, Value>(&path, &VolumeClaims { slots: slots.collect() }).await?;
         }
     }
-    for (member, mut spec) in members {
-        takeover::constraints(&mut spec).extend(member.pins(journal));
-        api::update_service(cluster, member.name(), |now| {
-            (specs::is_stopped(now) && !now.labels.contains_key(FROM_SWARM_LABEL))
-                .then(|| spec.clone())
-        })
-        .await
-        .with_context(|| format!("service {}", member.name()))?;
+    for (member, spec) in members {
+        let started = async {
+            // A run of 0.2.0 may have left its placeholder.
+            let is_placeholder = |it: &ServiceSpec| {
+                specs::is_stopped(it) && !it.labels.contains_key(FROM_SWARM_LABEL)
+            };
+            api::update_service(cluster, member.name(), |now| {
+                is_placeholder(now).then(|| spec.clone())
+            })
+            .await?;
+            api::release_service(cluster, member.name(), member.first_nodes(journal)).await
+        };
+        started.await.with_context(|| format!("service {}", member.name()))?;
     }
     Ok(())
 }
@@ -219,11 +225,11 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
 pub async fn await_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
     session.await_tasks(&session.cluster.clone(), group).await?;
     for member in &session.journal.groups[group].services {
-        let pins = member.pins(&session.journal);
+        api::release_service(&session.cluster, member.name(), BTreeSet::new()).await?;
         api::update_service(&session.cluster, member.name(), |now| {
             let mut spec = now.clone();
-            takeover::constraints(&mut spec).retain(|it| !pins.contains(it));
-            (!pins.is_empty()).then_some(spec)
+            takeover::constraints(&mut spec).retain(|it| !it.starts_with(takeover::PIN));
+            takeover::is_temporary(now).then_some(spec)
         })
         .await?;
     }

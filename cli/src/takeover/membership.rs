@@ -3,7 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use futures_util::future::try_join_all;
-use model::api::{ClusterInfo, InitRequest, JoinBody, Node, Swarm};
+use model::FeatureLevel;
+use model::api::{ClusterInfo, InitRequest, JoinBody, Node, Swarm, UpgradeStatus};
 use model::spec::{ClusterSpec, Role};
 use model::takeover::SWARM_ID_LABEL;
 use serde_json::{Value, json};
@@ -83,6 +84,16 @@ pub async fn is_formed(session: &Session) -> anyhow::Result<bool> {
     Ok(true)
 }
 
+/// Older managers would start a service that is created on hold.
+pub async fn check_level(session: &Session) -> anyhow::Result<()> {
+    let upgrade: Option<UpgradeStatus> = session.cluster.find("/swarm/upgrade").await?;
+    anyhow::ensure!(
+        upgrade.is_some_and(|it| it.level >= FeatureLevel::V4),
+        "the new cluster runs at the level of an earlier release; upgrade swarmctl on its hosts, and run `swarmctl cluster finalize`"
+    );
+    Ok(())
+}
+
 pub async fn form(session: &mut Session) -> anyhow::Result<()> {
     say("Forming the cluster");
     let (ports, hosts) = (session.journal.ports, session.journal.hosts.clone());
@@ -115,6 +126,7 @@ pub async fn form(session: &mut Session) -> anyhow::Result<()> {
         };
         session.cluster.post::<_, Value>("/swarm/init", &request).await?;
     }
+    until(session.limit, async || check_level(session).await.map(|()| None)).await?;
     if old.encryption_config.auto_lock_managers {
         say(
             "  Managers are locked as in the Swarm, with a new key. Save it now: swarmctl unlock-key",

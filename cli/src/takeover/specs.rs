@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use model::NodeId;
 use model::automation::Schedule;
 use model::spec::{Mount, ServiceSpec};
-use model::takeover::{self, FROM_SWARM_LABEL, NOWHERE, PIN};
+use model::takeover::{self, FROM_SWARM_LABEL, NOWHERE};
 use sha2::{Digest as _, Sha256};
 
 use super::journal::{InSwarm, Journal, Member};
@@ -121,9 +122,8 @@ impl Member {
             || self.ports.iter().any(|it| it.publish_mode.is_host())
     }
 
-    /// Constraints for its first start. Its old nodes have its image and files, and clients know
-    /// their ports.
-    pub fn pins(&self, journal: &Journal) -> Vec<String> {
+    /// The nodes for its first start, unless any will do.
+    pub fn first_nodes(&self, journal: &Journal) -> BTreeSet<NodeId> {
         // A reader follows the writers of its volume, wherever they are.
         let follows = |mount: &Mount| {
             let mut all = journal.members().flat_map(|it| it.original.task_template.mounts());
@@ -131,12 +131,8 @@ impl Member {
         };
         let is_placed = takeover::count(&self.original) == Some(self.homes.len() as u64);
         let is_pinned = is_placed && !self.original.task_template.mounts().any(follows);
-        let others = journal
-            .hosts
-            .iter()
-            .filter(|(id, _)| is_pinned && self.homes.values().all(|it| it != *id));
-        let nodes = others.filter_map(|(_, host)| host.node.as_deref());
-        nodes.filter(|_| self.running > 0).map(|it| format!("{PIN}{it}")).collect()
+        let homes = self.homes.values().filter(|_| is_pinned && self.running > 0);
+        homes.filter_map(|it| journal.hosts.get(it)?.node.as_ref()?.parse().ok()).collect()
     }
 
     /// Makes it what a new plan would find, after it has returned to the Swarm.

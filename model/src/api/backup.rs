@@ -65,6 +65,22 @@ pub struct Backup {
     pub identity_providers: Vec<crate::access::IdentityProvider>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<crate::access::StackGrants>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub records: Vec<BackupRecord>,
+}
+
+/// What the cluster has recorded of an object, and its spec does not say.
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(tag = "Kind", rename_all = "snake_case", rename_all_fields = "PascalCase")]
+pub enum BackupRecord {
+    /// The stack of a secret without that label.
+    SecretOwner { name: String, stack: String },
+    /// The stack of a config without that label.
+    ConfigOwner { name: String, stack: String },
+    /// The stack of a network without that label.
+    NetworkOwner { name: String, stack: String },
+    /// The service shares a database's volume, as it did before that became exclusive.
+    SidecarMount { service: String, target: String },
 }
 
 /// Content that a service had on a host, and that no snapshot includes.

@@ -83,6 +83,14 @@ pub struct VolumeClaims {
     pub slots: Vec<SlotNode>,
 }
 
+/// Lets a service run that a takeover has created on hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceRelease {
+    /// The only nodes for its tasks, until a release without any.
+    pub nodes: std::collections::BTreeSet<crate::NodeId>,
+}
+
 /// The node of one slot.
 #[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

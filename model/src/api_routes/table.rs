@@ -34,6 +34,7 @@ routes! {
     ServiceInspect: Get "/services/{id}", Viewer, "service inspect", Dashboard;
     ServiceRemove: Delete "/services/{id}", Deployer, "service remove";
     ServiceUpdate: Post "/services/{id}/update", Deployer, "service update", Dashboard;
+    ServiceRelease: Post "/services/{id}/release", Admin, "service release";
     RunCreate: Post "/services/{id}/run", Deployer, "service run", Dashboard;
     RunStart: Post "/services/{id}/run/start", Deployer, "service run start", Dashboard, AuditNever;
     RunRenew: Post "/services/{id}/run/renew", Deployer, "service run renew", Dashboard, AuditNever;
@@ -103,7 +104,7 @@ routes! {
     StackRollback: Post "/stacks/{name}/rollback", Deployer, "stack rollback", Dashboard, DryRun;
 
     // The cluster
-    SwarmInspect: Get "/swarm", Admin, "cluster inspect";
+    SwarmInspect: Get "/swarm", Admin, "cluster inspect", AuditAlways;
     SwarmUpdate: Post "/swarm/update", Admin, "cluster update";
     SwarmUnlockKey: Get "/swarm/unlockkey", Admin, "cluster unlockkey", AuditAlways;
     SwarmUnlock: Post "/swarm/unlock", Admin, "cluster unlock";

@@ -12,7 +12,17 @@ use crate::spec::{
     BindOptions, ContainerSpec, Mount, NetworkAttachmentConfig, PortConfig, ServiceSpec, TaskSpec,
 };
 use crate::time::Timestamp;
-use crate::{NetworkId, ServiceId};
+use crate::{NetworkId, NodeId, ServiceId};
+
+/// What a takeover of a Docker Swarm asks of the planner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TakeoverHold {
+    /// No task is created before the cluster knows where the data is.
+    Stopped,
+    /// Tasks go to their nodes in the Swarm, which have the image and whose ports clients know.
+    Pinned(BTreeSet<NodeId>),
+}
 
 /// A service: its spec, its addresses, how far its change has come.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,6 +48,9 @@ pub struct Service {
     /// Set for the temporary job of `swarmctl run`. From feature level 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub one_off: Option<Box<super::OneOff>>,
+    /// Set while a takeover moves it here, or until a client updates it. From feature level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takeover: Option<TakeoverHold>,
     /// Registry credentials for its images, as the client's `X-Registry-Auth` had them. Never shown.
     pub registry_auth: Option<String>,
     /// Removal was accepted: hidden from clients, is removed when its last task has gone.

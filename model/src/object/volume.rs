@@ -22,7 +22,7 @@ pub struct Volume {
     /// With the host name, it identifies a host that joins again. Empty if unknown.
     pub engine_id: String,
     pub content: VolumeContent,
-    /// It is a single file, which has no generation and is not backed up.
+    /// It is a single file, which is not backed up.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub is_file: bool,
     /// An SQLite database was once seen in this directory.

@@ -165,7 +165,11 @@ impl Cluster {
                 "Mode":{{"Replicated":{{"Replicas":{replicas}}}}}}}"#
         ))
         .expect("a service");
-        self.ask(Command::CreateService { spec: Box::new(spec), registry_auth: None });
+        self.ask(Command::CreateService {
+            spec: Box::new(spec),
+            registry_auth: None,
+            is_held: false,
+        });
     }
 
     /// Applies one entry and projects its orders.

@@ -6,7 +6,7 @@
 //! its own; hosts join it again. (An archive of a manager's disk is another kind of backup, see the
 //! operations page.) API tokens are absent too, because a restore would bring revoked ones back.
 
-use model::api::{BACKUP_FORMAT, Backup, BackupNode, BackupService, Moment};
+use model::api::{BACKUP_FORMAT, Backup, BackupNode, BackupRecord, BackupService, Moment};
 use model::object::Service;
 use model::spec::ServiceSpec;
 
@@ -64,7 +64,28 @@ pub fn take(state: &State) -> Backup {
             .collect(),
         volumes: used.map(|it| crate::volumes::slots::noted(state, it, |_| true)).collect(),
         unsaved: Vec::new(),
+        records: records(state),
     }
+}
+
+fn records(state: &State) -> Vec<BackupRecord> {
+    let secrets = state.secrets().filter_map(|it| {
+        Some(BackupRecord::SecretOwner { name: it.spec.name.clone(), stack: it.owner.clone()? })
+    });
+    let configs = state.configs().filter_map(|it| {
+        Some(BackupRecord::ConfigOwner { name: it.spec.name.clone(), stack: it.owner.clone()? })
+    });
+    let networks = state.live_networks().filter_map(|it| {
+        Some(BackupRecord::NetworkOwner { name: it.spec.name.clone(), stack: it.owner.clone()? })
+    });
+    let sidecars = state.live_services().flat_map(|it| {
+        let targets = it.templates.get(&it.template).into_iter().flat_map(|it| &it.sidecar_mounts);
+        targets.map(|target| BackupRecord::SidecarMount {
+            service: it.spec.name.clone(),
+            target: target.clone(),
+        })
+    });
+    secrets.chain(configs).chain(networks).chain(sidecars).collect()
 }
 
 /// The spec with ids replaced by names.

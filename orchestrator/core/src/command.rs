@@ -14,6 +14,7 @@ mod one_off;
 mod pools;
 mod volumes;
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -119,6 +120,14 @@ pub enum Command {
     CreateService {
         spec: Box<ServiceSpec>,
         registry_auth: Option<String>,
+        /// It gets no task until [`Command::ReleaseService`]. From level 4 on.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_held: bool,
+    },
+    /// Lets a held service run on these nodes; without any, ends its hold. From level 4 on.
+    ReleaseService {
+        id: ServiceId,
+        nodes: BTreeSet<NodeId>,
     },
     UpdateService {
         id: ServiceId,
@@ -241,6 +250,10 @@ pub enum Command {
     /// Stores the places of volumes from a backup.
     RestoreVolumes {
         volumes: Vec<Volume>,
+    },
+    /// Stores what a backup knows of objects beyond their specs. From level 4 on.
+    RestoreRecords {
+        records: Vec<model::api::BackupRecord>,
     },
     /// From level 3 on.
     Access(Box<AccessChange>),

@@ -151,7 +151,8 @@ impl TestCluster {
     /// Creates a service from JSON.
     pub(crate) fn create(&mut self, spec: &str) -> ServiceId {
         let spec: ServiceSpec = serde_json::from_str(spec).expect("a spec");
-        let command = Command::CreateService { spec: Box::new(spec), registry_auth: None };
+        let command =
+            Command::CreateService { spec: Box::new(spec), registry_auth: None, is_held: false };
         match self.client(command).expect("a good spec") {
             Response::Created { id, .. } => ServiceId(id),
             other => panic!("{other:?}"),

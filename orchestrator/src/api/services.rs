@@ -5,7 +5,7 @@ use std::slice;
 use axum::extract::{FromRequest as _, Path, Request};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
-use model::api::{Created, ServiceUpdated};
+use model::api::{Created, ServiceRelease, ServiceUpdated};
 use model::object::Service;
 use model::spec::{ModeKind, ServiceSpec};
 use orchestrator_core::admission::{self, AuthFrom, HostIpFrom, UpdateOptions};
@@ -78,9 +78,21 @@ pub(super) async fn create(
 ) -> ApiResult {
     let unpinned = digests::pin(&api, &params, &headers, slice::from_mut(&mut spec)).await?;
     let (spec, registry_auth) = (without_client_options(spec), registry_auth(&headers));
-    let mut written = api.propose(Command::CreateService { spec, registry_auth }).await?;
+    let is_held = params.flag("hold");
+    let mut written = api.propose(Command::CreateService { spec, registry_auth, is_held }).await?;
     written.warnings.extend(unpinned);
     created(written)
+}
+
+pub(super) async fn release(
+    api: Api,
+    Path(id): Path<String>,
+    JsonBody(ServiceRelease { nodes }): JsonBody<ServiceRelease>,
+) -> ApiResult {
+    let state = api.read().await?;
+    let id = lookup::service(&state, &id)?.id;
+    api.write(state, Command::ReleaseService { id, nodes }).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// dockerode repeats a request's parameters in its body, the registry's password among them.

@@ -121,7 +121,9 @@ impl From<ProposeError> for ApiError {
         match error {
             ProposeError::NoLeader => ApiError::unavailable(message),
             ProposeError::Refused { .. } => ApiError::bad_request(message),
-            ProposeError::Unknown { .. } => ApiError::new(StatusCode::GATEWAY_TIMEOUT, message),
+            ProposeError::Unknown { .. } | ProposeError::Stopped { .. } => {
+                ApiError::new(StatusCode::GATEWAY_TIMEOUT, message)
+            }
         }
     }
 }

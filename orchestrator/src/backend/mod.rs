@@ -95,6 +95,8 @@ pub enum ProposeError {
         "no confirmation from the managers after {waited_ms} ms: the change may or may not have been made"
     )]
     Unknown { waited_ms: u64 },
+    #[error("the leading manager has stopped ({why}): the change may or may not have been made")]
+    Stopped { why: String },
 }
 
 /// Why the state cannot be read. Trying again is safe.

@@ -36,6 +36,9 @@ pub enum LogProposeError {
     /// Perhaps written. Read before any retry.
     #[error("no answer from the log after {waited_ms} ms; the change may have been made")]
     Unknown { waited_ms: u64 },
+    /// Perhaps written, and then the log has stopped.
+    #[error("the manager's log has stopped ({why}); the change may have been made")]
+    Stopped { why: String },
 }
 
 /// Why the state cannot be read as of now. Trying again is safe.

@@ -51,7 +51,7 @@ use bytes::Bytes;
 use model::{Millis, NodeId};
 use openraft::ReadPolicy;
 use openraft::errors::{
-    ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
+    ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
 };
 use telemetry::Span;
 
@@ -200,6 +200,12 @@ impl<M: StateMachine> Log<M> {
                 }
                 Some(Err(ClientWriteError::LogEntryDiscarded(_))) | None => {
                     let waited_ms = Millis::from(started.elapsed()).0;
+                    // Any call reports the failure that has ended Raft, such as that of a write.
+                    let is_running =
+                        timeout(self.0.timing.lease_wait(), self.0.raft.is_initialized());
+                    if let Ok(Err(Fatal::StorageError(error))) = is_running.await {
+                        return Err(LogProposeError::Stopped { why: error.to_string() });
+                    }
                     return Err(LogProposeError::Unknown { waited_ms });
                 }
             }
@@ -387,7 +393,7 @@ fn count<A>(took: Duration, outcome: &Result<CommittedEntry<A>, LogProposeError>
         }
         Err(LogProposeError::NotLeader { .. }) => "not_leader",
         Err(LogProposeError::Refused { .. }) => "refused",
-        Err(LogProposeError::Unknown { .. }) => "unknown",
+        Err(LogProposeError::Unknown { .. } | LogProposeError::Stopped { .. }) => "unknown",
     };
     PROPOSED.add(&[outcome], 1);
 }

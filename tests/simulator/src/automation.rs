@@ -22,7 +22,11 @@ impl SimCluster {
     pub(super) fn automation_phase(&mut self) -> Result<(), Broken> {
         self.label_cluster(REBALANCE_LABEL, "true");
         for spec in self.automated_services() {
-            self.ask(Command::CreateService { spec: Box::new(spec), registry_auth: None });
+            self.ask(Command::CreateService {
+                spec: Box::new(spec),
+                registry_auth: None,
+                is_held: false,
+            });
         }
         self.until(self.now + Millis::from_secs(2))?;
         self.breaking = true;

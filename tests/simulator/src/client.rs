@@ -204,7 +204,10 @@ impl SimCluster {
             let others: Vec<&str> = services.iter().map(|s| s.spec.name.as_str()).collect();
             let spec = Box::new(new_service(chance, &self.habits.services, image_request, &others));
             let what = format!("create service {}: {}", spec.name, shown(&spec));
-            return Some((Command::CreateService { spec, registry_auth: None }, what));
+            return Some((
+                Command::CreateService { spec, registry_auth: None, is_held: false },
+                what,
+            ));
         }
         let service = &services[chance.index(services.len())];
         match action {

@@ -84,7 +84,7 @@ impl SimCluster {
         });
         let spec: Box<ServiceSpec> = serde_json::from_value(spec).expect("a spec");
         let command = match self.managers.newest().service_named(SERVICE) {
-            None => Command::CreateService { spec, registry_auth: None },
+            None => Command::CreateService { spec, registry_auth: None, is_held: false },
             Some(old) => Command::UpdateService {
                 id: old.id,
                 version: old.meta.version,

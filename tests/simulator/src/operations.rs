@@ -104,7 +104,7 @@ impl SimCluster {
             let labels = if name == "ledger" { backup } else { json!({}) };
             let spec = json!({"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": container}});
             let spec = serde_json::from_value(spec).expect("a spec");
-            self.ask(Command::CreateService { spec, registry_auth: None });
+            self.ask(Command::CreateService { spec, registry_auth: None, is_held: false });
         }
         self.run_operations(Millis::from_secs(10))
     }

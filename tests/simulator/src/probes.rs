@@ -45,7 +45,7 @@ struct Probing {
 impl SimCluster {
     pub(super) fn probes_phase(&mut self) -> Result<(), Broken> {
         let spec = Box::new(self.probed_service());
-        self.ask(Command::CreateService { spec, registry_auth: None });
+        self.ask(Command::CreateService { spec, registry_auth: None, is_held: false });
         self.until(self.now + Millis::from_secs(2))?;
         self.breaking = true;
         self.later(1, SimEvent::Fault(FIRST_FAULT));

@@ -26,7 +26,7 @@ impl SimCluster {
                 "UpdateConfig": {"Parallelism": 2, "Order": order, "FailureAction": "continue"},
             });
             let spec = serde_json::from_value(spec).expect("a spec");
-            self.ask(Command::CreateService { spec, registry_auth: None });
+            self.ask(Command::CreateService { spec, registry_auth: None, is_held: false });
         }
         self.until(self.now + Millis::from_secs(5))?;
         (self.breaking, self.client.activate) = (true, false);

@@ -32,7 +32,7 @@ fn with_service(agents: usize, image: &str, delay_seconds: u64) -> SimCluster {
         "UpdateConfig": {"Parallelism": 1, "Delay": delay_seconds * 1_000_000_000},
     });
     let spec: Box<ServiceSpec> = serde_json::from_value(spec).expect("a spec");
-    world.ask(Command::CreateService { spec, registry_auth: None });
+    world.ask(Command::CreateService { spec, registry_auth: None, is_held: false });
     pass(&mut world, 10).expect("the service is created");
     world
 }
@@ -132,7 +132,7 @@ fn move_in_two_entries_does_not_follow_a_rejected_standby() {
     set_availability(&mut world, &managers, Availability::Pause);
     let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "app:0"}}});
     let spec = serde_json::from_value(spec).expect("a spec");
-    world.ask(Command::CreateService { spec, registry_auth: None });
+    world.ask(Command::CreateService { spec, registry_auth: None, is_held: false });
     pass(&mut world, 10).expect("it runs on the worker");
     set_availability(&mut world, &managers, Availability::Active);
 
@@ -161,7 +161,7 @@ fn replica_among_the_copies_of_a_global_service_waits_for_its_user() {
     {
         let spec = json!({"Name": name, "Mode": mode, "TaskTemplate": task});
         let spec = serde_json::from_value(spec).expect("a spec");
-        world.ask(Command::CreateService { spec, registry_auth: None });
+        world.ask(Command::CreateService { spec, registry_auth: None, is_held: false });
         pass(&mut world, 10).expect("the service is created");
     }
     assert!(world.awaits_choice_of_copy(world.managers.newest(), service(&world)));

@@ -32,7 +32,11 @@ impl SimCluster {
     pub(super) fn traffic_phase(&mut self) -> Result<(), Broken> {
         self.label_cluster("swarmctl.ingress.acme_email", "ops@example.test");
         for spec in self.routed_services() {
-            self.ask(Command::CreateService { spec: Box::new(spec), registry_auth: None });
+            self.ask(Command::CreateService {
+                spec: Box::new(spec),
+                registry_auth: None,
+                is_held: false,
+            });
         }
         self.until(self.now + Millis::from_secs(4))?;
         self.breaking = true;

@@ -74,7 +74,11 @@ impl Cluster {
         for mut spec in request.services {
             // No agent starts the dependencies.
             spec.depends_on.clear();
-            self.command(Command::CreateService { spec: Box::new(spec), registry_auth: None });
+            self.command(Command::CreateService {
+                spec: Box::new(spec),
+                registry_auth: None,
+                is_held: false,
+            });
         }
         let now = Timestamp(1_000_000);
         let mut live = Liveness::since(now);

@@ -311,7 +311,6 @@ add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file
 newest_snapshot() { # `cluster`, or a replica
   restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag "of=$1,complete" | jq -r 'last.id'
 }
-has_newer_snapshot() { [ "$(newest_snapshot "$1")" != "$2" ]; } # as above, id
 forget_cluster_snapshots_after() { # id
   local restic=(restic --no-cache -r "$REPOSITORY" -p ../password)
   "${restic[@]}" unlock --remove-all &&

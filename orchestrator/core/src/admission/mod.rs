@@ -257,6 +257,8 @@ fn admit_command(
         | Command::RecordOutcome { .. }
         | Command::ForgetStack { .. }
         | Command::ForgetVolume { .. }
+        | Command::ReleaseService { .. }
+        | Command::RestoreRecords { .. }
         | Command::RestoreVolumes { .. }
         | Command::ReportVolumes { .. }
         | Command::ReserveAddress { .. }

@@ -68,7 +68,10 @@ fn restore(world: &mut TestCluster, backup: &Backup, jobs: Jobs) -> Result<Vec<S
 fn every_way(spec: &Value) -> [Result<Vec<String>, Refusal>; 4] {
     let (mut empty, running) = (TestCluster::with_workers(0), one_running_task());
     [
-        warnings(&empty, Command::CreateService { spec: read(spec), registry_auth: None }),
+        warnings(
+            &empty,
+            Command::CreateService { spec: read(spec), registry_auth: None, is_held: false },
+        ),
         warnings(&running, update(&running, spec, 0)),
         plan(&empty, json!([spec]), Prune::Nothing).map(|plan| plan.warnings),
         restore(&mut empty, &read(&json!({"Format": 1, "Services": [{"Spec": spec}]})), Jobs::Run),
@@ -262,7 +265,11 @@ fn returning_traefik_is_not_refused_for_its_own_routers() {
         "traefik.http.routers.dash.rule": "Host(`a.org`)",
         "traefik.http.routers.dash.service": "api@internal",
     });
-    let create = |spec: &Value| Command::CreateService { spec: read(spec), registry_auth: None };
+    let create = |spec: &Value| Command::CreateService {
+        spec: read(spec),
+        registry_auth: None,
+        is_held: false,
+    };
     assert!(warnings(&world, create(&spec)).is_err());
     spec["EndpointSpec"] = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 80}]});
     warnings(&world, create(&spec)).expect("it takes the ports");

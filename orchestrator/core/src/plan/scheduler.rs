@@ -108,7 +108,7 @@ impl<'a> Scheduler<'a> {
         let mut places = Scheduler {
             service,
             template,
-            requirements: TaskRequirements::of(plan_builder.state, template),
+            requirements: TaskRequirements::of(plan_builder.state, template).pinned_for(service),
             claims: TemplateClaims::of(service.id, template),
             root: Branch::default(),
             unscored: by_load.get_min().copied(),
@@ -221,7 +221,7 @@ impl<'a> Scheduler<'a> {
         template: &'a Template,
         id: NodeId,
     ) -> Result<NodeId, Reason> {
-        let requirements = TaskRequirements::of(plan_builder.state, template);
+        let requirements = TaskRequirements::of(plan_builder.state, template).pinned_for(service);
         let objection = match plan_builder.state.node(id) {
             None => Some(Objection::NotReady),
             Some(node) => requirements.unsuited(node).or_else(|| {

@@ -2,7 +2,7 @@
 
 use model::Timestamp;
 use model::lifecycle::Desired;
-use model::object::{Service, Slot};
+use model::object::{Service, Slot, TakeoverHold};
 use model::spec::{DEFAULT_TASK_HISTORY, ModeKind};
 
 use super::builder::PlanBuilder;
@@ -81,6 +81,7 @@ fn reconcile<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
         return;
     }
     match service.spec.mode.kind() {
+        _ if service.takeover == Some(TakeoverHold::Stopped) => {}
         _ if scheduled::is_between_runs(service) => scheduled::wait(work, views),
         ModeKind::Replicated { replicas } => trial::plan(work, views, replicas),
         ModeKind::Global => global::plan(work, views),

@@ -160,6 +160,8 @@ impl Transaction<'_> {
             | Command::ForgetStack { .. }
             | Command::ForgetVolume { .. }
             | Command::UseVolume { .. }
+            | Command::ReleaseService { .. }
+            | Command::RestoreRecords { .. }
             | Command::RestoreVolumes { .. }
             | Command::ReportVolumes { .. }
             | Command::ReserveAddress { .. }
@@ -214,9 +216,11 @@ impl Transaction<'_> {
             }
             Command::ManagerTrust { node, trust } => self.manager_trust(*node, trust),
             Command::FinishRotation { wanted } => self.finish_rotation(wanted),
-            Command::CreateService { spec, registry_auth } => {
-                self.create_service(spec, registry_auth.clone())
+            Command::CreateService { spec, registry_auth, is_held } => {
+                self.create_service(spec, registry_auth.clone(), *is_held)
             }
+            Command::ReleaseService { id, nodes } => self.release_service(*id, nodes),
+            Command::RestoreRecords { records } => Ok(self.restore_records(records)),
             Command::UpdateService { id, version, change, registry_auth } => {
                 self.update_service(*id, *version, change, registry_auth)
             }

@@ -6,13 +6,14 @@
 
 pub mod devices;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use model::FeatureLevel;
-use model::object::{Node, Template};
+use model::object::{Node, Service, TakeoverHold, Template};
 use model::reason::Objection;
 use model::spec::{Availability, DeviceRequest, Platform, PortConfig};
 use model::wire::mesh::Generation;
+use model::{FeatureLevel, NodeId};
 
 use crate::State;
 use crate::state::{Claim, NodeUse, generic, overlay_networks};
@@ -23,6 +24,8 @@ use model::constraint::{Constraint, architecture};
 pub struct TaskRequirements {
     pub claim: Claim,
     constraints: Vec<Constraint>,
+    /// The only nodes for a new task.
+    pinned: Option<BTreeSet<NodeId>>,
     platforms: Vec<Platform>,
     /// The engine binds its host ports to these.
     addresses: Vec<IpAddr>,
@@ -52,6 +55,7 @@ impl TaskRequirements {
         TaskRequirements {
             port_published: claim.host_ports.iter().any(|port| state.port_user(*port).is_some()),
             claim,
+            pinned: None,
             constraints: placement
                 .map(|p| p.constraints.iter().filter_map(|text| text.parse().ok()).collect())
                 .unwrap_or_default(),
@@ -64,6 +68,15 @@ impl TaskRequirements {
             key: mesh.map(|mesh| mesh.order.generation),
             expects_keys: mesh.is_some() && state.expects_keys(),
         }
+    }
+
+    /// Narrows them to the nodes that a takeover has chosen for the service.
+    #[must_use]
+    pub fn pinned_for(mut self, service: &Service) -> TaskRequirements {
+        if let Some(TakeoverHold::Pinned(nodes)) = &service.takeover {
+            self.pinned = Some(nodes.clone());
+        }
+        self
     }
 
     /// Whether the node may keep a running task: the conditions that are rechecked after placement.
@@ -98,7 +111,10 @@ impl TaskRequirements {
         if let Some(objection) = closed(node) {
             return Some(objection);
         }
-        if !self.constraints.iter().all(|c| c.met_by(node)) || !self.can_bind_on(node) {
+        if !self.constraints.iter().all(|c| c.met_by(node))
+            || self.pinned.as_ref().is_some_and(|it| !it.contains(&node.id))
+            || !self.can_bind_on(node)
+        {
             return Some(Objection::Constraint);
         }
         if !self.runs_on(node) {

@@ -32,7 +32,7 @@ impl Transaction<'_> {
         let prefix: String = origin.service.chars().take(MAX_PREFIX).collect();
         let name = format!("{prefix}-run-{}", &self.make_id().to_string()[..8]);
         let spec = ServiceSpec { name, ..spec.clone() };
-        let created = self.create_service(&spec, registry_auth)?;
+        let created = self.create_service(&spec, registry_auth, false)?;
         if let Some(mut job) = self.state.service_named(&spec.name).map(|it| Service::clone(it)) {
             // On a network of several stacks, a short name means the service of the task's own.
             for template in job.templates.values_mut() {

@@ -1,10 +1,13 @@
 //! The stack that a new object is named after. From level 4 on, what an entry does depends on this.
 
+use model::api::BackupRecord;
+use model::object::{Config, Network, Secret};
 use model::routing::CERTIFICATE_LABEL;
 use model::spec::{Labels, STACK_LABEL};
 
 use super::released::level3;
 use super::{State, Transaction};
+use crate::command::Response;
 
 /// `shop_test_db` is of `shop_test` if the cluster knows such a stack, and otherwise of `shop`.
 #[must_use]
@@ -30,6 +33,30 @@ pub fn of_labelled<'a>(state: &State, name: &'a str, labels: &'a Labels) -> Opti
 }
 
 impl Transaction<'_> {
+    /// Skips the records of objects that do not exist.
+    pub(super) fn restore_records(&mut self, records: &[BackupRecord]) -> Response {
+        for record in records {
+            match record {
+                BackupRecord::SecretOwner { name, stack } => {
+                    let Some(old) = self.state.secret_named(name) else { continue };
+                    self.put_secret(Secret { owner: Some(stack.clone()), ..Secret::clone(old) });
+                }
+                BackupRecord::ConfigOwner { name, stack } => {
+                    let Some(old) = self.state.config_named(name) else { continue };
+                    self.put_config(Config { owner: Some(stack.clone()), ..Config::clone(old) });
+                }
+                BackupRecord::NetworkOwner { name, stack } => {
+                    let Some(old) = self.state.network_named(name) else { continue };
+                    self.put_network(Network { owner: Some(stack.clone()), ..Network::clone(old) });
+                }
+                BackupRecord::SidecarMount { service, target } => {
+                    self.record_sidecar(service, target)
+                }
+            }
+        }
+        Response::Done
+    }
+
     /// The owner to record for a secret, config or network that only its name assigns.
     pub(super) fn owner_of(&self, name: &str, labels: &Labels) -> Option<String> {
         let is_recorded = !level3::omits_owners(self) && !labels.contains_key(STACK_LABEL);

@@ -7,10 +7,10 @@ use model::automation::{AUTOSCALE, AutomationSettings};
 use model::object::{
     ANY_PORT, AutomationState, AutomationStatus, DeployOutcome, JobStatus, MANUAL_ROLLBACK,
     RollbackCause, Rollout, RolloutKind, RolloutState, RunRecord, Service, ServiceEndpoint,
-    SpecOutcomes, SupersededSpec, Template, TemplateVersion, Trial, Version,
+    SpecOutcomes, SupersededSpec, TakeoverHold, Template, TemplateVersion, Trial, Version,
 };
 use model::spec::{PortConfig, ServiceSpec};
-use model::{NetworkId, ServiceId, Timestamp};
+use model::{NetworkId, NodeId, ServiceId, Timestamp};
 
 use super::cluster::fresh_enough;
 use super::outcomes::first_answers;
@@ -43,6 +43,7 @@ impl Transaction<'_> {
         &mut self,
         spec: &ServiceSpec,
         registry_auth: Option<String>,
+        is_held: bool,
     ) -> CommandResult {
         let mut spec = self.stored_spec(spec, None)?;
         let id = ServiceId(self.make_id());
@@ -68,12 +69,31 @@ impl Transaction<'_> {
             rollout: None,
             job,
             one_off: None,
+            takeover: is_held.then_some(TakeoverHold::Stopped),
             registry_auth,
             removed: None,
             automation: AutomationState { status, ..AutomationState::default() },
             settings: AutomationSettings::default(),
         });
         Ok(Response::Created { id: id.0, warnings: Vec::new() })
+    }
+
+    pub(super) fn release_service(
+        &mut self,
+        id: ServiceId,
+        nodes: &BTreeSet<NodeId>,
+    ) -> CommandResult {
+        let mut service = Service::clone(self.state.existing_service(id)?);
+        if let Some(hold) = service.takeover.take() {
+            // The nodes have to confirm the data that was claimed for it meanwhile.
+            if hold == TakeoverHold::Stopped && service.task().mounts().next().is_some() {
+                self.state.request_scan();
+            }
+            service.takeover = (!nodes.is_empty()).then(|| TakeoverHold::Pinned(nodes.clone()));
+            self.written(&mut service.meta);
+            self.put_service(service);
+        }
+        Ok(Response::Done)
     }
 
     pub(super) fn update_service(
@@ -85,7 +105,7 @@ impl Transaction<'_> {
     ) -> CommandResult {
         let old = self.state.existing_service(id)?.clone();
         fresh_enough(ObjectKind::Service, version, old.meta.version)?;
-        let mut service = (*old).clone();
+        let mut service = Service { takeover: None, ..(*old).clone() };
         if let RegistryAuth::Set(auth) = registry_auth {
             service.registry_auth = Some(auth.clone());
         }
@@ -565,7 +585,7 @@ mod tests {
                 "Networks": [{"Target": "wide"}, {"Target": "narrow"}],
             }});
             let spec = serde_json::from_value(spec).expect("a service");
-            Command::CreateService { spec, registry_auth: None }
+            Command::CreateService { spec, registry_auth: None, is_held: false }
         };
         let batch = Batch { commands: (0..=fitting).map(create).collect(), base: None };
         let entry = Entry { at: state.clock(), by: None, level: None, batch };

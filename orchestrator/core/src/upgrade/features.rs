@@ -53,7 +53,9 @@ features! {
     DetachedOneOffs(V4, "detached one-off commands");
     Generations(V4, "the generations of volumes", Command::UseVolume { .. });
     Incidents(V4, "health over time", Command::RecordIncident { .. });
+    ObjectRecords(V4, "the owners of objects", Command::RestoreRecords { .. });
     Operations(V4, "drains and recoveries as operations", Command::Volumes(it) if begins_composite(it));
+    ServiceHolds(V4, "holding a service for a takeover", Command::CreateService { is_held: true, .. } | Command::ReleaseService { .. });
     StackData(V4, "the record of a stack's directories and volumes", Command::RecordStackData { .. });
     StaticAddresses(V4, "static addresses");
     VerifiedBackups(V4, "verified backups, and restores under another name", Command::Volumes(it) if matches!(**it, VolumeChange::ForgetBackups(_)));

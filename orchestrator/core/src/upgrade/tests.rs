@@ -20,6 +20,7 @@ fn create(labels: Value, mut container: Value) -> Command {
     Command::CreateService {
         spec: serde_json::from_value(spec).expect("a spec"),
         registry_auth: None,
+        is_held: false,
     }
 }
 

@@ -104,6 +104,7 @@ pub(crate) fn revived(state: &State, former: &FormerService) -> Service {
         rollout: None,
         job: None,
         one_off: None,
+        takeover: None,
         registry_auth: None,
         removed: Some(state.clock()),
         automation: Default::default(),

@@ -118,9 +118,6 @@ pub(crate) fn leaves_data(state: &State, copy: &Volume) -> bool {
 
 /// What the copy's node is told about it.
 pub(crate) fn order(copy: &Volume) -> Option<CopyOrder> {
-    if copy.is_file {
-        return None;
-    }
     let generation = copy.generation.as_ref();
     if copy.superseded {
         return Some(CopyOrder::Retire { timeline: generation.map(|it| it.timeline.id) });

@@ -141,10 +141,10 @@ fn stand_in<'a>(
 }
 
 /// A copy that a host brought along when it joined, with files newer than those of `own` and than
-/// any use on record. It has no generation, so dates are the only sign that a single file, or the data
-/// of a release without generations, has been moved there. They never choose a copy, but make the user do so.
+/// any use on record. It has no generation, so dates are the only sign that a release without them
+/// has moved the data there. They never choose a copy, but make the user do so.
 pub(crate) fn newer_copy<'a>(state: &'a State, own: &Volume) -> Option<&'a Volume> {
-    let found = own.modified.filter(|_| own.is_file || !own.name.is_directory())?;
+    let found = own.modified.filter(|_| !own.name.is_directory())?;
     state.volumes_named(&own.name).map(AsRef::as_ref).find(|other: &&Volume| {
         other.holds_data()
             && other.generation.is_none()

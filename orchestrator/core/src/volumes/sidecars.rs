@@ -88,4 +88,15 @@ impl Transaction<'_> {
             }
         }
     }
+
+    /// Lets the service share that mount as it is now.
+    pub(crate) fn record_sidecar(&mut self, name: &str, target: &str) {
+        let Some(mut service) = self.state.service_named(name).map(|it| Service::clone(it)) else {
+            return;
+        };
+        if let Some(seen) = service.task().container_spec.as_ref().map(ServerEvidence::of) {
+            share(&mut service, target, seen);
+            self.put_service(service);
+        }
+    }
 }

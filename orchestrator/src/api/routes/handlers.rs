@@ -57,12 +57,15 @@ fn operation(name: RouteName) -> Option<Operation> {
             ])
             .returns::<Vec<api::Service>>(),
         ServiceCreate => serve(services::create, "Create a service")
-            .query(&[RESOLVE_IMAGE])
+            .query(&[RESOLVE_IMAGE, flag("hold")])
             .takes::<ServiceSpec>()
             .creates::<api::Created>(),
         ServiceInspect => serve(services::inspect, "Inspect a service")
             .query(&[flag("insertDefaults")])
             .returns::<api::Service>(),
+        ServiceRelease => serve(services::release, "Let a service run that was created on hold")
+            .takes::<api::ServiceRelease>()
+            .status(204),
         ServiceRemove => serve(services::remove, "Remove a service"),
         ServiceUpdate => serve(services::update, "Update a service, or roll it back")
             .query(&[

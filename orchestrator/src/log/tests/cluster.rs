@@ -203,7 +203,9 @@ async fn a_leader_without_a_quorum_acknowledges_nothing_and_knows_it() {
     assert!(first.log.read().await.is_err());
     assert!(matches!(
         first.log.propose(put("a", 1)).await,
-        Err(LogProposeError::NotLeader { .. } | LogProposeError::Unknown { .. })
+        Err(LogProposeError::NotLeader { .. }
+            | LogProposeError::Unknown { .. }
+            | LogProposeError::Stopped { .. })
     ));
     stop([first]).await;
 }

@@ -300,7 +300,7 @@ impl Script {
 
     fn create(&mut self, name: &str, image: &str, words: &[&str]) -> CommandResult {
         let spec = Box::new(specs::spec_of(name, image, words)?);
-        self.submit_and_wait(Command::CreateService { spec, registry_auth: None })
+        self.submit_and_wait(Command::CreateService { spec, registry_auth: None, is_held: false })
             .map(|_| String::new())
     }
 

@@ -273,7 +273,9 @@ impl DryRun {
         let is_gone = found.iter().any(|it| it.old == OldPath::Missing);
         let copies = state
             .volumes_named(&VolumeName(old.clone()))
-            .filter(|it| !it.superseded && (known.since.is_none() || is_gone && !it.is_as_given()));
+            // Each checkout brings its own configuration file.
+            .filter(|it| !it.superseded && (!it.is_file || it.has_sqlite))
+            .filter(|it| known.since.is_none() || is_gone && !it.is_as_given());
         let expected = Vec::from_iter(copies.filter_map(|it| Some(it.expected()?.timeline)));
         let has_successor = |it: &PathComparison| match (it.old, it.new) {
             (OldPath::Missing | OldPath::Unwritten, VolumeContent::Data)

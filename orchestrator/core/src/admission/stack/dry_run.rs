@@ -247,7 +247,7 @@ impl DryRun {
     pub(super) fn service(&mut self, spec: &ServiceSpec, login: Option<String>) {
         let (name, spec) = (&spec.name, Box::new(spec.clone()));
         let Some(old) = self.state.service_named(name).cloned() else {
-            let command = Command::CreateService { spec, registry_auth: login };
+            let command = Command::CreateService { spec, registry_auth: login, is_held: false };
             return self.try_one(StackAction::Create, ObjectKind::Service, name, command);
         };
         if self.is_foreign(&old.spec.labels, &spec.labels) {

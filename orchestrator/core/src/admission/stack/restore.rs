@@ -106,6 +106,9 @@ pub fn restore(
         run.remove_files(|old: &ConfigSpec| backup.configs.iter().all(|c| c.name != old.name));
         run.remove_networks(|old| backup.networks.iter().all(|n| n.name != old.name));
     }
+    if !backup.records.is_empty() && state.has(Feature::ObjectRecords) {
+        run.commands.push(Command::RestoreRecords { records: backup.records.clone() });
+    }
     hosts(&mut run, backup);
     settings(&mut run, backup);
     histories(&mut run, backup, there);

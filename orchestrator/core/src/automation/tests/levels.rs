@@ -232,7 +232,11 @@ fn labels_at_level_1_have_no_effect_until_the_upgrade() {
     let mut world = TestCluster::at_level(V1, 0);
     world.automate();
     world
-        .propose(Command::CreateService { spec: Box::new(scheduled()), registry_auth: None })
+        .propose(Command::CreateService {
+            spec: Box::new(scheduled()),
+            registry_auth: None,
+            is_held: false,
+        })
         .expect("accepted");
     pass(&mut world, 90);
     world.expect("web", "0 running m1");

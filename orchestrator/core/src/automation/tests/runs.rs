@@ -175,7 +175,8 @@ fn restored_schedule_waits_for_its_time() {
 fn time_limit_below_level_3_is_refused() {
     let spec = Box::new(ServiceSpec::clone(&service(&every_minute("timeout=1h")).spec));
     let mut world = TestCluster::at_level(FeatureLevel::V2, 0);
-    let refused = world.client(Command::CreateService { spec, registry_auth: None });
+    let refused =
+        world.client(Command::CreateService { spec, registry_auth: None, is_held: false });
     assert!(refused.expect_err("too new").to_string().contains("time limits"));
 }
 

@@ -4,7 +4,7 @@ use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::{ClusterProblem, ProblemTopic, Verdict};
 use model::legacy_status::PROCESS_ENDED;
 use model::lifecycle::Desired;
-use model::object::{RolloutKind, RolloutState, Service, Task, Trial};
+use model::object::{RolloutKind, RolloutState, Service, TakeoverHold, Task, Trial};
 use model::reason::{Objection, Reason};
 use model::storage::VolumeName;
 use model::{Millis, NodeId, TaskState, Timestamp};
@@ -42,10 +42,13 @@ struct Cause<'a> {
 
 pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<ClusterProblem> {
     let name = &service.spec.name;
+    let mut found = Vec::from_iter(takeover(service));
+    if service.takeover == Some(TakeoverHold::Stopped) {
+        return found;
+    }
     let progress = judge(state, service, now);
     let tasks = || state.wanted_tasks(service.id);
     let mut update = failed_update(state, service, &progress, now);
-    let mut found = Vec::new();
     if let Some(of_runs) = crate::diagnosis::runs::problem(state, service) {
         let of_runs = ClusterProblem { topic: ProblemTopic::Tasks, ..of_runs };
         if service.current_run().is_none() {
@@ -168,6 +171,17 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let warnings = killed.into_iter().chain(warnings(state, service)).take(3);
     found.extend(warnings.map(|text| problem(Warning, format!("{name}: {text}."), "")));
     found
+}
+
+fn takeover(service: &Service) -> Option<ClusterProblem> {
+    let (severity, what) = match service.takeover.as_ref()? {
+        TakeoverHold::Stopped => (Critical, "has no task until its takeover goes on"),
+        TakeoverHold::Pinned(_) => {
+            (Warning, "stays on its former nodes until its takeover goes on")
+        }
+    };
+    let remedy = "Unless `swarmctl takeover` is running, run it again.";
+    Some(problem(severity, format!("{} {what}.", service.spec.name), remedy))
 }
 
 /// For how long a service that ran before has had no task behind its published ports, if that is an

@@ -83,8 +83,11 @@ fn canary_and_wrong_declarations_are_refused() {
         spec["Labels"] = of_service;
         spec["TaskTemplate"]["ContainerSpec"]["Labels"] = of_container;
         let spec = serde_json::from_value(spec).expect("a spec");
-        let answer =
-            one_node_with(&[]).client(Command::CreateService { spec, registry_auth: None });
+        let answer = one_node_with(&[]).client(Command::CreateService {
+            spec,
+            registry_auth: None,
+            is_held: false,
+        });
         let error = answer.expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
     }

@@ -492,22 +492,18 @@ fn directory_on_node_with_old_agent_keeps_its_task() {
 }
 
 fn cluster_with_newer_files_on_w2() -> TestCluster {
-    with_newer_copy_on_w2("data", false)
-}
-
-fn with_newer_copy_on_w2(name: &str, is_file: bool) -> TestCluster {
     let mut world = TestCluster::with_workers(2);
     world.advance(Millis::from_secs(600));
     for (host, age) in [("w1", 100), ("w2", 10)] {
         let modified = Some(world.state.clock() + Millis::from_secs(600 - age));
-        let copy = VolumeReport { modified, is_file, ..Data.into() };
+        let copy = VolumeReport { modified, ..Data.into() };
         let changes = Box::new(Inventory {
             missing_paths: Default::default(),
             files: Default::default(),
             scan: 0,
             engine_id: Some(host.to_owned()),
             generations: Default::default(),
-            volumes: [(VolumeName(name.to_owned()), copy)].into(),
+            volumes: [(VolumeName("data".to_owned()), copy)].into(),
         });
         let node = world.node(host);
         world
@@ -542,17 +538,6 @@ fn restored_service_waits_if_another_copy_is_newer() {
     forget(&mut world, "w1");
     world.settle();
     assert_eq!(world.running("db"), "1 running w2");
-}
-
-#[test]
-fn restored_service_waits_if_its_single_file_has_moved_since() {
-    let (mut volumes, path) = (backup::take(&database().state).volumes, "/shop/app.db");
-    volumes.iter_mut().for_each(|it| (it.name, it.is_file) = (VolumeName(path.into()), true));
-    let mut world = with_newer_copy_on_w2(path, true);
-    world.propose(Command::RestoreVolumes { volumes }).expect("restored");
-    create(&mut world, "db", 1, json!({"Type": "bind", "Source": path, "Target": "/app.db"}), &[]);
-    world.settle();
-    assert!(why(&world).ends_with("has newer files on w2 than on w1"), "{}", why(&world));
 }
 
 #[test]

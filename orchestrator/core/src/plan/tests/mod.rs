@@ -22,6 +22,7 @@ mod refused;
 mod scripts;
 mod second_recovery;
 mod slots;
+mod takeover;
 mod together;
 mod trust;
 mod volumes;

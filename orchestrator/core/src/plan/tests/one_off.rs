@@ -26,7 +26,7 @@ fn cluster_with(container: Value) -> TestCluster {
     });
     let spec = serde_json::from_value(spec).expect("a service");
     let registry_auth = Some("login".to_owned());
-    world.client(Command::CreateService { spec, registry_auth }).expect("created");
+    world.client(Command::CreateService { spec, registry_auth, is_held: false }).expect("created");
     world.settle();
     world
 }

@@ -346,7 +346,7 @@ fn docker_does_not_create_a_removed_service_of_a_stack_on_other_data() {
         let mut new = spec("db", "app b:/d");
         new["Labels"] = labels.clone();
         let spec = serde_json::from_value(new).expect("a spec");
-        let command = Command::CreateService { spec, registry_auth: None };
+        let command = Command::CreateService { spec, registry_auth: None, is_held: false };
         let admitted = admit(&world.state, command.into(), Context::simulated(world.now));
         assert_eq!(admitted.is_ok(), passes, "{labels}");
     }
@@ -685,7 +685,7 @@ fn database_outside_of_a_stack_is_not_created_again_on_other_data() {
         world.remove("db");
         world.advance(LONG);
         let spec = serde_json::from_value(spec("db", new)).expect("a spec");
-        let command = Command::CreateService { spec, registry_auth: None };
+        let command = Command::CreateService { spec, registry_auth: None, is_held: false };
         let admitted = admit(&world.state, command.into(), Context::simulated(world.now));
         assert_eq!(admitted.is_ok(), passes, "{old} -> {new}");
     }

@@ -98,15 +98,7 @@ fn outdated_at(state: &State, began: Timestamp, ended: Timestamp) -> Option<Time
     let changed = changed.map(|it| it.meta.updated_at + AFTER_SWITCH);
     let withdrawn = state.live_services().filter_map(|it| it.outcomes.withdrawn);
     let caught = withdrawn.filter(|(from, _)| *from <= ended).map(|(_, until)| until);
-    // A single file has no generation, so only the cluster's backup knows which copy is the old one.
-    let moved = state.operations().filter(|it| {
-        let mut copies = it.spec.volumes.iter().flat_map(|name| state.volumes_named(name));
-        matches!(it.spec.kind, OperationKind::Move { .. } | OperationKind::Revert)
-            && it.step.phase == OperationPhase::Done
-            && copies.any(|it| it.is_file)
-    });
-    let moved = moved.map(|it| it.since);
-    added.chain(mounted).chain(changed).chain(caught).chain(moved).filter(|at| began < *at).min()
+    added.chain(mounted).chain(changed).chain(caught).filter(|at| began < *at).min()
 }
 
 pub(super) fn check_due_at(repository: &Repository) -> Option<Timestamp> {

@@ -153,7 +153,7 @@ impl State {
     /// Whether its data has a backup, or a disk of its own, whose bare mount point looks empty.
     pub(super) fn can_come_back(&self, volume: &Volume) -> bool {
         let mut services = volume.writers().filter_map(|it| self.service_named(&it.service));
-        services.any(|it| it.settings.backup.is_some())
+        !volume.is_file && services.any(|it| it.settings.backup.is_some())
             || volume.disk() == Some(volume.name.0.as_str())
     }
 

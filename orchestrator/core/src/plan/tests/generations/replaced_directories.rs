@@ -34,3 +34,27 @@ fn fresh_clone_does_not_replace_a_directory_with_an_sqlite_file() {
         assert_eq!(!volumes::vanished(&world.state, db).is_empty(), has_sqlite);
     }
 }
+
+#[test]
+fn no_task_starts_on_a_single_file_that_has_moved_away() {
+    let (mut world, name) = (cluster(), VolumeName("/shop".into()));
+    let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [directory()]}});
+    world.create(&json!({"Name": "db", "TaskTemplate": task}).to_string());
+    scan(&mut world, &[("w1", "/shop", Data)]);
+    let (own, node) = (written_on(&world, "w1", begun(1, 1)), world.node("w1"));
+    let orders = [own.clone(), retired(own)].map(|generation| {
+        let inventory = Inventory {
+            scan: world.state.volume_scan().number,
+            volumes: [(name.clone(), VolumeReport { is_file: true, ..Data.into() })].into(),
+            generations: [(name.clone(), Some(generation))].into(),
+            ..Inventory::default()
+        };
+        let command = world.state.inventory_changes(node, &inventory).expect("it is new");
+        world.propose(command).expect("written");
+        generations::order(world.state.volume(&name, node).expect("recorded"))
+    });
+    assert!(
+        matches!(orders, [Some(CopyOrder::Keep { .. }), Some(CopyOrder::Refuse)]),
+        "{orders:?}"
+    );
+}

@@ -1,10 +1,13 @@
 //! Services of earlier releases behave as they did, or as the plan of finalizing has said.
 
+use model::api::BackupRecord;
 use model::spec::{ServiceMode, ServiceSpec};
 use model::{FeatureLevel, takeover};
 use serde_json::{Value, json};
 
 use super::behaviour_changes;
+use crate::admission::Context;
+use crate::admission::stack::{Jobs, RestoreMode, restore};
 use crate::command::{Command, ServiceChange};
 use crate::test_kit::{SECOND, TestCluster, web};
 
@@ -65,6 +68,29 @@ fn sidecar_keeps_running_beside_its_database_through_crashes_and_updates() {
     world.update("archiver", become_server);
     world.advance(model::Millis::from_secs(30));
     assert_eq!(world.running("archiver"), "");
+}
+
+#[test]
+fn backup_keeps_sidecars_and_owners() {
+    let mut world = with_sidecar("/archive.sh");
+    finalize(&mut world);
+    let mut saved = crate::backup::take(&world.state);
+    let name = "shop_test_key".to_owned();
+    saved
+        .secrets
+        .push(serde_json::from_value(json!({"Name": name, "Data": "eA=="})).expect("valid"));
+    saved.records.push(BackupRecord::SecretOwner { name, stack: "shop_test".into() });
+    saved.volumes.clear();
+    let mut world = TestCluster::with_workers(0);
+    let context = Context::simulated(world.now);
+    let plan = restore(&world.state, &saved, RestoreMode::Refuse, Jobs::Leave, context);
+    for batch in plan.expect("a plan").batches {
+        assert!(world.entry(batch.into_batch()).responses.iter().all(Result::is_ok));
+    }
+    world.advance(model::Millis::from_secs(30));
+    assert!(["db", "archiver"].iter().all(|it| world.running(it).contains("m1")));
+    saved.records.reverse();
+    assert_eq!(crate::backup::take(&world.state).records, saved.records);
 }
 
 #[test]
