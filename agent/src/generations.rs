@@ -68,6 +68,15 @@ pub(crate) fn is_stamped(path: &Path) -> bool {
     matches!(open(path).and_then(|it| read(&it)), Ok(Some(_)))
 }
 
+/// The stamp of a file. Without one it gets that of its `former` version, which an editor has replaced.
+pub(crate) fn inherit(path: &Path, former: Option<Stamp>) -> Option<Stamp> {
+    let _ = update(path, |found| {
+        let former = former.filter(|_| found.stamp.is_none())?;
+        Some(Stamp { directory: found.directory.clone(), ..former })
+    });
+    open(path).and_then(|it| read(&it)).ok()?
+}
+
 /// Gives the directory a generation that was not written in it, such as a snapshot's, or none.
 pub(crate) fn replace(path: &Path, generation: Option<Generation>) -> io::Result<()> {
     match fremovexattr(open(path)?, ATTRIBUTE) {

@@ -211,7 +211,7 @@ async fn scan(
         let others = order.directories.iter().filter(|it| !volumes.contains_key(*it));
         let others = others.map(|it| it.0.clone()).collect();
         for (name, report) in single_files(prober, others, orders, data_dir).await {
-            if report.content == VolumeContent::Empty {
+            if report.content == VolumeContent::Empty && !report.is_file {
                 files.insert(name);
             } else {
                 volumes.insert(name, report);
@@ -233,7 +233,10 @@ async fn scan(
         Ok(())
     });
     noted.await;
+    let paths = written.iter().map(|it| it.0.clone()).collect();
     let generations = update_generations(prober, places, written, orders).await;
+    // Their list has to have the stamps that the managers hear of.
+    single_files(prober, paths, orders, data_dir).await.for_each(drop);
     let unused = Vec::from_iter(volumes.iter().filter_map(|(name, it)| {
         let is_used = copies.contains_key(name) || matches!(generations.get(name), Some(Some(_)));
         (name.is_directory() && !it.is_file && it.content == VolumeContent::Data && !is_used)

@@ -104,7 +104,7 @@ routes! {
     StackRollback: Post "/stacks/{name}/rollback", Deployer, "stack rollback", Dashboard, DryRun;
 
     // The cluster
-    SwarmInspect: Get "/swarm", Admin, "cluster inspect", AuditAlways;
+    SwarmInspect: Get "/swarm", Admin, "cluster inspect";
     SwarmUpdate: Post "/swarm/update", Admin, "cluster update";
     SwarmUnlockKey: Get "/swarm/unlockkey", Admin, "cluster unlockkey", AuditAlways;
     SwarmUnlock: Post "/swarm/unlock", Admin, "cluster unlock";

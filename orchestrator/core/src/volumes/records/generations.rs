@@ -79,7 +79,8 @@ impl State {
         let is_precious =
             mounts::is_exclusive(self, known) || self.can_come_back(known) || known.has_sqlite;
         // No pipeline replaces what a task has written by nothing, but a fresh clone does.
-        let is_wiped = known.content == VolumeContent::Empty && expected.timeline.marks > 0;
+        let is_wiped =
+            known.content == VolumeContent::Empty && (known.is_file || expected.timeline.marks > 0);
         let is_accepted = match found {
             _ if leaves_data(self, known) => true,
             Some(found) if found.continues(expected) => {
@@ -95,7 +96,7 @@ impl State {
                 (was_stopped && self.may_be_swapped(known))
                     || (!is_precious && known.lacks.is_none() && found.map_or(!is_wiped, |it| self.is_written_here(it)))
                     // Its node has dropped a former cluster's stamp. Had it been emptied, it would be missing.
-                    || (known.content == VolumeContent::Empty && !self.is_written_here(expected))
+                    || (known.content == VolumeContent::Empty && known.lacks.is_none() && !known.is_file && !self.is_written_here(expected))
             }
         };
         (!is_accepted).then(|| expected.clone())

@@ -240,6 +240,10 @@ impl State {
         // The next report is held against it. The node starts nothing on other data meanwhile.
         if let Some(expected) = old.expected().filter(|_| volume.writers().next().is_none()) {
             (volume.generation, volume.lacks) = (Some(expected.clone()), None);
+            // A place that was wiped before would now pass for one that has run empty.
+            if old.content == VolumeContent::Empty && old.lacks.is_some() {
+                volume.lacks.clone_from(&old.lacks);
+            }
             self.request_scan();
         }
         volume.forgotten = old.forgotten && volume.claims.is_empty();

@@ -227,3 +227,17 @@ fn neither_a_restore_nor_a_backup_passes_over_a_different_copy() {
     choose(&mut world, "w2");
     assert_eq!(saved(&world), None);
 }
+
+#[test]
+fn recovery_starts_nothing_on_a_place_that_was_wiped_before_the_backup() {
+    let mut saved = lost_cluster();
+    saved.services.iter_mut().for_each(|it| it.spec.labels.clear());
+    for copy in &mut saved.volumes {
+        (copy.content, copy.lacks) = (Empty, copy.generation.take());
+    }
+    let mut world = restored(&saved, &[("w1", "data", Empty)]);
+    list_all(&mut world, &[("w1", "data", Empty, None)]);
+    assert_eq!(world.running("db"), "");
+    list(&mut world, &[("w1", Some(begun(1, 2)))]);
+    assert_eq!(world.running("db"), "1 running w1");
+}
