@@ -13,7 +13,10 @@ status=0
 for release in dfe08d7 11aa27a a9e1dc0d; do
   # The test would report a missing release as a skip.
   scripts/get-release.sh "$release" >/dev/null
-  SWARMCTL_UPGRADE_FROM=$release cargo test --workspace --test upgrade -- --nocapture || status=1
+  # On Engines 28.0 to 29.2, the shop of dfe08d7 works only if its tasks happen to share a host.
+  installed=()
+  [ $release != dfe08d7 ] || installed=(-u SWARMCTL_LAB_ENGINE)
+  env "${installed[@]}" SWARMCTL_UPGRADE_FROM=$release cargo test --workspace --test upgrade -- --nocapture || status=1
 done
 
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/upgrade.XXXXXX")

@@ -144,8 +144,8 @@ fn populate(cluster: &TestCluster, client: &Path, project: &Path) -> Result<()> 
     Ok(())
 }
 
-/// A fault of the old release must not be blamed on the upgrade: on the newest engine, containers
-/// of dfe08d7 sometimes cannot reach each other.
+/// A fault of the old release must not be blamed on the upgrade. Engines 28.0 to 29.2 ignore the MAC
+/// address that dfe08d7 gives a task's second network, which then works only within one host.
 fn wait_for_shop(cluster: &TestCluster) {
     eventually("the shop answers before the upgrade", SOON, || {
         let answer = http("GET", &cluster.address("w1", 80), "/Customers", None)?;
