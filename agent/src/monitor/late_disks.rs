@@ -1,18 +1,20 @@
 //! Finds the tasks that started before a disk of their data was mounted. A container keeps the
-//! mounts of its start, so such a task goes on with the files below the mount point.
+//! mounts of its start, so such a task goes on with the files below the mount point. For the same
+//! reason it goes on with a single file that has been replaced.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use model::TaskId;
 use model::object::HostAlert;
-use model::wire::orders::Orders;
+use model::wire::orders::{Orders, TaskOrder};
 use transport::client::encoded;
 
 use super::ENGINE_TIMEOUT;
 use crate::data_disks::{guarded_data, mounted, note, place_of};
 use crate::engine::http::UnixEndpoint;
 use crate::inventory::Prober;
+use crate::inventory::files::has_unlinked_writes;
 use crate::mount_table::{MountEntry, MountTable};
 
 #[derive(Default)]
@@ -42,11 +44,15 @@ impl LateDiskCheck {
         }
         let paths = Vec::from_iter(mounts.iter().map(|it| it.2.clone()));
         let found = self.prober.visit(paths, |host, path| {
-            Ok((mounted(host, path.as_ref(), false), mounted(host, path.as_ref(), true)))
+            let path = Path::new(path);
+            Ok((mounted(host, path, false), mounted(host, path, true), path.is_file()))
         });
         let (found, mut used, mut alert) = (found.await, Vec::new(), None);
         for (task, mount, path) in mounts {
-            let Some(Some((read, written))) = found.get(&path) else { continue };
+            let Some(Some((read, written, is_file))) = found.get(&path) else { continue };
+            if *is_file && !mount.read_only {
+                alert = self.replaced_file(engine, task, &path, &mount.target).await.or(alert);
+            }
             let disks = if mount.read_only { read } else { written };
             if disks.is_empty() {
                 continue;
@@ -71,6 +77,28 @@ impl LateDiskCheck {
         // It logs its own failure.
         let _ = tokio::task::spawn_blocking(move || note(&list, &used)).await;
         alert
+    }
+
+    async fn replaced_file(
+        &mut self,
+        engine: &UnixEndpoint,
+        task: &TaskOrder,
+        path: &str,
+        target: &str,
+    ) -> Option<HostAlert> {
+        let (pid, inner) = (self.pid(engine, task.id, &task.name).await?, target.to_owned());
+        let look = move |_: &_, path: &str| has_unlinked_writes(path.as_ref(), pid, &inner);
+        let (_, found) = self.prober.visit(vec![path.to_owned()], look).await.pop_first()?;
+        found?.then(|| HostAlert {
+            critical: true,
+            summary: format!(
+                "task {} writes to a deleted file, because {path} was replaced while it ran",
+                task.name
+            ),
+            remedy: format!(
+                "Save what it has written with `swarmctl exec SERVICE cat {target}`, and copy that to {path}. Then run `swarmctl restart SERVICE`."
+            ),
+        })
     }
 
     async fn pid(&mut self, engine: &UnixEndpoint, task: TaskId, name: &str) -> Option<u64> {

@@ -16,7 +16,8 @@ use transport::client::{HttpBody, encoded, full};
 use super::error::{Result, blocking, permanent, transient};
 use crate::data_disks::{in_fstab, listed, place_of, resolve, unmounted};
 use crate::engine::http::read;
-use crate::engine::{Docker, EngineError, labels};
+use crate::engine::{Docker, EngineError, items, labels};
+use crate::inventory::files::has_unlinked_writes;
 
 /// How long a busy engine may list a container as running after it has reported its end.
 const LIST_LAG: Duration = Duration::from_secs(15);
@@ -165,6 +166,25 @@ impl Engine {
     pub(super) async fn check_only_tasks_use(&self, name: &VolumeName) -> Result<()> {
         let found = self.user(name, |it, _| it["Labels"][labels::TASK].is_null()).await?;
         found.map_or(Ok(()), |why| Err(transient(why)))
+    }
+
+    /// A task would lose what it has written since its single file was replaced.
+    pub(super) async fn check_linked(&self, name: &VolumeName, file: &Path) -> Result<()> {
+        let running = self.get("/containers/json").await?;
+        for container in items(&running) {
+            let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
+            let is_it = |it: &&Value| resolve(text(&it["Source"]).as_ref()) == file;
+            let Some(mount) = items(&container["Mounts"]).find(is_it) else { continue };
+            let details = self.get(&format!("/containers/{}/json", text(&container["Id"]))).await?;
+            let (pid, target) = (details["State"]["Pid"].as_u64(), text(&mount["Destination"]));
+            if pid.is_some_and(|pid| has_unlinked_writes(file, pid, &target).unwrap_or(false)) {
+                return Err(permanent(format!(
+                    "{} was replaced while a task ran, and lacks what that has written since; `swarmctl status` says how to save it",
+                    name.0
+                )));
+            }
+        }
+        Ok(())
     }
 
     async fn user(&self, name: &VolumeName, counts: MountFilter) -> Result<Option<String>> {

@@ -238,12 +238,13 @@ impl State {
             }
         }
         // The next report is held against it. The node starts nothing on other data meanwhile.
-        if let Some(expected) = old.expected().filter(|_| volume.writers().next().is_none()) {
-            (volume.generation, volume.lacks) = (Some(expected.clone()), None);
-            // A place that was wiped before would now pass for one that has run empty.
-            if old.content == VolumeContent::Empty && old.lacks.is_some() {
-                volume.lacks.clone_from(&old.lacks);
-            }
+        // A place that was wiped before would pass for one that has run empty, and a record forgets
+        // that while its service has yet to be restored.
+        let wiped = old.lacks.clone().filter(|_| old.content == VolumeContent::Empty);
+        if let Some(expected) = old.expected()
+            && (wiped.is_some() || volume.writers().next().is_none())
+        {
+            (volume.generation, volume.lacks) = (Some(expected.clone()), wiped);
             self.request_scan();
         }
         volume.forgotten = old.forgotten && volume.claims.is_empty();
