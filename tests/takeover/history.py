@@ -89,10 +89,10 @@ def paused_update() -> None:
     until("api has gone", lambda: not hosts_of("api"))
 
 
-def group_that_fails() -> None:
+def group_that_fails(failure: str) -> None:
     """While its gate is closed, it starts only with the node id of the Swarm. It has an anonymous volume."""
-    script = "[ ! -e /gate/closed ] || [ $NODE = $(cat /gate/closed) ] && exec sleep 9999"
-    mounts = "--mount dst=/kept --mount type=bind,src=/var/gate,dst=/gate,readonly"
+    script = "[ ! -e /gate/closed ] || [ $NODE = $(cat /gate/closed) ] && exec sleep 9999; " + failure
+    mounts = "--restart-condition on-failure --mount dst=/kept --mount type=bind,src=/var/gate,dst=/gate,readonly"
     node = get("w1", SWARM, "/info")["Swarm"]["NodeID"]
     run("w1", f"mkdir -p /var/gate; echo {node} >/var/gate/closed")
     run("m1", f"{CREATE} --name fussy --constraint node.hostname==w1 {mounts} -e 'NODE={{{{.Node.ID}}}}' {BOX} sh -c '{script}'")
@@ -111,10 +111,14 @@ def scenario(seed: int) -> None:
     databases = [Database(f"db{it}", draw) for it in range(draw.randint(1, 2))]
     for it in databases:
         it.write("swarm")
+    # Swarm leaves any two of its slots pending.
+    crowded = "--replicas 3 --replicas-max-per-node 1 --constraint node.hostname==w2 --mount src=crowded,dst=/data"
+    run("m1", f"{CREATE} --name crowded {crowded} {BOX} sleep 9999")
+    inside("crowded", "echo before >/data/row")
     if has_paused:
         paused_update()
     if has_fussy:
-        group_that_fails()
+        group_that_fails(draw.choice(["exit 1", "exit 0", "sleep 6; exit 1"]))
     expect("Everything runs" in run("m1", TAKEOVER), "not everything runs")
     for it in databases:
         it.write("moved")
@@ -134,6 +138,7 @@ def scenario(seed: int) -> None:
     run("m1", f"{TAKEOVER} --back " + "".join(f" --accept {it}" for it in losses))
     for it in databases:
         it.write("returned")
+    expect(inside("crowded", "cat /data/row") == "before", "crowded has lost its data")
     expect(not has_fussy or inside("fussy", "cat /kept/row") == "before", "fussy has lost its data")
 
 

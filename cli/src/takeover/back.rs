@@ -179,7 +179,7 @@ async fn place(session: &mut Session, members: &[Member]) -> anyhow::Result<()> 
 }
 
 pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
-    session.await_tasks(&session.swarm.clone(), group).await?;
+    session.await_tasks(Socket::Engine, group).await?;
     let (journal, mut strays) = (&session.journal, Vec::new());
     let tasks: Vec<Task> = session.swarm.get("/tasks").await?;
     let members = journal.groups[group].services.iter();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::api::{Backup, Service};
+use model::api::{Backup, Service, Task};
 use model::spec::{Mount, Role, ServiceSpec};
 use model::takeover;
 
@@ -116,6 +116,40 @@ impl Findings {
                         journal.host_name(&node)
                     ));
                 }
+            }
+        }
+    }
+
+    /// Global services with data that the Swarm would run on other nodes than the new cluster does.
+    pub fn displaced_global(
+        &mut self,
+        journal: &Journal,
+        swarm: &Snapshot,
+        moved: &[Service],
+        tasks: &[Task],
+    ) {
+        for member in journal.members().filter(|it| it.in_swarm == InSwarm::Stopped) {
+            let spec = &member.original;
+            let is_concerned = spec.mode.global.is_some()
+                && spec.task_template.mounts().any(Mount::is_writable_data);
+            let service = moved.iter().find(|it| is_concerned && it.spec.name == spec.name);
+            let Some(service) = service else { continue };
+            let (mut now, mut then) = (Vec::new(), Vec::new());
+            for (id, host) in journal.hosts.iter().filter(|(id, _)| swarm.is_ready(id)) {
+                let runs =
+                    live(tasks, &service.id).any(|it| host.node.as_ref() == Some(&it.node_id));
+                now.extend(runs.then_some(&*host.name));
+                then.extend(
+                    homes::objection(journal, swarm, member, id).is_none().then_some(&*host.name),
+                );
+            }
+            if !now.is_empty() && now != then {
+                let then = if then.is_empty() { "no node".to_owned() } else { then.join(", ") };
+                let what = format!(
+                    "it runs on {}, but would on {then} in the Swarm, and each node has its own data; change that with `docker node update` there",
+                    now.join(", ")
+                );
+                self.lose("volume", member.name(), what);
             }
         }
     }

@@ -223,7 +223,7 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
 }
 
 pub async fn await_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
-    session.await_tasks(&session.cluster.clone(), group).await?;
+    session.await_tasks(Socket::Agent, group).await?;
     for member in &session.journal.groups[group].services {
         api::release_service(&session.cluster, member.name(), BTreeSet::new()).await?;
         api::update_service(&session.cluster, member.name(), |now| {

@@ -256,12 +256,18 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
     session.journal.strays.iter().for_each(|it| api::say(it));
     outcome?;
     if direction == Direction::Forward {
-        let moved: Vec<Service> = session.cluster.get("/services?status=true").await?;
-        let verdict = match findings::idle(&session.journal, &moved).as_slice() {
-            [] => "Everything runs in the new cluster.".to_owned(),
-            idle => format!("All has moved, but these run no task any more: {}.", idle.join(", ")),
-        };
-        return output::print(&format!("\n{verdict} {MOVED}"));
+        // One may be between two of its tasks.
+        let all_run = api::until(session.limit.min(Duration::from_secs(15)), async || {
+            let moved: Vec<Service> = session.cluster.get("/services?status=true").await?;
+            let idle = findings::idle(&session.journal, &moved);
+            Ok((!idle.is_empty()).then(|| format!("no task of {} runs", idle.join(", "))))
+        });
+        all_run.await.map_err(|error| {
+            anyhow::anyhow!(
+                "all has moved, but not all runs: {error:#}\nSee `swarmctl status`, or return with `swarmctl takeover --back`."
+            )
+        })?;
+        return output::print(&format!("\nEverything runs in the new cluster. {MOVED}"));
     }
     session.store.remove()?;
     anyhow::ensure!(
@@ -301,6 +307,9 @@ async fn review(
                 Ok(backup) => {
                     found.left_in_cluster(journal, swarm, &backup);
                     found.unplaceable(journal, swarm, &backup);
+                    let (services, tasks): (Vec<_>, Vec<_>) =
+                        (cluster.get("/services").await?, cluster.get("/tasks").await?);
+                    found.displaced_global(journal, swarm, &services, &tasks);
                     found.revived(journal, swarm, &backup, &objects::secret_ids(cluster).await?);
                 }
                 // It may be half formed, or half removed.

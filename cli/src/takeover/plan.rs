@@ -313,7 +313,7 @@ fn data(swarm: &Snapshot, service: &Service, found: &mut Findings) {
         if let Some(last) =
             slots.keys().next_back().filter(|it| is_per_slot && **it > slots.len() as u64)
         {
-            found.obstacles.push(format!("the slots of service {name} have gaps, so {} would mean other volumes; `docker service scale {name}={last}`", mount.source));
+            found.obstacles.push(format!("the slots of service {name} have gaps, so {} would mean other volumes; `docker service scale {name}={last}`, and see that each task starts", mount.source));
         }
         let driver = mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
         if mount.source.is_empty() && driver.is_some_and(|it| !matches!(&*it.name, "" | "local")) {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use futures_util::future::{join_all, try_join_all};
 use model::api::{Node, Task};
+use model::automation::Schedule;
 use model::spec::{Availability, Protocol};
 use model::takeover;
 use serde_json::Value;
@@ -22,6 +23,8 @@ use crate::commands::login::Logins;
 
 /// A task that ends sooner has not started well.
 const STABLE: Duration = Duration::from_secs(3);
+/// A group is watched this long for failures, and as long again after each.
+const WATCH: Duration = Duration::from_secs(10);
 /// The other side retries what is still taken after this.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -234,7 +237,10 @@ impl Session {
     }
 
     /// Waits until as many tasks run on that side as ran before, and keep running.
-    pub async fn await_tasks(&mut self, client: &Client, group: usize) -> anyhow::Result<()> {
+    pub async fn await_tasks(&mut self, side: Socket, group: usize) -> anyhow::Result<()> {
+        // In the Swarm there is nothing further to go back to.
+        let is_strict = matches!(side, Socket::Agent);
+        let client = &if is_strict { self.cluster.clone() } else { self.swarm.clone() };
         let mut wanted = Vec::new();
         for member in self.journal.groups[group].services.iter().filter(|it| it.running > 0) {
             if let Some(service) = api::service(client, member.name()).await? {
@@ -245,10 +251,17 @@ impl Session {
         }
         let ids: Vec<&str> = wanted.iter().map(|(it, _)| &*it.id).collect();
         let (mut seen, mut since) = (BTreeSet::new(), Instant::now());
+        let (mut failed, mut watched_since) = (BTreeSet::new(), None);
         until(self.limit, async || {
             let (tasks, mut up) = (api::tasks(client, &ids).await?, BTreeSet::new());
+            for task in tasks.iter().filter(|it| it.status.state == "failed") {
+                if failed.insert(task.id.clone()) {
+                    watched_since = None;
+                }
+            }
             for (service, count) in &wanted {
-                let may_end = model::automation::Schedule::runs_to_completion(&service.spec);
+                // It ran in the Swarm, so a server that ends with 0 has not come up.
+                let may_end = !is_strict && Schedule::runs_to_completion(&service.spec);
                 let own = tasks.iter().filter(|it| it.service_id == service.id);
                 let (good, other): (Vec<&Task>, Vec<&Task>) = own
                     .partition(|it| is_running(it) || (may_end && it.status.state == "complete"));
@@ -266,7 +279,8 @@ impl Session {
             if up != seen {
                 (seen, since) = (up, Instant::now());
             }
-            Ok((!seen.is_empty() && since.elapsed() < STABLE)
+            let is_watched = is_strict && watched_since.get_or_insert(since).elapsed() < WATCH;
+            Ok((!seen.is_empty() && (since.elapsed() < STABLE || is_watched))
                 .then(|| "tasks have only just started".to_owned()))
         })
         .await?;

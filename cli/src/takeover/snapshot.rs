@@ -132,14 +132,15 @@ pub fn container_of(task: &Task) -> Option<&str> {
     task.status.container_status.as_ref().map(|it| &*it.container_id).filter(|it| !it.is_empty())
 }
 
-/// For each slot of a replicated service, in order, the task that last had its data.
+/// For each slot of a replicated service that has had a container, the task that last had its data.
 pub fn slots<'a>(tasks: &'a [Task], service: &str) -> BTreeMap<u64, &'a Task> {
     let own = || tasks.iter().filter(|it| it.service_id == service && it.slot > 0);
     let wanted = own().filter(|it| is_wanted(it));
     let wanted: BTreeSet<u64> = wanted.map(|it| it.slot).collect();
     let mut found: Vec<&Task> = own().filter(|it| it.desired_state != "remove").collect();
     found.retain(|it| wanted.is_empty() || wanted.contains(&it.slot));
-    found.sort_by_key(|it| (is_running(it), container_of(it).is_some(), it.created_at));
+    found.retain(|it| is_running(it) || container_of(it).is_some());
+    found.sort_by_key(|it| (is_running(it), it.created_at));
     found.into_iter().map(|it| (it.slot, it)).collect()
 }
 

@@ -305,3 +305,32 @@ fn interruption_at_any_step_keeps_one_writer_and_the_data() {
         }
     }
 }
+
+#[test]
+fn slot_that_never_had_a_container_is_a_gap() {
+    let mut swarm = swarm();
+    add(&mut swarm, "queue", &[], &["q-{{.Task.Slot}}"]);
+    swarm.tasks[0].slot = 2;
+    swarm.tasks.push(read(
+        json!({"ServiceID": "queue", "Slot": 1, "Spec": swarm.tasks[0].spec, "DesiredState": "running", "Status": {"State": "pending"}}),
+    ));
+    assert!(plan(&swarm).1.obstacles.concat().contains("have gaps"));
+}
+
+#[test]
+fn way_back_names_a_global_service_that_would_run_on_other_data() {
+    let mut swarm = swarm();
+    add(&mut swarm, "db", &[], &["rows"]);
+    let mut journal = plan(&swarm).0;
+    let member = &mut journal.groups[0].services[0];
+    (member.original.mode, member.in_swarm) =
+        (read(json!({"Global": {}})), super::journal::InSwarm::Stopped);
+    model::takeover::constraints(&mut member.original).push("node.hostname==w1".to_owned());
+    journal.hosts.iter_mut().for_each(|(id, it)| it.node = Some(id.clone()));
+    for (host, is_lost) in [("w1", false), ("m1", true)] {
+        let (mut found, mut tasks) = (Findings::default(), swarm.tasks.clone());
+        host.clone_into(&mut tasks[0].node_id);
+        found.displaced_global(&journal, &swarm, &swarm.services, &tasks);
+        assert_eq!(found.is_lost("volume", "db"), is_lost, "{host}");
+    }
+}
