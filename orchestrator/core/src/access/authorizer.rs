@@ -139,6 +139,11 @@ impl<'a> Authorizer<'a> {
         if self.missing.values().flatten().any(Grant::exposes_host) {
             line.push_str(", which can give control of the hosts");
         }
+        if self.missing.values().flatten().any(|it| it.kind == GrantKind::Volume) {
+            line.push_str(
+                ". A granted volume is shared, so rename one that is meant to be your own",
+            );
+        }
         Err(Refusal::Forbidden(line.replace(char::is_control, " ")))
     }
 

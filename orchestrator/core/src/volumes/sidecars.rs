@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use model::TaskState;
 use model::exclusive::{ServerEvidence, WriteClaim, claims, label};
-use model::object::{Service, Task, Template};
+use model::object::{Service, Template, TemplateVersion};
 use model::spec::ContainerSpec;
+use model::{FeatureLevel, TaskState};
 
 use crate::{State, Transaction};
 
@@ -25,7 +25,9 @@ pub(crate) fn rivals(state: &State) -> Vec<[Arc<Writer<'_>>; 2]> {
     let mut pairs = Vec::new();
     for node in state.nodes() {
         let running = state.tasks_on(node.id).filter(|it| it.status.state == TaskState::Running);
-        let all = Vec::from_iter(running.filter_map(|it| writers(state, it)).flatten());
+        let all = Vec::from_iter(
+            running.filter_map(|it| writers(state.service(it.service)?, it.template)).flatten(),
+        );
         for (own, other) in all.iter().flat_map(|own| all.iter().map(move |other| (own, other))) {
             if own.service.id != other.service.id && own.claim.conflicts_with(&other.claim) {
                 pairs.push([own.clone(), other.clone()]);
@@ -35,9 +37,24 @@ pub(crate) fn rivals(state: &State) -> Vec<[Arc<Writer<'_>>; 2]> {
     pairs
 }
 
-fn writers<'a>(state: &'a State, task: &Task) -> Option<impl Iterator<Item = Arc<Writer<'a>>>> {
-    let service = state.service(task.service)?;
-    let spec = &service.templates.get(&task.template)?.task;
+/// The same for services that have never had to wait for each other, whether they run now or not.
+fn possible_rivals(state: &State) -> Vec<[Arc<Writer<'_>>; 2]> {
+    let all =
+        Vec::from_iter(state.live_services().filter_map(|it| writers(it, it.template)).flatten());
+    let exclusive = all.iter().filter(|it| it.claim.conflicts_with(&it.claim));
+    let pairs = exclusive.flat_map(|own| all.iter().map(move |other| [own.clone(), other.clone()]));
+    pairs
+        .filter(|[own, other]| {
+            own.service.id != other.service.id && own.claim.conflicts_with(&other.claim)
+        })
+        .collect()
+}
+
+fn writers(
+    service: &Service,
+    template: TemplateVersion,
+) -> Option<impl Iterator<Item = Arc<Writer<'_>>>> {
+    let spec = &service.templates.get(&template)?.task;
     let container = spec.container_spec.as_ref()?;
     let known = claims(spec).filter(|(mount, _)| !mount.source.contains("{{"));
     Some(known.map(move |(mount, claim)| {
@@ -76,9 +93,14 @@ pub(crate) fn keep(service: &mut Service) {
 
 impl Transaction<'_> {
     /// If it is not evident which of the two is the server, both stay exclusive.
-    pub(crate) fn record_sidecars(&mut self) {
+    pub(crate) fn record_sidecars(&mut self, from: FeatureLevel) {
         let before = self.state.clone();
-        for [own, other] in rivals(&before) {
+        let mut pairs = rivals(&before);
+        // From level 3 on, a job may count on waiting until its database has stopped.
+        if from < FeatureLevel::V3 {
+            pairs.extend(possible_rivals(&before));
+        }
+        for [own, other] in pairs {
             if own.claim.is_sidecar_of(&other.claim)
                 && let Some(service) = self.state.service(own.service.id)
             {

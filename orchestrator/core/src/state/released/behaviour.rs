@@ -26,12 +26,17 @@ const RULES: &[Rule] = &[
     (
         V4,
         |_, it| it.templates.values().any(|it| !it.sidecar_mounts.is_empty()),
-        "It goes on running beside its database, but not after `stack rm` or in a new cluster. Give its mount `x-exclusive: false`",
+        "It goes on running beside its database, but not after `stack rm`. Give its mount `x-exclusive: false`",
     ),
     (
         V3,
         |_, it| writes(it, |it| it.name.is_directory() && !it.creates),
         "A task waits for the node whose directory it has written to, and starts on no other. To keep its failover, set `x-local-volumes: move`",
+    ),
+    (
+        V3,
+        reads_what_another_writes,
+        "A task that only reads data runs where that is written, and waits for that node. To let it read what each node has, set `x-local-volumes: per-node`",
     ),
     (
         V3,
@@ -95,6 +100,13 @@ const RIVALS: &str = "These run together on a database's directory, and one that
 fn writes(service: &Service, test: fn(&mounts::DataMount) -> bool) -> bool {
     !Policy::of(&service.spec.labels).is_some_and(Policy::leaves_data)
         && mounts::of_service(service).values().any(|it| it.writes && test(it))
+}
+
+fn reads_what_another_writes(state: &State, service: &Service) -> bool {
+    Policy::of(&service.spec.labels) != Some(Policy::PerNode)
+        && mounts::of_service(service)
+            .values()
+            .any(|it| !it.writes && state.is_mounted_writable(&it.name))
 }
 
 /// The changes that raising the level to the latest brings.

@@ -24,7 +24,7 @@ impl Transaction<'_> {
             self.state.migrate_volumes();
         }
         if from < FeatureLevel::V4 && to >= FeatureLevel::V4 {
-            self.record_sidecars();
+            self.record_sidecars(from);
             self.record_owners();
         }
         // Notes the new level as a change of the cluster.

@@ -71,6 +71,18 @@ fn sidecar_keeps_running_beside_its_database_through_crashes_and_updates() {
 }
 
 #[test]
+fn sidecar_that_is_idle_at_the_upgrade_runs_beside_its_database_later() {
+    let mut world = with_sidecar("/archive.sh");
+    world.update("archiver", |spec| spec.mode = ServiceMode::replicated(0));
+    world.advance(model::Millis::from_secs(30));
+    assert_eq!(named(&world, "beside its database"), "archiver");
+    finalize(&mut world);
+    world.update("archiver", |spec| spec.mode = ServiceMode::replicated(1));
+    world.advance(model::Millis::from_secs(30));
+    assert!(world.running("archiver").contains("m1"), "{}", world.show("archiver"));
+}
+
+#[test]
 fn backup_keeps_sidecars_and_owners() {
     let mut world = with_sidecar("/archive.sh");
     finalize(&mut world);
@@ -101,6 +113,12 @@ fn plan_names_each_service_whose_behaviour_changes_and_no_other() {
     let container = json!({"Image": "app:1", "Mounts": logs});
     world.create(&json!({"Name": "app", "TaskTemplate": {"ContainerSpec": container}}).to_string());
     world.create(r#"{"Name": "cache", "TaskTemplate": {"ContainerSpec": {"Image": "redis:7"}}}"#);
+    let logs =
+        json!([{"Type": "bind", "Source": "/var/applogs", "Target": "/logs", "ReadOnly": true}]);
+    let container = json!({"Image": "app:1", "Mounts": logs});
+    world
+        .create(&json!({"Name": "tail", "TaskTemplate": {"ContainerSpec": container}}).to_string());
+    assert_eq!(named(&world, "only reads data"), "tail");
     assert_eq!(named(&world, "will wait for the other"), "archiver db");
     assert_eq!(named(&world, "keep its failover"), "app");
     assert_eq!(named(&world, "anonymous volume is kept"), "cache");
