@@ -83,6 +83,10 @@ impl MountTable {
         self.0.iter().filter(move |it| it.point.starts_with(path) && it.point != path)
     }
 
+    pub(crate) fn has_point(&self, point: &Path) -> bool {
+        self.0.iter().any(|it| it.point == point)
+    }
+
     pub(crate) fn is_shared(&self, path: &Path) -> bool {
         self.around(path).is_some_and(|it| NETWORK_FILE_SYSTEMS.contains(&it.kind.as_str()))
     }
@@ -99,7 +103,7 @@ impl MountTable {
     /// The mount point of one of the host's `disks` that this container does not have at `target`.
     pub(crate) fn lacks<'a>(&self, target: &Path, disks: &'a [MountEntry]) -> Option<&'a Path> {
         // The process of a sandbox shows none of its container's mounts.
-        self.0.iter().find(|it| it.point == target)?;
+        self.has_point(target).then_some(())?;
         let has = |disk: &MountEntry| {
             let mut own = self.0.iter().filter(|it| it.point.starts_with(target));
             own.any(|it| it.device == disk.device && it.root.starts_with(&disk.root))

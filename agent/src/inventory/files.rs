@@ -102,12 +102,6 @@ pub(crate) fn look(list: &Path, path: &str, access: Access) -> io::Result<Volume
     })
 }
 
-/// Whether a container has gone on writing to its file after the `host`'s one took that one's place.
-pub(crate) fn has_unlinked_writes(host: &Path, pid: u64, target: &str) -> io::Result<bool> {
-    let (new, old) = (host.metadata()?, std::fs::metadata(format!("/proc/{pid}/root{target}"))?);
-    Ok(old.is_file() && old.nlink() == 0 && old.modified()? > new.created()?)
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs::{self, File};

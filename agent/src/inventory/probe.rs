@@ -161,6 +161,23 @@ pub(super) fn has_changed(path: &Path, since: Timestamp) -> Option<bool> {
     Some(false)
 }
 
+/// Whether a container has gone on writing to its mount at `target` after another file or directory
+/// took that one's place on the `host`.
+pub(crate) fn has_detached_writes(host: &Path, pid: u64, target: &str) -> io::Result<bool> {
+    let inner = format!("/proc/{pid}/root{target}");
+    let (new, old) = (host.metadata()?, std::fs::metadata(&inner)?);
+    // A link in the target would be followed on the host, and a sandbox shows no mounts.
+    if (new.dev(), new.ino()) == (old.dev(), old.ino())
+        || !MountTable::of(pid).has_point(target.as_ref())
+    {
+        return Ok(false);
+    }
+    // Its rename or removal was the last change of its inode, unless it has been written since.
+    let detached_at =
+        old.ctime().saturating_mul(1_000).saturating_add(old.ctime_nsec() / 1_000_000);
+    Ok(has_changed(inner.as_ref(), Timestamp(detached_at.cast_unsigned())).unwrap_or(true))
+}
+
 /// Equal for directories with the same files. A file that is too large to read counts by its size
 /// and time, as for rsync. `None` if there are too many, or something is mounted among them.
 pub(super) fn digest(mounts: &MountTable, path: &Path) -> io::Result<Option<u64>> {

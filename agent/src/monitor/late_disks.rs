@@ -1,6 +1,6 @@
 //! Finds the tasks that started before a disk of their data was mounted. A container keeps the
 //! mounts of its start, so such a task goes on with the files below the mount point. For the same
-//! reason it goes on with a single file that has been replaced.
+//! reason it goes on with a file or directory that has been replaced.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,11 @@ use transport::client::encoded;
 use super::ENGINE_TIMEOUT;
 use crate::data_disks::{guarded_data, mounted, note, place_of};
 use crate::engine::http::UnixEndpoint;
-use crate::inventory::Prober;
-use crate::inventory::files::has_unlinked_writes;
+use crate::inventory::{Prober, has_detached_writes};
 use crate::mount_table::{MountEntry, MountTable};
+
+/// They are part of the node's description.
+const MAX_ALERTS: usize = 10;
 
 #[derive(Default)]
 pub(super) struct LateDiskCheck {
@@ -24,7 +26,7 @@ pub(super) struct LateDiskCheck {
 }
 
 impl LateDiskCheck {
-    /// Names one such task, and lists the disks of the others, which may be older than the agent.
+    /// Names such tasks, and lists the disks of the others, which may be older than the agent.
     pub(super) async fn alert(
         &mut self,
         engine: &UnixEndpoint,
@@ -32,35 +34,34 @@ impl LateDiskCheck {
         list: PathBuf,
         orders: &Orders,
         running: Vec<TaskId>,
-    ) -> Option<HostAlert> {
+    ) -> Vec<HostAlert> {
         self.pids.retain(|task, _| running.contains(task));
+        let Some(engine_root) = engine_root else { return Vec::new() };
         let mut mounts = Vec::new();
         for task in running.iter().filter_map(|it| orders.tasks.get(it)) {
             for mount in task.spec.mounts() {
                 if let Some(name) = guarded_data(mount) {
-                    mounts.push((task, mount, place_of(&name, engine_root?).display().to_string()));
+                    mounts.push((task, mount, place_of(&name, engine_root).display().to_string()));
                 }
             }
         }
         let paths = Vec::from_iter(mounts.iter().map(|it| it.2.clone()));
         let found = self.prober.visit(paths, |host, path| {
             let path = Path::new(path);
-            Ok((mounted(host, path, false), mounted(host, path, true), path.is_file()))
+            Ok((mounted(host, path, false), mounted(host, path, true)))
         });
-        let (found, mut used, mut alert) = (found.await, Vec::new(), None);
+        let (found, mut used, mut alerts) = (found.await, Vec::new(), Vec::new());
         for (task, mount, path) in mounts {
-            let Some(Some((read, written, is_file))) = found.get(&path) else { continue };
-            if *is_file && !mount.read_only {
-                alert = self.replaced_file(engine, task, &path, &mount.target).await.or(alert);
-            }
+            let Some(Some((read, written))) = found.get(&path) else { continue };
             let disks = if mount.read_only { read } else { written };
-            if disks.is_empty() {
+            let may_be_replaced = mount.r#type == "bind" && !mount.read_only;
+            if disks.is_empty() && !may_be_replaced {
                 continue;
             }
             let Some(pid) = self.pid(engine, task.id, &task.name).await else { continue };
             if let Some(point) = MountTable::of(pid).lacks(Path::new(&mount.target), disks) {
                 let (name, point) = (&task.name, point.display());
-                alert = Some(HostAlert {
+                alerts.push(HostAlert {
                     critical: true,
                     summary: format!(
                         "task {name} started before the disk at {point} was mounted, and uses the files below it"
@@ -72,31 +73,36 @@ impl LateDiskCheck {
                 let is_lasting =
                     |it: &&MountEntry| mount.r#type != "volume" || it.point != Path::new(&path);
                 used.extend(disks.iter().filter(is_lasting).cloned());
+                if may_be_replaced {
+                    alerts.extend(self.replaced(task, pid, &path, &mount.target).await);
+                }
             }
         }
         // It logs its own failure.
         let _ = tokio::task::spawn_blocking(move || note(&list, &used)).await;
-        alert
+        alerts.truncate(MAX_ALERTS);
+        alerts
     }
 
-    async fn replaced_file(
+    async fn replaced(
         &mut self,
-        engine: &UnixEndpoint,
         task: &TaskOrder,
+        pid: u64,
         path: &str,
         target: &str,
     ) -> Option<HostAlert> {
-        let (pid, inner) = (self.pid(engine, task.id, &task.name).await?, target.to_owned());
-        let look = move |_: &_, path: &str| has_unlinked_writes(path.as_ref(), pid, &inner);
+        let inner = target.to_owned();
+        let look = move |_: &_, path: &str| has_detached_writes(path.as_ref(), pid, &inner);
         let (_, found) = self.prober.visit(vec![path.to_owned()], look).await.pop_first()?;
+        let service = &task.service_name;
         found?.then(|| HostAlert {
             critical: true,
             summary: format!(
-                "task {} writes to a deleted file, because {path} was replaced while it ran",
+                "task {} no longer writes to {path}, because that was replaced while it ran",
                 task.name
             ),
             remedy: format!(
-                "Save what it has written with `swarmctl exec SERVICE cat {target}`, and copy that to {path}. Then run `swarmctl restart SERVICE`."
+                "Save what it has written, as with `swarmctl exec {service} tar c {target} >saved.tar`. Then run `swarmctl restart {service}`, which starts it on the new files."
             ),
         })
     }

@@ -145,13 +145,13 @@ impl Monitor {
         let running = Vec::from_iter(desired.local.iter().map(|it| it.task));
         let engine_root = state.engine_root.as_deref();
         let list = self.data_dir.join(crate::data_disks::LIST);
-        let found = tokio::join!(
+        let (mounts, forwarding, relays, skew) = tokio::join!(
             state.late_disks.alert(&self.engine, engine_root, list, &desired.orders, running),
             state.forwarding.alert(probes),
             state.relays.alert(&desired.orders),
             state.skew.alert(&self.leader)
         );
-        raised.extend(<[_; 4]>::from(found).into_iter().flatten());
+        raised.extend(mounts.into_iter().chain(forwarding).chain(relays).chain(skew));
         let threshold = disks.first().and_then(|disk| state.disk_thresholds[&disk.device]);
         let conditions = HostConditions {
             engine_down: state.engine_failures >= ENGINE_FAILURES,

@@ -17,7 +17,7 @@ use super::error::{Result, blocking, permanent, transient};
 use crate::data_disks::{in_fstab, listed, place_of, resolve, unmounted};
 use crate::engine::http::read;
 use crate::engine::{Docker, EngineError, items, labels};
-use crate::inventory::files::has_unlinked_writes;
+use crate::inventory::has_detached_writes;
 
 /// How long a busy engine may list a container as running after it has reported its end.
 const LIST_LAG: Duration = Duration::from_secs(15);
@@ -168,16 +168,27 @@ impl Engine {
         found.map_or(Ok(()), |why| Err(transient(why)))
     }
 
-    /// A task would lose what it has written since its single file was replaced.
-    pub(super) async fn check_linked(&self, name: &VolumeName, file: &Path) -> Result<()> {
+    /// Fails if a task's latest writes are not at the path, because that was replaced while it ran.
+    pub(super) async fn check_attached(&self, name: &VolumeName, path: &Path) -> Result<()> {
+        if !name.is_directory() {
+            return Ok(());
+        }
         let running = self.get("/containers/json").await?;
         for container in items(&running) {
             let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
-            let is_it = |it: &&Value| resolve(text(&it["Source"]).as_ref()) == file;
+            let is_it = |it: &&Value| {
+                it["Type"] == "bind"
+                    && it["RW"] == true
+                    && resolve(text(&it["Source"]).as_ref()) == path
+            };
             let Some(mount) = items(&container["Mounts"]).find(is_it) else { continue };
-            let details = self.get(&format!("/containers/{}/json", text(&container["Id"]))).await?;
-            let (pid, target) = (details["State"]["Pid"].as_u64(), text(&mount["Destination"]));
-            if pid.is_some_and(|pid| has_unlinked_writes(file, pid, &target).unwrap_or(false)) {
+            let inspect = format!("/containers/{}/json", text(&container["Id"]));
+            let Some(details) = self.find(Method::GET, &inspect).await? else { continue };
+            let Some(pid) = details["State"]["Pid"].as_u64() else { continue };
+            let (path, target) = (path.to_owned(), text(&mount["Destination"]));
+            if blocking(move || Ok(has_detached_writes(&path, pid, &target).unwrap_or(false)))
+                .await?
+            {
                 return Err(permanent(format!(
                     "{} was replaced while a task ran, and lacks what that has written since; `swarmctl status` says how to save it",
                     name.0

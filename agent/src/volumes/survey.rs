@@ -33,9 +33,7 @@ pub(super) async fn of_source(
         super::sqlite_journals::check_complete(&volume.path)?;
     } else {
         engine.check_only_tasks_use(name).await?;
-        if volume.path.is_file() {
-            engine.check_linked(name, &volume.path).await?;
-        }
+        engine.check_attached(name, &volume.path).await?;
         // A write through a memory map changes the file's times only if the page was clean.
         flush(&volume.path).await?;
     }
