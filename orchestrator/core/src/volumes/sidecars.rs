@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
+use model::TaskState;
 use model::exclusive::{ServerEvidence, WriteClaim, claims, label};
 use model::object::{Service, Template, TemplateVersion};
 use model::spec::ContainerSpec;
-use model::{FeatureLevel, TaskState};
 
 use crate::{State, Transaction};
 
@@ -93,11 +93,10 @@ pub(crate) fn keep(service: &mut Service) {
 
 impl Transaction<'_> {
     /// If it is not evident which of the two is the server, both stay exclusive.
-    pub(crate) fn record_sidecars(&mut self, from: FeatureLevel) {
+    pub(crate) fn record_sidecars(&mut self, includes_idle: bool) {
         let before = self.state.clone();
         let mut pairs = rivals(&before);
-        // From level 3 on, a job may count on waiting until its database has stopped.
-        if from < FeatureLevel::V3 {
+        if includes_idle {
             pairs.extend(possible_rivals(&before));
         }
         for [own, other] in pairs {

@@ -106,8 +106,12 @@ pub fn restore(
         run.remove_files(|old: &ConfigSpec| backup.configs.iter().all(|c| c.name != old.name));
         run.remove_networks(|old| backup.networks.iter().all(|n| n.name != old.name));
     }
-    if !backup.records.is_empty() && state.has(Feature::ObjectRecords) {
-        run.commands.push(Command::RestoreRecords { records: backup.records.clone() });
+    match state.steps_to(Feature::ObjectRecords) {
+        _ if backup.records.is_empty() => {}
+        None => run.commands.push(Command::RestoreRecords { records: backup.records.clone() }),
+        Some(steps) => run.warnings.push(format!(
+            "the recorded owners of objects and the sidecars of databases are left out; to keep them, first {steps}"
+        )),
     }
     hosts(&mut run, backup);
     settings(&mut run, backup);

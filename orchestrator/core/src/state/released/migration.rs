@@ -24,7 +24,8 @@ impl Transaction<'_> {
             self.state.migrate_volumes();
         }
         if from < FeatureLevel::V4 && to >= FeatureLevel::V4 {
-            self.record_sidecars(from);
+            // From level 3 on, a job may count on waiting until its database has stopped.
+            self.record_sidecars(from < FeatureLevel::V3);
             self.record_owners();
         }
         // Notes the new level as a change of the cluster.
