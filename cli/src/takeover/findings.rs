@@ -91,7 +91,7 @@ impl Findings {
 
     /// Services that ran in the Swarm, and do not now. `moved` are those of the new cluster.
     pub fn not_running(&mut self, journal: &Journal, moved: &[Service]) {
-        for name in idle(journal, moved) {
+        for name in idle(journal, InSwarm::Stopped, moved) {
             let service = moved.iter().find(|it| it.spec.name == name);
             let is_meant = service.is_some_and(|it| {
                 !takeover::is_temporary(&it.spec)
@@ -108,7 +108,15 @@ impl Findings {
     pub fn unplaceable(&mut self, journal: &Journal, swarm: &Snapshot, cluster: &Backup) {
         let stopped = journal.members().filter(|it| it.in_swarm == InSwarm::Stopped);
         for member in stopped.filter(|it| swarm.has_service(&it.id)) {
-            for (slot, node) in homes::of_data(journal, member, &cluster.volumes) {
+            let homes = homes::of_data(journal, member, &cluster.volumes);
+            if let Some(node) = homes::crowded(member, &homes) {
+                self.obstacles.push(format!(
+                    "more replicas of {} have their data on {} than the Swarm puts on one node; spread them with `swarmctl volume move`",
+                    member.name(),
+                    journal.host_name(node)
+                ));
+            }
+            for (slot, node) in homes {
                 if let Some(why) = homes::objection(journal, swarm, member, &node) {
                     self.obstacles.push(format!(
                         "the data of {}.{slot} is on {1}, which {why} in the Swarm; change that with `docker node update {1}` there, or take the data to another node with `swarmctl volume move`",
@@ -235,14 +243,17 @@ impl Findings {
     }
 }
 
-/// The services that ran in the Swarm, and have no running task among `moved`.
-pub fn idle<'a>(journal: &'a Journal, moved: &[Service]) -> Vec<&'a str> {
+/// The services that ran in the Swarm, are `in_swarm` now, and have no running task among `all`.
+pub fn idle<'a>(journal: &'a Journal, in_swarm: InSwarm, all: &[Service]) -> Vec<&'a str> {
     let runs = |name: &str| {
-        let service = moved.iter().find(|it| it.spec.name == name);
-        service.and_then(|it| it.service_status.as_ref()).is_some_and(|it| it.running_tasks > 0)
+        let service = all.iter().find(|it| it.spec.name == name);
+        // One that is missing in the Swarm was removed by its user.
+        service.map_or(in_swarm == InSwarm::Returned, |it| {
+            it.service_status.as_ref().is_some_and(|it| it.running_tasks > 0)
+        })
     };
-    let stopped = journal.members().filter(|it| it.in_swarm == InSwarm::Stopped);
-    let ran = stopped.filter(|it| it.spec.is_some() && it.running > 0);
+    let members = journal.members().filter(|it| it.in_swarm == in_swarm);
+    let ran = members.filter(|it| it.spec.is_some() && it.running > 0);
     ran.map(Member::name).filter(|it| !runs(it)).collect()
 }
 

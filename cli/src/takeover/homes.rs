@@ -36,6 +36,18 @@ pub fn of_data(journal: &Journal, member: &Member, volumes: &[Volume]) -> BTreeM
     (1..=count).filter_map(home).collect()
 }
 
+/// A node with the data of more replicas than `max_replicas_per_node` or a port of the host allows.
+pub fn crowded<'a>(member: &Member, homes: &'a BTreeMap<u64, String>) -> Option<&'a str> {
+    let spec = &member.original;
+    let mut ports = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
+    let has_host_port = ports.any(|it| it.publish_mode.is_host() && it.published_port != 0);
+    let limit =
+        spec.task_template.placement.as_ref().map(|it| it.max_replicas).filter(|it| *it > 0);
+    let limit = if has_host_port { 1 } else { limit? };
+    let count = |node: &String| homes.values().filter(|it| *it == node).count() as u64;
+    homes.values().find(|it| count(it) > limit).map(String::as_str)
+}
+
 /// Why Swarm would not place a task of the service on the node.
 pub fn objection(journal: &Journal, swarm: &Snapshot, member: &Member, id: &str) -> Option<String> {
     let node = swarm.nodes.iter().find(|it| it.id == id)?;

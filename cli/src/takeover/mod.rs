@@ -42,7 +42,7 @@ use crate::commands::login::Logins;
 use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};
 use findings::Findings;
 use host::LocalHost;
-use journal::{Journal, Ports, Store};
+use journal::{InSwarm, Journal, Ports, Store};
 use session::Session;
 use snapshot::Snapshot;
 use steps::{Direction, Progress, Step};
@@ -256,17 +256,10 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
     session.journal.strays.iter().for_each(|it| api::say(it));
     outcome?;
     if direction == Direction::Forward {
-        // One may be between two of its tasks.
-        let all_run = api::until(session.limit.min(Duration::from_secs(15)), async || {
-            let moved: Vec<Service> = session.cluster.get("/services?status=true").await?;
-            let idle = findings::idle(&session.journal, &moved);
-            Ok((!idle.is_empty()).then(|| format!("no task of {} runs", idle.join(", "))))
-        });
-        all_run.await.map_err(|error| {
-            anyhow::anyhow!(
-                "all has moved, but not all runs: {error:#}\nSee `swarmctl status`, or return with `swarmctl takeover --back`."
-            )
-        })?;
+        let advice = "See `swarmctl status`, or return with `swarmctl takeover --back`.";
+        let all_run = check_running(&session, &session.cluster, InSwarm::Stopped).await;
+        all_run
+            .map_err(|it| anyhow::anyhow!("all has moved, but not all runs: {it:#}\n{advice}"))?;
         return output::print(&format!("\nEverything runs in the new cluster. {MOVED}"));
     }
     session.store.remove()?;
@@ -274,7 +267,25 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
         session.journal.strays.is_empty(),
         "the services are back in the Swarm, but not all with their data"
     );
+    if args.back {
+        let all_run = check_running(&session, &session.swarm, InSwarm::Returned).await;
+        all_run.context("the services are back in the Swarm, but not all run")?;
+    }
     output::print(if args.back { RETURNED } else { FINISHED })
+}
+
+/// Waits a little, because a service may be between two of its tasks.
+async fn check_running(
+    session: &Session,
+    client: &Client,
+    in_swarm: InSwarm,
+) -> anyhow::Result<()> {
+    api::until(session.limit.min(Duration::from_secs(15)), async || {
+        let all: Vec<Service> = client.get("/services?status=true").await?;
+        let idle = findings::idle(&session.journal, in_swarm, &all);
+        Ok((!idle.is_empty()).then(|| format!("no task of {} runs", idle.join(", "))))
+    })
+    .await
 }
 
 /// Says what a later run will do, and finds what has happened since the plan.

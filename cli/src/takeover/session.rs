@@ -238,7 +238,7 @@ impl Session {
 
     /// Waits until as many tasks run on that side as ran before, and keep running.
     pub async fn await_tasks(&mut self, side: Socket, group: usize) -> anyhow::Result<()> {
-        // In the Swarm there is nothing further to go back to.
+        // From the Swarm there is no way further back, so a server that has ended there is only reported.
         let is_strict = matches!(side, Socket::Agent);
         let client = &if is_strict { self.cluster.clone() } else { self.swarm.clone() };
         let mut wanted = Vec::new();
@@ -252,11 +252,16 @@ impl Session {
         let ids: Vec<&str> = wanted.iter().map(|(it, _)| &*it.id).collect();
         let (mut seen, mut since) = (BTreeSet::new(), Instant::now());
         let (mut failed, mut watched_since) = (BTreeSet::new(), None);
+        let mut last_failure = String::new();
         until(self.limit, async || {
             let (tasks, mut up) = (api::tasks(client, &ids).await?, BTreeSet::new());
             for task in tasks.iter().filter(|it| it.status.state == "failed") {
                 if failed.insert(task.id.clone()) {
                     watched_since = None;
+                    let mut all = wanted.iter().map(|(it, _)| it);
+                    let name =
+                        all.find(|it| it.id == task.service_id).map_or("", |it| &it.spec.name);
+                    last_failure = format!(", after one of {name} has failed: {}", task.status.err);
                 }
             }
             for (service, count) in &wanted {
@@ -279,9 +284,9 @@ impl Session {
             if up != seen {
                 (seen, since) = (up, Instant::now());
             }
-            let is_watched = is_strict && watched_since.get_or_insert(since).elapsed() < WATCH;
+            let is_watched = watched_since.get_or_insert(since).elapsed() < WATCH;
             Ok((!seen.is_empty() && (since.elapsed() < STABLE || is_watched))
-                .then(|| "tasks have only just started".to_owned()))
+                .then(|| format!("tasks have only just started{last_failure}")))
         })
         .await?;
         match self.pause_began.take().map(|began| (since - began).as_secs_f64()) {

@@ -334,3 +334,15 @@ fn way_back_names_a_global_service_that_would_run_on_other_data() {
         assert_eq!(found.is_lost("volume", "db"), is_lost, "{host}");
     }
 }
+
+#[test]
+fn way_back_needs_room_for_each_replica_on_the_node_with_its_data() {
+    let mut swarm = swarm();
+    add(&mut swarm, "queue", &[], &["q-{{.Task.Slot}}"]);
+    let mut member = plan(&swarm).0.groups[0].services[0].clone();
+    let homes = [(1, "w1".to_owned()), (2, "w1".to_owned())].into();
+    for (limit, expected) in [(0, None), (1, Some("w1")), (2, None)] {
+        member.original.task_template.placement.get_or_insert_default().max_replicas = limit;
+        assert_eq!(super::homes::crowded(&member, &homes), expected);
+    }
+}
