@@ -161,21 +161,31 @@ pub(super) fn has_changed(path: &Path, since: Timestamp) -> Option<bool> {
     Some(false)
 }
 
-/// Whether a container has gone on writing to its mount at `target` after another file or directory
-/// took that one's place on the `host`.
-pub(crate) fn has_detached_writes(host: &Path, pid: u64, target: &str) -> io::Result<bool> {
+/// A container's mount in whose place the host has another file or directory.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Detachment {
+    None,
+    /// No write since is evident.
+    Idle,
+    Written,
+}
+
+/// Compares a container's mount at `target` with its source on the `host`.
+pub(crate) fn detachment(host: &Path, pid: u64, target: &str) -> io::Result<Detachment> {
     let inner = format!("/proc/{pid}/root{target}");
     let (new, old) = (host.metadata()?, std::fs::metadata(&inner)?);
     // A link in the target would be followed on the host, and a sandbox shows no mounts.
     if (new.dev(), new.ino()) == (old.dev(), old.ino())
         || !MountTable::of(pid).has_point(target.as_ref())
     {
-        return Ok(false);
+        return Ok(Detachment::None);
     }
-    // Its rename or removal was the last change of its inode, unless it has been written since.
-    let detached_at =
-        old.ctime().saturating_mul(1_000).saturating_add(old.ctime_nsec() / 1_000_000);
-    Ok(has_changed(inner.as_ref(), Timestamp(detached_at.cast_unsigned())).unwrap_or(true))
+    // A further edit makes the new inode younger, and tidying up changes the old one.
+    let changed_at = old.ctime().saturating_mul(1_000).saturating_add(old.ctime_nsec() / 1_000_000);
+    let changed_at = Timestamp(changed_at.cast_unsigned());
+    let since = new.created().map_or(changed_at, |it| changed_at.min(it.into()));
+    let is_written = has_changed(inner.as_ref(), since).unwrap_or(true);
+    Ok(if is_written { Detachment::Written } else { Detachment::Idle })
 }
 
 /// Equal for directories with the same files. A file that is too large to read counts by its size

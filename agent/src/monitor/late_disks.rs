@@ -13,7 +13,7 @@ use transport::client::encoded;
 use super::ENGINE_TIMEOUT;
 use crate::data_disks::{guarded_data, mounted, note, place_of};
 use crate::engine::http::UnixEndpoint;
-use crate::inventory::{Prober, has_detached_writes};
+use crate::inventory::{Detachment, Prober, detachment};
 use crate::mount_table::{MountEntry, MountTable};
 
 /// They are part of the node's description.
@@ -92,10 +92,10 @@ impl LateDiskCheck {
         target: &str,
     ) -> Option<HostAlert> {
         let inner = target.to_owned();
-        let look = move |_: &_, path: &str| has_detached_writes(path.as_ref(), pid, &inner);
+        let look = move |_: &_, path: &str| detachment(path.as_ref(), pid, &inner);
         let (_, found) = self.prober.visit(vec![path.to_owned()], look).await.pop_first()?;
         let service = &task.service_name;
-        found?.then(|| HostAlert {
+        (found? == Detachment::Written).then(|| HostAlert {
             critical: true,
             summary: format!(
                 "task {} no longer writes to {path}, because that was replaced while it ran",

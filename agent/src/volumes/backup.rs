@@ -236,7 +236,10 @@ pub(super) async fn snapshot(
                     context.engine.check_only_tasks_use(&name).await?;
                 }
                 let root = PathBuf::from(&path);
-                context.engine.check_attached(&name, &root).await?;
+                context
+                    .engine
+                    .check_attached(&name, &root, crate::inventory::Detachment::Idle)
+                    .await?;
                 super::staging::check_inner(&name, &root, series.mount_points.keys())?;
                 own_bytes += blocking(move || Ok(manifest_bytes(&root))).await?;
                 paths.push(path);

@@ -17,7 +17,7 @@ use super::error::{Result, blocking, permanent, transient};
 use crate::data_disks::{in_fstab, listed, place_of, resolve, unmounted};
 use crate::engine::http::read;
 use crate::engine::{Docker, EngineError, items, labels};
-use crate::inventory::has_detached_writes;
+use crate::inventory::{Detachment, detachment};
 
 /// How long a busy engine may list a container as running after it has reported its end.
 const LIST_LAG: Duration = Duration::from_secs(15);
@@ -168,8 +168,13 @@ impl Engine {
         found.map_or(Ok(()), |why| Err(transient(why)))
     }
 
-    /// Fails if a task's latest writes are not at the path, because that was replaced while it ran.
-    pub(super) async fn check_attached(&self, name: &VolumeName, path: &Path) -> Result<()> {
+    /// Fails if the path was replaced under a task, and that is worse than `tolerated`.
+    pub(super) async fn check_attached(
+        &self,
+        name: &VolumeName,
+        path: &Path,
+        tolerated: Detachment,
+    ) -> Result<()> {
         if !name.is_directory() {
             return Ok(());
         }
@@ -186,11 +191,11 @@ impl Engine {
             let Some(details) = self.find(Method::GET, &inspect).await? else { continue };
             let Some(pid) = details["State"]["Pid"].as_u64() else { continue };
             let (path, target) = (path.to_owned(), text(&mount["Destination"]));
-            if blocking(move || Ok(has_detached_writes(&path, pid, &target).unwrap_or(false)))
-                .await?
-            {
+            let found =
+                blocking(move || Ok(detachment(&path, pid, &target).unwrap_or(Detachment::None)));
+            if found.await? > tolerated {
                 return Err(permanent(format!(
-                    "{} was replaced while a task ran, and lacks what that has written since; `swarmctl status` says how to save it",
+                    "{} was replaced while a task ran, which still has the old one. Save what it has written there with `swarmctl exec`, and restart its service",
                     name.0
                 )));
             }

@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::VolumeService;
 use super::error::{Result, blocking};
 use super::staging::flush;
+use crate::inventory::{Detachment, files};
 
 /// Bounds the list of changed files, in bytes.
 const MAX_LISTED: usize = 2 << 20;
@@ -25,6 +26,11 @@ pub(super) async fn of_source(
 ) -> Result<Survey> {
     let engine = &service.engine;
     let volume = engine.movable(name).await?;
+    // An editor may have dropped its stamp since the last scan.
+    if volume.path.is_file() {
+        let (list, path) = (service.data_dir.join(files::LIST), name.0.clone());
+        blocking(move || files::look(&list, &path, files::Access::None)).await?;
+    }
     service.stamper.ensure(name, volume.path.clone()).await;
     // File times lag behind the clock by up to a tick.
     let at = jiff::Timestamp::now().as_second() - 1;
@@ -33,7 +39,8 @@ pub(super) async fn of_source(
         super::sqlite_journals::check_complete(&volume.path)?;
     } else {
         engine.check_only_tasks_use(name).await?;
-        engine.check_attached(name, &volume.path).await?;
+        // The move stops the task, so writes that are not evident would be lost too.
+        engine.check_attached(name, &volume.path, Detachment::None).await?;
         // A write through a memory map changes the file's times only if the page was clean.
         flush(&volume.path).await?;
     }
