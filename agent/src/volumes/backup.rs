@@ -30,6 +30,7 @@ use super::restic::{LOCKED, Restic};
 use super::staging::{check_space, scratch};
 use super::{Context, commands, images, relay, retention};
 use crate::disk;
+use crate::inventory::Detachment;
 
 /// The files in snapshots of a dump and of a cluster. Each image of the list is in `N.tar`.
 pub(super) const DUMP: &str = "dump";
@@ -232,14 +233,14 @@ pub(super) async fn snapshot(
                     context.engine.existing(&name).await?.path.to_string_lossy().into_owned();
                 tags.push(volume_tag("volume", &name.0, &path));
                 tags.extend(generation_tag(context, &name, PathBuf::from(&path)).await);
+                let mut tolerated = Detachment::Idle;
                 if pass == FilePass::Preliminary {
                     context.engine.check_only_tasks_use(&name).await?;
+                    // The task is about to stop, and may write only then.
+                    tolerated = Detachment::None;
                 }
                 let root = PathBuf::from(&path);
-                context
-                    .engine
-                    .check_attached(&name, &root, crate::inventory::Detachment::Idle)
-                    .await?;
+                context.engine.check_attached(&name, &root, tolerated).await?;
                 super::staging::check_inner(&name, &root, series.mount_points.keys())?;
                 own_bytes += blocking(move || Ok(manifest_bytes(&root))).await?;
                 paths.push(path);
