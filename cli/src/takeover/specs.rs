@@ -122,7 +122,7 @@ impl Member {
             || self.ports.iter().any(|it| it.publish_mode.is_host())
     }
 
-    /// The nodes for its first start, unless any will do.
+    /// The nodes for its first start; none if any will do.
     pub fn first_nodes(&self, journal: &Journal) -> BTreeSet<NodeId> {
         // A reader follows the writers of its volume, wherever they are.
         let follows = |mount: &Mount| {

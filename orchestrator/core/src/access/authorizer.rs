@@ -141,7 +141,7 @@ impl<'a> Authorizer<'a> {
         }
         if self.missing.values().flatten().any(|it| it.kind == GrantKind::Volume) {
             line.push_str(
-                ". A granted volume is shared, so rename one that is meant to be your own",
+                ". A granted volume is shared, so rename one that only your stack may use",
             );
         }
         Err(Refusal::Forbidden(line.replace(char::is_control, " ")))
