@@ -24,6 +24,7 @@ pub mod monitor;
 mod mount_table;
 pub mod orders;
 pub mod probes;
+mod replaced_mounts;
 pub mod session;
 pub mod shutdown;
 pub mod socket;

@@ -36,7 +36,7 @@ use crate::engine::{Docker, EngineError};
 use crate::mount_table::MountTable;
 use files::Access;
 pub(crate) use inspection::inspect;
-pub(crate) use probe::{Detachment, Prober, detachment, has_content};
+pub(crate) use probe::{Prober, has_changed, has_content};
 use written::WrittenDirectories;
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);

@@ -138,7 +138,7 @@ pub(crate) fn has_content(path: &Path) -> io::Result<bool> {
 }
 
 /// Whether anything in the directory has changed since then. `None` if it has too many files to tell.
-pub(super) fn has_changed(path: &Path, since: Timestamp) -> Option<bool> {
+pub(crate) fn has_changed(path: &Path, since: Timestamp) -> Option<bool> {
     let began = Instant::now();
     for (count, entry) in WalkDir::new(path).same_file_system(true).into_iter().enumerate() {
         if count >= MAX_SEARCHED || began.elapsed() > SEARCH_TIME {
@@ -159,33 +159,6 @@ pub(super) fn has_changed(path: &Path, since: Timestamp) -> Option<bool> {
         }
     }
     Some(false)
-}
-
-/// A container's mount in whose place the host has another file or directory.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Detachment {
-    None,
-    /// No write since is evident.
-    Idle,
-    Written,
-}
-
-/// Compares a container's mount at `target` with its source on the `host`.
-pub(crate) fn detachment(host: &Path, pid: u64, target: &str) -> io::Result<Detachment> {
-    let inner = format!("/proc/{pid}/root{target}");
-    let (new, old) = (host.metadata()?, std::fs::metadata(&inner)?);
-    // A link in the target would be followed on the host, and a sandbox shows no mounts.
-    if (new.dev(), new.ino()) == (old.dev(), old.ino())
-        || !MountTable::of(pid).has_point(target.as_ref())
-    {
-        return Ok(Detachment::None);
-    }
-    // A further edit makes the new inode younger, and tidying up changes the old one.
-    let changed_at = old.ctime().saturating_mul(1_000).saturating_add(old.ctime_nsec() / 1_000_000);
-    let changed_at = Timestamp(changed_at.cast_unsigned());
-    let since = new.created().map_or(changed_at, |it| changed_at.min(it.into()));
-    let is_written = has_changed(inner.as_ref(), since).unwrap_or(true);
-    Ok(if is_written { Detachment::Written } else { Detachment::Idle })
 }
 
 /// Equal for directories with the same files. A file that is too large to read counts by its size

@@ -13,8 +13,9 @@ use transport::client::encoded;
 use super::ENGINE_TIMEOUT;
 use crate::data_disks::{guarded_data, mounted, note, place_of};
 use crate::engine::http::UnixEndpoint;
-use crate::inventory::{Detachment, Prober, detachment};
+use crate::inventory::Prober;
 use crate::mount_table::{MountEntry, MountTable};
+use crate::replaced_mounts::{Detachment, detachment, source_of};
 
 /// They are part of the node's description.
 const MAX_ALERTS: usize = 10;
@@ -54,7 +55,7 @@ impl LateDiskCheck {
         for (task, mount, path) in mounts {
             let Some(Some((read, written))) = found.get(&path) else { continue };
             let disks = if mount.read_only { read } else { written };
-            let may_be_replaced = mount.r#type == "bind" && !mount.read_only;
+            let may_be_replaced = !mount.read_only && !mount.source.is_empty();
             if disks.is_empty() && !may_be_replaced {
                 continue;
             }
@@ -74,7 +75,8 @@ impl LateDiskCheck {
                     |it: &&MountEntry| mount.r#type != "volume" || it.point != Path::new(&path);
                 used.extend(disks.iter().filter(is_lasting).cloned());
                 if may_be_replaced {
-                    alerts.extend(self.replaced(task, pid, &path, &mount.target).await);
+                    let source = source_of(mount, path.as_ref()).display().to_string();
+                    alerts.extend(self.replaced(task, pid, &source, &mount.target).await);
                 }
             }
         }

@@ -196,7 +196,7 @@ impl<'a> SlotVolumes<'a> {
     }
 
     async fn keep_all(&self, container: &str) -> Result<()> {
-        let own = self.engine.inspect_if_found(container).await?;
+        let own = self.engine.inspect(container).await?;
         for volume in of_container(&own) {
             let Some(name) =
                 self.order.database_volume(&volume.path).filter(|_| !volume.is_named())

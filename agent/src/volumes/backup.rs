@@ -30,7 +30,7 @@ use super::restic::{LOCKED, Restic};
 use super::staging::{check_space, scratch};
 use super::{Context, commands, images, relay, retention};
 use crate::disk;
-use crate::inventory::Detachment;
+use crate::replaced_mounts::Detachment;
 
 /// The files in snapshots of a dump and of a cluster. Each image of the list is in `N.tar`.
 pub(super) const DUMP: &str = "dump";

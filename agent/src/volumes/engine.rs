@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
-use model::spec::Labels;
+use model::spec::{Labels, Mount};
 use model::storage::VolumeName;
 use serde_json::{Value, json};
 use transport::backoff::Backoff;
 use transport::client::{HttpBody, encoded, full};
 
 use super::error::{Result, blocking, permanent, transient};
-use crate::data_disks::{in_fstab, listed, place_of, resolve, unmounted};
+use crate::data_disks::{guarded_data, in_fstab, listed, place_of, resolve, unmounted};
 use crate::engine::http::read;
 use crate::engine::{Docker, EngineError, items, labels};
-use crate::inventory::{Detachment, detachment};
+use crate::replaced_mounts::{Detachment, detachment, source_of};
 
 /// How long a busy engine may list a container as running after it has reported its end.
 const LIST_LAG: Duration = Duration::from_secs(15);
@@ -67,14 +67,9 @@ impl Engine {
         Ok(self.find(Method::GET, path).await?.unwrap_or_default())
     }
 
+    /// Null if the container has been removed.
     pub(super) async fn inspect(&self, container: &str) -> Result<Value> {
         self.get(&format!("/containers/{}/json", encoded(container))).await
-    }
-
-    /// Null if the container has been removed.
-    pub(super) async fn inspect_if_found(&self, container: &str) -> Result<Value> {
-        let path = format!("/containers/{}/json", encoded(container));
-        Ok(self.find(Method::GET, &path).await?.unwrap_or_default())
     }
 
     pub(super) async fn post(&self, path: &str, body: Value) -> Result<Value> {
@@ -168,35 +163,28 @@ impl Engine {
         found.map_or(Ok(()), |why| Err(transient(why)))
     }
 
-    /// Fails if the path was replaced under a task, and that is worse than `tolerated`.
+    /// Fails if the data at `path` was replaced under a task, and that is worse than `tolerated`.
     pub(super) async fn check_attached(
         &self,
         name: &VolumeName,
         path: &Path,
         tolerated: Detachment,
     ) -> Result<()> {
-        if !name.is_directory() {
-            return Ok(());
-        }
         let running = self.get("/containers/json").await?;
-        for container in items(&running) {
-            let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
-            let is_it = |it: &&Value| {
-                it["Type"] == "bind"
-                    && it["RW"] == true
-                    && resolve(text(&it["Source"]).as_ref()) == path
-            };
-            let Some(mount) = items(&container["Mounts"]).find(is_it) else { continue };
-            let inspect = format!("/containers/{}/json", text(&container["Id"]));
-            let Some(details) = self.find(Method::GET, &inspect).await? else { continue };
+        let has_writer = |it: &&Value| items(&it["Mounts"]).any(|mount| mount["RW"] == true);
+        for container in items(&running).filter(has_writer) {
+            let details = self.inspect(container["Id"].as_str().unwrap_or_default()).await?;
             let Some(pid) = details["State"]["Pid"].as_u64() else { continue };
-            let (path, target) = (path.to_owned(), text(&mount["Destination"]));
-            let found =
-                blocking(move || Ok(detachment(&path, pid, &target).unwrap_or(Detachment::None)));
-            if found.await? > tolerated {
+            let (name, path) = (name.clone(), path.to_owned());
+            let found = blocking(move || {
+                Ok(written_parts(&details, &name, &path).into_iter().find(|(source, target)| {
+                    detachment(source, pid, target).is_ok_and(|it| it > tolerated)
+                }))
+            });
+            if let Some((source, _)) = found.await? {
                 return Err(permanent(format!(
                     "{} was replaced while a task ran, which still has the old one. Save what it has written there with `swarmctl exec`, and restart its service",
-                    name.0
+                    source.display()
                 )));
             }
         }
@@ -226,10 +214,56 @@ impl Engine {
     }
 }
 
+/// The sources and targets of a container's writable mounts of the data at `path`, or of a part.
+fn written_parts(container: &Value, name: &VolumeName, path: &Path) -> Vec<(PathBuf, String)> {
+    let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
+    let binds = items(&container["Mounts"]).filter(|it| it["Type"] == "bind" && it["RW"] == true);
+    let binds = binds.map(|it| (resolve(text(&it["Source"]).as_ref()), text(&it["Destination"])));
+    // Only the request has a volume's `device` and `subpath`.
+    let requested = items(&container["HostConfig"]["Mounts"])
+        .filter_map(|it| serde_json::from_value::<Mount>(it.clone()).ok());
+    let volumes = requested.filter(|it| it.r#type == "volume" && !it.read_only).filter_map(|it| {
+        let data = guarded_data(&it)?;
+        let place = if data.is_directory() {
+            resolve(data.0.as_ref())
+        } else {
+            (data == *name).then(|| path.to_owned())?
+        };
+        Some((source_of(&it, &place), it.target))
+    });
+    binds.chain(volumes).filter(|(source, _)| source.starts_with(path)).collect()
+}
+
 /// Takes a container and one of its mounts.
 type MountFilter = fn(&Value, &Value) -> bool;
 
 async fn json_of(response: Response<Incoming>) -> Result<Value> {
     let bytes = read(response).await?;
     Ok(if bytes.is_empty() { Value::Null } else { serde_json::from_slice(&bytes)? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn written_parts_cover_binds_volumes_devices_and_subpaths() {
+        let device = json!({"Options": {"type": "none", "o": "bind", "device": "/nowhere/a"}});
+        let bind = |source, target, writes| json!({"Type": "bind", "Source": source, "Destination": target, "RW": writes});
+        let container = json!({
+            "Mounts": [bind("/nowhere/a/b", "/1", true), bind("/nowhere/a", "/2", false), bind("/nowhere/ab", "/3", true)],
+            "HostConfig": {"Mounts": [
+                {"Type": "volume", "Source": "alias", "Target": "/4", "VolumeOptions": {"DriverConfig": device}},
+                {"Type": "volume", "Source": "rows", "Target": "/5", "VolumeOptions": {"Subpath": "db"}},
+                {"Type": "volume", "Source": "rows", "Target": "/6", "ReadOnly": true},
+                {"Type": "volume", "Source": "other", "Target": "/7"},
+            ]},
+        });
+        let found = |name: &str, path: &str| {
+            let all = written_parts(&container, &VolumeName(name.to_owned()), path.as_ref());
+            Vec::from_iter(all.iter().map(|(from, to)| format!("{}:{to}", from.display())))
+        };
+        assert_eq!(found("/nowhere/a", "/nowhere/a"), ["/nowhere/a/b:/1", "/nowhere/a:/4"]);
+        assert_eq!(found("rows", "/volumes/rows"), ["/volumes/rows/db:/5"]);
+    }
 }

@@ -68,7 +68,7 @@ pub(super) fn check_complete(file: &Path) -> Result<()> {
 
 /// The container and its [`databases`]. One that was removed has none.
 async fn inspect(engine: &Engine, id: &str) -> Result<(Value, Vec<(PathBuf, String)>)> {
-    let container = engine.inspect_if_found(id).await?;
+    let container = engine.inspect(id).await?;
     // A mount may be on a file server that does not answer.
     blocking(move || {
         let found = databases(&container);

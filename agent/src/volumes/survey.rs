@@ -13,7 +13,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::VolumeService;
 use super::error::{Result, blocking};
 use super::staging::flush;
-use crate::inventory::{Detachment, files};
+use crate::inventory::files;
+use crate::replaced_mounts::Detachment;
 
 /// Bounds the list of changed files, in bytes.
 const MAX_LISTED: usize = 2 << 20;
