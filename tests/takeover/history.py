@@ -140,6 +140,11 @@ def scenario(seed: int) -> None:
         it.write("returned")
     expect(inside("crowded", "cat /data/row") == "before", "crowded has lost its data")
     expect(not has_fussy or inside("fussy", "cat /kept/row") == "before", "fussy has lost its data")
+    # The first takeover's moves have left copies on other hosts.
+    if draw.random() < 0.3:
+        expect("Everything runs" in run("m1", TAKEOVER), "not everything runs after the second takeover")
+        for it in databases:
+            it.write("again")
 
 
 def main() -> int:

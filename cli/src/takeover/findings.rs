@@ -106,9 +106,10 @@ impl Findings {
 
     /// Replicas that Swarm could not start on the node that has their data.
     pub fn unplaceable(&mut self, journal: &Journal, swarm: &Snapshot, cluster: &Backup) {
-        let stopped = journal.members().filter(|it| it.in_swarm == InSwarm::Stopped);
-        for member in stopped.filter(|it| swarm.has_service(&it.id)) {
+        let mut placed = Vec::new();
+        for member in journal.returning().filter(|it| swarm.has_service(&it.id)) {
             let homes = homes::of_data(journal, member, &cluster.volumes);
+            placed.extend(homes.values().map(|node| (member, node.clone())));
             if let Some(node) = homes::crowded(member, &homes) {
                 self.obstacles.push(format!(
                     "more replicas of {} have their data on {} than the Swarm puts on one node; spread them with `swarmctl volume move`",
@@ -125,6 +126,12 @@ impl Findings {
                     ));
                 }
             }
+        }
+        for node in homes::overbooked(swarm, &placed) {
+            self.obstacles.push(format!(
+                "the replicas whose data is on {} reserve more memory or CPUs in the Swarm than it has; spread them with `swarmctl volume move`",
+                journal.host_name(node)
+            ));
         }
     }
 

@@ -15,7 +15,7 @@ use super::host::{Request, Socket};
 use super::journal::{AnonymousVolume, InSwarm, Member};
 use super::session::Session;
 use super::snapshot::{container_of, has_ended, image_of, is_running, slots};
-use super::{containers, plan, specs};
+use super::{containers, membership, plan, specs};
 use crate::commands::login::HEADER;
 
 pub async fn locate(session: &mut Session, group: usize) -> anyhow::Result<()> {
@@ -187,13 +187,17 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
     let _ = containers::connect(session, group, Socket::Agent).await;
     let members = journal.groups[group].services.iter();
     let members: Vec<_> = members.filter_map(|it| Some((it, it.moved(&journal.salt)?))).collect();
-    // No task is placed before the cluster knows where all of the group's data is.
+    // No task is placed before the cluster knows where all of the group's data is. Below level 4
+    // only constraints can see to that.
+    let has_holds = membership::has_holds(session).await?;
     for (member, spec) in &members {
         if api::service(cluster, &spec.name).await?.is_none() {
             let login = session.logins.header(image_of(&spec.task_template));
             let headers = Vec::from_iter(login.as_deref().map(|it| (HEADER, it)));
-            let created =
-                cluster.post_with::<_, Value>("/services/create?hold=true", &headers, spec).await;
+            let (query, spec) =
+                if has_holds { ("?hold=true", spec) } else { ("", &specs::stopped(spec)) };
+            let path = format!("/services/create{query}");
+            let created = cluster.post_with::<_, Value>(&path, &headers, spec).await;
             created.with_context(|| format!("service {}", spec.name))?;
         }
         if spec.task_template.mounts().any(|it| it.is_writable_data()) {
@@ -205,9 +209,12 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
             cluster.post::<_, Value>(&path, &VolumeClaims { slots: slots.collect() }).await?;
         }
     }
-    for (member, spec) in members {
+    for (member, mut spec) in members {
+        let nodes = member.first_nodes(journal);
+        if member.running > 0 {
+            takeover::constraints(&mut spec).extend(specs::pins(journal, &nodes));
+        }
         let started = async {
-            // A run of 0.2.0 may have left its placeholder.
             let is_placeholder = |it: &ServiceSpec| {
                 specs::is_stopped(it) && !it.labels.contains_key(FROM_SWARM_LABEL)
             };
@@ -215,7 +222,10 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
                 is_placeholder(now).then(|| spec.clone())
             })
             .await?;
-            api::release_service(cluster, member.name(), member.first_nodes(journal)).await
+            if has_holds {
+                api::release_service(cluster, member.name(), nodes).await?;
+            }
+            anyhow::Ok(())
         };
         started.await.with_context(|| format!("service {}", member.name()))?;
     }
@@ -224,8 +234,11 @@ pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
 
 pub async fn await_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
     session.await_tasks(Socket::Agent, group).await?;
+    let has_holds = membership::has_holds(session).await?;
     for member in &session.journal.groups[group].services {
-        api::release_service(&session.cluster, member.name(), BTreeSet::new()).await?;
+        if has_holds {
+            api::release_service(&session.cluster, member.name(), BTreeSet::new()).await?;
+        }
         api::update_service(&session.cluster, member.name(), |now| {
             let mut spec = now.clone();
             takeover::constraints(&mut spec).retain(|it| !it.starts_with(takeover::PIN));

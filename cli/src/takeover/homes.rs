@@ -8,7 +8,7 @@ use model::object::Volume;
 use model::spec::Availability;
 use model::takeover;
 
-use super::journal::{Journal, Member};
+use super::journal::{InSwarm, Journal, Member};
 use super::snapshot::Snapshot;
 
 /// The Swarm's node with each slot's data, by the new cluster's records. Unlike tasks, these know of
@@ -46,6 +46,31 @@ pub fn crowded<'a>(member: &Member, homes: &'a BTreeMap<u64, String>) -> Option<
     let limit = if has_host_port { 1 } else { limit? };
     let count = |node: &String| homes.values().filter(|it| *it == node).count() as u64;
     homes.values().find(|it| count(it) > limit).map(String::as_str)
+}
+
+/// The nodes that have less than the replicas which are `placed` on them reserve.
+pub fn overbooked<'a>(swarm: &'a Snapshot, placed: &[(&Member, String)]) -> Vec<&'a str> {
+    let is_overbooked = |node: &&Node| {
+        let own = placed.iter().filter(|(_, id)| *id == node.id);
+        let all = own.filter_map(|(it, _)| {
+            it.original.task_template.resources.as_ref()?.reservations.as_ref()
+        });
+        let has = &node.description.resources;
+        all.clone().map(|it| it.memory_bytes).sum::<i64>() > has.memory_bytes
+            || all.map(|it| it.nano_cpus).sum::<i64>() > has.nano_cpus
+    };
+    swarm.nodes.iter().filter(is_overbooked).map(|it| &*it.id).collect()
+}
+
+/// Notes where the data of a group is that an earlier run has left down: a user may have moved it.
+pub fn refresh(journal: &mut Journal, volumes: &[Volume]) {
+    let Some(group) = journal.progress.paused_group() else { return };
+    let before = journal.clone();
+    for member in &mut journal.groups[group].services {
+        if matches!(member.in_swarm, InSwarm::Stopped | InSwarm::Returned) {
+            member.homes.extend(of_data(&before, member, volumes));
+        }
+    }
 }
 
 /// Why Swarm would not place a task of the service on the node.

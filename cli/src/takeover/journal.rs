@@ -135,6 +135,13 @@ impl Journal {
         self.groups.iter().flat_map(|it| &it.services)
     }
 
+    /// The services that the Swarm has yet to start on the way back.
+    pub fn returning(&self) -> impl Iterator<Item = &Member> {
+        let paused = self.progress.paused_group().and_then(|it| self.groups.get(it));
+        let begun = paused.into_iter().flat_map(|it| it.members(InSwarm::Returned));
+        self.members().filter(|it| it.in_swarm == InSwarm::Stopped).chain(begun)
+    }
+
     pub fn host_name<'a>(&'a self, id: &'a str) -> &'a str {
         self.hosts.get(id).map_or(id, |it| &it.name)
     }

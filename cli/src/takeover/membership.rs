@@ -84,14 +84,15 @@ pub async fn is_formed(session: &Session) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// Older managers would start a service that is created on hold.
-pub async fn check_level(session: &Session) -> anyhow::Result<()> {
-    let upgrade: Option<UpgradeStatus> = session.cluster.find("/swarm/upgrade").await?;
-    anyhow::ensure!(
-        upgrade.is_some_and(|it| it.level >= FeatureLevel::V4),
-        "the new cluster runs at the level of an earlier release; upgrade swarmctl on its hosts, and run `swarmctl cluster finalize`"
-    );
-    Ok(())
+/// Whether the managers can hold a service back. Older ones would start it.
+pub async fn has_holds(session: &Session) -> anyhow::Result<bool> {
+    let mut upgrade: Option<UpgradeStatus> = None;
+    until(session.limit, async || {
+        upgrade = session.cluster.find("/swarm/upgrade").await?;
+        Ok(None)
+    })
+    .await?;
+    Ok(upgrade.is_some_and(|it| it.level >= FeatureLevel::V4))
 }
 
 pub async fn form(session: &mut Session) -> anyhow::Result<()> {
@@ -126,7 +127,6 @@ pub async fn form(session: &mut Session) -> anyhow::Result<()> {
         };
         session.cluster.post::<_, Value>("/swarm/init", &request).await?;
     }
-    until(session.limit, async || check_level(session).await.map(|()| None)).await?;
     if old.encryption_config.auto_lock_managers {
         say(
             "  Managers are locked as in the Swarm, with a new key. Save it now: swarmctl unlock-key",

@@ -34,7 +34,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use model::api::{ClusterHealth, ClusterProblem, Service};
+use model::api::{Backup, ClusterHealth, ClusterProblem, Service};
 
 use crate::UsageError;
 use crate::client::Client;
@@ -223,7 +223,7 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
     let text = if is_new {
         report::plan(&journal, &snapshot)
     } else {
-        review(&journal, &progress, &snapshot, &cluster, &mut found).await?
+        review(&mut journal, &progress, &snapshot, &cluster, &mut found).await?
     };
     output::print(&(text + &report::losses(&found, &args.accept) + "\n"))?;
     if let Some(why) = found.refusal(&args.accept) {
@@ -290,7 +290,7 @@ async fn check_running(
 
 /// Says what a later run will do, and finds what has happened since the plan.
 async fn review(
-    journal: &Journal,
+    journal: &mut Journal,
     progress: &Progress,
     swarm: &Snapshot,
     cluster: &Client,
@@ -314,8 +314,9 @@ async fn review(
         Direction::Back => {
             let advice = "Power it off first: its tasks start elsewhere, without its volumes";
             found.absent_nodes(journal, swarm, advice);
-            match cluster.get("/backup").await {
+            match cluster.get::<Backup>("/backup").await {
                 Ok(backup) => {
+                    homes::refresh(journal, &backup.volumes);
                     found.left_in_cluster(journal, swarm, &backup);
                     found.unplaceable(journal, swarm, &backup);
                     let (services, tasks): (Vec<_>, Vec<_>) =

@@ -24,9 +24,8 @@ pub async fn run(
         session.connect(is_attended).await?;
         if is_new {
             membership::check_hosts(session).await?;
-        } else if membership::is_formed(session).await? && progress.direction == Direction::Forward
-        {
-            membership::check_level(session).await?;
+        } else {
+            membership::is_formed(session).await?;
         }
         session.journal.progress = progress;
         session.save()?;

@@ -31,6 +31,14 @@ pub fn is_stopped(spec: &ServiceSpec) -> bool {
     spec.task_template.placement.iter().flat_map(|it| &it.constraints).any(|it| it == NOWHERE)
 }
 
+/// Constraints that keep a first start on `nodes`, for a service that was created [`stopped`].
+pub fn pins(journal: &Journal, nodes: &BTreeSet<NodeId>) -> Vec<String> {
+    let all = journal.hosts.values().filter_map(|it| it.node.as_deref());
+    let others = all.filter(|id| !nodes.is_empty() && nodes.iter().all(|it| it.to_string() != *id));
+    // There is always one to remove, so that the stopped spec is not the one to roll back to.
+    others.chain(["none"]).map(|id| format!("{}{id}", takeover::PIN)).collect()
+}
+
 /// Without what a scheduled run changes.
 pub fn between_runs(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();

@@ -346,3 +346,16 @@ fn way_back_needs_room_for_each_replica_on_the_node_with_its_data() {
         assert_eq!(super::homes::crowded(&member, &homes), expected);
     }
 }
+
+#[test]
+fn way_back_needs_what_the_replicas_on_a_node_reserve() {
+    let mut swarm = swarm();
+    add(&mut swarm, "db", &[], &["rows"]);
+    swarm.nodes.iter_mut().for_each(|it| it.description.resources.memory_bytes = 100);
+    let mut member = plan(&swarm).0.groups[0].services[0].clone();
+    member.original.task_template.resources = read(json!({"Reservations": {"MemoryBytes": 60}}));
+    for (nodes, expected) in [(["m1", "w1"], &[][..]), (["w1", "w1"], &["w1"])] {
+        let placed = nodes.map(|it| (&member, it.to_owned()));
+        assert_eq!(super::homes::overbooked(&swarm, &placed), expected);
+    }
+}
