@@ -1,6 +1,6 @@
 //! `deploy` and `stack`: manage groups of services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -87,8 +87,9 @@ pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<Exit
             for stack in stacks {
                 // Their names are unavailable after the removal.
                 let services = services_of(client, stack).await?;
-                rm_dependents(client, stack, &services, *timeout).await?;
-                rm(client, stack).await?;
+                let mut warnings = rm_dependents(client, stack, &services, *timeout).await?;
+                warnings.extend(rm(client, stack).await?);
+                warnings.iter().for_each(|it| eprintln!("warning: {it}"));
                 if !*detach {
                     wait::until_stopped(client, &of_stack(stack), &services, *timeout).await?;
                 } else if services.iter().any(is_plain) {
@@ -140,14 +141,14 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
 }
 
 /// Stops the services of a plain file before those that they depend on, as `docker compose down` does.
-/// A worker puts its jobs back into the queue when it is told to stop.
+/// A worker puts its jobs back into the queue when it is told to stop. Returns the managers' warnings.
 async fn rm_dependents(
     client: &Client,
     stack: &str,
     services: &[Service],
     timeout: Duration,
-) -> anyhow::Result<()> {
-    let mut left = services.to_vec();
+) -> anyhow::Result<BTreeSet<String>> {
+    let (mut left, mut warnings) = (services.to_vec(), BTreeSet::new());
     loop {
         let needs = |one: &Service, other: &Service| {
             is_plain(one) && one.spec.depends_on.iter().any(|it| it.service == other.spec.name)
@@ -156,11 +157,12 @@ async fn rm_dependents(
             left.iter().any(|it| needs(one, it)) && !left.iter().any(|it| needs(it, one))
         });
         if next.is_empty() {
-            return Ok(());
+            return Ok(warnings);
         }
         if left.len() == services.len() {
             // A removal that is refused must change nothing.
-            client.delete(&format!("/stacks/{}?dryRun=1", encoded(stack))).await?;
+            let path = format!("/stacks/{}?dryRun=1", encoded(stack));
+            warnings.extend(client.delete_for::<StackReply>(&path).await?.warnings);
         }
         for service in &next {
             client.delete(&format!("/services/{}", service.id)).await?;
@@ -186,8 +188,8 @@ async fn await_stop(client: &Client, stack: &str, services: &[Service], timeout:
     }
 }
 
-/// Removes a stack atomically: an object in use elsewhere blocks the removal.
-async fn rm(client: &Client, stack: &str) -> anyhow::Result<()> {
+/// Removes a stack atomically: an object in use elsewhere blocks the removal. Returns the warnings.
+async fn rm(client: &Client, stack: &str) -> anyhow::Result<Vec<String>> {
     let reply: StackReply = match client.delete_for(&format!("/stacks/{}", encoded(stack))).await {
         Err(error) if error.is_not_found() => {
             anyhow::bail!("nothing found in stack: {stack} (stacks: swarmctl stack ls)")
@@ -197,5 +199,5 @@ async fn rm(client: &Client, stack: &str) -> anyhow::Result<()> {
     for change in &reply.changes {
         println!("Removing {} {}", change.kind, change.name);
     }
-    Ok(())
+    Ok(reply.warnings)
 }

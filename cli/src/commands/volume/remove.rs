@@ -103,8 +103,16 @@ pub(super) async fn forget(client: &Client, args: &ForgetArgs) -> anyhow::Result
         let path = format!("/cluster-volumes/forget?name={}{node}", encoded(name));
         let copy: VolumeCopy = client.post(&path, &()).await.map_err(needs_newer_managers)?;
         println!("{name} on {}: forgotten; no file was deleted", copy.node);
+        let mut others = copies::fetch(client, &format!("name={}", encoded(name))).await?;
+        others.retain(|it| !it.forgotten);
+        let hosts = Vec::from_iter(others.iter().map(|it| &*it.node)).join(" or ");
+        let or_other =
+            if hosts.is_empty() { hosts } else { format!(", or use the copy on {hosts}") };
         for service in copy.services {
-            println!("{} no longer waits for it, and may start with empty data", service.name);
+            println!(
+                "{} no longer waits for it, and may start with empty data{or_other}",
+                service.name
+            );
         }
     }
     Ok(())

@@ -111,15 +111,28 @@ pub(crate) fn lost_by_stop(state: &State, old: &Service, new: &ServiceSpec) -> O
     if !is_plain || crate::specs::replicas(new) != Some(0) {
         return None;
     }
-    let kept = state.wanted_tasks(old.id).filter(|it| container(state, it).is_some());
-    let paths = kept.map(|it| paths(old, it)).find(|it| !it.is_empty())?;
-    let name = &old.spec.name;
+    let (name, paths) = (&old.spec.name, kept_paths(state, old)?);
     Some(format!(
-        "scaling {name} to 0 would make it start again with an empty anonymous volume at {}. Copy the data out with \
+        "scaling {name} to 0 would make it start again with an empty anonymous volume at {paths}. Copy the data out with \
          `swarmctl cp`, mount a named volume there, and put the data back. If it is disposable: \
-         `swarmctl service update --replicas 0 --accept-data-loss {name}`",
-        paths.join(" and ")
+         `swarmctl service update --replicas 0 --accept-data-loss {name}`"
     ))
+}
+
+/// The warning, if removing a plain file's service parts it from its anonymous volumes, as
+/// `docker compose down` does.
+pub(crate) fn left_by_removal(state: &State, service: &Service) -> Option<String> {
+    let is_plain = service.spec.labels.contains_key(DIALECT_LABEL);
+    let (name, paths) = (&service.spec.name, kept_paths(state, service).filter(|_| is_plain)?);
+    Some(format!(
+        "a new deploy starts {name} with an empty anonymous volume at {paths}. What it has written \
+         there stays on its node, in a volume {name}.SLOT.TASK-left-PATH; see `swarmctl volume ls`"
+    ))
+}
+
+fn kept_paths(state: &State, service: &Service) -> Option<String> {
+    let kept = state.wanted_tasks(service.id).filter(|it| container(state, it).is_some());
+    Some(kept.map(|it| paths(service, it)).find(|it| !it.is_empty())?.join(" and "))
 }
 
 /// The task's volumes that stand for a directory, each with that directory. An engine ignores it

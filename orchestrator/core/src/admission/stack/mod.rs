@@ -253,6 +253,9 @@ pub fn roll_back(
 pub fn remove(state: &State, name: &str, context: Context) -> Result<StackPlan, Refusal> {
     let mut run = DryRun::new(state, Source::Stack, context);
     run.record_data(stack_data::of(state, name), Vec::new());
+    let left = services_of(state, name).into_iter();
+    run.warnings
+        .extend(left.filter_map(|it| crate::volumes::image_volumes::left_by_removal(state, it)));
     run.remove(name);
     finish(state, name, run)
 }

@@ -176,6 +176,8 @@ fn service_of_a_plain_file_does_not_lose_its_volume_by_a_stop() {
             let found = crate::volumes::image_volumes::lost_by_stop(&world.state, old, &new);
             assert_eq!(found.is_some_and(|it| it.contains("/data")), is_refused && replicas == 0);
         }
+        let warning = crate::volumes::image_volumes::left_by_removal(&world.state, old);
+        assert_eq!(warning.is_some_and(|it| it.contains("at /data")), is_refused);
     }
 }
 

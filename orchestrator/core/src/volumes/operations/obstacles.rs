@@ -76,6 +76,9 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
             )
         }));
     }
+    if matches!(spec.kind, OperationKind::Move { .. }) {
+        found.extend(spec.volumes.iter().filter_map(|it| with_driver_options(state, it)));
+    }
     if spec.source.is_some() {
         found.extend(unplaceable(state, spec, node));
     }
@@ -87,6 +90,18 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
     }
     found.dedup();
     found
+}
+
+/// The engine mounts such a volume only while a container uses it.
+fn with_driver_options(state: &State, name: &VolumeName) -> Option<String> {
+    let users = state.services_mounting(name);
+    let mut own = users.iter().flat_map(|it| it.0.task().mounts()).filter(|it| it.source == name.0);
+    let mount = own.find(|it| {
+        let driver = it.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
+        driver.is_some_and(|it| !it.options.is_empty())
+    })?;
+    let way = mount.host_path().map(|it| format!("; mount {it} itself, which can"));
+    Some(format!("{name} has driver options, so it cannot move{}", way.unwrap_or_default()))
 }
 
 /// An old copy without the files that it once had. One of several may have been empty at the move.

@@ -250,6 +250,22 @@ fn lost_node_gets_no_task_back_after_a_restore_elsewhere() {
 }
 
 #[test]
+fn volume_with_a_device_is_refused_before_its_move_begins() {
+    let mut world = cluster();
+    let driver = json!({"Options": {"type": "none", "o": "bind", "device": "/srv/files"}});
+    let mount = json!({"Type": "volume", "Source": "files", "Target": "/files", "VolumeOptions": {"DriverConfig": driver}});
+    let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": ["node.hostname==w1"]}});
+    world.create(&json!({"Name": "site", "TaskTemplate": task}).to_string());
+    world.settle();
+    world.update("site", |spec| spec.task_template.placement = None);
+    world.advance(Millis::from_secs(30));
+    let wish = MoveRequest { name: "files".into(), to: "w2".into(), ..MoveRequest::default() };
+    let spec = request::to_move(&world.state, &wish).expect("found").expect("another node");
+    let refusal = request::check(&world.state, &VolumeChange::Begin(spec)).expect_err("refused");
+    assert!(refusal.to_string().contains("cannot move; mount /srv/files itself"), "{refusal}");
+}
+
+#[test]
 fn restore_of_one_of_two_volumes_names_the_other_and_advice_that_works() {
     let mut world = cluster();
     world.remove("reader");

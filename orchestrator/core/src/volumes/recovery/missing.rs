@@ -14,7 +14,7 @@ use model::spec::ServiceSpec;
 use model::storage::VolumeName;
 
 use super::present::{continues, describe_put_back, is_from, passed_over, was_put_back};
-use super::{check_gone, forget_command, has_survived, is_alias, is_free, is_lost};
+use super::{check_gone, forget_command, has_survived, is_alias, is_free, is_lost, start_without};
 use crate::State;
 use crate::specs::is_job;
 use crate::volumes::backups::{target_of, targets};
@@ -59,8 +59,10 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         }
         let other =
             state.volumes_named(&copy.name).find(|it| has_survived(state, it) && is_free(it));
-        let start =
-            other.map_or("an empty one".to_owned(), |it| format!("that on {}", it.hostname));
+        let start = other.map_or_else(
+            || start_without(state, copy),
+            |it| format!("with that on {}", it.hostname),
+        );
         let join = (it.node_state == VolumeNodeState::Removed)
             .then(|| {
                 format!(" If the former {} still exists with its disk, let it join.", copy.hostname)
@@ -69,7 +71,7 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         problems.push(check_gone(state, copy).err().unwrap_or_else(|| {
             let (name, join, command) =
                 (&copy.name.0, join.unwrap_or_default(), forget_command(copy));
-            format!("{name} has no backup.{join} If it was saved earlier, `swarmctl volume snapshots {name}` lists that. To start with {start}: {command}")
+            format!("{name} has no backup.{join} If it was saved earlier, `swarmctl volume snapshots {name}` lists that. To start {start}: {command}")
         }));
     }
     problems.extend(backup.volumes.iter().filter_map(|it| left_behind(state, backup, it)));

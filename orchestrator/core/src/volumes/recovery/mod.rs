@@ -106,7 +106,8 @@ pub fn plan(
             } else {
                 String::new()
             };
-            format!("{replica}: {why}{note}. To start empty: {}", forget_command(lost))
+            let start = start_without(state, lost);
+            format!("{replica}: {why}{note}. To start {start}: {}", forget_command(lost))
         })?;
     if let Some(own) = own_snapshots(state, snapshots, snapshot, replica, lost.expected()).pop() {
         let ways = offer_both(state, backup, target, own, snapshot);
@@ -518,6 +519,16 @@ fn restore_command(
     });
     let command = format!("swarmctl volume restore {replica} --snapshot {:.8}{flags}", snapshot.id);
     if is_risky { compare_first(state, &command, replica) } else { command }
+}
+
+/// What its service starts with once the copy is forgotten.
+fn start_without(state: &State, lost: &Volume) -> String {
+    let other = state.volumes_named(&lost.name).find(|it| {
+        it.node != lost.node && it.holds_data() && !it.forgotten && state.node(it.node).is_some()
+    });
+    other.map_or("empty".to_owned(), |it| {
+        format!("without it, perhaps on the copy on {}", it.hostname)
+    })
 }
 
 fn node_flag(node: Option<&Arc<Node>>) -> String {
