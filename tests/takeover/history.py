@@ -89,6 +89,18 @@ def paused_update() -> None:
     until("api has gone", lambda: not hosts_of("api"))
 
 
+def sidecar() -> None:
+    """A second writer in the directory of a database."""
+    mount = "--constraint node.hostname==w1 --mount src=pages,dst=/var/lib/mysql"
+    for name in ("server", "sidecar"):
+        run("m1", f"{CREATE} --name {name} {mount} {BOX} sleep 9999")
+        inside(name, "true")
+    refused("", "--container-label-add swarmctl.exclusive./var/lib/mysql=false")
+    before = containers()["sidecar"]
+    run("m1", f"{SWARM} service update --container-label-add swarmctl.exclusive./var/lib/mysql=false sidecar")
+    until("the sidecar is replaced", lambda: containers().get("sidecar", before) != before)
+
+
 def group_that_fails(failure: str) -> None:
     """While its gate is closed, it starts only with the node id of the Swarm. It has an anonymous volume."""
     script = "[ ! -e /gate/closed ] || [ $NODE = $(cat /gate/closed) ] && exec sleep 9999; " + failure
@@ -117,6 +129,8 @@ def scenario(seed: int) -> None:
     inside("crowded", "echo before >/data/row")
     if has_paused:
         paused_update()
+    else:
+        sidecar()
     if has_fussy:
         group_that_fails(draw.choice(["exit 1", "exit 0", "sleep 6; exit 1"]))
     expect("Everything runs" in run("m1", TAKEOVER), "not everything runs")

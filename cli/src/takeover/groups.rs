@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use model::api::Backup;
 use model::spec::Mount;
 use model::storage::data_path;
 
-use super::journal::{Group, Member};
+use super::journal::{Group, Journal, Member};
 use super::snapshot::{Snapshot, attached_container};
 
 /// Where a mount has its data, up to the first placeholder.
@@ -97,4 +98,32 @@ pub fn of(snapshot: &Snapshot, members: Vec<Member>) -> Vec<Group> {
     }
     groups.sort_by_key(|it| it.services.len());
     groups
+}
+
+/// Services that have since got a network or data of a group that returns to the Swarm before them.
+/// That group could not start there, or would write beside them.
+pub fn crossings(journal: &Journal, cluster: &Backup) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for spec in cluster.services.iter().map(|it| &it.spec) {
+        let (name, mut groups) = (&spec.name, journal.groups.iter());
+        groups.find(|it| it.services.iter().any(|member| member.name() == name));
+        for group in groups {
+            let networks = group.networks.iter().filter_map(|id| journal.networks.get(id));
+            let joined = networks.map(|it| &it.name).filter(|network| {
+                spec.effective_networks().iter().any(|it| it.target == **network)
+            });
+            found.extend(joined.map(|network| {
+                format!("service {name} has joined the network {network}, which returns before it; `swarmctl service update --network-rm {network} {name}`")
+            }));
+            let mounts = group.services.iter().flat_map(|it| it.original.task_template.mounts());
+            let theirs = Vec::from_iter(mounts.flat_map(storage));
+            let shared = spec.task_template.mounts().filter(|mount| {
+                storage(mount).iter().any(|a| a.writes && theirs.iter().any(|b| conflict(a, b)))
+            });
+            found.extend(shared.map(|Mount { source, target, .. }| {
+                format!("service {name} now writes to {source}, whose services return before it; `swarmctl service update --accept-data-loss --mount-rm {target} {name}`, which deletes no file")
+            }));
+        }
+    }
+    found
 }

@@ -1,11 +1,12 @@
 //! `swarmctl takeover`: moves a running Docker Swarm into a new cluster on the same hosts, and back.
 //!
-//! `plan`, `groups`, `specs`, `homes`, `findings` and `steps` decide. `runner` carries the steps out
+//! `plan`, `groups`, `specs`, `homes`, `exclusive`, `findings` and `steps` decide. `runner` carries the steps out
 //! through the two APIs of this host, and through `helpers` on the others.
 
 mod api;
 mod back;
 mod containers;
+mod exclusive;
 mod findings;
 mod forward;
 mod groups;
@@ -318,6 +319,7 @@ async fn review(
                 Ok(backup) => {
                     homes::refresh(journal, &backup.volumes);
                     found.left_in_cluster(journal, swarm, &backup);
+                    found.obstacles.extend(groups::crossings(journal, &backup));
                     found.unplaceable(journal, swarm, &backup);
                     let (services, tasks): (Vec<_>, Vec<_>) =
                         (cluster.get("/services").await?, cluster.get("/tasks").await?);

@@ -10,9 +10,9 @@ use model::takeover;
 
 use super::findings::Findings;
 use super::journal::{Host, InSwarm, Journal, Member, Ports};
-use super::snapshot::{Snapshot, container_of, has_ended, live, slots};
+use super::snapshot::{Snapshot, container_of, has_ended, is_wanted, live, slots};
 use super::steps::Progress;
-use super::{groups, specs};
+use super::{exclusive, groups, specs};
 
 const DEFAULT_POOL: Subnet = Subnet { address: Ipv4Addr::new(10, 0, 0, 0), prefix: 8 };
 
@@ -31,6 +31,7 @@ pub fn plan(swarm: &Snapshot, ports: Ports, salt: String) -> (Journal, Findings)
         found.lose("setting", "external-ca", what);
     }
     let members = swarm.services.iter().map(|it| member(swarm, it, &mut found)).collect();
+    found.obstacles.extend(exclusive::conflicts(swarm));
     journal.known = swarm.objects().map(|(_, id, _)| id.clone()).collect();
     journal.groups = groups::of(swarm, members);
     journal.progress = Progress::new(journal.groups.len());
@@ -217,7 +218,7 @@ pub fn has_completed(service: &Service, tasks: &[Task]) -> bool {
         || (Schedule::runs_to_completion(&service.spec)
             && !Schedule::is_set(&service.spec)
             && own().next().is_some()
-            && own().all(has_ended))
+            && own().all(|it| has_ended(it) && !is_wanted(it)))
 }
 
 fn member(swarm: &Snapshot, service: &Service, found: &mut Findings) -> Member {

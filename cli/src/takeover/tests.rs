@@ -359,3 +359,61 @@ fn way_back_needs_what_the_replicas_on_a_node_reserve() {
         assert_eq!(super::homes::overbooked(&swarm, &placed), expected);
     }
 }
+
+#[test]
+fn task_that_swarm_will_retry_has_not_completed() {
+    let mut swarm = swarm();
+    add(&mut swarm, "queue", &[], &[]);
+    let spec = std::sync::Arc::make_mut(&mut swarm.services[0].spec);
+    spec.task_template.restart_policy = read(json!({"Condition": "on-failure"}));
+    swarm.tasks[0].status.state = "rejected".into();
+    for (desired, is_completed) in [("ready", false), ("shutdown", true)] {
+        swarm.tasks[0].desired_state = desired.into();
+        assert_eq!(super::plan::has_completed(&swarm.services[0], &swarm.tasks), is_completed);
+    }
+}
+
+#[test]
+fn sidecar_on_the_node_of_its_database_is_refused_until_it_is_declared() {
+    let label = "swarmctl.exclusive./data";
+    for (node, labels, count) in
+        [("w1", json!({}), 1), ("m1", json!({}), 0), ("w1", json!({label: "false"}), 0)]
+    {
+        let mut swarm = swarm();
+        for (name, command, labels) in
+            [("dump", json!(["sh", "/dump.sh"]), labels), ("db", json!([]), json!({}))]
+        {
+            add(&mut swarm, name, &[], &[]);
+            let mounts = json!([{"Type": "volume", "Source": "rows", "Target": "/data"}]);
+            let container =
+                json!({"Image": "redis:7", "Command": command, "Labels": labels, "Mounts": mounts});
+            let spec = &mut swarm.services.last_mut().expect("added").spec;
+            std::sync::Arc::make_mut(spec).task_template.container_spec = read(container);
+        }
+        swarm.tasks[0].node_id = node.into();
+        let found = plan(&swarm).1.obstacles;
+        assert_eq!(found.len(), count, "{found:?}");
+        assert!(found.iter().all(|it| it.contains(&format!("{label}=false dump`"))), "{found:?}");
+    }
+}
+
+#[test]
+fn way_back_refuses_a_service_that_uses_what_returns_before_it() {
+    let mut swarm = swarm();
+    add(&mut swarm, "a", &["front"], &["pages"]);
+    add(&mut swarm, "b", &["back"], &["rows"]);
+    let journal = plan(&swarm).0;
+    let mut changed = self::swarm();
+    add(&mut changed, "a", &["front", "back"], &["pages", "rows"]);
+    add(&mut changed, "b", &["back", "front"], &["rows", "pages"]);
+    let crossings = |of: &Snapshot| {
+        let services = Vec::from_iter(of.services.iter().map(|it| json!({"Spec": it.spec})));
+        Vec::from_iter(super::groups::crossings(&journal, &read(json!({"Services": services}))))
+    };
+    assert!(crossings(&swarm).is_empty());
+    let found = crossings(&changed);
+    assert!(
+        found[0].ends_with("--network-rm back a`") && found[1].contains("a now writes to rows")
+    );
+    assert_eq!(found.len(), 2, "{found:?}");
+}

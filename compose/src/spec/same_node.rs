@@ -132,7 +132,7 @@ pub(super) fn keep_deployed<'a>(
     services.iter_mut().for_each(untie);
     Some(format!(
         "{} count on one host, and may still run on different nodes; to keep them together, \
-         remove the stack and deploy it again",
+         bring their data to one node with `swarmctl volume move`, and give them a constraint for it",
         Vec::from_iter(names).join(", ")
     ))
 }

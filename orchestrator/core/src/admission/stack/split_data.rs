@@ -69,7 +69,10 @@ pub(super) fn problems(
         let users = |it: &&&Volume| (after.services_mounting(&it.name).len(), Reverse(it.node));
         let first = copies.clone().max_by_key(users)?;
         let other = copies.clone().find(|it| it.node != first.node)?;
-        let places = Vec::from_iter(copies.map(|it| format!("{} is on {}", it.name, it.hostname)));
+        let mut places = Vec::new();
+        for place in copies.map(|it| format!("{} is on {}", it.name, it.hostname)) {
+            places.extend(Some(place).filter(|it| !places.contains(it)));
+        }
         let why = mounts::tie(new.task()).map_or("", |_| TIED);
         Some(format!(
             "service {name}: no node has all of its data: {}. Bring it together first, as with \
