@@ -93,6 +93,12 @@ pub fn name_volume(spec: &mut ServiceSpec, target: &str, name: &str) {
     labels.insert(ANONYMOUS_LABEL.to_owned(), origin.to_owned());
 }
 
+/// Whether [`name_volume`] has made the mount.
+#[must_use]
+pub fn was_anonymous(mount: &Mount) -> bool {
+    mount.volume_options.as_ref().is_some_and(|it| it.labels.contains_key(ANONYMOUS_LABEL))
+}
+
 /// Undoes [`name_volume`] for all mounts.
 pub fn unname_volumes(spec: &mut ServiceSpec) {
     let Some(container) = &mut spec.task_template.container_spec else { return };

@@ -102,13 +102,13 @@ pub(super) fn keep_data(
     is_rollback: bool,
 ) -> Result<(), Refusal> {
     // `--mount-rm` drops a mount on purpose. A rollback does not, and neither does a file that
-    // `docker stack deploy` sends as a plain update.
+    // `docker stack deploy` sends as a plain update. Nor does an update that ends a takeover's volume.
     let may_drop =
         !is_rollback && (old.spec.stack().is_none() || options.host_ip_from == HostIpFrom::Spec);
     let new = change.spec_mut().map(|it| &*it).or(old.rollback_spec().map(|it| &**it));
     let mut losses =
         new.map(|new| data_loss::find((state, state), old, new, &|_, _| false)).unwrap_or_default();
-    losses.retain(|it| !(it.is_dropped && may_drop));
+    losses.retain(|it| !(it.is_dropped && may_drop) || model::takeover::was_anonymous(&it.mount));
     refuse_any(&Vec::from_iter(new.and_then(|new| image_volumes::lost_by_stop(state, old, new))))?;
     refuse_any(&data_loss::describe(&[(old.spec.name.clone(), losses)]))
 }

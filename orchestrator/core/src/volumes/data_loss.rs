@@ -30,7 +30,7 @@ pub(crate) type Follows<'a> = &'a dyn Fn(&Path, &Path) -> bool;
 
 /// The data of one mount that a service would go on without.
 pub(crate) struct Loss {
-    mount: Mount,
+    pub(crate) mount: Mount,
     /// The new spec has it too.
     is_mounted: bool,
     is_database: bool,
@@ -300,6 +300,7 @@ impl Loss {
                 RedisFile::AppendOnly([directory, _]) if directory.is_relative() => format!(
                     "first run `swarmctl exec {service} redis-cli CONFIG SET appendonly yes`, wait until the server has written that, and then go on as follows. That overwrites an existing one, so skip it if that is the newer data, as after a recovery"
                 ),
+                _ if file.is_default() => "leave its options for persistence as they were. The append-only file can be turned off only while the server runs and saves snapshots".to_owned(),
                 _ => "leave its working directory and its options for persistence as they were"
                     .to_owned(),
             };

@@ -1,6 +1,7 @@
 //! Finds servers that were killed before they had saved what they keep in memory.
 
 use model::api::Moment;
+use model::automation::BackupMode;
 use model::exclusive::saves_on_exit;
 use model::object::{Service, Slot, Task};
 use model::{Millis, TaskState, Timestamp};
@@ -36,6 +37,14 @@ pub(crate) fn warnings(state: &State, service: &Service, now: Timestamp) -> Vec<
     Vec::from_iter(recent.map(|it| {
         let is_killed = it.status.container.as_ref().is_some_and(|it| it.exit_code == Some(KILLED));
         let remedy = if is_killed { REMEDY } else { "only append-only files survive a power loss" };
+        let mode = service.settings.backup.as_ref().map(|it| &it.mode);
+        let dump = matches!(mode, Some(BackupMode::Dump { .. })).then(|| {
+            format!(
+                ". Its last dump may have them: `swarmctl volume snapshots {}`",
+                service.spec.name
+            )
+        });
+        let remedy = format!("{remedy}{}", dump.unwrap_or_default());
         format!(
             "{} was killed at {} and has lost any writes since its last save; {remedy}",
             slot_name(state, it),

@@ -87,11 +87,12 @@ impl MountChange<'_> {
         let before = was.container_spec.as_ref()?;
         let old = redis_file(before)?;
         let new = redis_file(will_be.container_spec.as_ref()?)?;
-        // It saves a snapshot only in a clean stop.
-        let mut tasks = self.state.wanted_tasks(self.old.id);
+        // It saves a snapshot only in a clean stop. Without a task, how it last ended is unknown.
+        let mut tasks = self.state.wanted_tasks(self.old.id).peekable();
         let is_saved = new.is_default()
             && matches!(old, RedisFile::AppendOnly(_))
             && has_save_points(before)
+            && tasks.peek().is_some()
             && tasks
                 .all(|it| it.status.state == TaskState::Running && !self.state.is_out_of_reach(it));
         (old != new && !is_saved).then_some(new)

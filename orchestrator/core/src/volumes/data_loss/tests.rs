@@ -729,3 +729,18 @@ fn data_stays_the_services_own_while_it_only_reads_it() {
         assert!(refusal.is_err_and(|it| it.contains("volume a on m1")), "{new}");
     }
 }
+
+#[test]
+fn restart_does_not_drop_the_anonymous_volume_that_a_takeover_has_named() {
+    let mut moved: ServiceSpec = serde_json::from_value(spec("db", "app")).expect("a spec");
+    moved.labels.insert(model::takeover::FROM_SWARM_LABEL.to_owned(), "true".to_owned());
+    model::takeover::name_volume(&mut moved, "/uploads", "db_anonymous");
+    let mut world = TestCluster::with_workers(0);
+    report(&mut world, "db_anonymous", VolumeContent::Data);
+    world.create(&json!(moved).to_string());
+    world.advance(LONG);
+    moved.task_template.force_update += 1;
+    let refusal = update(&world, json!(moved), false).expect_err("it has files");
+    assert!(refusal.contains("db_anonymous"), "{refusal}");
+    update(&world, json!(moved), true).expect("accepted");
+}

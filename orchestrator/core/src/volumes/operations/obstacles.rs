@@ -49,7 +49,7 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
         let Some(_) = spec.source else { continue };
         if let Some(claim) = own.and_then(|it| it.claims.first()) {
             found.push(format!(
-                "{name} on {host} belongs to {}.{}; choose another node",
+                "{name} on {host} belongs to {}.{}; choose another node, or if no replica needs one of the copies, give that up with `swarmctl volume forget`",
                 claim.service, claim.slot
             ));
         } else if spec.kind == OperationKind::Revert

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot};
+use model::exclusive::saves_on_exit;
 use model::object::{
     Node, Operation, OperationKind, OperationPhase, Volume, VolumeClaim, VolumeContent,
 };
@@ -99,6 +100,12 @@ pub(super) fn check_restored(
                 if good.into_iter().chain([snapshot]).any(|it| is_behind(backup, copy, it)) =>
             {
                 Some(format!("{name} on {} lacks writes that its snapshot has", copy.hostname))
+            }
+            Some(copy) if good.is_some_and(|it| may_lack_unsaved_writes(target, copy, it)) => {
+                Some(format!(
+                    "the server last saved {name} on {} before its dump, and may have been killed with later writes in memory",
+                    copy.hostname
+                ))
             }
             Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
         }
@@ -257,6 +264,17 @@ pub(super) fn is_behind(backup: &Backup, copy: &Volume, snapshot: &BackupSnapsho
             && saved_generations(backup, copy).any(|it| found.includes(it));
         !found.includes(newest) && !is_as_saved && snapshot.sizes.get(&copy.name.0) != Some(&0)
     })
+}
+
+/// A dump has what a server keeps in memory, which changes no file and so no generation.
+fn may_lack_unsaved_writes(
+    target: &BackupTarget<'_>,
+    copy: &Volume,
+    dump: &BackupSnapshot,
+) -> bool {
+    dump.dump_owner.is_some()
+        && saves_on_exit(target.service.task())
+        && copy.modified.is_some_and(|it| it < dump.time.0)
 }
 
 /// Names a copy that has survived beside one that has started afresh or was restored.

@@ -1,5 +1,7 @@
 //! Recovery by the generations that nodes find on their copies.
 
+use model::api::Moment;
+
 use super::*;
 
 #[test]
@@ -46,6 +48,28 @@ fn recovery_names_a_surviving_copy_that_its_snapshot_is_ahead_of() {
     assert_eq!(plan(&world, &saved, begun(1, 3)), Ok(DataPlan::Nothing));
     let refusal = plan(&world, &saved, moved(begun(1, 2))).expect_err("they have diverged");
     assert!(refusal.contains("lacks writes that its snapshot has"), "{refusal}");
+}
+
+#[test]
+fn recovery_names_a_redis_whose_dump_is_later_than_its_last_save() {
+    for (image, is_later, is_named) in
+        [("redis", true, true), ("redis", false, false), ("app", true, false)]
+    {
+        let mut saved = lost_cluster();
+        let container = saved.services[0].spec.task_template.container_spec.as_mut().expect("one");
+        (container.image, container.mounts[0].target) = (image.into(), "/data".into());
+        let world = recovered(&saved, &[("w1", Some(begun(1, 2)))]);
+        let time = if is_later { Moment(world.now + Millis(1)) } else { Moment::default() };
+        let dump = BackupSnapshot { dump_owner: Some(Vec::new()), time, ..snapshot() };
+        let dump = BackupSnapshot { volumes: [("data".into(), String::new())].into(), ..dump };
+        let targets = requests::targets(&world.state, "db").expect("a target");
+        let found = recovery::plan(&world.state, &saved, &targets[0], &[dump]);
+        assert_eq!(
+            found.is_err_and(|it| it.contains("later writes in memory")),
+            is_named,
+            "{image}"
+        );
+    }
 }
 
 #[test]

@@ -90,3 +90,20 @@ fn append_only_file_is_left_only_after_a_clean_stop_and_not_returned_to_unasked(
         assert_eq!(super::super::of_automatic_rollback(&world.state, db).is_none(), is_lost);
     }
 }
+
+#[test]
+fn append_only_file_is_not_left_at_0_replicas() {
+    let with = |value: &str, replicas: u64| {
+        let mut service = spec("db", "redis a:/data");
+        service["TaskTemplate"]["ContainerSpec"]["Args"] = json!(["--appendonly", value]);
+        service["Mode"] = json!({"Replicated": {"Replicas": replicas}});
+        service
+    };
+    let mut world = TestCluster::with_workers(0);
+    for replicas in [1, 0] {
+        deploy(&mut world, &[with("yes", replicas)], &DeployOptions::default()).expect("deployed");
+    }
+    let refusal =
+        update(&world, with("no", 1), false).expect_err("a restore may have come between");
+    assert!(refusal.contains("only while the server runs"), "{refusal}");
+}
