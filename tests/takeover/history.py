@@ -36,10 +36,10 @@ def inside(name: str, script: str) -> str:
     return run(host, f"{SWARM} exec {container} sh -ec '{script}'")
 
 
-def refused(flags: str, text: str) -> None:
+def refused(flags: str, text: str, code: int = 2) -> None:
     before, done = containers(), attempt("m1", f"{TAKEOVER} {flags}")
     output = (done.stdout + done.stderr).decode()
-    expect(done.returncode == 2 and text in output, f"{flags} is not refused for {text}:\n{output}")
+    expect(done.returncode == code and text in output, f"{flags} is not refused for {text}:\n{output}")
     expect(containers() == before, f"{flags} was refused after something had stopped")
     say(f"refused: {text}")
 
@@ -101,6 +101,15 @@ def sidecar() -> None:
     until("the sidecar is replaced", lambda: containers().get("sidecar", before) != before)
 
 
+def single_sqlite_file() -> None:
+    run("w2", "touch /var/app.db")
+    mount = "--constraint node.hostname==w2 --mount type=bind,src=/var/app.db,dst=/app.db"
+    run("m1", f"{CREATE} --name lite {mount} {BOX} sleep 9999")
+    inside("lite", "echo commit >/app.db-wal")
+    refused("", "--accept journal:lite", code=1)
+    inside("lite", "rm /app.db-wal")
+
+
 def group_that_fails(failure: str) -> None:
     """While its gate is closed, it starts only with the node id of the Swarm. It has an anonymous volume."""
     script = "[ ! -e /gate/closed ] || [ $NODE = $(cat /gate/closed) ] && exec sleep 9999; " + failure
@@ -131,6 +140,8 @@ def scenario(seed: int) -> None:
         paused_update()
     else:
         sidecar()
+    if seed % 3 == 0:
+        single_sqlite_file()
     if has_fussy:
         group_that_fails(draw.choice(["exit 1", "exit 0", "sleep 6; exit 1"]))
     expect("Everything runs" in run("m1", TAKEOVER), "not everything runs")
@@ -145,6 +156,12 @@ def scenario(seed: int) -> None:
         run("m1", "swarmctl service rm extra")
         until("extra has gone", lambda: not hosts_of("extra"))
         losses.append("removal:extra")
+    if seed % 2:
+        plain = f"services: {{t: {{image: '{BOX}', restart: always, pull_policy: never, command: [sleep, '9999'], stop_grace_period: 1s, volumes: [/d]}}}}"
+        run("m1", "mkdir -p /var/tool; cd /var/tool; cat >compose.yml; swarmctl deploy tool", plain.encode())
+        losses += ["service:tool_t", "network:tool_default"]
+    if has_fussy:
+        expect(attempt("m1", "swarmctl restart fussy").returncode, "a restart empties a taken-over volume")
     for it in databases:
         losses += it.change()
     for loss in losses:

@@ -10,6 +10,7 @@ use model::spec::{NodeSpec, ServiceSpec};
 use serde_json::Value;
 use transport::backoff::Backoff;
 
+use super::specs;
 use crate::client::{CallError, Client};
 
 /// Short, because services are down meanwhile.
@@ -69,7 +70,8 @@ pub async fn tasks(client: &Client, services: &[&str]) -> anyhow::Result<Vec<Tas
     Ok(all)
 }
 
-/// Writes the spec that `edit` returns, if the service exists.
+/// Writes the spec that `edit` returns, if the service exists. A stop passes the cluster's guards,
+/// because the user has accepted what it loses by name.
 pub async fn update_service(
     client: &Client,
     name: &str,
@@ -79,7 +81,12 @@ pub async fn update_service(
         if let Some(old) = service(client, name).await?
             && let Some(spec) = edit(&old.spec)
         {
-            let path = format!("/services/{}/update?version={}", old.id, old.version.index);
+            let path = format!(
+                "/services/{}/update?version={}&acceptDataLoss={}",
+                old.id,
+                old.version.index,
+                specs::is_stopped(&spec)
+            );
             client.post::<_, Value>(&path, &spec).await?;
         }
         Ok(None)

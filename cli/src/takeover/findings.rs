@@ -135,6 +135,23 @@ impl Findings {
         }
     }
 
+    /// The cluster carries the journal of a database that is mounted alone from one container to the
+    /// next. The Swarm does not.
+    pub fn sqlite_files(&mut self, journal: &Journal, cluster: &Backup) {
+        for file in cluster.volumes.iter().filter(|it| it.is_file && it.has_sqlite && !it.forgotten)
+        {
+            let (path, host) = (&file.name.0, &file.hostname);
+            let writes = |it: &&Member| file.writers().any(|claim| claim.service == it.name());
+            for member in journal.returning().filter(writes) {
+                let what = format!(
+                    "in the Swarm, {path} lacks any commits that are still in its SQLite journal. To keep them, `swarmctl scale {0}=0`, run `sqlite3 {path} 'PRAGMA wal_checkpoint(TRUNCATE)'` on {host}, and then accept this and update:{0}",
+                    member.name()
+                );
+                self.lose("journal", member.name(), what);
+            }
+        }
+    }
+
     /// Global services with data that the Swarm would run on other nodes than the new cluster does.
     pub fn displaced_global(
         &mut self,
@@ -269,9 +286,12 @@ fn has_changed(journal: &Journal, member: &Member, now: &ServiceSpec) -> bool {
         let mut spec = specs::between_runs(spec);
         specs::drop_file_ids(&mut spec);
         spec.labels.remove(model::object::status_label::STATUS_LABEL);
+        spec.labels.remove(takeover::FROM_SWARM_LABEL);
+        let restart = spec.task_template.restart_policy.take().unwrap_or_default().condition;
+        let restart = Some(restart).filter(|it| !matches!(&**it, "" | "any"));
         let ports = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
         let ports: Vec<u16> = ports.map(|it| it.target_port).collect();
-        (takeover::count(&spec), ports, spec.labels, spec.task_template.container_spec)
+        (takeover::count(&spec), ports, restart, spec.labels, spec.task_template.container_spec)
     };
     !specs::is_stopped(now)
         && member.moved(&journal.salt).is_none_or(|it| essence(&it) != essence(now))

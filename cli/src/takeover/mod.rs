@@ -23,6 +23,7 @@ mod runner;
 mod session;
 mod snapshot;
 mod specs;
+mod sqlite;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -250,6 +251,7 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
         helpers,
         links: BTreeMap::new(),
         logins,
+        accepted: args.accept.clone(),
         limit,
         pause_began: None,
     };
@@ -320,6 +322,7 @@ async fn review(
                     homes::refresh(journal, &backup.volumes);
                     found.left_in_cluster(journal, swarm, &backup);
                     found.obstacles.extend(groups::crossings(journal, &backup));
+                    found.sqlite_files(journal, &backup);
                     found.unplaceable(journal, swarm, &backup);
                     let (services, tasks): (Vec<_>, Vec<_>) =
                         (cluster.get("/services").await?, cluster.get("/tasks").await?);

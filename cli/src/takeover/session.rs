@@ -41,6 +41,8 @@ pub struct Session {
     /// By the ids of nodes in the Swarm.
     pub links: BTreeMap<String, Link>,
     pub logins: Logins,
+    /// The names of the losses that the user has accepted.
+    pub accepted: Vec<String>,
     /// For each wait.
     pub limit: Duration,
     pub pause_began: Option<Instant>,

@@ -1,5 +1,7 @@
 //! Plans of small Swarms, and the order of the steps under interruptions.
 
+use model::api::Backup;
+use model::object::{Volume, VolumeClaim, VolumeContent};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -416,4 +418,23 @@ fn way_back_refuses_a_service_that_uses_what_returns_before_it() {
         found[0].ends_with("--network-rm back a`") && found[1].contains("a now writes to rows")
     );
     assert_eq!(found.len(), 2, "{found:?}");
+}
+
+#[test]
+fn way_back_names_an_sqlite_file_that_is_mounted_alone() {
+    let mut swarm = swarm();
+    add(&mut swarm, "app", &[], &["/srv/app.db"]);
+    let mut journal = plan(&swarm).0;
+    journal.groups[0].services[0].in_swarm = super::journal::InSwarm::Stopped;
+    let since = Some(model::Timestamp(0));
+    for is_file in [true, false] {
+        let claim =
+            VolumeClaim { service: "app".into(), writes: true, since, ..Default::default() };
+        let file: Volume = read(json!({"name": "/srv/app.db", "node": model::NodeId::default(),
+            "hostname": "w1", "engine_id": "", "content": VolumeContent::Data, "forgotten": false,
+            "is_file": is_file, "has_sqlite": true, "claims": [claim]}));
+        let mut found = Findings::default();
+        found.sqlite_files(&journal, &Backup { volumes: vec![file], ..Backup::default() });
+        assert_eq!(found.is_lost("journal", "app"), is_file);
+    }
 }
