@@ -52,7 +52,10 @@ fn is_unused(copy: &Volume) -> bool {
 fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
     let is_unused = is_unused(own);
     let Some(theirs) = &other.generation else {
-        return is_unused && needs_choice(state, own, other);
+        // Someone has filled it since the last writer ended, perhaps to replace that one's data.
+        let is_later = other.copied_at.zip(own.last_written).is_some_and(|(it, own)| it > own)
+            && own.claims.iter().all(|it| !it.in_use);
+        return (is_unused || is_later) && needs_choice(state, own, other);
     };
     let was_given_up = state.is_written_here(theirs)
         && state.cluster().is_some_and(|it| it.given_up_nodes.contains(&theirs.writer.node));

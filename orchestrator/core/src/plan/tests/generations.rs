@@ -113,6 +113,25 @@ fn plan(world: &TestCluster, saved: &Backup, newest: Generation) -> Result<DataP
     )
 }
 
+#[test]
+fn copy_that_is_made_by_hand_needs_a_choice_only_if_no_writer_has_run_since() {
+    for is_stopped in [true, false] {
+        let mut world = database(|it| written_on(it, "w1", begun(1, 2)));
+        let copies = [("w1", Some(written_on(&world, "w1", begun(1, 2)))), ("w2", None)];
+        scale(&mut world, u64::from(!is_stopped));
+        list(&mut world, &copies);
+        scale(&mut world, 0);
+        scale(&mut world, 1);
+        list(&mut world, &copies);
+        assert_eq!(world.running("db").is_empty(), is_stopped, "{}", world.show("db"));
+        if is_stopped {
+            choose(&mut world, "w2");
+            list(&mut world, &copies);
+            assert_eq!(world.running("db"), "1 running w2");
+        }
+    }
+}
+
 fn crash(world: &mut TestCluster) {
     world.kill("db", 1, 1);
     world.advance(Millis::from_secs(15));
