@@ -75,8 +75,7 @@ class Database:
             self.move(self.home)
         if self.draw.random() < 0.7:
             run("m1", f"swarmctl scale {self.name}=0")
-            return [f"update:{self.name}"]
-        return []
+        return [f"update:{self.name}"]
 
 
 def paused_update() -> None:

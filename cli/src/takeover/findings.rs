@@ -1,6 +1,6 @@
 //! What stands in the way of a run, and what the user has to accept by name. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, Service, Task};
 use model::spec::{Mount, Role, ServiceSpec};
@@ -281,18 +281,36 @@ pub fn idle<'a>(journal: &'a Journal, in_swarm: InSwarm, all: &[Service]) -> Vec
     ran.map(Member::name).filter(|it| !runs(it)).collect()
 }
 
+/// Leaves out what a deploy of the unchanged file spells differently, and what the takeover has set.
 fn has_changed(journal: &Journal, member: &Member, now: &ServiceSpec) -> bool {
     let essence = |spec: &ServiceSpec| {
         let mut spec = specs::between_runs(spec);
         specs::drop_file_ids(&mut spec);
         spec.labels.remove(model::object::status_label::STATUS_LABEL);
         spec.labels.remove(takeover::FROM_SWARM_LABEL);
-        let restart = spec.task_template.restart_policy.take().unwrap_or_default().condition;
+        let networks =
+            BTreeSet::from_iter(spec.effective_networks().iter().map(|it| it.target.clone()));
+        let constraints = takeover::constraints(&mut spec).iter().map(|it| it.replace(' ', ""));
+        let constraints = constraints.filter(|it| !it.to_lowercase().starts_with("node.id"));
+        let placement = (BTreeSet::from_iter(constraints), networks, takeover::count(&spec));
+        let task = spec.task_template;
+        let restart = task.restart_policy.unwrap_or_default().condition;
         let restart = Some(restart).filter(|it| !matches!(&**it, "" | "any"));
-        let ports = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
-        let ports: Vec<u16> = ports.map(|it| it.target_port).collect();
-        (takeover::count(&spec), ports, restart, spec.labels, spec.task_template.container_spec)
+        let resources = task.resources.unwrap_or_default();
+        let resources =
+            (resources.limits.unwrap_or_default(), resources.reservations.unwrap_or_default());
+        (placement, restart, resources, spec.labels, task.container_spec)
     };
-    !specs::is_stopped(now)
-        && member.moved(&journal.salt).is_none_or(|it| essence(&it) != essence(now))
+    let ports = |spec: &ServiceSpec| {
+        let all = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
+        Vec::from_iter(all.map(|it| (it.target_port, it.published_port)))
+    };
+    let differs = |moved: ServiceSpec| {
+        let (old, new) = (ports(&moved), ports(now));
+        // A file leaves out the port that Swarm has chosen.
+        let is_old =
+            |it: &(u16, u16)| old.iter().any(|old| old.0 == it.0 && [0, old.1].contains(&it.1));
+        essence(&moved) != essence(now) || old.len() != new.len() || !new.iter().all(is_old)
+    };
+    !specs::is_stopped(now) && member.moved(&journal.salt).is_none_or(differs)
 }

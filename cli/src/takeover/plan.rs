@@ -10,7 +10,7 @@ use model::takeover;
 
 use super::findings::Findings;
 use super::journal::{Host, InSwarm, Journal, Member, Ports};
-use super::snapshot::{Snapshot, container_of, has_ended, is_wanted, live, slots};
+use super::snapshot::{Snapshot, container_of, has_ended, is_running, is_wanted, live, slots};
 use super::steps::Progress;
 use super::{exclusive, groups, specs};
 
@@ -305,16 +305,23 @@ fn has_successor(task: &Task, all: &[Task]) -> bool {
 fn data(swarm: &Snapshot, service: &Service, found: &mut Findings) {
     let (spec, name) = (&service.spec, &service.spec.name);
     let slots = slots(&swarm.tasks, &service.id);
+    // The slot may choose the volume, or through a host name or variable the data inside of it.
+    let uses_slot = serde_json::json!(spec.task_template.container_spec)
+        .to_string()
+        .contains(".Task.Slot")
+        && spec.task_template.mounts().any(|it| it.is_writable_data() || it.source.contains("{{"));
+    if let Some(last) = slots.keys().next_back().filter(|it| uses_slot && **it > slots.len() as u64)
+    {
+        found.obstacles.push(format!("the slots of service {name} have gaps, so {{{{.Task.Slot}}}} would mean other data; `docker service scale {name}={last}`, and see that each task starts"));
+    }
     for mount in spec.task_template.mounts() {
+        if let Some(writer) = distant_writer(swarm, service, mount) {
+            found.lose("volume", name, format!("it reads {} on a node where {writer} does not write to it, and will follow that to its copy", mount.source));
+        }
         let has = |word: &str| mount.source.contains("{{") && mount.source.contains(word);
         let is_per_slot = has(".Task.Slot");
         if has(".ID") || has(".Task.Name") || (is_per_slot && takeover::count(spec).is_none()) {
             found.lose("volume", name, format!("{} is named after an id that changes, so tasks start without its data, which stays on the hosts", mount.source));
-        }
-        if let Some(last) =
-            slots.keys().next_back().filter(|it| is_per_slot && **it > slots.len() as u64)
-        {
-            found.obstacles.push(format!("the slots of service {name} have gaps, so {} would mean other volumes; `docker service scale {name}={last}`, and see that each task starts", mount.source));
         }
         let driver = mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
         if mount.source.is_empty() && driver.is_some_and(|it| !matches!(&*it.name, "" | "local")) {
@@ -334,4 +341,20 @@ fn data(swarm: &Snapshot, service: &Service, found: &mut Findings) {
             "a task last ran on a node that is down, and may start elsewhere without its data";
         found.lose("volume", name, what);
     }
+}
+
+/// A service that writes to a volume which this one reads, but not on all of the reader's nodes.
+fn distant_writer<'a>(swarm: &'a Snapshot, reader: &Service, mount: &Mount) -> Option<&'a str> {
+    let is_read = mount.read_only && mount.is_local_volume() && reader.spec.mode.global.is_none();
+    let writes = |task: &&Task| {
+        let mut mounts = task.spec.mounts();
+        is_read
+            && is_running(task)
+            && mounts.any(|it| it.source == mount.source && it.is_writable_data())
+    };
+    let writers = Vec::from_iter(swarm.tasks.iter().filter(writes));
+    let mut readers = live(&swarm.tasks, &reader.id).filter(|it| is_running(it));
+    readers.find(|task| writers.iter().all(|it| it.node_id != task.node_id))?;
+    let writer = writers.first()?;
+    swarm.services.iter().find(|it| it.id == writer.service_id).map(|it| &*it.spec.name)
 }

@@ -438,3 +438,51 @@ fn way_back_names_an_sqlite_file_that_is_mounted_alone() {
         assert_eq!(found.is_lost("journal", "app"), is_file);
     }
 }
+
+#[test]
+fn reader_that_would_follow_its_writer_to_another_copy_is_a_loss() {
+    for (node, is_lost) in [("w1", false), ("m1", true)] {
+        let mut swarm = swarm();
+        add(&mut swarm, "web", &[], &["site:ro"]);
+        add(&mut swarm, "build", &[], &["site"]);
+        swarm.tasks[0].node_id = node.into();
+        assert_eq!(plan(&swarm).1.is_lost("volume", "web"), is_lost);
+    }
+}
+
+#[test]
+fn gap_in_slots_that_name_the_host_is_refused() {
+    let mut swarm = swarm();
+    add(&mut swarm, "queue", &[], &["messages"]);
+    swarm.tasks[0].slot = 3;
+    assert!(plan(&swarm).1.obstacles.is_empty());
+    let task = &mut std::sync::Arc::make_mut(&mut swarm.services[0].spec).task_template;
+    task.container_spec.as_mut().expect("one").hostname = "mq{{.Task.Slot}}".into();
+    assert!(plan(&swarm).1.obstacles[0].contains("scale queue=3"));
+}
+
+#[test]
+fn way_back_names_each_kind_of_update() {
+    let mut swarm = swarm();
+    add(&mut swarm, "api", &["front"], &[]);
+    let ports =
+        |published: u16| read(json!({"Ports": [{"TargetPort": 80, "PublishedPort": published}]}));
+    std::sync::Arc::make_mut(&mut swarm.services[0].spec).endpoint_spec = ports(8080);
+    let journal = plan(&swarm).0;
+    let moved = json!(journal.groups[0].services[0].moved("").expect("it moves"));
+    for (section, key, value, is_lost) in [
+        ("TaskTemplate", "ForceUpdate", json!(1), false),
+        ("TaskTemplate", "Resources", json!({"Limits": {}}), false),
+        ("TaskTemplate", "Resources", json!({"Limits": {"MemoryBytes": 1}}), true),
+        ("TaskTemplate", "RestartPolicy", json!({"Condition": "none"}), true),
+        ("TaskTemplate", "Placement", json!({"Constraints": ["node.role==worker"]}), true),
+        ("TaskTemplate", "Networks", json!([]), true),
+        ("EndpointSpec", "Ports", json!([{"TargetPort": 80}]), false),
+        ("EndpointSpec", "Ports", json!([{"TargetPort": 80, "PublishedPort": 9090}]), true),
+    ] {
+        let (mut spec, mut found) = (moved.clone(), Findings::default());
+        spec[section][key] = value;
+        found.left_in_cluster(&journal, &swarm, &read(json!({"Services": [{"Spec": spec}]})));
+        assert_eq!(found.is_lost("update", "api"), is_lost, "{spec}");
+    }
+}
