@@ -227,12 +227,28 @@ impl State {
         self.volume(name, node.id).map_or_else(|| blank_volume(name, node), |it| Volume::clone(it))
     }
 
+    /// Whether it vanished under a stack's service. Removing and deploying that again is a common
+    /// reaction to its wait, and gives up no data.
+    pub(crate) fn has_vanished_in_use(&self, volume: &Volume) -> bool {
+        let is_of_stack = |claim: &VolumeClaim| {
+            let spec = claim.owner.and_then(|it| self.service(it)).map(|it| &*it.spec);
+            spec.or(claim.former.as_ref().map(|it| &it.spec)).is_some_and(|it| it.stack().is_some())
+        };
+        volume.content == VolumeContent::Missing
+            && !volume.forgotten
+            && !level3::lets_data_go(self)
+            && volume.writers().any(is_of_stack)
+    }
+
     /// Stores a record, or drops it if it says nothing any more.
     pub(crate) fn put_volume(&mut self, mut volume: Volume) {
+        let is_awaited =
+            self.volume(&volume.name, volume.node).is_some_and(|it| self.has_vanished_in_use(it));
         self.drop_volume(&volume.name, volume.node);
         let exists = |id| self.live_service(id).is_some();
         // Deleting the data of a removed service is the usual way to start afresh.
-        let is_needed = volume.writers().filter_map(|claim| claim.owner).any(exists);
+        let is_needed = volume.writers().filter_map(|claim| claim.owner).any(exists)
+            || is_awaited && self.has_vanished_in_use(&volume);
         if volume.content == VolumeContent::Missing && !is_needed {
             (volume.generation, volume.lacks, volume.global_claim) = (None, None, None);
             volume.claims.retain(|claim| claim.in_use);

@@ -408,6 +408,35 @@ fn vanished_volume_is_reported_until_service_is_removed() {
 }
 
 #[test]
+fn stack_that_is_deployed_again_waits_only_for_data_that_vanished_before_its_removal() {
+    let mount = json!({"Type": "volume", "Source": "data", "Target": "/var/lib/mysql"});
+    let task = json!({"ContainerSpec": {"Image": "mysql:8", "Mounts": [mount]}});
+    let labels = json!({model::spec::STACK_LABEL: "shop"});
+    let spec = json!({"Name": "db", "Labels": labels, "TaskTemplate": task}).to_string();
+    let emptied: &[Found] = &[("w1", "data", Empty)];
+    for (left, is_before) in [(&[][..], true), (emptied, true), (&[], false), (emptied, false)] {
+        let mut world = cluster();
+        world.create(&spec);
+        scan(&mut world, ON_W1);
+        assert_eq!(world.running("db"), "1 running w1");
+        world.update("db", |spec| spec.mode = ServiceMode::replicated(0));
+        world.advance(Millis::from_secs(30));
+        scan(&mut world, if is_before { left } else { ON_W1 });
+        world.remove("db");
+        world.advance(Millis::from_secs(30));
+        scan(&mut world, left);
+        world.create(&spec);
+        scan(&mut world, left);
+        assert_eq!(world.running("db").is_empty(), is_before, "{left:?}");
+        if is_before {
+            forget(&mut world, "w1");
+            scan(&mut world, left);
+            assert!(world.running("db").starts_with("1 running"), "{}", world.show("db"));
+        }
+    }
+}
+
+#[test]
 fn directory_on_file_server_keeps_failover() {
     let mut device = volume(false);
     device["VolumeOptions"] =

@@ -49,6 +49,7 @@ impl State {
                     if known.is_some_and(|it| {
                         (self.must_have_data(it) && !self.is_beside_database(it, inventory))
                             || self.awaits_restore(it, inventory)
+                            || self.has_vanished_in_use(it) && !self.is_mounted_writable(name)
                     }) =>
                 {
                     (content != Some(VolumeContent::Missing))
