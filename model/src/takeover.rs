@@ -21,7 +21,7 @@ const ANONYMOUS_LABEL: &str = "swarmctl.was-anonymous";
 /// No node meets it. It stops a service in the Swarm, which has no other way to hold one.
 pub const NOWHERE: &str = "node.id == stopped-by-swarmctl-takeover";
 
-/// Pins a first start below level 4, followed by a node's id. In capitals, so that it never equals
+/// Pins a first start in the Swarm or below level 4, followed by a node's id. In capitals, so that it never equals
 /// a constraint of the user.
 pub const PIN: &str = "NODE.ID != ";
 

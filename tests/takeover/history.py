@@ -135,6 +135,10 @@ def scenario(seed: int) -> None:
     crowded = "--replicas 3 --replicas-max-per-node 1 --constraint node.hostname==w2 --mount src=crowded,dst=/data"
     run("m1", f"{CREATE} --name crowded {crowded} {BOX} sleep 9999")
     inside("crowded", "echo before >/data/row")
+    # It has no constraint, and fails once when it is told to.
+    script = "[ ! -e /data/fail ] || { rm /data/fail; exit 1; }; exec sleep 9999"
+    run("m1", f"{CREATE} --name shaky --mount src=shaky,dst=/data {BOX} sh -c '{script}'")
+    inside("shaky", "echo before >/data/row")
     if has_paused:
         paused_update()
     else:
@@ -165,10 +169,13 @@ def scenario(seed: int) -> None:
         losses += it.change()
     for loss in losses:
         refused("--back", loss)
+    inside("shaky", "touch /data/fail")
     run("m1", f"{TAKEOVER} --back " + "".join(f" --accept {it}" for it in losses))
     for it in databases:
         it.write("returned")
-    expect(inside("crowded", "cat /data/row") == "before", "crowded has lost its data")
+    for name in ("crowded", "shaky"):
+        expect(inside(name, "cat /data/row") == "before", f"{name} has lost its data")
+    expect("NODE.ID" not in run("m1", f"{SWARM} service inspect shaky"), "the way back has left its constraints")
     expect(not has_fussy or inside("fussy", "cat /kept/row") == "before", "fussy has lost its data")
     # The first takeover's moves have left copies on other hosts.
     if draw.random() < 0.3:

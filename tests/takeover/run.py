@@ -189,7 +189,8 @@ def scenario() -> None:
 
     finish(first)
 
-    run("m1", "swarmctl service update --env-add CHANGED=1 app_writer; swarmctl service update --force keys_job")
+    expect(attempt("m1", "swarmctl restart app_writer").returncode, "a restart drops the files of an anonymous volume")
+    run("m1", "swarmctl service update --accept-data-loss --env-add CHANGED=1 app_writer; swarmctl service update --force keys_job")
     expect("_anonymous-" not in str(get("m1", CLUSTER, "/services/app_writer")["Spec"]), "an update keeps the anonymous volume")
     until("a forced job runs", lambda: sum(run(it, "cat /var/runs/log").split().count("job") for it in HOSTS) == 2)
     # Last, because other load on the machine can fail it.

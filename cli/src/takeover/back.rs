@@ -115,10 +115,26 @@ pub async fn start_in_swarm(session: &mut Session, group: usize) -> anyhow::Resu
     let placed = place(session, &members).await;
     session.pause_nodes(|_| true).await?;
     placed?;
-    // Twice, so that `docker service rollback` does not return to the stopped spec.
-    for member in members.iter().chain(&members) {
-        let spec = member.returned(&session.journal.salt);
+    for member in &members {
+        let spec = member.pinned(&session.journal);
         api::update_service(&session.swarm, &member.id, |_| Some(spec.clone())).await?;
+    }
+    Ok(())
+}
+
+/// Swarm replaces no task whose node meets the new constraints.
+async fn unpin(session: &Session, group: usize) -> anyhow::Result<()> {
+    let members = || session.journal.groups[group].members(InSwarm::Returned);
+    // Twice, so that `docker service rollback` returns to no spec of the takeover.
+    for member in members().chain(members()) {
+        api::update_service(&session.swarm, &member.id, |now| {
+            let mut spec = now.clone();
+            if let Some(placement) = &mut spec.task_template.placement {
+                placement.constraints.retain(|it| !it.starts_with(takeover::PIN));
+            }
+            Some(spec)
+        })
+        .await?;
     }
     Ok(())
 }
@@ -149,7 +165,7 @@ async fn place(session: &mut Session, members: &[Member]) -> anyhow::Result<()> 
     for ((slot, node), members) in rounds {
         session.pause_nodes(|it| it == node).await?;
         let with = |member: &Member, count| {
-            let mut spec = member.returned(&salt);
+            let mut spec = member.pinned(&session.journal);
             takeover::set_count(&mut spec, count);
             spec
         };
@@ -180,6 +196,7 @@ async fn place(session: &mut Session, members: &[Member]) -> anyhow::Result<()> 
 
 pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
     session.await_tasks(Socket::Engine, group).await?;
+    unpin(session, group).await?;
     let (journal, mut strays) = (&session.journal, Vec::new());
     let tasks: Vec<Task> = session.swarm.get("/tasks").await?;
     let members = journal.groups[group].services.iter();
@@ -190,8 +207,9 @@ pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::R
                 "  {name} mounts its anonymous volumes by name; the next `docker stack deploy` gives it empty ones"
             ));
         }
+        let spec = member.returned(&journal.salt);
         let has_data =
-            member.returned(&journal.salt).task_template.mounts().any(|it| it.is_writable_data());
+            spec.task_template.mounts().any(|it| it.is_writable_data() || it.is_local_volume());
         let running = tasks.iter().filter(|it| it.service_id == member.id && is_running(it));
         for task in running.filter(|_| has_data) {
             if let Some(home) = member.homes.get(&task.slot).filter(|it| **it != task.node_id) {

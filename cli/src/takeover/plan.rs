@@ -314,6 +314,13 @@ fn data(swarm: &Snapshot, service: &Service, found: &mut Findings) {
     {
         found.obstacles.push(format!("the slots of service {name} have gaps, so {{{{.Task.Slot}}}} would mean other data; `docker service scale {name}={last}`, and see that each task starts"));
     }
+    let hostname = spec.task_template.container_spec.as_ref().map_or("", |it| &it.hostname);
+    if [".Node.ID", ".Service.ID"].iter().any(|it| hostname.contains(it))
+        && spec.task_template.mounts().any(Mount::is_writable_data)
+    {
+        let what = "its host name has an id that changes, and programs such as RabbitMQ find their data by that name";
+        found.lose("volume", name, what);
+    }
     for mount in spec.task_template.mounts() {
         if let Some(writer) = distant_writer(swarm, service, mount) {
             found.lose("volume", name, format!("it reads {} on a node where {writer} does not write to it, and will follow that to its copy", mount.source));

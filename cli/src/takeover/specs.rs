@@ -123,6 +123,20 @@ impl Member {
         self.with_ports_and_volumes(&self.original, salt)
     }
 
+    /// The same, kept to the nodes of its data while its group comes up. Swarm would put a task that
+    /// fails at first, as for want of a dependency, on any node.
+    pub fn pinned(&self, journal: &Journal) -> ServiceSpec {
+        let mut spec = self.returned(&journal.salt);
+        let count = takeover::count(&spec).unwrap_or(0);
+        let has_homes = count > 0 && (1..=count).all(|slot| self.homes.contains_key(&slot));
+        if has_homes && self.is_tied_to_nodes() {
+            let others = journal.hosts.keys().filter(|id| self.homes.values().all(|it| it != *id));
+            let pins = others.map(|id| format!("{}{id}", takeover::PIN));
+            takeover::constraints(&mut spec).extend(pins);
+        }
+        spec
+    }
+
     /// Whether it matters on which node each slot runs.
     pub fn is_tied_to_nodes(&self) -> bool {
         !self.anonymous.is_empty()

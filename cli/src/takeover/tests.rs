@@ -462,6 +462,15 @@ fn gap_in_slots_that_name_the_host_is_refused() {
 }
 
 #[test]
+fn id_in_the_host_name_of_a_writer_is_a_loss() {
+    let mut swarm = swarm();
+    add(&mut swarm, "queue", &[], &["messages"]);
+    let task = &mut std::sync::Arc::make_mut(&mut swarm.services[0].spec).task_template;
+    task.container_spec.as_mut().expect("one").hostname = "mq-{{.Node.ID}}".into();
+    assert!(plan(&swarm).1.is_lost("volume", "queue"));
+}
+
+#[test]
 fn way_back_names_each_kind_of_update() {
     let mut swarm = swarm();
     add(&mut swarm, "api", &["front"], &[]);
