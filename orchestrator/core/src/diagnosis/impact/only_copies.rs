@@ -9,11 +9,13 @@ use model::{NodeId, ServiceId};
 
 use super::{ServiceView, hostname};
 use crate::State;
+use crate::english::few;
 use crate::stateful::has_serving_members;
 use crate::volumes::backups::BackupTarget;
 use crate::volumes::{self, Policy, backups, location, mounts};
 
-/// `db (volume data), wiki (directory /srv)`; `None` if there is no such data.
+/// `db (volume data), wiki (directory /srv)`; `None` if there is no such data. That of removed
+/// services alone needs no force, but a forced removal gives it up too.
 pub(crate) fn describe(state: &State, node: NodeId) -> Option<String> {
     let found = find(state, node).into_iter();
     let parts = Vec::from_iter(found.map(|(service, data)| {
@@ -24,7 +26,14 @@ pub(crate) fn describe(state: &State, node: NodeId) -> Option<String> {
         };
         format!("{service} ({data}{unless})")
     }));
-    (!parts.is_empty()).then(|| parts.join(", "))
+    let left = state.volumes_on(node).filter(|it| {
+        it.holds_data()
+            && it.writers().next().is_some()
+            && it.writers().all(|claim| state.service_named(&claim.service).is_none())
+    });
+    let left = Vec::from_iter(left.map(|it| it.name.to_string()));
+    let left = (!left.is_empty()).then(|| format!(", and of removed services ({})", few(&left)));
+    (!parts.is_empty()).then(|| parts.join(", ") + &left.unwrap_or_default())
 }
 
 /// The commands that restore such data from backups; `None` if there are none.

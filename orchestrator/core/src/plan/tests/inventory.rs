@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::admission::Context;
 use crate::admission::stack::{Jobs, RestoreMode, restore};
 use crate::command::{Command, Force};
+use crate::diagnosis::impact::only_copies_on;
 use crate::test_kit::{SECOND, TestCluster};
 use crate::{backup, volumes};
 
@@ -434,6 +435,19 @@ fn stack_that_is_deployed_again_waits_only_for_data_that_vanished_before_its_rem
             assert!(world.running("db").starts_with("1 running"), "{}", world.show("db"));
         }
     }
+}
+
+#[test]
+fn forced_removal_of_a_node_names_the_data_of_removed_services_too() {
+    let mut world = database();
+    create(&mut world, "old", 1, directory(), &[]);
+    scan(&mut world, &[("w1", "data", Data), ("w1", "/shop", Data)]);
+    let lost = |world: &TestCluster| only_copies_on(&world.state, world.node("w1"));
+    world.remove("old");
+    let expected = "db (volume data), and of removed services (directory /shop)";
+    assert_eq!(lost(&world).as_deref(), Some(expected));
+    world.remove("db");
+    assert_eq!(lost(&world), None);
 }
 
 #[test]
