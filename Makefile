@@ -205,7 +205,7 @@ soak: ## simulated clusters for hours, on every core (HOURS=8)
 	target/$(TRIPLE)/release/sim --hours $(HOURS) --from $$(date +%s) --seeds 500 --jobs $$(nproc) --minutes 5
 
 .PHONY: bench bench-quick
-bench: ## swarmctl beside Swarm mode, etcd and HAProxy, then its parts alone (as root; over an hour)
+bench: ## swarmctl beside its last release, Swarm mode, Nomad, etcd and proxies, then alone (as root; hours)
 	@scripts/bench.sh
 bench-quick: ## one short round beside the peers, without losing hosts (as root)
 	@scripts/bench.sh --quick
@@ -213,3 +213,7 @@ bench-quick: ## one short round beside the peers, without losing hosts (as root)
 .PHONY: dist
 dist: deps web ## static programs, Debian package, images and the rest under dist/ (TARGET=aarch64-unknown-linux-gnu: for ARM64)
 	@scripts/dist.sh $(if $(TARGET),--target $(TARGET))
+
+.PHONY: package
+package: web ## the same without the sample programs and images: all that `cluster up` needs
+	@NO_IMAGES=1 scripts/dist.sh $(if $(TARGET),--target $(TARGET))

@@ -2,10 +2,11 @@
 # Builds what is shipped into dist/: static programs, the Debian package, unit, settings, manual pages,
 # completions, alert rules, and the images of our own programs.
 #
-#   scripts/dist.sh [--target TRIPLE | --bins DIR]
+#   [NO_IMAGES=1] scripts/dist.sh [--target TRIPLE | --bins DIR]
 #
-#   --target  for other hosts than this one, such as aarch64-unknown-linux-gnu
-#   --bins    of these programs instead of building them anew
+#   NO_IMAGES  only what installing needs, without the sample programs
+#   --target   for other hosts than this one, such as aarch64-unknown-linux-gnu
+#   --bins     of these programs instead of building them anew
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/foreign.sh
@@ -35,12 +36,14 @@ if [ -z "$bins" ]; then
     name=${target^^}
     export "CARGO_TARGET_${name//-/_}_LINKER=$linker"
   fi
-  cargo build --release --target "$target" -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
+  packages=(-p orchestrator -p agent -p container-init -p swarmctl)
+  [ -n "${NO_IMAGES:-}" ] || packages+=(-p sample-services)
+  cargo build --release --target "$target" "${packages[@]}"
   bins=${CARGO_TARGET_DIR:-target}/$target/release
 fi
 
 rm -rf dist
-mkdir -p dist/man dist/completions dist/systemd dist/images dist/prometheus
+mkdir -p dist/man dist/completions dist/systemd dist/prometheus
 for program in orchestrator agent container-gate container-init swarmctl; do
   file "$bins/$program" 2>/dev/null | grep -q 'dynamically linked' && { echo "dist: $bins/$program is not static" >&2; exit 1; }
   install -m 0755 "$bins/$program" "dist/$program"
@@ -62,11 +65,14 @@ if command -v dpkg-deb >/dev/null; then
 else
   echo "dist: no dpkg-deb here, so no package" >&2
 fi
-images=demo,probe,swarmctl
-if is_foreign "$bins/sample-services"; then
-  echo "dist: no images of the demo: they have this machine's Redis, which is for another architecture" >&2
-  images=probe,swarmctl
+if [ -z "${NO_IMAGES:-}" ]; then
+  images=demo,probe,swarmctl
+  if is_foreign "$bins/sample-services"; then
+    echo "dist: no images of the demo: they have this machine's Redis, which is for another architecture" >&2
+    images=probe,swarmctl
+  fi
+  mkdir dist/images
+  run "$bins/sample-services" images --out dist/images --only "$images"
 fi
-run "$bins/sample-services" images --out dist/images --only "$images"
 (cd dist && find . -type f ! -name SHA256SUMS -printf '%P\0' | sort -z | xargs -0 sha256sum >SHA256SUMS)
 ls -l dist

@@ -29,7 +29,7 @@ needed=(
   jq:jq
   redis-server:redis-server
 )
-[ "${1:-}" != bench ] || needed+=(haproxy:haproxy wrk:wrk etcd:etcd-server wireguard-go:wireguard-go wg:wireguard-tools)
+[ "${1:-}" != bench ] || needed+=(haproxy:haproxy wrk:wrk etcd:etcd-server wireguard-go:wireguard-go wg:wireguard-tools openssl:openssl restic:restic)
 [ "${1:-}" != vm ] || needed+=(
   qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils mmdebstrap:mmdebstrap mke2fs:e2fsprogs
   ssh-keygen:openssh-client python3:python3

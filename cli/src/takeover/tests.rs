@@ -474,9 +474,8 @@ fn id_in_the_host_name_of_a_writer_is_a_loss() {
 fn way_back_names_each_kind_of_update() {
     let mut swarm = swarm();
     add(&mut swarm, "api", &["front"], &[]);
-    let ports =
-        |published: u16| read(json!({"Ports": [{"TargetPort": 80, "PublishedPort": published}]}));
-    std::sync::Arc::make_mut(&mut swarm.services[0].spec).endpoint_spec = ports(8080);
+    let ports = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]});
+    std::sync::Arc::make_mut(&mut swarm.services[0].spec).endpoint_spec = read(ports);
     let journal = plan(&swarm).0;
     let moved = json!(journal.groups[0].services[0].moved("").expect("it moves"));
     for (section, key, value, is_lost) in [

@@ -1,6 +1,6 @@
 //! A blocking client for Docker's API on one kept-alive connection, the same for every system.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_IDLE: Duration = Duration::from_secs(10);
 
 pub struct DockerClient {
-    socket: PathBuf,
+    endpoint: Endpoint,
     used: Instant,
     sender: http1::SendRequest<HttpBody>,
     runtime: Runtime,
@@ -25,11 +25,16 @@ pub struct DockerClient {
 
 impl DockerClient {
     pub fn connect(socket: &Path) -> Result<DockerClient> {
+        DockerClient::open(Endpoint::Unix(socket.to_owned()))
+    }
+
+    /// Nomad's API is JSON over HTTP too.
+    pub fn open(endpoint: Endpoint) -> Result<DockerClient> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let stream = runtime.block_on(Endpoint::Unix(socket.to_owned()).connect(TIMEOUT))?;
+        let stream = runtime.block_on(endpoint.connect(TIMEOUT))?;
         let (sender, connection) = runtime.block_on(http1::handshake(TokioIo::new(stream)))?;
         runtime.spawn(connection);
-        Ok(DockerClient { socket: socket.to_owned(), used: Instant::now(), sender, runtime })
+        Ok(DockerClient { endpoint, used: Instant::now(), sender, runtime })
     }
 
     pub fn get(&mut self, path: &str) -> Result<Value> {
@@ -48,9 +53,9 @@ impl DockerClient {
         self.call("DELETE", path, &Value::Null).map(drop)
     }
 
-    fn call(&mut self, method: &str, path: &str, body: &Value) -> Result<Value> {
+    pub fn call(&mut self, method: &str, path: &str, body: &Value) -> Result<Value> {
         if self.used.elapsed() > MAX_IDLE || self.sender.is_closed() {
-            *self = DockerClient::connect(&self.socket)?;
+            *self = DockerClient::open(self.endpoint.clone())?;
         }
         self.used = Instant::now();
         let body = if body.is_null() { String::new() } else { body.to_string() };

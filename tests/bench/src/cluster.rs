@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 use crate::api::DockerClient;
 
 pub const SWARMCTL: &str = "swarmctl";
+/// An earlier build of swarmctl.
+pub const RELEASE: &str = "release";
 pub const SWARM: &str = "Swarm";
 pub const IMAGE: &str = "swarm-demo/probe:1";
 pub const NETWORK: &str = "bench";
@@ -43,7 +45,7 @@ impl Cluster {
     /// `flags` are those of `swarmctl lab up`.
     pub fn start_hosts(system: &'static str, programs: &Path, flags: &[&str]) -> Result<Cluster> {
         eprintln!("starting hosts for {system}");
-        let lab = format!("bench-{}", system.to_lowercase());
+        let lab = format!("bench-{}", system.to_lowercase().replace(' ', "-"));
         let swarmctl = programs.join("swarmctl");
         let mut cluster = Cluster { system, lab, hosts: Vec::new(), swarmctl };
         // An interrupted run leaves its lab behind.
@@ -53,20 +55,21 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Three managers and two workers, with the image and a network.
-    pub fn up(system: &'static str, programs: &Path) -> Result<Cluster> {
+    /// Three managers and two workers, with the image and a network. The `agent` of [`SWARM`] is `None`.
+    pub fn up(system: &'static str, programs: &Path, agent: Option<&Path>) -> Result<Cluster> {
+        let agent = agent.map(Path::to_string_lossy);
         let mut flags = vec!["--managers", "3", "--workers", "2"];
-        flags.extend((system == SWARM).then_some("--no-cluster"));
+        flags.extend(agent.as_ref().map_or(vec!["--no-cluster"], |it| vec!["--agent", it]));
         let cluster = Cluster::start_hosts(system, programs, &flags)?;
         if system == SWARM {
-            cluster.form_swarm()?;
+            cluster.form()?;
         }
         cluster.load_image(programs)?;
         cluster.wait_until_ready()?;
 
-        if system == SWARMCTL {
+        if cluster.is_swarmctl() {
             // A move in the middle of a case would be measured with it.
-            cluster.run(&["exec", "m1", "swarmctl", "rebalance", "--auto", "off"])?;
+            cluster.cli(&["rebalance", "--auto", "off"])?;
         }
         let mut api = cluster.api(cluster.leader()?)?;
         api.post("/networks/create", &json!({"Name": NETWORK, "Driver": "overlay"}))?;
@@ -86,7 +89,33 @@ impl Cluster {
         Ok(())
     }
 
-    fn form_swarm(&self) -> Result<()> {
+    /// Whether some build of swarmctl runs it.
+    pub fn is_swarmctl(&self) -> bool {
+        [SWARMCTL, RELEASE].contains(&self.system)
+    }
+
+    /// Runs `swarmctl …` against `m1`.
+    pub fn cli(&self, arguments: &[&str]) -> Result<String> {
+        let socket = format!("unix://{}", self.host("m1")?.cluster_socket.display());
+        output(Command::new(&self.swarmctl).args(["-H", &socket]).args(arguments))
+    }
+
+    /// Deploys a Compose file, and waits until it runs.
+    pub fn deploy_stack(&self, name: &str, file: &Value) -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join("compose.yml");
+        std::fs::write(&path, file.to_string())?;
+        let flags = ["--resolve-image", "never", "--timeout", "20m"];
+        self.cli(&[&["deploy", name, "-c", &path.to_string_lossy()], &flags[..]].concat()).map(drop)
+    }
+
+    /// Runs a shell script on a host. It finds `input` in `$0`.
+    pub fn shell(&self, host: &str, script: &str, input: &str) -> Result<String> {
+        self.run(&["exec", host, "sh", "-ec", script, input])
+    }
+
+    /// Joins the hosts one by one.
+    pub fn form(&self) -> Result<()> {
         let (first, others) = self.hosts.split_first().context("the lab has no hosts")?;
         let request =
             |host: &BenchHost| json!({"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": host.address});
@@ -137,7 +166,7 @@ impl Cluster {
     /// A service with each system's default settings. The exception favours Swarm: where the kernel
     /// has no IPVS, its services go without a virtual address.
     pub fn service(&self, name: &str, replicas: usize, overlay: bool) -> Value {
-        let has_vip = self.system == SWARMCTL || Path::new("/proc/net/ip_vs").exists();
+        let has_vip = self.is_swarmctl() || Path::new("/proc/net/ip_vs").exists();
         let networks = Vec::from_iter(overlay.then(|| json!({"Target": NETWORK})));
         json!({
             "Name": name,
@@ -153,6 +182,10 @@ impl Cluster {
         for service in api.list("/services")? {
             api.delete(&format!("/services/{}", text(&service["ID"])?))?;
         }
+        self.wait_until_empty()
+    }
+
+    pub fn wait_until_empty(&self) -> Result<()> {
         for host in &self.hosts {
             let mut engine = DockerClient::connect(&host.engine_socket)?;
             wait("containers to stop", || Ok(engine.list("/containers/json")?.is_empty()))?;
@@ -209,12 +242,20 @@ pub fn poll(what: &str, pause: Duration, mut is_done: impl FnMut() -> Result<boo
     }
 }
 
+/// The path of a peer that Debian has no package of, if it is installed.
+pub fn find_program(name: &str) -> Option<String> {
+    let paths = std::env::var_os("PATH")?;
+    let found = std::env::split_paths(&paths).map(|it| it.join(name)).find(|it| it.is_file())?;
+    Some(std::path::absolute(found).ok()?.display().to_string())
+}
+
 pub fn text(value: &Value) -> Result<&str> {
     value.as_str().with_context(|| format!("expected a string, got {value}"))
 }
 
 pub fn output(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let all = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    ensure!(output.status.success(), "{command:?}: {}", all.concat());
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -38,7 +38,7 @@ pub fn measure(programs: &Path, rounds: u32, report: &mut Report) -> Result<()> 
     let cluster = Cluster::start_hosts(SWARMCTL, programs, &["--managers", "1", "--workers", "2"])?;
     cluster.load_image(programs)?;
     cluster.wait_until_ready()?;
-    cluster.run(&["exec", "m1", "swarmctl", "rebalance", "--auto", "off"])?;
+    cluster.cli(&["rebalance", "--auto", "off"])?;
     health_check(&cluster, rounds, report)?;
     changed_layer(&cluster, rounds, report)?;
     single_replica(&cluster, rounds, report)

@@ -10,35 +10,18 @@ use serde_json::json;
 
 use crate::cluster::{Cluster, SWARMCTL, output, wait_for_tasks};
 use crate::open_loop;
+use crate::proxies::{self, DOMAIN, HOST_PORT, Layer};
 use crate::report::Report;
 use crate::usage::{ControlGroup, field};
 
 const INGRESS_PORT: u16 = 8001;
-const HOST_PORT: u16 = 8002;
-const HAPROXY_PORT: u16 = 8003;
-const TRAEFIK_PORT: u16 = 8004;
-const SAME_HEADERS_PORT: u16 = 8005;
+pub const DIRECT: &str = "`mode: host`";
 
-/// Makes HAProxy set the headers that every route sets.
-const SAME_HEADERS: &str = "
-    unique-id-format %[uuid]
-    unique-id-header X-Request-Id
-    http-request del-header X-Forwarded- -m beg
-    http-request set-header X-Real-Ip %[src]
-    http-request set-header X-Forwarded-Proto http
-    http-request set-header X-Forwarded-Host %[req.hdr(host)]
-    http-request set-header X-Forwarded-Port 80
-    http-response set-header X-Request-Id %[unique-id]";
-
-/// What the proxies understand.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Layer {
-    Tcp,
-    Http,
-}
-
-/// `wrk`'s own summary rounds its figures and varies their units.
-const SUMMARY: &str = r#"
+/// Connects to `ADDRESS` whatever the URL's host is. `wrk`'s own summary rounds its figures and
+/// varies their units.
+const SCRIPT: &str = r#"
+local resolve = wrk.resolve
+wrk.resolve = function(_, port) resolve(os.getenv("ADDRESS"), port) end
 done = function(summary, latency)
   local e = summary.errors
   print("requests " .. summary.requests)
@@ -81,6 +64,11 @@ pub fn measure(
     report: &mut Report,
 ) -> Result<()> {
     let mut api = cluster.api(cluster.leader()?)?;
+    let pem = make_certificate()?;
+    if layer == Layer::Https {
+        let create = r#"echo "$0" | swarmctl secret create --label swarmctl.certificate site -"#;
+        cluster.shell("m1", create, &pem)?;
+    }
     // Two tasks, because one would confuse a client's direct connections with its proxied ones.
     for (mode, port) in [("ingress", INGRESS_PORT), ("host", HOST_PORT)] {
         let mut service = cluster.service(mode, 1, true);
@@ -88,56 +76,56 @@ pub fn measure(
         service["EndpointSpec"]["Ports"] = json!([
             {"Protocol": "tcp", "TargetPort": 8080, "PublishedPort": port, "PublishMode": mode},
         ]);
-        if mode == "ingress" && layer == Layer::Http {
+        if mode == "ingress" && layer != Layer::Tcp {
             service["Labels"] = json!({"swarmctl.route.path": "/", "swarmctl.route.port": "8080"});
+        }
+        if mode == "ingress" && layer == Layer::Https {
+            service["Labels"]["swarmctl.route.host"] = json!(DOMAIN);
+            service["Labels"]["swarmctl.route.tls"] = json!("true");
         }
         api.post("/services/create", &service)?;
     }
     wait_for_tasks(&mut api, 2, |_| true)?;
-    // Debian has no package of it.
-    let has_traefik =
-        layer == Layer::Http && Command::new("traefik").arg("version").output().is_ok();
-    let (title, our_port) =
-        if layer == Layer::Http { ("HTTP route", 80) } else { ("Ingress", INGRESS_PORT) };
-    for host in ["w1", "w2"] {
-        start_haproxy(cluster, host, layer)?;
-        if has_traefik {
-            start_traefik(cluster, host)?;
-        }
+    let (title, scheme, our_port) = match layer {
+        Layer::Tcp => ("Ingress", "http", INGRESS_PORT),
+        Layer::Http => ("HTTP route", "http", 80),
+        Layer::Https => ("HTTPS route", "https", 443),
+    };
+    // An earlier build is a peer itself.
+    let (has_peers, mut peers) = (cluster.system == SWARMCTL, Vec::new());
+    for host in ["w1", "w2"].into_iter().filter(|_| has_peers) {
+        peers = proxies::start(cluster, host, layer, &pem)?;
     }
     let mut script = tempfile::NamedTempFile::new()?;
-    script.write_all(SUMMARY.as_bytes())?;
+    script.write_all(SCRIPT.as_bytes())?;
     let group = ControlGroup::of(&cluster.lab)?;
 
     let routes = |entry| {
-        let mut routes = vec![
-            (SWARMCTL, entry, our_port),
-            ("HAProxy", entry, HAPROXY_PORT),
-            ("`mode: host`", "w1", HOST_PORT),
-        ];
-        routes.extend((layer == Layer::Http).then_some((
-            "HAProxy, same headers",
-            entry,
-            SAME_HEADERS_PORT,
-        )));
-        routes.extend(has_traefik.then_some(("Traefik", entry, TRAEFIK_PORT)));
+        let mut routes = vec![(cluster.system, entry, our_port)];
+        routes.extend(peers.iter().map(|&(name, port)| (name, entry, port)));
+        routes.extend((has_peers && layer != Layer::Https).then_some((DIRECT, "w1", HOST_PORT)));
         let first = round as usize % routes.len();
         routes.rotate_left(first);
         routes
     };
-    for Workload { name, entry, path, flags } in WORKLOADS {
+    // wrk's own handshakes would use up the time of a load with many connections.
+    let is_measurable =
+        |it: &Workload| layer != Layer::Https || matches!(it.flags, ["-c32" | "-c4"]);
+    for Workload { name, entry, path, flags } in WORKLOADS.into_iter().filter(is_measurable) {
         for (system, host, port) in routes(entry) {
             let mut wrk = Command::new("wrk");
             wrk.args(flags)
                 .args(["-t1", &format!("-d{}", duration.as_secs()), "-s"])
                 .arg(script.path());
-            wrk.arg(format!("http://{}:{port}{path}", cluster.host(host)?.address));
+            wrk.arg(format!("{scheme}://{DOMAIN}:{port}{path}"));
+            wrk.env("ADDRESS", &cluster.host(host)?.address);
             let before = group.cpu_seconds()?;
             let summary = output(&mut wrk)?;
             let cpu = group.cpu_seconds()? - before;
             let read =
                 |name| field(&summary, name).with_context(|| format!("no {name} in {summary}"));
-            ensure!(read("errors")? == 0.0, "requests through {system} failed:\n{summary}");
+            let has_served = read("errors")? == 0.0 && read("requests")? > 0.0;
+            ensure!(has_served, "requests through {system} failed:\n{summary}");
             report.add(&format!("{title}, {name}: requests per s"), system, read("Requests/sec:")?);
             report.add(
                 &format!("{title}, {name}: requests per CPU s"),
@@ -147,7 +135,7 @@ pub fn measure(
             report.add(&format!("{title}, {name}: p99 ms"), system, read("p99")? / 1e3);
         }
     }
-    for (system, host, port) in routes("w1") {
+    for (system, host, port) in routes("w1").into_iter().filter(|_| layer != Layer::Https) {
         let before = group.cpu_seconds()?;
         let samples = open_loop::run(address(cluster, host, port)?, 1_000, duration)?;
         let cpu = group.cpu_seconds()? - before;
@@ -161,16 +149,20 @@ pub fn measure(
         let p99 = latencies[latencies.len() * 99 / 100];
         report.add(&format!("{name}: p99 ms"), system, p99.as_secs_f64() * 1e3);
     }
-    for host in ["w1", "w2"] {
-        cluster.run(&[
-            "exec",
-            host,
-            "sh",
-            "-c",
-            "kill $(cat /run/peer-*.pid) && rm /run/peer-*.pid",
-        ])?;
+    ["w1", "w2"].into_iter().try_for_each(|host| proxies::stop(cluster, host))?;
+    cluster.remove_services()?;
+    if layer == Layer::Https {
+        api.delete("/secrets/site")?;
     }
-    cluster.remove_services()
+    Ok(())
+}
+
+/// A key and its certificate for [`DOMAIN`], in PEM.
+fn make_certificate() -> Result<String> {
+    let flags = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -days 90";
+    let names = [format!("/CN={DOMAIN}"), format!("subjectAltName=DNS:{DOMAIN}")];
+    let mut openssl = Command::new("openssl");
+    output(openssl.args(flags.split(' ')).args(["-subj", &names[0], "-addext", &names[1]]))
 }
 
 /// Powers `w1` off while new connections to a service with a task on each host enter through `w2`.
@@ -208,47 +200,4 @@ pub fn failover(cluster: &Cluster, report: &mut Report) -> Result<()> {
 
 fn address(cluster: &Cluster, host: &str, port: u16) -> Result<SocketAddr> {
     Ok(SocketAddr::new(cluster.host(host)?.address.parse()?, port))
-}
-
-/// In front of the task's `mode: host` port.
-fn start_haproxy(cluster: &Cluster, host: &str, layer: Layer) -> Result<()> {
-    let mode =
-        if layer == Layer::Http { "http\noption forwardfor\nhttp-reuse always" } else { "tcp" };
-    let task = &cluster.host("w1")?.address;
-    let listen = |port| format!("listen p{port}\nbind :{port}\nserver task {task}:{HOST_PORT}\n");
-    let mut config = format!(
-        "global
-           maxconn 1500
-         defaults
-           mode {mode}
-           option splice-auto
-           timeout connect 5s
-           timeout client 1m
-           timeout server 1m
-         {}",
-        listen(HAPROXY_PORT)
-    );
-    if layer == Layer::Http {
-        config += &(listen(SAME_HEADERS_PORT) + SAME_HEADERS);
-    }
-    let start =
-        r#"echo "$0" >/run/haproxy.cfg && haproxy -D -p /run/peer-haproxy.pid -f /run/haproxy.cfg"#;
-    cluster.run(&["exec", host, "sh", "-c", start, &config]).map(drop)
-}
-
-/// With as many idle connections to the task as there are clients.
-fn start_traefik(cluster: &Cluster, host: &str) -> Result<()> {
-    let task = format!("http://{}:{HOST_PORT}", cluster.host("w1")?.address);
-    let config = json!({"http": {
-        "routers": {"web": {"rule": "PathPrefix(`/`)", "service": "web"}},
-        "services": {"web": {"loadBalancer": {"servers": [{"url": task}]}}},
-    }});
-    let start = format!(
-        r#"echo "$0" >/run/traefik.yml
-        setsid traefik --entrypoints.web.address=:{TRAEFIK_PORT} --providers.file.filename=/run/traefik.yml \
-            --global.checknewversion=false --serverstransport.maxidleconnsperhost=1000 >/dev/null 2>&1 &
-        echo $! >/run/peer-traefik.pid
-        curl -sf --retry 5 --retry-all-errors http://127.0.0.1:{TRAEFIK_PORT}/health"#
-    );
-    cluster.run(&["exec", host, "sh", "-c", &start, &config.to_string()]).map(drop)
 }

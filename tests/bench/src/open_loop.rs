@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use futures_util::future::try_join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -23,11 +23,33 @@ pub struct Sample {
 
 /// Sends `rate` requests a second.
 pub fn run(server: SocketAddr, rate: u32, duration: Duration) -> Result<Vec<Sample>> {
+    send(&[server], rate, |at| at < duration)
+}
+
+/// The same to the servers in turn, for as long as `action` takes.
+pub fn during(
+    servers: &[SocketAddr],
+    rate: u32,
+    action: impl FnOnce() -> Result<()> + Send,
+) -> Result<Vec<Sample>> {
+    std::thread::scope(|scope| {
+        let action = scope.spawn(action);
+        let samples = send(servers, rate, |_| !action.is_finished());
+        action.join().map_err(|_| anyhow!("the action panicked"))??;
+        samples
+    })
+}
+
+fn send(
+    servers: &[SocketAddr],
+    rate: u32,
+    goes_on: impl Fn(Duration) -> bool,
+) -> Result<Vec<Sample>> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let started = Instant::now();
-    let offsets = (0..).map(|n| Duration::from_secs(n) / rate).take_while(|at| *at < duration);
-    let requests = offsets.map(|offset| {
+    let offsets = (0..).map(|n| Duration::from_secs(n) / rate).take_while(|at| goes_on(*at));
+    let requests = offsets.zip(servers.iter().cycle()).map(|(offset, &server)| {
         // Paces the load. Tokio's timers would add up to a millisecond to each latency.
         std::thread::sleep(offset.saturating_sub(started.elapsed()));
         let due = started + offset;

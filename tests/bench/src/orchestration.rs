@@ -1,54 +1,52 @@
-//! The cases that run against both swarmctl and Swarm mode.
+//! The cases that run against swarmctl, Swarm mode and Nomad.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use crate::api::DockerClient;
-use crate::cluster::{Cluster, IMAGE, SWARMCTL, text, wait, wait_for_tasks};
+use crate::cluster::{Cluster, IMAGE, text, wait, wait_for_tasks};
 use crate::rates::in_parallel;
 use crate::report::Report;
+use crate::systems::{Orchestrator, Web};
 use crate::usage::ControlGroup;
 
 const FAILOVER_REPLICAS: usize = 20;
 const RESPAWN_TITLE: &str = "Container killed, until replaced: s";
-const BARE: &str = "bare engines";
+pub const BARE: &str = "bare engines";
 /// No task runs like this. It shows what the engine's own networking costs.
 const BARE_WITHOUT_NETWORK: &str = "bare engines, networking off";
 /// A bridge network on each host. It stands for the overlay, which is one to the engine.
 const BARE_NETWORK: &str = "bare";
 
-pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) -> Result<()> {
+pub fn idle(all: &[&dyn Orchestrator], duration: Duration, report: &mut Report) -> Result<()> {
     let mut hosts = Vec::new();
-    for cluster in clusters {
-        for (role, host) in [("leader", cluster.leader()?), ("worker", cluster.host("w1")?)] {
+    for one in all {
+        let cluster = one.hosts();
+        for (role, host) in [("leader", one.leading_host()?), ("worker", cluster.host("w1")?)] {
             let group = ControlGroup::of(&format!("{}/{}", cluster.lab, host.name))?;
             hosts.push((cluster.system, role, group.cpu_seconds()?, group));
         }
     }
     let mut programs = Vec::new();
-    for cluster in clusters.into_iter().filter(|cluster| cluster.system == SWARMCTL) {
+    for cluster in all.iter().map(|it| it.hosts()).filter(|it| it.is_swarmctl()) {
         for (title, host, name) in [
             ("leading manager", &*cluster.leader()?.name, "orchestrator"),
             ("agent and data plane", "w1", "agent"),
         ] {
             let program = ControlGroup::of(&format!("{}/{host}", cluster.lab))?.program(name)?;
-            programs.push((title, program.thread_times(), program));
+            programs.push((cluster.system, title, program.thread_times(), program));
         }
     }
     // The measurement window.
     thread::sleep(duration);
-    for (title, before, program) in programs {
+    for (system, title, before, program) in programs {
         let share = program.cpu_seconds_since(&before) / duration.as_secs_f64();
-        report.add(&format!("Idle {title}: % of a core"), SWARMCTL, share * 100.0);
-        report.add(&format!("Idle {title}: MiB"), SWARMCTL, program.memory("VmRSS:"));
-        report.add(
-            &format!("Idle {title}: MiB without code"),
-            SWARMCTL,
-            program.memory("RssAnon:"),
-        );
+        report.add(&format!("Idle {title}: % of a core"), system, share * 100.0);
+        report.add(&format!("Idle {title}: MiB"), system, program.memory("VmRSS:"));
+        report.add(&format!("Idle {title}: MiB without code"), system, program.memory("RssAnon:"));
     }
     for (system, role, before, group) in hosts {
         let share = (group.cpu_seconds()? - before) / duration.as_secs_f64();
@@ -58,16 +56,26 @@ pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) ->
     Ok(())
 }
 
-pub fn start(cluster: &Cluster, replicas: usize, report: &mut Report) -> Result<()> {
-    let mut api = cluster.api(cluster.leader()?)?;
-    for overlay in [true, false] {
+pub fn start(one: &dyn Orchestrator, replicas: usize, report: &mut Report) -> Result<()> {
+    let (cluster, mut api) = (one.hosts(), one.client(one.leading_host()?)?);
+    for overlay in [true, false].into_iter().filter(|it| !it || one.has_overlays()) {
         measure_start(cluster, cluster.system, replicas, overlay, report, || {
-            api.post("/services/create", &cluster.service("web", replicas, overlay))?;
-            wait_for_tasks(&mut api, replicas, |_| true).map(drop)
+            one.start(&mut api, Web { overlay, ..Web::of(replicas) }).map(drop)
         })?;
-        cluster.remove_services()?;
+        one.clear()?;
     }
     Ok(())
+}
+
+pub fn update(one: &dyn Orchestrator, report: &mut Report) -> Result<()> {
+    let (web, mut api) = (Web::of(5), one.client(one.leading_host()?)?);
+    let old = one.start(&mut api, web)?;
+    let started = Instant::now();
+    one.deploy(&mut api, Web { version: 1, ..web })?;
+    one.wait_for(&mut api, &|all| all.iter().filter(|it| !old.contains(it)).count() == old.len())?;
+    let name = "Update 5 replicas one by one: s";
+    report.add(name, one.hosts().system, started.elapsed().as_secs_f64());
+    one.clear()
 }
 
 /// Reports the seconds from the update of a running service until all `to` replicas run.
@@ -127,19 +135,17 @@ fn measure_start(
     Ok(())
 }
 
-pub fn respawn(cluster: &Cluster, report: &mut Report) -> Result<()> {
-    let mut api = cluster.api(cluster.leader()?)?;
-    let node = api.get("/nodes/w1")?;
-    api.post("/services/create", &cluster.service("web", 5, true))?;
-    wait_for_tasks(&mut api, 5, |_| true)?;
-    let victim = wait_for_tasks(&mut api, 1, |task| task["NodeID"] == node["ID"])?.remove(0);
-    let container = text(&victim["Status"]["ContainerStatus"]["ContainerID"])?;
+pub fn respawn(one: &dyn Orchestrator, report: &mut Report) -> Result<()> {
+    let (cluster, mut api) = (one.hosts(), one.client(one.leading_host()?)?);
+    let old = one.start(&mut api, Web::of(5))?;
     let mut engine = DockerClient::connect(&cluster.host("w1")?.engine_socket)?;
+    let containers = engine.list("/containers/json")?;
+    let container = text(&containers.first().context("w1 runs no replica")?["Id"])?;
     let killed = Instant::now();
     engine.post(&format!("/containers/{container}/kill"), &Value::Null)?;
-    wait_for_tasks(&mut api, 5, |task| task["ID"] != victim["ID"])?;
+    one.wait_for(&mut api, &|all| all.iter().any(|it| !old.contains(it)))?;
     report.add(RESPAWN_TITLE, cluster.system, killed.elapsed().as_secs_f64());
-    cluster.remove_services()
+    one.clear()
 }
 
 /// What the engine alone needs to kill a container on a network and to start another.
@@ -171,12 +177,11 @@ pub enum Loss {
     Leader,
 }
 
-pub fn failover(cluster: &Cluster, loss: Loss, report: &mut Report) -> Result<()> {
-    let victim = if loss == Loss::Leader { &cluster.leader()?.name } else { "w1" };
-    let mut api = cluster.api(cluster.host(if victim == "m1" { "m2" } else { "m1" })?)?;
-    let node = api.get(&format!("/nodes/{victim}"))?;
-    api.post("/services/create", &cluster.service("web", FAILOVER_REPLICAS, true))?;
-    wait_for_tasks(&mut api, FAILOVER_REPLICAS, |_| true)?;
+pub fn failover(one: &dyn Orchestrator, loss: Loss, report: &mut Report) -> Result<()> {
+    let cluster = one.hosts();
+    let victim = if loss == Loss::Leader { &one.leading_host()?.name } else { "w1" };
+    let mut api = one.client(cluster.host(if victim == "m1" { "m2" } else { "m1" })?)?;
+    one.start(&mut api, Web::of(FAILOVER_REPLICAS))?;
 
     let killed = Instant::now();
     cluster.run(&["kill", victim])?;
@@ -192,10 +197,11 @@ pub fn failover(cluster: &Cluster, loss: Loss, report: &mut Report) -> Result<()
         })?;
         reached("the next write");
     }
-    wait_for_tasks(&mut api, FAILOVER_REPLICAS, |task| task["NodeID"] != node["ID"])?;
+    one.wait_for(&mut api, &|all| {
+        all.iter().filter(|it| it.host != victim).count() == FAILOVER_REPLICAS
+    })?;
     reached("its tasks are replaced");
 
-    cluster.run(&["start", victim])?;
-    cluster.wait_until_ready()?;
-    cluster.remove_services()
+    one.power_on(victim)?;
+    one.clear()
 }

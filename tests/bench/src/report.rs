@@ -1,4 +1,4 @@
-//! Collects samples, and prints their medians and ratios as a Markdown table.
+//! Collects samples, and prints their medians, ranges, ratios and missed bounds as a Markdown table.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,6 +6,7 @@ use std::fmt;
 use anyhow::Result;
 use serde::Serialize;
 
+use crate::bounds::{self, Bound};
 use crate::cluster::SWARMCTL;
 use crate::usage::field;
 
@@ -48,28 +49,44 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "{} cores, load average {} before the run\n", self.cores, self.load)?;
-        writeln!(out, "| what | swarmctl | peer | swarmctl / peer |\n|---|---|---|---|")?;
+        writeln!(
+            out,
+            "| what | swarmctl | peer | swarmctl / peer | bound |\n|---|---|---|---|---|"
+        )?;
         for Measure { name, samples } in &self.measures {
-            let Some(ours) = samples.get(SWARMCTL).map(|ours| median(ours)) else { continue };
+            let Some(own) = samples.get(SWARMCTL) else { continue };
             let (peers, ratios): (Vec<_>, Vec<_>) = samples
                 .iter()
                 .filter(|(system, _)| **system != SWARMCTL)
-                .map(|(system, samples)| (system, median(samples)))
-                .map(|(system, peer)| {
-                    let ratio = if peer > 0.0 { format!("{:.2}", ours / peer) } else { "-".into() };
-                    (format!("{system} {}", rounded(peer)), ratio)
+                .map(|(system, samples)| {
+                    let ratio = median(own) / median(samples);
+                    let ratio = if ratio.is_finite() { format!("{ratio:.2}") } else { "-".into() };
+                    (format!("{system} {}", summary(samples)), ratio)
                 })
                 .unzip();
-            writeln!(
-                out,
-                "| {name} | {} | {} | {} |",
-                rounded(ours),
-                peers.join("; "),
-                ratios.join("; ")
-            )?;
+            let verdicts = bounds::of(name).map(|bound| {
+                // One lost request is a miss, even if the other rounds have none.
+                let ours =
+                    if matches!(bound, Bound::Zero) { own.iter().sum() } else { median(own) };
+                match bound.is_met(ours, |peer| samples.get(peer).map(|it| median(it))) {
+                    Some(true) => format!("met: {bound}"),
+                    Some(false) => format!("**MISSED**: {bound}"),
+                    None => format!("not measured: {bound}"),
+                }
+            });
+            let cells = [peers, ratios, verdicts.collect()].map(|it| it.join("; "));
+            writeln!(out, "| {name} | {} | {} |", summary(own), cells.join(" | "))?;
         }
         Ok(())
     }
+}
+
+/// The median and, of several rounds, the range.
+fn summary(samples: &[f64]) -> String {
+    let [least, most] = [f64::min, f64::max].map(|pick| samples.iter().copied().reduce(pick));
+    let range = least.zip(most).filter(|_| samples.len() > 1);
+    let range = range.map(|(least, most)| format!(" ({} to {})", rounded(least), rounded(most)));
+    rounded(median(samples)) + &range.unwrap_or_default()
 }
 
 fn median(samples: &[f64]) -> f64 {
@@ -96,9 +113,22 @@ mod tests {
         {
             report.add("Start: s", system, value);
         }
-        assert!(
-            report.to_string().ends_with("| Start: s | 2.0 | Swarm 4.0 | 0.50 |\n"),
-            "{report}"
-        );
+        let row = "| Start: s | 2.0 (1.0 to 90.0) | Swarm 4.0 (3.0 to 5.0) | 0.50 |  |\n";
+        assert!(report.to_string().ends_with(row), "{report}");
+    }
+
+    #[test]
+    fn a_row_says_which_bounds_it_meets_misses_or_lacks_a_peer_for() {
+        let mut report = Report::default();
+        for (system, value) in [(SWARMCTL, 1.4), ("bare engines", 1.0), ("Nomad", 15.0)] {
+            report.add("Container killed, until replaced: s", system, value);
+        }
+        for failed in [0.0, 0.0, 1.0] {
+            report.add("50 hosts, update: failed requests", SWARMCTL, failed);
+        }
+        let verdicts = "| **MISSED**: at most 1.3 x bare engines; met: at most 1 x Nomad; \
+            not measured: at most 1 x tuned Nomad |";
+        assert!(report.to_string().contains(verdicts), "{report}");
+        assert!(report.to_string().ends_with("| **MISSED**: 0 |\n"), "{report}");
     }
 }

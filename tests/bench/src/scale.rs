@@ -10,7 +10,7 @@ use model::wire::join::JoinToken;
 use serde_json::{Value, json};
 
 use crate::api::DockerClient;
-use crate::cluster::{Cluster, SWARMCTL, poll, text, wait};
+use crate::cluster::{Cluster, poll, text, wait};
 use crate::report::Report;
 use crate::simulated_agent::{RouteChanges, SimulatedAgent};
 use crate::usage::ControlGroup;
@@ -27,9 +27,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(40);
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// Starts `tasks` tasks without networks, in services of [`REPLICAS`]: one alone, then the others at once.
-pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -> Result<()> {
+pub fn measure(
+    programs: &Path,
+    (system, agent): (&'static str, &Path),
+    nodes: u64,
+    tasks: usize,
+    report: &mut Report,
+) -> Result<()> {
     let tasks = tasks.max(REPLICAS);
-    let cluster = Cluster::start_hosts(SWARMCTL, programs, &["--workers", "0"])?;
+    let cluster = Cluster::start_hosts(
+        system,
+        programs,
+        &["--workers", "0", "--agent", &agent.to_string_lossy()],
+    )?;
     let (manager, group) = (cluster.host("m1")?, ControlGroup::of(&cluster.lab)?);
     let mut api = cluster.api(manager)?;
     let mut swarm = api.get("/swarm")?;
@@ -37,9 +47,8 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     api.post(&format!("/swarm/update?version={}", swarm["Version"]["Index"]), &swarm["Spec"])?;
     let token: JoinToken = text(&swarm["JoinTokens"]["Worker"])?.parse()?;
     let address = format!("{}:2377", manager.address);
-    let mut add = |what: &str, value| {
-        report.add(&format!("{nodes} simulated nodes, {what}"), SWARMCTL, value)
-    };
+    let mut add =
+        |what: &str, value| report.add(&format!("{nodes} simulated nodes, {what}"), system, value);
 
     let agents = tokio::runtime::Runtime::new()?;
     let program = group.program("orchestrator")?;

@@ -59,6 +59,10 @@ impl Processes {
         statuses.filter_map(|status| field(&status, line)).sum::<f64>() / 1024.0
     }
 
+    pub fn descriptors(&self) -> usize {
+        self.0.iter().flat_map(|path| read_dir(path.join("fd"))).flatten().count()
+    }
+
     /// Nanoseconds of CPU time by thread. A process's own counter is too coarse for an idle one.
     pub fn thread_times(&self) -> BTreeMap<PathBuf, f64> {
         let threads =

@@ -70,7 +70,7 @@ impl ReleaseArgs {
     pub async fn package(&self, architecture: &str) -> anyhow::Result<Package> {
         let source = self.from.clone().or_else(own_source);
         let source = source
-            .context("name a release with --from URL, or run `make dist` and use --from dist")?;
+            .context("name a release with --from URL, or run `make package` and use --from dist")?;
         let list = String::from_utf8_lossy(&read(&source, CHECKSUMS).await?).into_owned();
         let suffix = format!("_{architecture}.deb");
         let found = list.lines().filter_map(|line| {
