@@ -128,9 +128,11 @@ services:
         restore: |
           cd /data
           cat >dump.rdb
-          if tail -c 40 dump.rdb | grep -Eq '[0-9a-f]{40}'; then
+          tail -c 40 dump.rdb >end
+          if grep -Eq '[0-9a-f]{40}' end; then
             truncate -s $$(($$(stat -c %s dump.rdb) - 40)) dump.rdb
           fi
+          rm end
           mkdir appendonlydir
           ln dump.rdb appendonlydir/restored.rdb
           echo 'file restored.rdb seq 1 type b' >appendonlydir/appendonly.aof.manifest

@@ -170,14 +170,17 @@ impl FoundCopy {
         let last = self.stamp.as_ref()?.marked_at;
         // After the clock was set back, the times of files say nothing.
         let last = if last > self.now { Timestamp(0) } else { last };
-        (found.timeline == *known && self.now.since(last) >= MIN_MARK_INTERVAL).then_some(last)
+        // Until its first mark, a directory may pass for configuration.
+        let is_due = found.is_unchanged() || self.now.since(last) >= MIN_MARK_INTERVAL;
+        (found.timeline == *known && is_due).then_some(last)
     }
 
     /// The stamp that counts changes of files. `has_changed` is `None` if that is unknown.
     #[must_use]
     pub fn marked(&self, order: &CopyOrder, has_changed: Option<bool>) -> Option<Stamp> {
         let is_overdue = self.now.since(self.unmarked_since(order)?) >= BLIND_MARK_INTERVAL;
-        let mut generation = self.generation().filter(|_| has_changed.unwrap_or(is_overdue))?;
+        let is_due = |it: &Generation| has_changed.unwrap_or(is_overdue || it.is_unchanged());
+        let mut generation = self.generation().filter(is_due)?;
         generation.timeline.marks += 1;
         Some(self.stamp_of(generation))
     }
@@ -218,7 +221,12 @@ impl FoundCopy {
             since: self.now,
             ..generation.writer
         };
-        self.stamp_of(generation)
+        // The last task may have made the first write as it stopped.
+        let earlier = self.stamp.as_ref().filter(|_| generation.is_unchanged());
+        Stamp {
+            marked_at: earlier.map_or(self.now, |it| it.marked_at),
+            ..self.stamp_of(generation)
+        }
     }
 }
 
@@ -320,6 +328,17 @@ mod tests {
         assert_eq!(found(Some(&stamp), "a", 2).unmarked_since(&order), None);
         let set_back = FoundCopy { now: Timestamp(40_000), ..later(&stamp, 0) };
         assert_eq!(set_back.unmarked_since(&order), Some(Timestamp(0)));
+    }
+
+    #[test]
+    fn first_mark_waits_for_nothing_and_covers_earlier_runs() {
+        let first = start(&found(None, "a", 1), &keep(None, false)).expect("new data");
+        let order = keep(Some(&first), false);
+        let marked = [Some(true), None, Some(false)].map(|it| later(&first, 1).marked(&order, it));
+        assert_eq!(marked.map(|it| it.is_some()), [true, true, false]);
+        let second = start(&later(&first, 9), &order).expect("the same");
+        let since = later(&second, 10).unmarked_since(&keep(Some(&second), false));
+        assert_eq!(since, Some(first.marked_at));
     }
 
     #[test]

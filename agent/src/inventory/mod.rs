@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use http::Method;
 use http_body_util::BodyExt;
+use model::Timestamp;
 use model::object::VolumeContent;
 use model::object::generation::Generation;
 use model::storage::{VolumeName, is_local_driver};
@@ -26,7 +27,7 @@ use model::wire::orders::Orders;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use transport::backoff::Backoff;
 use transport::client::{encoded, full};
 
@@ -40,8 +41,10 @@ pub(crate) use probe::{Prober, has_changed, has_content};
 use written::WrittenDirectories;
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
-/// The managers let a service drop a mount that they know as empty.
-const EMPTY_INTERVAL: Duration = Duration::from_secs(1);
+/// The managers let a service drop a mount that they know as unwritten.
+const UNWRITTEN_INTERVAL: Duration = Duration::from_secs(1);
+/// A longer look at those is followed by a pause of this many times its length.
+const PAUSE_FACTOR: u32 = 200;
 const DISK_INTERVAL: Duration = Duration::from_secs(5);
 /// Events within this time cause one scan.
 const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -51,6 +54,8 @@ const ENGINE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duratio
 type LatestOrders = watch::Receiver<Option<Arc<Orders>>>;
 /// The parts of the orders that concern the inventory.
 type ScanOrder = (InventoryOrder, BTreeMap<VolumeName, CopyOrder>);
+/// The paths that nothing has written to. For a directory that came with files, since when.
+type Unwritten = BTreeMap<String, Option<Timestamp>>;
 
 /// Keeps the inventory current until the receiver is dropped. It is `None` until orders ask for it.
 pub(crate) fn spawn(
@@ -108,7 +113,7 @@ async fn keep_current(
             (orders.borrow().as_ref().map(|it| it.cluster.id), order.clone());
         let knows = cluster.filter(|_| !order.0.lists_all_written);
         wanted.0.directories.extend(written.left_over(&mut prober, knows).await);
-        let (inventory, empty) =
+        let (inventory, unwritten) =
             scan(engine, engine_id, &mut prober, &wanted, orders, data_dir).await;
         engine_id = inventory.engine_id.clone();
         let pause = if engine_id.is_some() {
@@ -125,28 +130,32 @@ async fn keep_current(
         order = tokio::select! {
             next = next_order(orders, Some(&order)) => next?,
             () = event => continue,
-            () = first_content(&mut prober, empty, data_dir) => continue,
+            () = first_write(&mut prober, unwritten, data_dir) => continue,
             () = sleep(pause) => continue,
         };
     }
 }
 
-/// Waits until one of these empty directories or unwritten files is data.
-async fn first_content(prober: &mut Prober, paths: Vec<String>, data_dir: &Path) {
-    if paths.is_empty() {
+async fn first_write(prober: &mut Prober, unwritten: Unwritten, data_dir: &Path) {
+    if unwritten.is_empty() {
         return std::future::pending().await;
     }
-    let list = data_dir.join(files::LIST);
-    let is_data = move |_: &_, path: &str| {
-        let file = files::look(&list, path, Access::None);
-        file.map(|it| it.content == VolumeContent::Data).or_else(|_| has_content(path.as_ref()))
+    let (list, paths) = (data_dir.join(files::LIST), Vec::from_iter(unwritten.keys().cloned()));
+    let is_data = move |_: &_, path: &str| match unwritten[path] {
+        Some(since) => Ok(has_changed(path.as_ref(), since) == Some(true)),
+        None => files::look(&list, path, Access::None)
+            .map(|it| it.content == VolumeContent::Data)
+            .or_else(|_| has_content(path.as_ref())),
     };
+    let mut pause = UNWRITTEN_INTERVAL;
     loop {
-        sleep(EMPTY_INTERVAL).await;
+        sleep(pause).await;
+        let began = Instant::now();
         let found = prober.visit(paths.clone(), is_data.clone()).await;
         if found.values().any(|it| *it == Some(true)) {
             return;
         }
+        pause = UNWRITTEN_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
     }
 }
 
@@ -193,7 +202,6 @@ async fn list(engine: &Docker, id: Option<String>) -> Option<(String, Value)> {
     Some((id, serde_json::from_slice(&engine.get("/volumes").await.ok()?).ok()?))
 }
 
-/// Also returns the paths of the replicas' copies that are still empty, and of unwritten files.
 async fn scan(
     engine: &Docker,
     engine_id: Option<String>,
@@ -201,7 +209,7 @@ async fn scan(
     (order, copies): &ScanOrder,
     orders: &LatestOrders,
     data_dir: &Path,
-) -> (Inventory, Vec<String>) {
+) -> (Inventory, Unwritten) {
     let (engine_id, listed) =
         timeout(ENGINE_TIMEOUT, list(engine, engine_id)).await.ok().flatten().unzip();
     let named = listed.as_ref().map(named_volumes).unwrap_or_default();
@@ -226,7 +234,8 @@ async fn scan(
     kept.retain(|_, name| matches!(copies.get(name), Some(CopyOrder::Keep { .. })));
     let is_empty = |name| volumes.get(name).is_some_and(|it| it.content == VolumeContent::Empty);
     let empty = kept.iter().filter(|it| is_empty(it.1)).map(|it| it.0.clone());
-    let empty = Vec::from_iter(empty.chain(files.iter().map(|it| it.0.clone())));
+    let empty =
+        Vec::from_iter(empty.chain(files.iter().map(|it| it.0.clone())).map(|it| (it, None)));
     let file = data_dir.join(data_disks::LIST);
     let noted = prober.visit(kept.into_keys().collect(), move |mounts, path| {
         data_disks::note(&file, &data_disks::mounted(mounts, path.as_ref(), false));
@@ -234,7 +243,8 @@ async fn scan(
     });
     noted.await;
     let paths = written.iter().map(|it| it.0.clone()).collect();
-    let generations = update_generations(prober, places, written, orders).await;
+    let (generations, mut unwritten) = update_generations(prober, places, written, orders).await;
+    unwritten.extend(empty);
     // Their list has to have the stamps that the managers hear of.
     single_files(prober, paths, orders, data_dir).await.for_each(drop);
     let unused = Vec::from_iter(volumes.iter().filter_map(|(name, it)| {
@@ -248,7 +258,10 @@ async fn scan(
         volumes.entry(VolumeName(path)).and_modify(|it| it.digest = digest.flatten());
     }
     let missing_paths = prober.missing(&order.expected_paths).await;
-    (Inventory { scan: order.scan, engine_id, volumes, files, missing_paths, generations }, empty)
+    (
+        Inventory { scan: order.scan, engine_id, volumes, files, missing_paths, generations },
+        unwritten,
+    )
 }
 
 /// Reports those of the paths that are regular files.
@@ -316,7 +329,7 @@ async fn update_generations(
     places: BTreeMap<String, VolumeName>,
     written_files: BTreeSet<VolumeName>,
     orders: &LatestOrders,
-) -> BTreeMap<VolumeName, Option<Generation>> {
+) -> (BTreeMap<VolumeName, Option<Generation>>, Unwritten) {
     let (paths, places, orders) =
         (places.keys().cloned().collect(), Arc::new(places), orders.clone());
     let found = prober.visit(paths, move |_, path| {
@@ -336,19 +349,28 @@ async fn update_generations(
         });
         if is_left_over && !has_content(path.as_ref())? {
             crate::generations::replace(path.as_ref(), None)?;
-            return Ok((name.clone(), None));
+            return Ok((name.clone(), None, None));
         }
+        let mut unchanged_since = None;
         if let Some(since) = unmarked_since {
             // Not under the lock, which a start needs.
             let has_changed = probe::has_changed(path.as_ref(), since);
+            unchanged_since = Some(since).filter(|_| has_changed == Some(false));
             generation = crate::generations::update(path.as_ref(), |found| {
                 let latest = orders.borrow().clone()?;
                 found.marked(latest.node.copies.get(name)?, has_changed)
             });
         }
-        Ok((name.clone(), generation?))
+        Ok((name.clone(), generation?, unchanged_since))
     });
-    found.await.into_values().flatten().collect()
+    let (mut generations, mut unwritten) = (BTreeMap::new(), Unwritten::new());
+    for (path, found) in found.await {
+        let Some((name, generation, since)) = found else { continue };
+        let is_as_given = name.is_directory() && generation.iter().all(Generation::is_unchanged);
+        unwritten.extend(since.filter(|_| is_as_given).map(|it| (path, Some(it))));
+        generations.insert(name, generation);
+    }
+    (generations, unwritten)
 }
 
 /// The directory that has the generation of a volume or host path, if it can have one.

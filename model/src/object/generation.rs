@@ -79,6 +79,12 @@ pub struct DataWriter {
 }
 
 impl Generation {
+    /// Whether no change of its files is known since it was first used.
+    #[must_use]
+    pub fn is_unchanged(&self) -> bool {
+        self.timeline.marks == 0 && self.ancestors.is_empty()
+    }
+
     /// Whether this copy is at that point of a timeline, or descends from it.
     #[must_use]
     pub fn has_reached(&self, point: Timeline) -> bool {

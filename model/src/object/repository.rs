@@ -168,6 +168,9 @@ pub struct BackupRecord {
     /// The time of the newest good snapshot that a recovery has found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherited: Option<Timestamp>,
+    /// The same for the verified ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_verified: Option<Timestamp>,
 }
 
 /// The snapshot that a replica has gone back to. Its newer ones until then were given up.

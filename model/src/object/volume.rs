@@ -140,7 +140,7 @@ impl Volume {
         self.name.is_directory()
             && !self.is_file
             && self.writers().all(|it| !it.began_empty)
-            && self.expected().is_none_or(|it| it.timeline.marks == 0 && it.ancestors.is_empty())
+            && self.expected().is_none_or(Generation::is_unchanged)
     }
 
     /// Whether a task that started elsewhere would miss something.

@@ -103,7 +103,9 @@ pub(super) async fn forget(client: &Client, args: &ForgetArgs) -> anyhow::Result
         let path = format!("/cluster-volumes/forget?name={}{node}", encoded(name));
         let copy: VolumeCopy = client.post(&path, &()).await.map_err(needs_newer_managers)?;
         println!("{name} on {}: forgotten; no file was deleted", copy.node);
-        let mut others = copies::fetch(client, &format!("name={}", encoded(name))).await?;
+        // The exit code is about the change, which is made.
+        let others = copies::fetch(client, &format!("name={}", encoded(name))).await;
+        let mut others = others.unwrap_or_default();
         others.retain(|it| !it.forgotten);
         let hosts = Vec::from_iter(others.iter().map(|it| &*it.node)).join(" or ");
         let or_other =

@@ -14,8 +14,8 @@ pub enum VolumeChange {
     RemoveRepository(String),
     /// The repository of this name was created anew at its address.
     ForgetBackups(String),
-    /// A recovery has found good snapshots of these times.
-    InheritBackups(Vec<(Replica, Timestamp)>),
+    /// A recovery has found snapshots of these times: the newest good one, and the newest verified one.
+    InheritBackups(Vec<(Replica, Timestamp, Option<Timestamp>)>),
     /// Queues an operation, unless an equal one is under way. The response's id is its number.
     Begin(OperationSpec),
     /// The same for a part of `parent`. Refused unless that is still at this step.

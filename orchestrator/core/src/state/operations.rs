@@ -90,8 +90,10 @@ impl Transaction<'_> {
                 }
             }
             VolumeChange::InheritBackups(all) => {
-                for (replica, at) in all {
-                    self.change_record(replica, |it| it.inherited = Some(*at));
+                for (replica, good, verified) in all {
+                    self.change_record(replica, |it| {
+                        (it.inherited, it.inherited_verified) = (Some(*good), *verified);
+                    });
                 }
             }
             VolumeChange::Begin(spec) => return Ok(self.begin_operation(spec, None)),

@@ -416,32 +416,41 @@ impl BackupTarget<'_> {
     /// The same for the last one that was also verified.
     #[must_use]
     pub fn last_verified(&self, state: &State) -> Option<Timestamp> {
-        self.data_records(state).iter().filter_map(|it| it.last_verified).max()
+        let all = self.data_records(state).into_iter();
+        all.filter_map(|it| it.last_verified.or(it.inherited_verified)).max()
     }
 
     /// When the last good backup with this copy ended. The service may have got it since its last one.
     pub(crate) fn last_success_of(&self, state: &State, copy: &Volume) -> Option<Timestamp> {
-        let recoveries =
-            state.operations().filter(|it| matches!(it.spec.kind, OperationKind::Recovery(_)));
-        let recovered_at = recoveries.map(|it| it.since).max();
-        let times = self.data_records(state).into_iter().filter_map(|it| {
-            let was_there = |at: &Timestamp| {
-                was_restored(state, copy)
-                    || copy.writers().any(|it| {
-                        !it.began_empty && it.since <= recovered_at || it.since <= Some(*at)
-                    })
-            };
-            it.last_success
-                .filter(|at| has_saved(state, it, *at, copy))
-                .or(it.inherited.filter(was_there))
-        });
-        times.max()
+        self.last_with(state, copy, |it| (it.last_success, it.inherited))
     }
 
     /// The same for the last one that was also verified.
     pub(crate) fn last_verified_of(&self, state: &State, copy: &Volume) -> Option<Timestamp> {
-        let all = self.data_records(state).into_iter();
-        all.filter_map(|it| it.last_verified.filter(|at| has_saved(state, it, *at, copy))).max()
+        self.last_with(state, copy, |it| (it.last_verified, it.inherited_verified))
+    }
+
+    /// `times` are those of this cluster's backup and of a lost cluster's.
+    fn last_with(
+        &self,
+        state: &State,
+        copy: &Volume,
+        times: fn(&BackupRecord) -> (Option<Timestamp>, Option<Timestamp>),
+    ) -> Option<Timestamp> {
+        let recoveries =
+            state.operations().filter(|it| matches!(it.spec.kind, OperationKind::Recovery(_)));
+        let recovered_at = recoveries.map(|it| it.since).max();
+        let was_there = |at: &Timestamp| {
+            was_restored(state, copy)
+                || copy
+                    .writers()
+                    .any(|it| !it.began_empty && it.since <= recovered_at || it.since <= Some(*at))
+        };
+        let all = self.data_records(state).into_iter().filter_map(|it| {
+            let (own, inherited) = times(it);
+            own.filter(|at| has_saved(state, it, *at, copy)).or(inherited.filter(was_there))
+        });
+        all.max()
     }
 }
 

@@ -302,8 +302,11 @@ fn inherit_backups(state: &State, source: Source<'_>) -> Step<()> {
         let own = all
             .iter()
             .filter(|it| it.cluster_id == source.backup.cluster_id || Some(&it.id) == restored);
-        let newest = own.filter(|it| target.is_saved_in(state, it)).map(|it| it.time.0).max();
-        found.extend(newest.map(|at| (target.replica, at)));
+        let good = Vec::from_iter(own.filter(|it| target.is_saved_in(state, it)));
+        let verified = good.iter().filter(|it| it.state == model::object::SnapshotState::Verified);
+        let verified = verified.map(|it| it.time.0).max();
+        found
+            .extend(good.iter().map(|it| it.time.0).max().map(|at| (target.replica, at, verified)));
     }
     if found.is_empty() {
         return Ok(());

@@ -202,7 +202,12 @@ fn unplaceable(state: &State, spec: &OperationSpec, node: &Node) -> Vec<String> 
         match objection {
             Some(Objection::Constraint) => Some(format!("the constraints of {name} exclude {host}; widen or remove them first (its tasks stay with their data anyway)")),
             Some(objection) => Some(format!("{name} cannot run on {host}: {objection}")),
-            None => (has_source && !volumes::may_run_on(&after, service, template, slot, node.id)).then(|| format!("{name} needs other data that {host} would not have; see `swarmctl volume ls`")),
+            None => (has_source && !volumes::may_run_on(&after, service, template, slot, node.id)).then(|| {
+                let required = volumes::location::of(&after, service, template, slot).required;
+                let left = required.iter().filter(|it| !it.nodes.contains(&node.id));
+                let left = Vec::from_iter(left.filter_map(|it| Some(it.copies.first()?.name.to_string())));
+                format!("{name} also needs {}, which {host} would not have; see `swarmctl volume ls`", crate::english::few(&left))
+            }),
         }
     });
     found.collect()

@@ -313,7 +313,8 @@ impl Transaction<'_> {
         for claim in old.iter().filter(is_other).flat_map(|it| it.writers()) {
             let replica = Replica { service: claim.service.clone(), slot: claim.slot };
             self.change_record(&replica, |it| {
-                (it.last_success, it.last_verified, it.inherited) = (None, None, None);
+                (it.last_success, it.inherited) = (None, None);
+                (it.last_verified, it.inherited_verified) = (None, None);
             });
         }
         self.state.replace_copies(chosen, &old);

@@ -139,6 +139,7 @@ impl Transaction<'_> {
             state: SnapshotState::default(),
             restored: None,
             inherited: None,
+            inherited_verified: None,
         });
         change(&mut record);
         repository.records.retain(|it| it.subject != record.subject);
@@ -163,6 +164,7 @@ impl Transaction<'_> {
             last_verified: success.filter(|_| is_verified).or(old.and_then(|it| it.last_verified)),
             restored: old.and_then(|it| it.restored.clone()).filter(|_| success.is_none()),
             inherited: old.and_then(|it| it.inherited),
+            inherited_verified: old.and_then(|it| it.inherited_verified),
             state: match old {
                 _ if success.is_some() || !state.is_good() => state,
                 old => old.map(|it| it.state).unwrap_or_default(),
