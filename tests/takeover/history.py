@@ -109,6 +109,16 @@ def single_sqlite_file() -> None:
     inside("lite", "rm /app.db-wal")
 
 
+def reader_of_unordered_copies() -> None:
+    for host in ("w1", "w2"):
+        run(host, f"{SWARM} run --rm --network none -v site:/data {BOX} sh -c 'echo {host} >/data/index'")
+    run("m1", f"{CREATE} --name builder --replicas 0 --mount src=site,dst=/data {BOX} sleep 9999")
+    run("m1", f"{CREATE} --name reader --constraint node.hostname==w1 --mount src=site,dst=/data,readonly {BOX} sleep 9999")
+    inside("reader", "true")
+    refused("", "reader would wait", code=1)
+    run("w2", f"{SWARM} volume rm site")
+
+
 def group_that_fails(failure: str) -> None:
     """While its gate is closed, it starts only with the node id of the Swarm. It has an anonymous volume."""
     script = "[ ! -e /gate/closed ] || [ $NODE = $(cat /gate/closed) ] && exec sleep 9999; " + failure
@@ -145,6 +155,8 @@ def scenario(seed: int) -> None:
         sidecar()
     if seed % 3 == 0:
         single_sqlite_file()
+    if seed % 3 == 1:
+        reader_of_unordered_copies()
     if has_fussy:
         group_that_fails(draw.choice(["exit 1", "exit 0", "sleep 6; exit 1"]))
     expect("Everything runs" in run("m1", TAKEOVER), "not everything runs")

@@ -290,8 +290,11 @@ fn has_changed(journal: &Journal, member: &Member, now: &ServiceSpec) -> bool {
         spec.labels.remove(takeover::FROM_SWARM_LABEL);
         let networks =
             BTreeSet::from_iter(spec.effective_networks().iter().map(|it| it.target.clone()));
-        let constraints = takeover::constraints(&mut spec).iter().map(|it| it.replace(' ', ""));
-        let constraints = constraints.filter(|it| !it.to_lowercase().starts_with("node.id"));
+        let constraints = takeover::constraints(&mut spec).iter();
+        let constraints = constraints.filter(|it| !it.starts_with(takeover::PIN)).map(|text| {
+            let ids = journal.hosts.iter().filter_map(|(old, it)| Some((old, it.node.as_ref()?)));
+            ids.fold(text.replace(' ', ""), |text, (old, new)| text.replace(old, new))
+        });
         let placement = (BTreeSet::from_iter(constraints), networks, takeover::count(&spec));
         let task = spec.task_template;
         let restart = task.restart_policy.unwrap_or_default().condition;

@@ -30,29 +30,8 @@ pub async fn locate(session: &mut Session, group: usize) -> anyhow::Result<()> {
         Ok(None)
     })
     .await?;
-    for member in members.iter().filter(|it| it.homes.is_empty()) {
-        name_copies(session, member).await?;
-    }
     session.journal.groups[group].services = members;
     containers::locate(session, group, Socket::Engine).await
-}
-
-/// Swarm lists no other host's volumes, so the plan could not.
-async fn name_copies(session: &Session, member: &Member) -> anyhow::Result<()> {
-    for volume in member.written_volumes() {
-        let mut hosts = Vec::new();
-        for link in session.links.values() {
-            let inode: Option<u64> = link.ask(Request::Inode(volume.clone())).await?;
-            hosts.extend(inode.map(|_| link.name.as_str()));
-        }
-        if hosts.len() > 1 {
-            let (name, hosts) = (member.name(), hosts.join(", "));
-            say(&format!(
-                "  {volume} has copies on {hosts}; before you start {name}, choose one: swarmctl volume use {volume} --node NODE"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Returns why it is too early.

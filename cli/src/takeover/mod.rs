@@ -6,6 +6,7 @@
 mod api;
 mod back;
 mod containers;
+mod copies;
 mod exclusive;
 mod findings;
 mod forward;

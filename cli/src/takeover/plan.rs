@@ -350,9 +350,10 @@ fn data(swarm: &Snapshot, service: &Service, found: &mut Findings) {
     }
 }
 
-/// A service that writes to a volume which this one reads, but not on all of the reader's nodes.
+/// A service that writes to data which this one reads, but not on all of the reader's nodes.
 fn distant_writer<'a>(swarm: &'a Snapshot, reader: &Service, mount: &Mount) -> Option<&'a str> {
-    let is_read = mount.read_only && mount.is_local_volume() && reader.spec.mode.global.is_none();
+    let is_local = mount.is_local_volume() || mount.r#type == "bind";
+    let is_read = mount.read_only && is_local && reader.spec.mode.global.is_none();
     let writes = |task: &&Task| {
         let mut mounts = task.spec.mounts();
         is_read

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use super::api::say;
 use super::session::Session;
 use super::steps::{Direction, Progress, Step};
-use super::{back, forward, helpers, membership, objects, report, sqlite};
+use super::{back, copies, forward, helpers, membership, objects, report, sqlite};
 use crate::signals;
 
 /// Runs `progress` to its end. A first signal lets a group that is down come up. One that this run has
@@ -24,12 +24,15 @@ pub async fn run(
         session.connect(is_attended).await?;
         if is_new {
             membership::check_hosts(session).await?;
-            let found = sqlite::check(session).await?;
+        } else {
+            membership::is_formed(session).await?;
+        }
+        if progress.direction == Direction::Forward {
+            let mut found = sqlite::check(session).await?;
+            copies::check(session, &mut found).await?;
             if let Some(why) = found.refusal(&session.accepted) {
                 anyhow::bail!("{}\n{why}", report::losses(&found, &session.accepted).trim());
             }
-        } else {
-            membership::is_formed(session).await?;
         }
         session.journal.progress = progress;
         session.save()?;

@@ -484,6 +484,8 @@ fn way_back_names_each_kind_of_update() {
         ("TaskTemplate", "Resources", json!({"Limits": {"MemoryBytes": 1}}), true),
         ("TaskTemplate", "RestartPolicy", json!({"Condition": "none"}), true),
         ("TaskTemplate", "Placement", json!({"Constraints": ["node.role==worker"]}), true),
+        ("TaskTemplate", "Placement", json!({"Constraints": ["node.id==other"]}), true),
+        ("TaskTemplate", "Placement", json!({"Constraints": ["NODE.ID != other"]}), false),
         ("TaskTemplate", "Networks", json!([]), true),
         ("EndpointSpec", "Ports", json!([{"TargetPort": 80}]), false),
         ("EndpointSpec", "Ports", json!([{"TargetPort": 80, "PublishedPort": 9090}]), true),
