@@ -64,17 +64,18 @@ impl Device {
     pub(crate) async fn endpoints(&mut self) -> io::Result<Endpoints> {
         let mut endpoints = Endpoints::new();
         for WireguardPeer(peer) in self.request(WireguardCmd::GetDevice, Vec::new()).await? {
-            let (mut key, mut endpoint) = (None, None);
+            let (mut key, mut endpoint, mut sent) = (None, None, 0);
             for attribute in peer {
                 match attribute {
                     PeerAttribute::PublicKey(it) => key = Some(it),
                     PeerAttribute::Endpoint(it) => endpoint = Some(it),
+                    PeerAttribute::TxBytes(it) => sent = it,
                     _ => {}
                 }
             }
             if let Some(key) = key {
                 // A peer that is continued in the next message has no endpoint there.
-                endpoints.entry(key).or_insert(endpoint);
+                endpoints.entry(key).or_insert((endpoint, sent));
             }
         }
         Ok(endpoints)

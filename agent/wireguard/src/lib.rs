@@ -18,8 +18,8 @@ use gotatun::x25519;
 /// A Curve25519 public key.
 pub type PublicKey = [u8; 32];
 
-/// The peers of a device, each with the address to which it sends now.
-pub type Endpoints = BTreeMap<PublicKey, Option<SocketAddr>>;
+/// The peers of a device, each with the address to which it sends now, and the bytes that it has sent.
+pub type Endpoints = BTreeMap<PublicKey, (Option<SocketAddr>, u64)>;
 
 /// A private key. It has no `Debug`, so that it cannot reach a log, and is wiped when dropped.
 #[derive(Clone)]

@@ -87,9 +87,10 @@ async fn run(
                 let _ = done.send(());
             }
             Some(Request::Endpoints(done)) => {
-                let peers = device.peers().await.into_iter().map(|it| it.peer);
-                let _ =
-                    done.send(peers.map(|it| (it.public_key.to_bytes(), it.endpoint)).collect());
+                let peers = device.peers().await.into_iter().map(|it| {
+                    (it.peer.public_key.to_bytes(), (it.peer.endpoint, it.stats.tx_bytes as u64))
+                });
+                let _ = done.send(peers.collect());
             }
             None => {
                 device.stop().await;

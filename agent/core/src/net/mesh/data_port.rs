@@ -16,6 +16,9 @@ use crate::net::probe::{PROBE_INTERVAL, Probe, questions};
 /// The pauses, in seconds, after each miss in a row; the last repeats. A node with that many misses
 /// is silent. Together they outlast a change of path and a repeated handshake.
 const RETRY_PAUSES: [u64; 5] = [1, 2, 4, 5, 5];
+/// In a large cluster, a node that has passed is tried again after this for each node. A firewall
+/// stops all of them, so some node still finds it soon.
+const INTERVAL_PER_NODE: Duration = Duration::from_secs(4);
 /// Nodes that are tried at once; in a large cluster they take turns.
 const MAX_CONCURRENT: usize = 32;
 
@@ -62,6 +65,7 @@ impl Findings {
 /// Schedules the trials, and keeps their results.
 #[derive(Debug, Default)]
 pub struct Trials {
+    node: NodeId,
     step: Option<u64>,
     peers: BTreeMap<NodeId, TriedPeer>,
 }
@@ -77,6 +81,7 @@ impl Trials {
     /// Those that are due, the longest overdue first. `step` is the one that the data plane has applied, and
     /// `now` the time since the start.
     pub fn due(&mut self, orders: &Orders, step: Option<u64>, now: Duration) -> Vec<Trial> {
+        self.node = orders.node.id;
         if std::mem::replace(&mut self.step, step) != step {
             for peer in self.peers.values_mut() {
                 (peer.due_at, peer.has_passed) = (now, false);
@@ -107,9 +112,15 @@ impl Trials {
 
     /// Records the result of a trial that began at `began`.
     pub fn judge(&mut self, node: NodeId, has_passed: bool, began: Duration) {
-        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let Some(old) = self.peers.get(&node) else { return };
+        // The first pause depends on the node's distance in the ring, so that the others take turns.
+        let ring = self.peers.range(self.node..).chain(self.peers.range(..self.node));
+        let turns = ring.take_while(|it| old.has_passed || *it.0 != node).count();
+        let pause =
+            PROBE_INTERVAL.max(INTERVAL_PER_NODE * u32::try_from(turns).unwrap_or(u32::MAX));
+        let peer = self.peers.entry(node).or_default();
         if has_passed {
-            *peer = TriedPeer { due_at: began + PROBE_INTERVAL, misses: 0, has_passed };
+            *peer = TriedPeer { due_at: began + pause, misses: 0, has_passed };
         } else {
             peer.misses = (peer.misses + 1).min(RETRY_PAUSES.len());
             peer.due_at = began + Duration::from_secs(RETRY_PAUSES[peer.misses - 1]);

@@ -19,6 +19,17 @@ const MIN_SIZE: u32 = 626;
 /// The pause between attempts grows to this multiple, which stays below the 30 s for which a NAT
 /// remembers an unanswered packet.
 const MAX_BACKOFF: u32 = 4;
+/// The most that WireGuard adds to a packet, with its padding.
+const FRAMING: u64 = 48;
+/// No reply is larger, in bytes. It has no padding.
+const MAX_REPLY: u32 = 256;
+
+/// The pauses between the probes of a path that works.
+#[derive(Clone, Copy)]
+pub(super) struct Intervals {
+    pub in_use: Duration,
+    pub idle: Duration,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Path {
@@ -28,6 +39,10 @@ pub(super) struct Path {
     pub endpoint: Option<SocketAddr>,
     /// The last endpoint that worked.
     pub known: Option<SocketAddr>,
+    /// It has carried other packets since the last probe.
+    pub is_in_use: bool,
+    /// What the device's count of sent bytes will be at most, if there are only probes.
+    idle_bytes: u64,
     /// Endpoints that were tried since it last worked.
     attempts: u32,
     attempted_at: Option<Duration>,
@@ -62,27 +77,41 @@ impl Path {
         sizes.into_iter().max().unwrap_or(full).min(full)
     }
 
+    /// Takes the device's count of the bytes that it has sent to the node.
+    pub fn count(&mut self, sent: u64) {
+        self.is_in_use |= sent > std::mem::replace(&mut self.idle_bytes, sent);
+    }
+
     /// The sizes of the probes that are due.
-    pub fn probes(&mut self, now: Duration, interval: Duration, full: u32) -> Vec<u32> {
-        let pause = if (1..=MAX_MISSES).contains(&self.misses) { RETRY } else { interval };
+    pub fn probes(&mut self, now: Duration, intervals: Intervals, full: u32) -> Vec<u32> {
+        let is_fine = self.misses == 0 && self.sizes[0] == Some(full);
+        let pause = match self.misses {
+            1..=MAX_MISSES => RETRY,
+            _ if is_fine && !self.is_in_use => intervals.idle,
+            _ => intervals.in_use,
+        };
         if self.probed_at.is_some_and(|at| now < at + pause) {
             return Vec::new();
         }
         self.is_up &= self.misses < MAX_MISSES;
-        let is_fine = self.misses == 0 && self.sizes[0] == Some(full);
         (self.probed_at, self.misses) = (Some(now), self.misses.saturating_add(1));
-        if !self.is_up {
+        self.is_in_use = false;
+        let sizes = if self.is_up {
+            let smaller = SMALLER_SIZES.into_iter().filter(|size| !is_fine && *size < full);
+            std::iter::once(full).chain(smaller).collect()
+        } else {
             self.sizes = Default::default();
-            return vec![MIN_SIZE];
-        }
-        let smaller = SMALLER_SIZES.into_iter().filter(|size| !is_fine && *size < full);
-        std::iter::once(full).chain(smaller).collect()
+            vec![MIN_SIZE]
+        };
+        self.idle_bytes += sizes.iter().map(|it| u64::from(*it) + FRAMING).sum::<u64>();
+        sizes
     }
 
     /// Takes a request or a reply of the node.
     pub fn heard(&mut self, probe: &Probe, now: Duration) {
         // The endpoint works at least one way; another attempt would overwrite it.
         self.attempted_at = Some(now);
+        self.idle_bytes += if probe.is_reply { 0 } else { u64::from(MAX_REPLY) + FRAMING };
         let round_trip =
             now.checked_sub(probe.sent_at).filter(|it| probe.is_reply && *it <= MAX_ROUND_TRIP);
         if !self.is_up {

@@ -16,6 +16,7 @@ use model::wire::mesh::{
 };
 use model::wire::orders::Orders;
 
+use super::path::Intervals;
 use super::peer::{Fault, Peer};
 use super::{Device, DeviceKind, Effect, KnownPath, Probe, Route, relay};
 use crate::net::overlay::VXLAN_OVERHEAD_V4;
@@ -24,6 +25,10 @@ use crate::net::overlay::VXLAN_OVERHEAD_V4;
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// In a large cluster it grows by this for each node, except for the paths to relays.
 const INTERVAL_PER_NODE: Duration = Duration::from_millis(20);
+/// Paths without traffic take turns, so that an idle node's work does not grow with the cluster.
+const IDLE_INTERVAL_PER_NODE: Duration = Duration::from_millis(400);
+/// Below the 30 s for which a NAT may remember a mapping.
+const MAX_IDLE_INTERVAL: Duration = Duration::from_secs(20);
 /// How long an endpoint is tried: enough for WireGuard to repeat a handshake. The two ends differ,
 /// because handshakes that cross may both fail.
 const DIRECT_PAUSES: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(7)];
@@ -98,13 +103,18 @@ impl Paths {
         tunnels.for_each(|tunnel| tunnel.path_mut(device.kind).restart());
     }
 
-    /// Takes the endpoints that a device has now.
-    pub fn observe(&mut self, device: Device, endpoints: &BTreeMap<PublicKey, Option<SocketAddr>>) {
+    /// Takes the endpoints that a device has now, and the bytes that it has sent to each.
+    pub fn observe(
+        &mut self,
+        device: Device,
+        peers: &BTreeMap<PublicKey, (Option<SocketAddr>, u64)>,
+    ) {
         for tunnel in
             self.peers.values_mut().filter_map(|it| it.tunnels.get_mut(&device.generation))
         {
-            let Some(&Some(endpoint)) = endpoints.get(&tunnel.key) else { continue };
+            let Some(&(Some(endpoint), sent)) = peers.get(&tunnel.key) else { continue };
             let path = tunnel.path_mut(device.kind);
+            path.count(sent);
             path.endpoint = Some(endpoint);
             if path.is_up || path.is_untried() {
                 path.known = Some(endpoint);
@@ -128,8 +138,10 @@ impl Paths {
         let tunnel = peer.tunnels.get_mut(&device.generation)?;
         tunnel.path_mut(device.kind).heard(&probe, now);
         tunnel.public = probe.public.filter(|it| !is_inside(it.ip()));
-        if device.kind == DeviceKind::Direct {
-            tunnel.observed = probe.observed.or(tunnel.observed);
+        match device.kind {
+            DeviceKind::Direct => tunnel.observed = probe.observed.or(tunnel.observed),
+            // The node doubts the direct path, and its traffic will want answers.
+            DeviceKind::Relayed => tunnel.direct.is_in_use = true,
         }
         let reply = Probe { is_reply: true, public, observed: tunnel.direct.known, ..probe };
         (!probe.is_reply).then_some(Effect::Send { device, to: from, probe: reply })
@@ -260,7 +272,9 @@ impl Paths {
     ) {
         let [direct, relayed] = Device::pair(generation);
         let (public, relays) = (self.public(generation), self.usable_relays(direct));
-        let spread = INTERVAL_PER_NODE * u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
+        let count = u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
+        let in_use = PROBE_INTERVAL.max(INTERVAL_PER_NODE * count);
+        let idle = (IDLE_INTERVAL_PER_NODE * count).min(MAX_IDLE_INTERVAL).max(in_use);
         for (id, peer) in &mut self.peers {
             let is_filtered = peer.is_filtered();
             let Some(tunnel) = peer.tunnels.get_mut(&generation) else { continue };
@@ -290,11 +304,14 @@ impl Paths {
                 tunnel.relayed.restart();
             }
 
-            let interval =
-                if peer.member.is_relay { PROBE_INTERVAL } else { PROBE_INTERVAL.max(spread) };
+            let intervals = if peer.member.is_relay {
+                Intervals { in_use: PROBE_INTERVAL, idle: PROBE_INTERVAL }
+            } else {
+                Intervals { in_use, idle }
+            };
             let observed = tunnel.direct.known;
             for device in std::iter::once(direct).chain(needs_relay.then_some(relayed)) {
-                for size in tunnel.path_mut(device.kind).probes(now, interval, self.mtu) {
+                for size in tunnel.path_mut(device.kind).probes(now, intervals, self.mtu) {
                     let probe = Probe {
                         is_reply: false,
                         sent_at: now,

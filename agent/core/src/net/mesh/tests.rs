@@ -85,6 +85,54 @@ fn direct_path_that_fails_is_relayed_and_reported_until_it_is_back() {
     assert_eq!(node.paths.report(node.now), Default::default());
 }
 
+/// With 47 further workers.
+fn large() -> Orders {
+    let mut orders = with_mesh(MeshPhase::Steady);
+    for number in 4..=50 {
+        let mut member = MeshMember::clone(&orders.mesh[&THERE]);
+        member.address = Ipv4Addr::new(241, 0, 0, number);
+        orders.mesh.insert(NodeId(Id(1_000 + u128::from(number))), Arc::new(member));
+    }
+    orders
+}
+
+#[test]
+fn large_cluster_probes_a_path_often_only_while_it_carries_traffic() {
+    let mut node = Node { paths: Paths::new(&large(), MTU, &[]), now: Duration::ZERO };
+    let (endpoint, mut sent) = (SocketAddr::from(([192, 0, 2, 2], 1)), 0);
+    let mut probes = |node: &mut Node, seconds, traffic, works| {
+        let mut count = 0;
+        for _ in 0..seconds {
+            sent += traffic;
+            node.paths.observe(OLD, &[([2; 32], (Some(endpoint), sent))].into());
+            node.run(1, |device, size| {
+                (count, sent) = (count + 1, sent + u64::from(size) + 32);
+                works || device == RELAYED
+            });
+        }
+        count
+    };
+    probes(&mut node, 10, 0, true);
+    assert_eq!(probes(&mut node, 60, 0, true), 3);
+    assert_eq!(probes(&mut node, 60, 100, true), 30);
+    probes(&mut node, 5, 100, false);
+    node.expect_route(RELAYED, MTU);
+}
+
+#[test]
+fn large_cluster_tries_its_data_ports_in_turns() {
+    let (mut trials, orders) = (Trials::default(), large());
+    run_trials(&mut trials, &orders, 0..30, true);
+    let mut tried = Vec::new();
+    for now in (30..230).map(Duration::from_secs) {
+        let due = trials.due(&orders, Some(0), now);
+        assert!(due.len() <= 6, "at {now:?}");
+        due.iter().for_each(|it| trials.judge(it.node, true, now));
+        tried.extend(due.iter().map(|it| it.node));
+    }
+    assert!(tried.len() < 60 && std::collections::BTreeSet::from_iter(tried).len() == 49);
+}
+
 #[test]
 fn path_that_loses_some_probes_keeps_its_route_and_mtu() {
     let (mut node, mut count) = (Node::new(MeshPhase::Steady), 0..);
