@@ -119,6 +119,27 @@ def reader_of_unordered_copies() -> None:
     run("w2", f"{SWARM} volume rm site")
 
 
+def starting_task_without_its_file() -> None:
+    run("w1", "touch /var/app.conf")
+    mount = "--constraint node.hostname==w1 --mount type=bind,src=/var/app.conf,dst=/app.conf,readonly"
+    run("m1", f"{CREATE} --name slow --health-cmd true --health-interval 10m {mount} {BOX} sleep 9999")
+    inside("slow", "true")
+    run("w1", "rm /var/app.conf")
+    refused("", "/var/app.conf is gone from w1", code=1)
+    run("m1", f"{SWARM} service rm slow")
+    until("slow has gone", lambda: not hosts_of("slow"))
+
+
+def database_between_two_tasks() -> None:
+    """It gets its first anonymous volume in the new cluster."""
+    script = "[ -e /gate/open ] || exit 1; echo row >/var/lib/mysql/row; exec sleep 9999"
+    mounts = "--mount dst=/var/lib/mysql --mount type=bind,src=/var/late,dst=/gate,readonly"
+    run("w2", "mkdir /var/late")
+    run("m1", f"{CREATE} --name late --restart-delay 1h --constraint node.hostname==w2 {mounts} {BOX} sh -c '{script}'")
+    until("late has failed", lambda: "Failed" in run("m1", f"{SWARM} service ps late"))
+    run("w2", "touch /var/late/open")
+
+
 def group_that_fails(failure: str) -> None:
     """While its gate is closed, it starts only with the node id of the Swarm. It has an anonymous volume."""
     script = "[ ! -e /gate/closed ] || [ $NODE = $(cat /gate/closed) ] && exec sleep 9999; " + failure
@@ -157,13 +178,17 @@ def scenario(seed: int) -> None:
         single_sqlite_file()
     if seed % 3 == 1:
         reader_of_unordered_copies()
+    if seed % 3 == 2:
+        starting_task_without_its_file()
+    if seed % 4 == 0:
+        database_between_two_tasks()
     if has_fussy:
         group_that_fails(draw.choice(["exit 1", "exit 0", "sleep 6; exit 1"]))
     expect("Everything runs" in run("m1", TAKEOVER), "not everything runs")
     for it in databases:
         it.write("moved")
         expect(attempt("m1", f"swarmctl service rollback {it.name}").returncode, "a rollback goes to the takeover's spec")
-    losses = []
+    losses = ["volume:late"] if seed % 4 == 0 else []
     if replaces_secret:
         run("m1", "swarmctl secret rm key; echo new | swarmctl secret create key -")
         losses.append("secret:key")

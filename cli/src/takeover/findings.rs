@@ -186,6 +186,17 @@ impl Findings {
         }
     }
 
+    /// Services that had ended in the Swarm, and run in the new cluster.
+    pub fn restarted(&mut self, journal: &Journal, moved: &[Service], tasks: &[Task]) {
+        for member in journal.members().filter(|it| it.in_swarm == InSwarm::Completed) {
+            let service = moved.iter().find(|it| it.spec.name == member.name());
+            if service.is_some_and(|it| live(tasks, &it.id).next().is_some()) {
+                let what = "it runs now, but has ended in the Swarm and stays so; `docker service update --force` starts it there, on any node that its constraints allow";
+                self.lose("completion", member.name(), what);
+            }
+        }
+    }
+
     /// What has been removed or replaced in the new cluster, and would be as before in the Swarm.
     /// `secrets` has the ids that the cluster's secrets have now.
     pub fn revived(
@@ -242,6 +253,17 @@ impl Findings {
                     "it returns as it was before the takeover, without volumes that it has got since; an older image may not read newer data",
                 ),
                 Some(_) => {}
+            }
+        }
+        // The Swarm had no task with that volume, so it does not know the name.
+        for volume in cluster.volumes.iter().filter(|it| it.is_spare()) {
+            let Some((owner, path)) = model::anonymous::parse(&volume.name.0) else { continue };
+            let (name, host) = (&volume.name.0, &volume.hostname);
+            if journal.members().any(|it| it.name() == owner) {
+                let what = format!(
+                    "its data at {path} stays in the volume {name} on {host}, and the Swarm gives it an empty one; mount that volume there afterwards"
+                );
+                self.lose("volume", owner, what);
             }
         }
         let secrets = cluster.secrets.iter().map(|it| ("secret", &it.name));

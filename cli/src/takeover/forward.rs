@@ -14,7 +14,7 @@ use super::api::{self, items, say, text, until};
 use super::host::{Request, Socket};
 use super::journal::{AnonymousVolume, InSwarm, Member};
 use super::session::Session;
-use super::snapshot::{container_of, has_ended, image_of, is_running, slots};
+use super::snapshot::{container_of, has_ended, image_of, is_started, slots};
 use super::{containers, membership, plan, specs};
 use crate::commands::login::HEADER;
 
@@ -51,7 +51,7 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
     member.in_swarm =
         if plan::has_completed(&service, &tasks) { InSwarm::Completed } else { InSwarm::Untouched };
     member.job_iteration = service.job_status.as_ref().map(|it| it.job_iteration.index);
-    member.running = tasks.iter().filter(|it| is_running(it)).count();
+    member.running = tasks.iter().filter(|it| is_started(it)).count();
     let placed: Vec<(u64, &Task)> = if service.spec.mode.replicated.is_some() {
         (1..).zip(slots(&tasks, &member.id).into_values()).collect()
     } else {

@@ -46,6 +46,7 @@ pub enum Request {
     Secret(String),
     /// The inode of a volume's directory; null unless it is a plain local volume.
     Inode(String),
+    Exists(String),
     /// Swaps the directories of two volumes, unless `to` already has this inode.
     MoveData {
         from: String,
@@ -107,6 +108,7 @@ impl LocalHost {
                 Some(path) => json!(path.metadata()?.ino()),
                 None => Value::Null,
             },
+            Request::Exists(path) => json!(Path::new(&path).try_exists()?),
             Request::MoveData { from, to, inode } => {
                 let target =
                     self.directory(&to).await?.with_context(|| format!("volume {to} is gone"))?;

@@ -6,7 +6,6 @@
 mod api;
 mod back;
 mod containers;
-mod copies;
 mod exclusive;
 mod findings;
 mod forward;
@@ -23,6 +22,7 @@ mod report;
 mod runner;
 mod session;
 mod snapshot;
+mod sources;
 mod specs;
 mod sqlite;
 mod steps;
@@ -328,6 +328,7 @@ async fn review(
                     let (services, tasks): (Vec<_>, Vec<_>) =
                         (cluster.get("/services").await?, cluster.get("/tasks").await?);
                     found.displaced_global(journal, swarm, &services, &tasks);
+                    found.restarted(journal, &services, &tasks);
                     found.revived(journal, swarm, &backup, &objects::secret_ids(cluster).await?);
                 }
                 // It may be half formed, or half removed.

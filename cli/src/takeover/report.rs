@@ -6,7 +6,7 @@ use model::spec::Availability;
 
 use super::findings::Findings;
 use super::journal::{Group, InSwarm, Journal, Member, Ports};
-use super::snapshot::{Snapshot, attached_container, container_of, is_running, slots};
+use super::snapshot::{Snapshot, attached_container, container_of, is_started, slots};
 
 fn list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String {
     let items: BTreeSet<String> = items.into_iter().map(|it| it.as_ref().to_owned()).collect();
@@ -84,7 +84,7 @@ fn service(journal: &Journal, swarm: &Snapshot, member: &Member) -> String {
     if member.in_swarm == InSwarm::Completed {
         return "has ended, and does not run again".to_owned();
     }
-    let tasks = swarm.tasks.iter().filter(|it| it.service_id == member.id && is_running(it));
+    let tasks = swarm.tasks.iter().filter(|it| it.service_id == member.id && is_started(it));
     let nodes: Vec<&str> = tasks.map(|it| journal.host_name(&it.node_id)).collect();
     let mut parts = vec![match nodes.len() {
         0 => "no running task".to_owned(),

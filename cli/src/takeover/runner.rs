@@ -5,7 +5,7 @@ use std::cell::Cell;
 use super::api::say;
 use super::session::Session;
 use super::steps::{Direction, Progress, Step};
-use super::{back, copies, forward, helpers, membership, objects, report, sqlite};
+use super::{back, forward, helpers, membership, objects, report, sources, sqlite};
 use crate::signals;
 
 /// Runs `progress` to its end. A first signal lets a group that is down come up. One that this run has
@@ -29,7 +29,8 @@ pub async fn run(
         }
         if progress.direction == Direction::Forward {
             let mut found = sqlite::check(session).await?;
-            copies::check(session, &mut found).await?;
+            sources::check_paths(session, &mut found).await?;
+            sources::check_copies(session, &mut found).await?;
             if let Some(why) = found.refusal(&session.accepted) {
                 anyhow::bail!("{}\n{why}", report::losses(&found, &session.accepted).trim());
             }

@@ -128,6 +128,11 @@ pub fn is_running(task: &Task) -> bool {
     task.status.state == "running" && task.desired_state == "running"
 }
 
+/// It runs, or waits for its first health check.
+pub fn is_started(task: &Task) -> bool {
+    matches!(&*task.status.state, "starting" | "running") && task.desired_state == "running"
+}
+
 pub fn container_of(task: &Task) -> Option<&str> {
     task.status.container_status.as_ref().map(|it| &*it.container_id).filter(|it| !it.is_empty())
 }
@@ -139,8 +144,8 @@ pub fn slots<'a>(tasks: &'a [Task], service: &str) -> BTreeMap<u64, &'a Task> {
     let wanted: BTreeSet<u64> = wanted.map(|it| it.slot).collect();
     let mut found: Vec<&Task> = own().filter(|it| it.desired_state != "remove").collect();
     found.retain(|it| wanted.is_empty() || wanted.contains(&it.slot));
-    found.retain(|it| is_running(it) || container_of(it).is_some());
-    found.sort_by_key(|it| (is_running(it), it.created_at));
+    found.retain(|it| is_started(it) || container_of(it).is_some());
+    found.sort_by_key(|it| (is_started(it), it.created_at));
     found.into_iter().map(|it| (it.slot, it)).collect()
 }
 

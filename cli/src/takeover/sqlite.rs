@@ -9,11 +9,11 @@ use super::api::items;
 use super::findings::Findings;
 use super::host::Socket;
 use super::session::Session;
-use super::snapshot::{container_of, is_running};
+use super::snapshot::{container_of, is_started};
 
 /// Only the hosts know, so the plan could not ask.
 pub async fn check(session: &Session) -> anyhow::Result<Findings> {
-    let tasks = Vec::from_iter(session.snapshot.tasks.iter().filter(|it| is_running(it)));
+    let tasks = Vec::from_iter(session.snapshot.tasks.iter().filter(|it| is_started(it)));
     let name = |task: &Task| {
         let member = session.journal.members().find(|it| it.id == task.service_id);
         member.map_or("", |it| it.name())

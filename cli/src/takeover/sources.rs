@@ -1,15 +1,36 @@
-//! Finds the volumes that several hosts have, while Swarm has no task left to tell which copy is
-//! current. Swarm lists no other host's volumes, so the plan could not.
+//! Asks the hosts for the sources of mounts, which the plan cannot see through the Swarm.
+
+use model::storage::directory;
 
 use super::api::say;
 use super::findings::Findings;
 use super::host::Request;
 use super::journal::InSwarm;
 use super::session::Session;
-use super::snapshot::{container_of, is_running, slots};
+use super::snapshot::{container_of, is_started, slots};
 
-/// Whatever mounts such a volume waits for the user's choice, so none of that may be running.
-pub async fn check(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
+/// A container outlives the paths that it has mounted. Its successor would start on neither side.
+pub async fn check_paths(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
+    for task in session.snapshot.tasks.iter().filter(|it| is_started(it)) {
+        let member = session.journal.members().find(|it| it.id == task.service_id);
+        let Some((member, link)) = member.zip(session.links.get(&task.node_id)) else { continue };
+        let paths = task.spec.mounts().filter_map(|it| it.host_path());
+        for path in paths.filter(|it| !it.contains("{{") && directory(it).is_some()) {
+            if !link.ask::<bool>(Request::Exists(path.to_owned())).await? {
+                found.obstacles.push(format!(
+                    "{path} is gone from {}, and {} could not start again; put it back, for example with `docker cp` from its container",
+                    link.name,
+                    member.name()
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Finds the volumes that several hosts have, while Swarm has no task left to tell which is current.
+/// Whatever mounts one waits for the user's choice, so none of that may be running.
+pub async fn check_copies(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
     let (journal, tasks) = (&session.journal, &session.snapshot.tasks);
     let has_run = |id: &str| slots(tasks, id).values().any(|it| container_of(it).is_some());
     let (placed, idle): (Vec<_>, Vec<_>) = journal.members().partition(|it| has_run(&it.id));
@@ -28,7 +49,7 @@ pub async fn check(session: &Session, found: &mut Findings) -> anyhow::Result<()
             let reader = journal.members().find(|other| {
                 other.original.mode.replicated.is_some()
                     && other.original.task_template.mounts().any(|it| it.source == *volume)
-                    && tasks.iter().any(|it| it.service_id == other.id && is_running(it))
+                    && tasks.iter().any(|it| it.service_id == other.id && is_started(it))
             });
             match reader.map(|it| it.name()) {
                 Some(reader) => found.obstacles.push(format!(
