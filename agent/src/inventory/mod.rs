@@ -236,6 +236,15 @@ async fn scan(
     let empty = kept.iter().filter(|it| is_empty(it.1)).map(|it| it.0.clone());
     let empty =
         Vec::from_iter(empty.chain(files.iter().map(|it| it.0.clone())).map(|it| (it, None)));
+    let is_spare = |name| {
+        !copies.contains_key(name)
+            && volumes.get(name).is_some_and(|it| it.content == VolumeContent::Data)
+    };
+    let spare = places.iter().filter(|it| is_spare(it.1)).map(|it| it.0.clone()).collect();
+    for (path, at) in prober.visit(spare, |_, path| Ok(probe::last_write(path.as_ref()))).await {
+        let name = places[&path].clone();
+        volumes.entry(name).and_modify(|it| it.modified = it.modified.max(at.flatten()));
+    }
     let file = data_dir.join(data_disks::LIST);
     let noted = prober.visit(kept.into_keys().collect(), move |mounts, path| {
         data_disks::note(&file, &data_disks::mounted(mounts, path.as_ref(), false));

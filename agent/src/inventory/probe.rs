@@ -28,6 +28,8 @@ const SQLITE_DEPTH: usize = 2;
 /// Bounds on the search for a changed file.
 const MAX_SEARCHED: usize = 10_000;
 const SEARCH_TIME: Duration = Duration::from_secs(1);
+/// Entries whose times are read in a copy that no replica has. A host may have many of those.
+const MAX_DATED: usize = 1_000;
 /// Bounds the content that one digest reads.
 const MAX_DIGESTED_BYTES: u64 = 8 << 20;
 
@@ -113,6 +115,13 @@ fn look(mounts: &MountTable, path: &Path) -> io::Result<VolumeReport> {
         report.modified = report.modified.max(time.map(Timestamp::from));
     }
     Ok(report)
+}
+
+/// The time of its newest file.
+pub(super) fn last_write(path: &Path) -> Option<Timestamp> {
+    let all = WalkDir::new(path).same_file_system(true).into_iter().take(MAX_DATED).flatten();
+    let files = all.filter(|it| it.file_type().is_file());
+    files.filter_map(|it| it.metadata().ok()?.modified().ok()).max().map(Timestamp::from)
 }
 
 fn has_sqlite(path: &Path) -> bool {

@@ -104,7 +104,7 @@ impl LateDiskCheck {
                 task.name
             ),
             remedy: format!(
-                "Save what it has written, as with `swarmctl exec {service} tar c {target} >saved.tar`. Then run `swarmctl restart {service}`, which starts it on the new files."
+                "Save what it has written, as with `swarmctl exec {service} tar c {target} >saved.tar`. Then run `swarmctl restart {service}`, which starts it on the new files; a database first waits for your choice."
             ),
         })
     }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_core::generations::{StartObstacle, must_exist, start_order};
+use model::exclusive::exclusive_mounts;
 use model::storage::VolumeName;
 use model::wire::inventory::CopyOrder;
 use model::wire::orders::{Orders, TaskOrder};
@@ -13,6 +14,7 @@ use tokio::sync::oneshot;
 use super::WorkerTools;
 use super::steps::StepError;
 use crate::mount_table::MountTable;
+use crate::replaced_mounts::{Detachment, detachment, source_of};
 use crate::volumes::journal;
 use crate::{data_disks, generations, inventory};
 
@@ -142,6 +144,25 @@ async fn check(
         obstacle
     })
     .await
+}
+
+/// For a database that is about to stop. A copy that took its directory's place while it ran lacks its
+/// later writes. Without its generation, the next task waits for the user instead of starting there.
+pub(super) async fn disown_replacements(tools: &WorkerTools, task: &TaskOrder, pid: u64) {
+    for mount in Vec::from_iter(exclusive_mounts(&task.spec)) {
+        let (name, target) = (data_disks::name_of(&mount.source), mount.target.clone());
+        let Ok(Some(path)) = inventory::directory_of(&tools.engine, &name).await else { continue };
+        let source = source_of(mount, &path);
+        let disown = move || {
+            let is_copied = generations::update(&path, |_| None)?.is_some_and(|it| it.is_copied);
+            if is_copied && detachment(&source, pid, &target)? != Detachment::None {
+                generations::replace(&path, None)?;
+            }
+            std::io::Result::Ok(())
+        };
+        // Nothing may keep it from stopping.
+        let _ = on_thread(&name, disown).await;
+    }
 }
 
 /// Notes the task's data that gets no generation. A full disk must not keep it from starting.

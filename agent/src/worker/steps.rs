@@ -147,10 +147,12 @@ async fn act(
             Ok(After::NotLooked)
         }
         TaskStep::Stop { container, grace } => {
-            if order().is_ok_and(|it| exclusive_mounts(&it.spec).next().is_some())
+            if let Ok(order) = order()
+                && exclusive_mounts(&order.spec).next().is_some()
                 && let Some(state) = engine.inspect(container).await?
                 && let ContainerPhase::Running { pid, .. } = state.container.phase
             {
+                super::data_check::disown_replacements(tools, order, pid.cast_unsigned()).await;
                 stop_signal::pass_shell(container, pid);
             }
             engine.stop(container, *grace).await?;

@@ -77,7 +77,7 @@ pub struct Inventory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeReport {
     pub content: VolumeContent,
-    /// The time of its newest top-level entry.
+    /// The time of its newest top-level entry. In a copy that no replica has, deeper ones count too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub modified: Option<Timestamp>,
     /// Of the files in a directory that no task has written to, unless they are too many.

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::NodeId;
 use model::api::{ClusterProblem, Moment};
 use model::exclusive::exclusive_mounts;
 use model::object::generation::Generation;
@@ -13,6 +12,7 @@ use model::object::{Replica, Service, Slot, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::agent_call::{DiskUsage, InspectedCopies};
 use model::wire::inventory::CopyOrder;
+use model::{NodeId, Timestamp};
 
 use super::backups::restore_advice;
 use super::{Policy, location, mounts, users};
@@ -49,7 +49,26 @@ fn is_unused(copy: &Volume) -> bool {
         && copy.claims.iter().all(|it| !it.writes && copy.generation.is_none())
 }
 
+/// Whether something outside of the cluster has written to `other` at that time, since the last task on
+/// `own` has ended. No generation counts such writes. The date chooses no copy, but makes the user do so.
+pub(crate) fn is_written_since(
+    state: &State,
+    own: &Volume,
+    other: &Volume,
+    modified: Option<Timestamp>,
+) -> bool {
+    own.last_written.is_some()
+        && modified > own.last_written.max(own.modified).max(other.last_used)
+        && own.claims.iter().all(|it| !it.in_use)
+        && is_unused(other)
+        && other.generation.as_ref().is_none_or(|it| it.is_copied)
+        && users(state, other).is_empty()
+}
+
 fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
+    if is_written_since(state, own, other, other.modified) && needs_choice(state, own, other) {
+        return true;
+    }
     let is_unused = is_unused(own);
     let Some(theirs) = &other.generation else {
         // Someone has filled it since the last writer ended, perhaps to replace that one's data.
@@ -71,7 +90,7 @@ fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
 }
 
 /// Whether a service could write to either, and would leave files behind that may be newer.
-/// `other` has no generation.
+/// No generation orders them.
 fn needs_choice(state: &State, one: &Volume, other: &Volume) -> bool {
     let writers = state.services_mounting(&one.name).into_iter().filter(|(it, writes)| {
         *writes && !Policy::of(&it.spec.labels).is_some_and(Policy::leaves_data)

@@ -2,6 +2,7 @@
 
 mod recovering;
 mod replaced_directories;
+mod written_by_hand;
 
 use model::api::{Backup, BackupSnapshot};
 use model::object::Replica;

@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::NodeId;
 use model::object::{
     InventoryStatus, Node, NodeState, Service, Volume, VolumeClaim, VolumeContent, VolumeScan,
 };
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
+use model::{NodeId, Timestamp};
 
 use super::generations::is_stopped;
 use crate::command::{Command, CommandResult, Force, Response};
 use crate::released::{Lower, level2, level3};
+use crate::volumes::generations::is_written_since;
 use crate::volumes::{mounts, slots, users};
 use crate::{State, Transaction};
 
@@ -35,6 +36,7 @@ impl State {
             let is_same = |it: &Arc<Volume>| {
                 (it.content, it.is_file) == (report.content, report.is_file)
                     && (it.has_sqlite || !has_sqlite)
+                    && !self.becomes_newer(it, report.modified)
                     && (it.digest == digest || (it.digest.is_some() && !self.awaits_writer(name)))
             };
             let report = match (known.map(|it| it.content), report.content) {
@@ -99,6 +101,16 @@ impl State {
             generations,
         });
         (!is_known).then_some(Command::ReportVolumes { node, changes, is_complete })
+    }
+
+    /// Whether a write at that time makes the copy newer than a replica's. Only then is it worth an entry.
+    fn becomes_newer(&self, copy: &Volume, modified: Option<Timestamp>) -> bool {
+        !level3::omits_generations(self)
+            && modified > copy.modified
+            && self.volumes_named(&copy.name).any(|own| {
+                is_written_since(self, own, copy, modified)
+                    && !is_written_since(self, own, copy, copy.modified)
+            })
     }
 
     /// Only then is a changed digest worth an entry.
