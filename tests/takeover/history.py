@@ -155,6 +155,24 @@ def group_that_fails(failure: str) -> None:
     say("a group that failed has returned by itself")
 
 
+def group_that_fails_with_an_idle_database() -> None:
+    """The database first gets a volume of the cluster, then one of the Swarm, which counts."""
+    run("w2", "mkdir /var/idle")
+    run("m1", f"{SWARM} network create -d overlay pair")
+    common = "--network pair --endpoint-mode dnsrr --constraint node.hostname==w2 --mount type=bind,src=/var/idle,dst=/gate,readonly"
+    script = "[ -e /gate/open ] || exit 1; date >>/var/lib/mysql/starts; exec sleep 9999"
+    run("m1", f"{CREATE} --name idle --restart-delay 1h --mount dst=/var/lib/mysql {common} {BOX} sh -c '{script}'")
+    until("idle has failed", lambda: "Failed" in run("m1", f"{SWARM} service ps idle"))
+    node = get("w2", SWARM, "/info")["Swarm"]["NodeID"]
+    run("w2", "touch /var/idle/open")
+    script = f"[ $NODE = {node} -o -e /gate/all ] && exec sleep 9999"
+    run("m1", f"{CREATE} --name partner -e 'NODE={{{{.Node.ID}}}}' {common} {BOX} sh -c '{script}'")
+    inside("partner", "true")
+    expect(attempt("m1", TAKEOVER).returncode == 1, "partner has come up")
+    inside("idle", "echo current >/var/lib/mysql/row")
+    run("w2", "touch /var/idle/all")
+
+
 def scenario(seed: int) -> None:
     draw = random.Random(seed)
     has_paused, has_fussy, replaces_secret, removes = (draw.random() < 0.6 for _ in range(4))
@@ -184,10 +202,14 @@ def scenario(seed: int) -> None:
         database_between_two_tasks()
     if has_fussy:
         group_that_fails(draw.choice(["exit 1", "exit 0", "sleep 6; exit 1"]))
+    has_idle = not has_fussy and seed % 4 != 0
+    if has_idle:
+        group_that_fails_with_an_idle_database()
     expect("Everything runs" in run("m1", TAKEOVER), "not everything runs")
     for it in databases:
         it.write("moved")
         expect(attempt("m1", f"swarmctl service rollback {it.name}").returncode, "a rollback goes to the takeover's spec")
+    expect(not has_idle or inside("idle", "cat /var/lib/mysql/row") == "current", "idle has lost its data")
     losses = ["volume:late"] if seed % 4 == 0 else []
     if replaces_secret:
         run("m1", "swarmctl secret rm key; echo new | swarmctl secret create key -")

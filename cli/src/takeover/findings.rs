@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, Service, Task};
+use model::automation::Schedule;
 use model::spec::{Mount, Role, ServiceSpec};
 use model::takeover;
 
@@ -259,7 +260,8 @@ impl Findings {
         for volume in cluster.volumes.iter().filter(|it| it.is_spare()) {
             let Some((owner, path)) = model::anonymous::parse(&volume.name.0) else { continue };
             let (name, host) = (&volume.name.0, &volume.hostname);
-            if journal.members().any(|it| it.name() == owner) {
+            let completed = journal.members().filter(|it| it.in_swarm == InSwarm::Completed);
+            if journal.returning().chain(completed).any(|it| it.name() == owner) {
                 let what = format!(
                     "its data at {path} stays in the volume {name} on {host}, and the Swarm gives it an empty one; mount that volume there afterwards"
                 );
@@ -301,6 +303,21 @@ pub fn idle<'a>(journal: &'a Journal, in_swarm: InSwarm, all: &[Service]) -> Vec
     let members = journal.members().filter(|it| it.in_swarm == in_swarm);
     let ran = members.filter(|it| it.spec.is_some() && it.running > 0);
     ran.map(Member::name).filter(|it| !runs(it)).collect()
+}
+
+/// The last word of a run. A service that had no task when it moved has not been waited for.
+pub fn outcome(all: &[Service], place: &str) -> String {
+    let lacks_task = |it: &&Service| {
+        !Schedule::runs_to_completion(&it.spec)
+            && it
+                .service_status
+                .as_ref()
+                .is_some_and(|it| it.desired_tasks > 0 && it.running_tasks == 0)
+    };
+    match Vec::from_iter(all.iter().filter(lacks_task).map(|it| &*it.spec.name)).join(", ") {
+        names if names.is_empty() => format!("Everything runs {place}."),
+        names => format!("What ran before runs {place}. No task of {names} runs yet."),
+    }
 }
 
 /// Leaves out what a deploy of the unchanged file spells differently, and what the takeover has set.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use model::api::{SlotNode, Task, VolumeClaims};
+use model::api::{Backup, SlotNode, Task, VolumeClaims};
 use model::spec::ServiceSpec;
 use model::takeover::{self, FROM_SWARM_LABEL};
 use serde_json::{Value, json};
@@ -16,6 +16,7 @@ use super::journal::{AnonymousVolume, InSwarm, Member};
 use super::session::Session;
 use super::snapshot::{container_of, has_ended, image_of, is_started, slots};
 use super::{containers, membership, plan, specs};
+use crate::client::encoded;
 use crate::commands::login::HEADER;
 
 pub async fn locate(session: &mut Session, group: usize) -> anyhow::Result<()> {
@@ -106,6 +107,26 @@ pub async fn name_volumes(session: &Session, group: usize) -> anyhow::Result<()>
             link.post(Socket::Engine, "/volumes/create", json!({"Name": to})).await?;
             link.move_data(&it.volume, &to, it.inode).await?;
             say(&format!("  {} of {name} on {} is now the volume {to}", it.target, link.name));
+        }
+    }
+    forget_earlier_attempt(session, group).await
+}
+
+/// A database that had no task in the Swarm then has got a volume of the cluster, which would refuse
+/// to start it on the Swarm's later one.
+async fn forget_earlier_attempt(session: &Session, group: usize) -> anyhow::Result<()> {
+    let members = &session.journal.groups[group].services;
+    if members.iter().all(|it| it.anonymous.is_empty()) {
+        return Ok(());
+    }
+    for copy in session.cluster.get::<Backup>("/backup").await?.volumes {
+        let Some((owner, path)) = model::anonymous::parse(&copy.name.0) else { continue };
+        let mut named = members.iter().filter(|it| it.name() == owner).flat_map(|it| &it.anonymous);
+        if !copy.forgotten && named.any(|it| it.target == path) {
+            let (name, host) = (&copy.name.0, &copy.hostname);
+            let path = format!("/cluster-volumes/forget?name={}&node={}", encoded(name), copy.node);
+            session.cluster.post::<_, Value>(&path, &()).await?;
+            say(&format!("  what {owner} wrote in an earlier attempt stays in {name} on {host}"));
         }
     }
     Ok(())

@@ -56,7 +56,6 @@ const MOVED: &str = "The Swarm is still there, with its nodes paused.
   Return to Swarm:    swarmctl takeover --back
   Remove the Swarm:   swarmctl takeover --finish
 ";
-const RETURNED: &str = "Everything runs in the Swarm again.\n";
 const FINISHED: &str = "The takeover is finished, and the Swarm is gone.\n";
 
 /// `swarmctl takeover`
@@ -262,20 +261,24 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
     if direction == Direction::Forward {
         let advice = "See `swarmctl status`, or return with `swarmctl takeover --back`.";
         let all_run = check_running(&session, &session.cluster, InSwarm::Stopped).await;
-        all_run
+        let all = all_run
             .map_err(|it| anyhow::anyhow!("all has moved, but not all runs: {it:#}\n{advice}"))?;
-        return output::print(&format!("\nEverything runs in the new cluster. {MOVED}"));
+        return output::print(&format!(
+            "\n{} {MOVED}",
+            findings::outcome(&all, "in the new cluster")
+        ));
     }
     session.store.remove()?;
     anyhow::ensure!(
         session.journal.strays.is_empty(),
         "the services are back in the Swarm, but not all with their data"
     );
-    if args.back {
-        let all_run = check_running(&session, &session.swarm, InSwarm::Returned).await;
-        all_run.context("the services are back in the Swarm, but not all run")?;
+    if !args.back {
+        return output::print(FINISHED);
     }
-    output::print(if args.back { RETURNED } else { FINISHED })
+    let all_run = check_running(&session, &session.swarm, InSwarm::Returned).await;
+    let all = all_run.context("the services are back in the Swarm, but not all run")?;
+    output::print(&(findings::outcome(&all, "in the Swarm again") + "\n"))
 }
 
 /// Waits a little, because a service may be between two of its tasks.
@@ -283,13 +286,15 @@ async fn check_running(
     session: &Session,
     client: &Client,
     in_swarm: InSwarm,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<Service>> {
+    let mut all = Vec::new();
     api::until(session.limit.min(Duration::from_secs(15)), async || {
-        let all: Vec<Service> = client.get("/services?status=true").await?;
+        all = client.get("/services?status=true").await?;
         let idle = findings::idle(&session.journal, in_swarm, &all);
         Ok((!idle.is_empty()).then(|| format!("no task of {} runs", idle.join(", "))))
     })
-    .await
+    .await?;
+    Ok(all)
 }
 
 /// Says what a later run will do, and finds what has happened since the plan.

@@ -496,3 +496,15 @@ fn way_back_names_each_kind_of_update() {
         assert_eq!(found.is_lost("update", "api"), is_lost, "{spec}");
     }
 }
+
+#[test]
+fn outcome_names_the_services_without_a_task() {
+    let service = |name: &str, desired: u64, running: u64| -> model::api::Service {
+        let status = json!({"DesiredTasks": desired, "RunningTasks": running});
+        read(json!({"Spec": {"Name": name}, "ServiceStatus": status}))
+    };
+    let mut all = vec![service("web", 2, 1), service("stopped", 0, 0)];
+    assert_eq!(super::findings::outcome(&all, "here"), "Everything runs here.");
+    all.push(service("db", 1, 0));
+    assert!(super::findings::outcome(&all, "here").ends_with("No task of db runs yet."));
+}
