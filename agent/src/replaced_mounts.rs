@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use model::Timestamp;
 use model::spec::Mount;
 
+use crate::generations;
 use crate::inventory::has_changed;
 use crate::mount_table::MountTable;
 
@@ -41,4 +42,11 @@ pub(crate) fn detachment(host: &Path, pid: u64, target: &str) -> io::Result<Deta
     let since = new.created().map_or(changed_at, |it| changed_at.min(it.into()));
     let is_written = has_changed(inner.as_ref(), since).unwrap_or(true);
     Ok(if is_written { Detachment::Written } else { Detachment::Idle })
+}
+
+/// For data at `place` that was replaced under its writer. A copy with the generation lacks the later
+/// writes all the same. Without that, the managers let no database start there until the user chooses it.
+pub(crate) fn disown(place: &Path) -> io::Result<()> {
+    let is_copied = generations::update(place, |_| None)?.is_some_and(|it| it.is_copied);
+    if is_copied { generations::replace(place, None) } else { Ok(()) }
 }

@@ -45,6 +45,8 @@ const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 const UNWRITTEN_INTERVAL: Duration = Duration::from_secs(1);
 /// A longer look at those is followed by a pause of this many times its length.
 const PAUSE_FACTOR: u32 = 200;
+/// While a task waits for its data to be put back.
+const REFUSED_INTERVAL: Duration = Duration::from_secs(10);
 const DISK_INTERVAL: Duration = Duration::from_secs(5);
 /// Events within this time cause one scan.
 const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -118,7 +120,8 @@ async fn keep_current(
         engine_id = inventory.engine_id.clone();
         let pause = if engine_id.is_some() {
             backoff.reset();
-            RESCAN_INTERVAL
+            let is_awaited = order.1.values().any(|it| *it == CopyOrder::Refuse);
+            if is_awaited { REFUSED_INTERVAL } else { RESCAN_INTERVAL }
         } else {
             backoff.next_delay()
         };

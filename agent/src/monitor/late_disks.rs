@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use model::TaskId;
 use model::object::HostAlert;
+use model::spec::Mount;
 use model::wire::orders::{Orders, TaskOrder};
 use transport::client::encoded;
 
@@ -15,7 +16,7 @@ use crate::data_disks::{guarded_data, mounted, note, place_of};
 use crate::engine::http::UnixEndpoint;
 use crate::inventory::Prober;
 use crate::mount_table::{MountEntry, MountTable};
-use crate::replaced_mounts::{Detachment, detachment, source_of};
+use crate::replaced_mounts::{Detachment, detachment, disown, source_of};
 
 /// They are part of the node's description.
 const MAX_ALERTS: usize = 10;
@@ -75,8 +76,7 @@ impl LateDiskCheck {
                     |it: &&MountEntry| mount.r#type != "volume" || it.point != Path::new(&path);
                 used.extend(disks.iter().filter(is_lasting).cloned());
                 if may_be_replaced {
-                    let source = source_of(mount, path.as_ref()).display().to_string();
-                    alerts.extend(self.replaced(task, pid, &source, &mount.target).await);
+                    alerts.extend(self.replaced(task, pid, path.into(), mount).await);
                 }
             }
         }
@@ -90,12 +90,18 @@ impl LateDiskCheck {
         &mut self,
         task: &TaskOrder,
         pid: u64,
-        path: &str,
-        target: &str,
+        place: PathBuf,
+        mount: &Mount,
     ) -> Option<HostAlert> {
-        let inner = target.to_owned();
-        let look = move |_: &_, path: &str| detachment(path.as_ref(), pid, &inner);
-        let (_, found) = self.prober.visit(vec![path.to_owned()], look).await.pop_first()?;
+        let (path, target) = (source_of(mount, &place).display().to_string(), &mount.target);
+        let inner = target.clone();
+        let look = move |_: &_, path: &str| {
+            let found = detachment(path.as_ref(), pid, &inner)?;
+            // Now, because the task may crash. A file system without generations has none to drop.
+            let _ = (found == Detachment::Written).then(|| disown(&place));
+            Ok(found)
+        };
+        let (_, found) = self.prober.visit(vec![path.clone()], look).await.pop_first()?;
         let service = &task.service_name;
         (found? == Detachment::Written).then(|| HostAlert {
             critical: true,
@@ -104,7 +110,7 @@ impl LateDiskCheck {
                 task.name
             ),
             remedy: format!(
-                "Save what it has written, as with `swarmctl exec {service} tar c {target} >saved.tar`. Then run `swarmctl restart {service}`, which starts it on the new files; a database first waits for your choice."
+                "Save what it has written, as with `swarmctl exec {service} tar c {target} >saved.tar`. Then run `swarmctl restart {service}`, which starts it on the new files; one with a database or `x-backup` first waits for your choice."
             ),
         })
     }

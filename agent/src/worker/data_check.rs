@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::WorkerTools;
 use super::steps::StepError;
 use crate::mount_table::MountTable;
-use crate::replaced_mounts::{Detachment, detachment, source_of};
+use crate::replaced_mounts::{Detachment, detachment, disown, source_of};
 use crate::volumes::journal;
 use crate::{data_disks, generations, inventory};
 
@@ -146,22 +146,21 @@ async fn check(
     .await
 }
 
-/// For a database that is about to stop. A copy that took its directory's place while it ran lacks its
-/// later writes. Without its generation, the next task waits for the user instead of starting there.
+/// For a task that is about to stop. The monitor may not have seen the replacement yet.
 pub(super) async fn disown_replacements(tools: &WorkerTools, task: &TaskOrder, pid: u64) {
-    for mount in Vec::from_iter(exclusive_mounts(&task.spec)) {
+    for mount in Vec::from_iter(task.spec.mounts().filter(|it| it.is_writable_data())) {
         let (name, target) = (data_disks::name_of(&mount.source), mount.target.clone());
         let Ok(Some(path)) = inventory::directory_of(&tools.engine, &name).await else { continue };
+        // A database may write only as it stops.
+        let is_database = exclusive_mounts(&task.spec).any(|it| it == mount);
+        let tolerated = if is_database { Detachment::None } else { Detachment::Idle };
         let source = source_of(mount, &path);
-        let disown = move || {
-            let is_copied = generations::update(&path, |_| None)?.is_some_and(|it| it.is_copied);
-            if is_copied && detachment(&source, pid, &target)? != Detachment::None {
-                generations::replace(&path, None)?;
-            }
-            std::io::Result::Ok(())
+        let check = move || match detachment(&source, pid, &target) {
+            Ok(found) if found > tolerated => disown(&path),
+            _ => Ok(()),
         };
         // Nothing may keep it from stopping.
-        let _ = on_thread(&name, disown).await;
+        let _ = on_thread(&name, check).await;
     }
 }
 

@@ -7,6 +7,7 @@ use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, Tas
 use model::NetworkId;
 use model::exclusive::exclusive_mounts;
 use model::spec::DIALECT_LABEL;
+use model::spec::Mount;
 use model::spec::{Hook, NetworkAttachmentConfig};
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::JobError;
@@ -147,13 +148,16 @@ async fn act(
             Ok(After::NotLooked)
         }
         TaskStep::Stop { container, grace } => {
+            let is_database = |it: &TaskOrder| exclusive_mounts(&it.spec).next().is_some();
             if let Ok(order) = order()
-                && exclusive_mounts(&order.spec).next().is_some()
+                && (order.spec.mounts().any(Mount::is_writable_data) || is_database(order))
                 && let Some(state) = engine.inspect(container).await?
                 && let ContainerPhase::Running { pid, .. } = state.container.phase
             {
                 super::data_check::disown_replacements(tools, order, pid.cast_unsigned()).await;
-                stop_signal::pass_shell(container, pid);
+                if is_database(order) {
+                    stop_signal::pass_shell(container, pid);
+                }
             }
             engine.stop(container, *grace).await?;
             Ok(After::Inspected(engine.inspect(container).await?))

@@ -110,8 +110,10 @@ fn needs_choice(state: &State, one: &Volume, other: &Volume) -> bool {
         let copies =
             state.volumes_named(&one.name).filter(|it| it.node == one.node || it.is_spare());
         let takers = takers(service, &one.name);
-        let may_be_newer =
-            if one.generation.is_some() { is_state && takers == 1 } else { is_state || !is_equal };
+        let may_be_newer = match one.generation {
+            Some(_) => (is_state || state.is_precious(one) || other.has_sqlite) && takers == 1,
+            None => is_state || !is_equal,
+        };
         may_be_newer
             && selects(one)
             && selects(other)
@@ -235,9 +237,9 @@ fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
         return None;
     }
     all.insert(0, own);
-    let describe = |copy: &&Volume| match copy.generation.as_ref().map(|it| &it.writer) {
+    let describe = |copy: &&Volume| match copy.generation.as_ref().filter(|it| !it.is_copied) {
         _ if !is_there(state, copy) => format!("{} (not found now)", copy.hostname),
-        Some(it) => {
+        Some(Generation { writer: it, .. }) => {
             let since = Moment(it.since).for_people();
             format!("{} ({} started there {since})", copy.hostname, it.owner)
         }

@@ -76,8 +76,7 @@ impl State {
             return (!is_chosen).then(|| Generation { is_retired: false, ..newest.clone() });
         }
         let expected = known.expected()?;
-        let is_precious =
-            mounts::is_exclusive(self, known) || self.can_come_back(known) || known.has_sqlite;
+        let is_precious = self.is_precious(known);
         // No pipeline replaces what a task has written by nothing, but a fresh clone does.
         let is_wiped =
             known.content == VolumeContent::Empty && (known.is_file || expected.timeline.marks > 0);
@@ -100,6 +99,11 @@ impl State {
             }
         };
         (!is_accepted).then(|| expected.clone())
+    }
+
+    /// Whether it is known to be no code or configuration, which pipelines replace.
+    pub(crate) fn is_precious(&self, copy: &Volume) -> bool {
+        mounts::is_exclusive(self, copy) || self.can_come_back(copy) || copy.has_sqlite
     }
 
     /// Whether a service mounts the copy only because its spec is from an earlier backup.
