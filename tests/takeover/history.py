@@ -133,7 +133,7 @@ def starting_task_without_its_file() -> None:
 def database_between_two_tasks() -> None:
     """It gets its first anonymous volume in the new cluster."""
     script = "[ -e /gate/open ] || exit 1; echo row >/var/lib/mysql/row; exec sleep 9999"
-    mounts = "--mount dst=/var/lib/mysql --mount type=bind,src=/var/late,dst=/gate,readonly"
+    mounts = "--mount dst=/var/lib/mysql --container-label swarmctl.exclusive./var/lib/mysql=true --mount type=bind,src=/var/late,dst=/gate,readonly"
     run("w2", "mkdir /var/late")
     run("m1", f"{CREATE} --name late --restart-delay 1h --constraint node.hostname==w2 {mounts} {BOX} sh -c '{script}'")
     until("late has failed", lambda: "Failed" in run("m1", f"{SWARM} service ps late"))
@@ -161,7 +161,7 @@ def group_that_fails_with_an_idle_database() -> None:
     run("m1", f"{SWARM} network create -d overlay pair")
     common = "--network pair --endpoint-mode dnsrr --constraint node.hostname==w2 --mount type=bind,src=/var/idle,dst=/gate,readonly"
     script = "[ -e /gate/open ] || exit 1; date >>/var/lib/mysql/starts; exec sleep 9999"
-    run("m1", f"{CREATE} --name idle --restart-delay 1h --mount dst=/var/lib/mysql {common} {BOX} sh -c '{script}'")
+    run("m1", f"{CREATE} --name idle --restart-delay 1h --mount dst=/var/lib/mysql --container-label swarmctl.exclusive./var/lib/mysql=true {common} {BOX} sh -c '{script}'")
     until("idle has failed", lambda: "Failed" in run("m1", f"{SWARM} service ps idle"))
     node = get("w2", SWARM, "/info")["Swarm"]["NodeID"]
     run("w2", "touch /var/idle/open")
@@ -171,6 +171,27 @@ def group_that_fails_with_an_idle_database() -> None:
     expect(attempt("m1", TAKEOVER).returncode == 1, "partner has come up")
     inside("idle", "echo current >/var/lib/mysql/row")
     run("w2", "touch /var/idle/all")
+
+
+def impatient_app() -> None:
+    """It has one further attempt, and needs a file that its slow partner writes after each start."""
+    run("w1", "mkdir /var/ready")
+    common = "--init --constraint node.hostname==w1 --mount type=bind,src=/var/ready,dst=/ready"
+    script = 'trap "rm /ready/db; exit" TERM; sleep 20; touch /ready/db; sleep 9999 & wait'
+    run("m1", f"{CREATE} --name patient {common} --health-cmd 'test -e /ready/db' --health-interval 2s --health-start-period 60s {BOX} sh -c '{script}'")
+    until("patient is ready", lambda: not attempt("w1", "test -e /var/ready/db").returncode)
+    # Only the Swarm's task gives up.
+    node = get("w1", SWARM, "/info")["Swarm"]["NodeID"]
+    script = f"[ -e /ready/db -o $NODE != {node} ] && exec sleep 9999"
+    run("m1", f"{CREATE} --name impatient {common} --restart-max-attempts 1 --restart-delay 1s -e 'NODE={{{{.Node.ID}}}}' {BOX} sh -c '{script}'")
+    inside("impatient", "true")
+
+
+def move_data_of_a_stopped_service() -> None:
+    run("m1", "swarmctl scale archive=1; swarmctl exec archive touch /data/row; swarmctl scale archive=0")
+    run("m1", "swarmctl node update --label-add archive=yes w1; swarmctl volume move archive w1")
+    refused("--back", "the data of archive in archive is on w1")
+    run("m1", f"{SWARM} node update --label-add archive=yes w1")
 
 
 def scenario(seed: int) -> None:
@@ -200,6 +221,10 @@ def scenario(seed: int) -> None:
         starting_task_without_its_file()
     if seed % 4 == 0:
         database_between_two_tasks()
+    if seed % 2 == 0:
+        impatient_app()
+        run("m1", f"{SWARM} node update --label-add archive=yes m1")
+        run("m1", f"{CREATE} --name archive --replicas 0 --constraint node.labels.archive==yes --mount src=archive,dst=/data {BOX} sleep 9999")
     if has_fussy:
         group_that_fails(draw.choice(["exit 1", "exit 0", "sleep 6; exit 1"]))
     has_idle = not has_fussy and seed % 4 != 0
@@ -211,6 +236,8 @@ def scenario(seed: int) -> None:
         expect(attempt("m1", f"swarmctl service rollback {it.name}").returncode, "a rollback goes to the takeover's spec")
     expect(not has_idle or inside("idle", "cat /var/lib/mysql/row") == "current", "idle has lost its data")
     losses = ["volume:late"] if seed % 4 == 0 else []
+    if seed % 2 == 0:
+        move_data_of_a_stopped_service()
     if replaces_secret:
         run("m1", "swarmctl secret rm key; echo new | swarmctl secret create key -")
         losses.append("secret:key")

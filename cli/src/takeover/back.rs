@@ -10,7 +10,7 @@ use super::api::{self, say, text, until};
 use super::host::{Request, Socket};
 use super::journal::{InSwarm, Member};
 use super::session::Session;
-use super::snapshot::{container_of, is_running, is_wanted, slots};
+use super::snapshot::{container_of, is_running, is_wanted, live, slots};
 use super::steps::Direction;
 use super::{containers, homes, specs};
 
@@ -194,7 +194,51 @@ async fn place(session: &mut Session, members: &[Member]) -> anyhow::Result<()> 
     Ok(())
 }
 
+/// A service may use up its `max_attempts` while what it needs is still starting. It gets a new start
+/// once the others run, unless its replicas could then swap their nodes.
+async fn revive(session: &Session, group: usize) -> anyhow::Result<()> {
+    let members = || session.journal.groups[group].members(InSwarm::Returned);
+    let limited = Vec::from_iter(members().filter(|it| {
+        let policy = it.original.task_template.restart_policy.as_ref();
+        it.running > 0
+            && policy.is_some_and(|it| it.max_attempts > Some(0))
+            && (it.homes.len() < 2 || !it.is_tied_to_nodes())
+    }));
+    if limited.is_empty() {
+        return Ok(());
+    }
+    let mut tasks: Vec<Task> = Vec::new();
+    let others_run = until(session.limit, async || {
+        tasks = session.swarm.get("/tasks").await?;
+        let starting = members().find(|member| {
+            let is_new = |it: &Task| it.service_id == member.id && it.desired_state != "remove";
+            if member.running > 0 && !tasks.iter().any(is_new) {
+                return session.snapshot.has_service(&member.id);
+            }
+            let count =
+                |test: fn(&Task) -> bool| live(&tasks, &member.id).filter(|it| test(it)).count();
+            count(is_running) < member.running.min(count(|_| true))
+        });
+        Ok(starting.map(|it| format!("{} is starting", it.name())))
+    });
+    others_run.await?;
+    for member in limited {
+        let has_failed = |it: &Task| it.service_id == member.id && it.status.state == "failed";
+        if live(&tasks, &member.id).count() < member.running && tasks.iter().any(has_failed) {
+            say(&format!("  {} has used up its attempts; starting it again", member.name()));
+            api::update_service(&session.swarm, &member.id, |now| {
+                let mut spec = now.clone();
+                spec.task_template.force_update += 1;
+                Some(spec)
+            })
+            .await?;
+        }
+    }
+    Ok(())
+}
+
 pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    revive(session, group).await?;
     session.await_tasks(Socket::Engine, group).await?;
     unpin(session, group).await?;
     let (journal, mut strays) = (&session.journal, Vec::new());

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, Service, Task};
-use model::automation::Schedule;
 use model::spec::{Mount, Role, ServiceSpec};
 use model::takeover;
 
 use super::journal::{InSwarm, Journal, Member};
-use super::snapshot::{Snapshot, live};
+use super::snapshot::{Snapshot, is_started, live};
 use super::steps::Direction;
 use super::{homes, specs};
 
@@ -108,9 +107,13 @@ impl Findings {
     /// Replicas that Swarm could not start on the node that has their data.
     pub fn unplaceable(&mut self, journal: &Journal, swarm: &Snapshot, cluster: &Backup) {
         let mut placed = Vec::new();
-        for member in journal.returning().filter(|it| swarm.has_service(&it.id)) {
+        for member in journal.returning().chain(journal.completed()) {
+            if !swarm.has_service(&member.id) {
+                continue;
+            }
             let homes = homes::of_data(journal, member, &cluster.volumes);
-            placed.extend(homes.values().map(|node| (member, node.clone())));
+            let running = homes.values().filter(|_| member.in_swarm != InSwarm::Completed);
+            placed.extend(running.map(|node| (member, node.clone())));
             if let Some(node) = homes::crowded(member, &homes) {
                 self.obstacles.push(format!(
                     "more replicas of {} have their data on {} than the Swarm puts on one node; spread them with `swarmctl volume move`",
@@ -118,12 +121,15 @@ impl Findings {
                     journal.host_name(node)
                 ));
             }
-            for (slot, node) in homes {
-                if let Some(why) = homes::objection(journal, swarm, member, &node) {
+            let slots = homes.iter().map(|(slot, it)| (format!("{}.{slot}", member.name()), &**it));
+            let idle =
+                homes::of_idle(journal, member, &cluster.volumes).filter(|_| homes.is_empty());
+            let idle = idle.map(|(volume, it)| (format!("{} in {volume}", member.name()), it));
+            for (whose, node) in slots.chain(idle) {
+                if let Some(why) = homes::objection(journal, swarm, member, node) {
                     self.obstacles.push(format!(
-                        "the data of {}.{slot} is on {1}, which {why} in the Swarm; change that with `docker node update {1}` there, or take the data to another node with `swarmctl volume move`",
-                        member.name(),
-                        journal.host_name(&node)
+                        "the data of {whose} is on {0}, which {why} in the Swarm; change that with `docker node update {0}` there, or take the data to another node with `swarmctl volume move`",
+                        journal.host_name(node)
                     ));
                 }
             }
@@ -187,13 +193,26 @@ impl Findings {
         }
     }
 
-    /// Services that had ended in the Swarm, and run in the new cluster.
-    pub fn restarted(&mut self, journal: &Journal, moved: &[Service], tasks: &[Task]) {
-        for member in journal.members().filter(|it| it.in_swarm == InSwarm::Completed) {
+    /// Services that run in the new cluster, and that the Swarm would not start.
+    pub fn unstarted(
+        &mut self,
+        journal: &Journal,
+        swarm: &Snapshot,
+        moved: &[Service],
+        tasks: &[Task],
+    ) {
+        for member in journal.returning().chain(journal.completed()) {
             let service = moved.iter().find(|it| it.spec.name == member.name());
-            if service.is_some_and(|it| live(tasks, &it.id).next().is_some()) {
+            if !service.is_some_and(|it| live(tasks, &it.id).any(is_started)) {
+                continue;
+            }
+            let objects = |id: &String| homes::objection(journal, swarm, member, id).is_some();
+            if member.in_swarm == InSwarm::Completed {
                 let what = "it runs now, but has ended in the Swarm and stays so; `docker service update --force` starts it there, on any node that its constraints allow";
                 self.lose("completion", member.name(), what);
+            } else if journal.hosts.keys().all(objects) {
+                let what = "it runs now, but no node of the Swarm would take it; change that with `docker node update` there";
+                self.lose("service", member.name(), what);
             }
         }
     }
@@ -260,8 +279,7 @@ impl Findings {
         for volume in cluster.volumes.iter().filter(|it| it.is_spare()) {
             let Some((owner, path)) = model::anonymous::parse(&volume.name.0) else { continue };
             let (name, host) = (&volume.name.0, &volume.hostname);
-            let completed = journal.members().filter(|it| it.in_swarm == InSwarm::Completed);
-            if journal.returning().chain(completed).any(|it| it.name() == owner) {
+            if journal.returning().chain(journal.completed()).any(|it| it.name() == owner) {
                 let what = format!(
                     "its data at {path} stays in the volume {name} on {host}, and the Swarm gives it an empty one; mount that volume there afterwards"
                 );
@@ -308,7 +326,8 @@ pub fn idle<'a>(journal: &'a Journal, in_swarm: InSwarm, all: &[Service]) -> Vec
 /// The last word of a run. A service that had no task when it moved has not been waited for.
 pub fn outcome(all: &[Service], place: &str) -> String {
     let lacks_task = |it: &&Service| {
-        !Schedule::runs_to_completion(&it.spec)
+        it.job_status.is_none()
+            && !specs::is_cron_job(&it.spec)
             && it
                 .service_status
                 .as_ref()
@@ -316,7 +335,7 @@ pub fn outcome(all: &[Service], place: &str) -> String {
     };
     match Vec::from_iter(all.iter().filter(lacks_task).map(|it| &*it.spec.name)).join(", ") {
         names if names.is_empty() => format!("Everything runs {place}."),
-        names => format!("What ran before runs {place}. No task of {names} runs yet."),
+        names => format!("The services are {place}, but no task of {names} runs."),
     }
 }
 
@@ -336,12 +355,15 @@ fn has_changed(journal: &Journal, member: &Member, now: &ServiceSpec) -> bool {
         });
         let placement = (BTreeSet::from_iter(constraints), networks, takeover::count(&spec));
         let task = spec.task_template;
-        let restart = task.restart_policy.unwrap_or_default().condition;
-        let restart = Some(restart).filter(|it| !matches!(&**it, "" | "any"));
+        let policy = task.restart_policy.unwrap_or_default();
+        let condition = Some(policy.condition).filter(|it| !matches!(&**it, "" | "any"));
+        let restart = (condition, policy.max_attempts.unwrap_or(0));
+        let placement = (placement, task.placement.map_or(0, |it| it.max_replicas));
+        let log = task.log_driver.filter(|it| !it.name.is_empty());
         let resources = task.resources.unwrap_or_default();
         let resources =
             (resources.limits.unwrap_or_default(), resources.reservations.unwrap_or_default());
-        (placement, restart, resources, spec.labels, task.container_spec)
+        (placement, restart, resources, log, spec.labels, task.container_spec)
     };
     let ports = |spec: &ServiceSpec| {
         let all = spec.endpoint_spec.iter().flat_map(|it| &it.ports);

@@ -36,6 +36,27 @@ pub fn of_data(journal: &Journal, member: &Member, volumes: &[Volume]) -> BTreeM
     (1..=count).filter_map(home).collect()
 }
 
+/// The moved data of a service that returns without a task, each with the Swarm's node that has it.
+pub fn of_idle<'a>(
+    journal: &'a Journal,
+    member: &'a Member,
+    volumes: &'a [Volume],
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let current = volumes.iter().filter(move |copy| {
+        let is_mounted = member.original.task_template.mounts().any(|it| it.source == copy.name.0);
+        (is_mounted || copy.writers().any(|it| it.service == member.name()))
+            && member.original.mode.global.is_none()
+            && !copy.forgotten
+            && copy.last_written.is_some()
+            && volumes.iter().any(|old| old.name == copy.name && old.superseded)
+    });
+    current.filter_map(|copy| {
+        let node = copy.node.to_string();
+        let host = journal.hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&node))?;
+        Some((&*copy.name.0, &**host.0))
+    })
+}
+
 /// A node with the data of more replicas than `max_replicas_per_node` or a port of the host allows.
 pub fn crowded<'a>(member: &Member, homes: &'a BTreeMap<u64, String>) -> Option<&'a str> {
     let spec = &member.original;

@@ -142,6 +142,11 @@ impl Journal {
         self.members().filter(|it| it.in_swarm == InSwarm::Stopped).chain(begun)
     }
 
+    /// The services that had ended in the Swarm, and stay so on the way back.
+    pub fn completed(&self) -> impl Iterator<Item = &Member> {
+        self.members().filter(|it| it.in_swarm == InSwarm::Completed)
+    }
+
     pub fn host_name<'a>(&'a self, id: &'a str) -> &'a str {
         self.hosts.get(id).map_or(id, |it| &it.name)
     }

@@ -333,7 +333,7 @@ async fn review(
                     let (services, tasks): (Vec<_>, Vec<_>) =
                         (cluster.get("/services").await?, cluster.get("/tasks").await?);
                     found.displaced_global(journal, swarm, &services, &tasks);
-                    found.restarted(journal, &services, &tasks);
+                    found.unstarted(journal, swarm, &services, &tasks);
                     found.revived(journal, swarm, &backup, &objects::secret_ids(cluster).await?);
                 }
                 // It may be half formed, or half removed.

@@ -486,6 +486,9 @@ fn way_back_names_each_kind_of_update() {
         ("TaskTemplate", "Placement", json!({"Constraints": ["node.role==worker"]}), true),
         ("TaskTemplate", "Placement", json!({"Constraints": ["node.id==other"]}), true),
         ("TaskTemplate", "Placement", json!({"Constraints": ["NODE.ID != other"]}), false),
+        ("TaskTemplate", "RestartPolicy", json!({"MaxAttempts": 0}), false),
+        ("TaskTemplate", "RestartPolicy", json!({"MaxAttempts": 3}), true),
+        ("TaskTemplate", "LogDriver", json!({"Name": "local"}), true),
         ("TaskTemplate", "Networks", json!([]), true),
         ("EndpointSpec", "Ports", json!([{"TargetPort": 80}]), false),
         ("EndpointSpec", "Ports", json!([{"TargetPort": 80, "PublishedPort": 9090}]), true),
@@ -506,5 +509,5 @@ fn outcome_names_the_services_without_a_task() {
     let mut all = vec![service("web", 2, 1), service("stopped", 0, 0)];
     assert_eq!(super::findings::outcome(&all, "here"), "Everything runs here.");
     all.push(service("db", 1, 0));
-    assert!(super::findings::outcome(&all, "here").ends_with("No task of db runs yet."));
+    assert!(super::findings::outcome(&all, "here").ends_with("no task of db runs."));
 }
