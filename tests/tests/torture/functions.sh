@@ -307,6 +307,20 @@ has_starts() { # service, at least so many
 assert len(sqlite3.connect('/tmp/app.db').execute('select * from starts').fetchall()) >= $2"
 }
 
+log_that_starts_over() {
+  echo "import ctypes, os, sqlite3, time
+db = sqlite3.connect('/data/app.db', isolation_level=None)
+db.executescript('pragma journal_mode=wal; pragma journal_size_limit=1000000; create table rows (b); insert into rows values (1)')
+db.execute('with recursive n(i) as (select 1 union all select i + 1 from n where i < 10000) insert into rows select randomblob(4000) from n')
+libc = ctypes.CDLL(None)
+reads = libc.inotify_init()
+libc.inotify_add_watch(reads, b'/data/app.db-wal', 1)
+open('/tmp/ready', 'w')
+for _ in range(6): os.read(reads, 4096)
+db.execute('insert into rows values (2)')
+time.sleep(1000)"
+}
+
 add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }
 newest_snapshot() { # `cluster`, or a replica
   restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag "of=$1,complete" | jq -r 'last.id'
