@@ -255,6 +255,10 @@ def scenario(seed: int) -> None:
         losses += it.change()
     for loss in losses:
         refused("--back", loss)
+    if seed % 2 == 0:
+        run("w1", "mv /var/ready /var/away")
+        refused("--back " + "".join(f" --accept {it}" for it in losses), "mounts /var/ready in the Swarm", code=1)
+        run("w1", "mv /var/away /var/ready")
     inside("shaky", "touch /data/fail")
     run("m1", f"{TAKEOVER} --back " + "".join(f" --accept {it}" for it in losses))
     for it in databases:

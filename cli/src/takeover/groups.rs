@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use model::api::Backup;
-use model::spec::Mount;
+use model::spec::{Mount, PortConfig};
 use model::storage::data_path;
 
 use super::journal::{Group, Journal, Member};
@@ -100,7 +100,7 @@ pub fn of(snapshot: &Snapshot, members: Vec<Member>) -> Vec<Group> {
     groups
 }
 
-/// Services that have since got a network or data of a group that returns to the Swarm before them.
+/// Services that have since got a network, port or data of a group that returns to the Swarm before them.
 /// That group could not start there, or would write beside them.
 pub fn crossings(journal: &Journal, cluster: &Backup) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
@@ -114,6 +114,13 @@ pub fn crossings(journal: &Journal, cluster: &Backup) -> BTreeSet<String> {
             });
             found.extend(joined.map(|network| {
                 format!("service {name} has joined the network {network}, which returns before it; `swarmctl service update --network-rm {network} {name}`")
+            }));
+            let held = || group.services.iter().flat_map(|it| &it.ports);
+            let taken = spec.endpoint_spec.iter().flat_map(|it| &it.ports).filter(|port| {
+                port.published_port > 0 && held().any(|it| it.published_port == port.published_port)
+            });
+            found.extend(taken.map(|PortConfig { published_port, target_port, .. }| {
+                format!("service {name} has taken the port {published_port}, whose service returns before it; `swarmctl service update --publish-rm {target_port} {name}`")
             }));
             let mounts = group.services.iter().flat_map(|it| it.original.task_template.mounts());
             let theirs = Vec::from_iter(mounts.flat_map(storage));

@@ -36,7 +36,8 @@ pub fn of_data(journal: &Journal, member: &Member, volumes: &[Volume]) -> BTreeM
     (1..=count).filter_map(home).collect()
 }
 
-/// The moved data of a service that returns without a task, each with the Swarm's node that has it.
+/// What a service that returns without a task has written, or mounts and was moved. Each with the
+/// Swarm's node that has it.
 pub fn of_idle<'a>(
     journal: &'a Journal,
     member: &'a Member,
@@ -44,11 +45,9 @@ pub fn of_idle<'a>(
 ) -> impl Iterator<Item = (&'a str, &'a str)> {
     let current = volumes.iter().filter(move |copy| {
         let is_mounted = member.original.task_template.mounts().any(|it| it.source == copy.name.0);
-        (is_mounted || copy.writers().any(|it| it.service == member.name()))
+        let has_moved = copy.generation.as_ref().is_some_and(|it| !it.ancestors.is_empty());
+        (is_mounted && has_moved || copy.writers().any(|it| it.service == member.name()))
             && member.original.mode.global.is_none()
-            && !copy.forgotten
-            && copy.last_written.is_some()
-            && volumes.iter().any(|old| old.name == copy.name && old.superseded)
     });
     current.filter_map(|copy| {
         let node = copy.node.to_string();

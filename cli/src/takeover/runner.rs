@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use super::api::say;
+use super::findings::Findings;
 use super::session::Session;
 use super::steps::{Direction, Progress, Step};
 use super::{back, forward, helpers, membership, objects, report, sources, sqlite};
@@ -27,13 +28,9 @@ pub async fn run(
         } else {
             membership::is_formed(session).await?;
         }
-        if progress.direction == Direction::Forward {
-            let mut found = sqlite::check(session).await?;
-            sources::check_paths(session, &mut found).await?;
-            sources::check_copies(session, &mut found).await?;
-            if let Some(why) = found.refusal(&session.accepted) {
-                anyhow::bail!("{}\n{why}", report::losses(&found, &session.accepted).trim());
-            }
+        let found = ask_hosts(session, progress.direction).await?;
+        if let Some(why) = found.refusal(&session.accepted) {
+            anyhow::bail!("{}\n{why}", report::losses(&found, &session.accepted).trim());
         }
         session.journal.progress = progress;
         session.save()?;
@@ -89,6 +86,21 @@ pub async fn run(
     }
     let advice = if has_begun.get() { &way_out(session) } else { "Nothing was moved by this run." };
     outcome.map_err(|error| anyhow::anyhow!("{error:#}\n{advice}"))
+}
+
+/// What the plan could not find, because only the hosts know.
+async fn ask_hosts(session: &Session, direction: Direction) -> anyhow::Result<Findings> {
+    let mut found = Findings::default();
+    match direction {
+        Direction::Forward => {
+            found = sqlite::check(session).await?;
+            sources::check_paths(session, &mut found).await?;
+            sources::check_copies(session, &mut found).await?;
+        }
+        Direction::Back => sources::check_former_paths(session, &mut found).await?,
+        Direction::Finish => {}
+    }
+    Ok(found)
 }
 
 async fn clean_up(session: &mut Session) -> anyhow::Result<()> {

@@ -1,9 +1,12 @@
 //! Asks the hosts for the sources of mounts, which the plan cannot see through the Swarm.
 
+use futures_util::future::try_join_all;
+use model::spec::TaskSpec;
 use model::storage::directory;
 
 use super::api::say;
 use super::findings::Findings;
+use super::homes::objection;
 use super::host::Request;
 use super::journal::InSwarm;
 use super::session::Session;
@@ -14,8 +17,7 @@ pub async fn check_paths(session: &Session, found: &mut Findings) -> anyhow::Res
     for task in session.snapshot.tasks.iter().filter(|it| is_started(it)) {
         let member = session.journal.members().find(|it| it.id == task.service_id);
         let Some((member, link)) = member.zip(session.links.get(&task.node_id)) else { continue };
-        let paths = task.spec.mounts().filter_map(|it| it.host_path());
-        for path in paths.filter(|it| !it.contains("{{") && directory(it).is_some()) {
+        for path in paths(&task.spec) {
             if !link.ask::<bool>(Request::Exists(path.to_owned())).await? {
                 found.obstacles.push(format!(
                     "{path} is gone from {}, and {} could not start again; put it back, for example with `docker cp` from its container",
@@ -26,6 +28,31 @@ pub async fn check_paths(session: &Session, found: &mut Findings) -> anyhow::Res
         }
     }
     Ok(())
+}
+
+/// On the way back, the Swarm's specs may name paths that the new cluster's no longer do.
+pub async fn check_former_paths(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
+    let (journal, swarm) = (&session.journal, &session.snapshot);
+    for member in journal.returning().filter(|it| it.running > 0 && swarm.has_service(&it.id)) {
+        let allowed =
+            session.links.iter().filter(|it| objection(journal, swarm, member, it.0).is_none());
+        for path in paths(&member.original.task_template) {
+            let ask = allowed.clone().map(|it| it.1.ask::<bool>(Request::Exists(path.to_owned())));
+            let answers = try_join_all(ask).await?;
+            if !answers.is_empty() && !answers.contains(&true) {
+                found.obstacles.push(format!(
+                    "{0} mounts {path} in the Swarm, and no node that it may run on has that; put it back, or `docker service rm {0}` there",
+                    member.name()
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn paths(task: &TaskSpec) -> impl Iterator<Item = &str> {
+    let all = task.mounts().filter_map(|it| it.host_path());
+    all.filter(|it| !it.contains("{{") && directory(it).is_some())
 }
 
 /// Finds the volumes that several hosts have, while Swarm has no task left to tell which is current.

@@ -11,7 +11,6 @@ use super::host::Socket;
 use super::session::Session;
 use super::snapshot::{container_of, is_started};
 
-/// Only the hosts know, so the plan could not ask.
 pub async fn check(session: &Session) -> anyhow::Result<Findings> {
     let tasks = Vec::from_iter(session.snapshot.tasks.iter().filter(|it| is_started(it)));
     let name = |task: &Task| {

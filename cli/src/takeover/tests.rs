@@ -421,6 +421,21 @@ fn way_back_refuses_a_service_that_uses_what_returns_before_it() {
 }
 
 #[test]
+fn way_back_refuses_a_port_that_has_gone_to_a_group_that_returns_later() {
+    let mut swarm = swarm();
+    add(&mut swarm, "blue", &[], &[]);
+    add(&mut swarm, "green", &[], &[]);
+    let ports = json!([{"TargetPort": 80, "PublishedPort": 8080}]);
+    swarm.services[1].endpoint.ports = read(ports.clone());
+    let journal = plan(&swarm).0;
+    for (holder, count) in [("green", 0), ("blue", 1)] {
+        let spec = json!({"Name": holder, "EndpointSpec": {"Ports": ports}});
+        let cluster = read(json!({"Services": [{"Spec": spec}]}));
+        assert_eq!(super::groups::crossings(&journal, &cluster).len(), count);
+    }
+}
+
+#[test]
 fn way_back_names_an_sqlite_file_that_is_mounted_alone() {
     let mut swarm = swarm();
     add(&mut swarm, "app", &[], &["/srv/app.db"]);
