@@ -367,7 +367,7 @@ async fn update_generations(
         if let Some(since) = unmarked_since {
             // Not under the lock, which a start needs.
             let has_changed = probe::has_changed(path.as_ref(), since);
-            unchanged_since = Some(since).filter(|_| has_changed == Some(false));
+            unchanged_since = (has_changed == Some(false)).then_some(since);
             generation = crate::generations::update(path.as_ref(), |found| {
                 let latest = orders.borrow().clone()?;
                 found.marked(latest.node.copies.get(name)?, has_changed)

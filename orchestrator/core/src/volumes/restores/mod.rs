@@ -219,6 +219,15 @@ fn to_restore_unowned(
 ) -> Result<OperationSpec, Refusal> {
     let (Some(replica), Some(_)) = (replica_of(snapshot), &request.rehearsal) else {
         let name = &request.name;
+        if let Some(Replica { service, slot }) = replica_of(snapshot)
+            && state
+                .service_named(&service)
+                .is_some_and(|it| it.settings.backup.is_some() && mounts::replicas(it) < Some(slot))
+        {
+            return Err(Refusal::Invalid(format!(
+                "{service} has no replica {slot} now. Scale it up first, or fill a new volume: `swarmctl volume restore {name} --into VOLUME`"
+            )));
+        }
         return Err(Refusal::Invalid(format!(
             "{name} has snapshots, but is no service with x-backup now. To fill a new volume: `swarmctl volume restore {name} --into VOLUME`. To fill a service that has x-backup: `swarmctl volume restore SERVICE --from {name}`"
         )));
