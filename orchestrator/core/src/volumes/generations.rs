@@ -58,6 +58,7 @@ pub(crate) fn is_written_since(
     modified: Option<Timestamp>,
 ) -> bool {
     own.last_written.is_some()
+        && own.generation.is_some()
         && modified > own.last_written.max(own.modified).max(other.last_used)
         && own.claims.iter().all(|it| !it.in_use)
         && is_unused(other)
