@@ -43,8 +43,9 @@ use written::WrittenDirectories;
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// The managers let a service drop a mount that they know as unwritten.
 const UNWRITTEN_INTERVAL: Duration = Duration::from_secs(1);
-/// A longer look at those is followed by a pause of this many times its length.
+/// A look through many files is followed by a pause of this many times its length, up to a limit.
 const PAUSE_FACTOR: u32 = 200;
+const MAX_UNWRITTEN_INTERVAL: Duration = Duration::from_secs(5);
 /// While a task waits for its data to be put back.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(10);
 const DISK_INTERVAL: Duration = Duration::from_secs(5);
@@ -144,6 +145,7 @@ async fn first_write(prober: &mut Prober, unwritten: Unwritten, data_dir: &Path)
         return std::future::pending().await;
     }
     let (list, paths) = (data_dir.join(files::LIST), Vec::from_iter(unwritten.keys().cloned()));
+    let has_files = unwritten.values().any(Option::is_some);
     let is_data = move |_: &_, path: &str| match unwritten[path] {
         Some(since) => Ok(has_changed(path.as_ref(), since) == Some(true)),
         None => files::look(&list, path, Access::None)
@@ -158,7 +160,10 @@ async fn first_write(prober: &mut Prober, unwritten: Unwritten, data_dir: &Path)
         if found.values().any(|it| *it == Some(true)) {
             return;
         }
-        pause = UNWRITTEN_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
+        if has_files {
+            pause =
+                (began.elapsed() * PAUSE_FACTOR).clamp(UNWRITTEN_INTERVAL, MAX_UNWRITTEN_INTERVAL);
+        }
     }
 }
 

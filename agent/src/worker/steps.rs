@@ -7,8 +7,7 @@ use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, Tas
 use model::NetworkId;
 use model::exclusive::exclusive_mounts;
 use model::spec::DIALECT_LABEL;
-use model::spec::Mount;
-use model::spec::{Hook, NetworkAttachmentConfig};
+use model::spec::{Hook, Mount, NetworkAttachmentConfig};
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::JobError;
 use tokio::time::timeout;
