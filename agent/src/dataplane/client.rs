@@ -136,6 +136,7 @@ impl Networking for DataPlaneClient {
         self.start(DataPlaneConfig {
             no_offload: !self.program.offload,
             data_dir: Some(self.program.data_dir.clone()),
+            engine: Some(self.engine.socket().to_owned()),
             ..DataPlaneConfig::new(advertise)
         });
     }

@@ -5,6 +5,7 @@
 //! network.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -156,6 +157,10 @@ impl EngineNetworks {
     #[must_use]
     pub fn new(engine: UnixEndpoint, owner: String) -> EngineNetworks {
         EngineNetworks { engine, owner, unanswered: BTreeMap::new() }
+    }
+
+    pub(super) fn socket(&self) -> &Path {
+        self.engine.socket()
     }
 
     /// Makes the engine's half unless it is there; returns the engine's id.

@@ -146,6 +146,9 @@ pub struct DataPlaneConfig {
     /// The agent's data directory. An older agent does not name it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_dir: Option<PathBuf>,
+    /// The engine's socket. An older agent does not name it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine: Option<PathBuf>,
 }
 
 impl DataPlaneConfig {
@@ -158,6 +161,7 @@ impl DataPlaneConfig {
             resolv_conf: PathBuf::from("/etc/resolv.conf"),
             no_offload: false,
             data_dir: None,
+            engine: None,
         }
     }
 

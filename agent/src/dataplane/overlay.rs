@@ -2,24 +2,32 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 use agent_core::net::overlay::{self, KernelChange, Segment, Table, Underlay};
 use agent_core::net::{marks, mesh, routes, rules};
+use http::Method;
 use model::NetworkId;
 use model::wire::orders::{NetworkOrder, Orders};
 use model::wire::start::DATA_PATH_PORT;
 use tracing::{info, warn};
 
+use super::DataPlaneConfig;
 use super::kernel::links::Links;
 use super::kernel::owned_table::OwnedTable;
 use super::kernel::{KernelError, forwarding, nft, sysctl};
 use super::routing_watch::Loss;
+use crate::engine::http::UnixEndpoint;
+
+/// The next full pass asks again.
+const PING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The last applied state, so that only differences are applied.
 #[derive(Debug)]
 pub struct Overlay {
     links: Links,
     advertise: IpAddr,
+    engine: Option<UnixEndpoint>,
     /// Networks that a container waits for and that are not in the orders yet.
     ensured: BTreeMap<NetworkId, Segment>,
     segments: Option<Vec<Segment>>,
@@ -43,12 +51,13 @@ pub struct Overlay {
 }
 
 impl Overlay {
-    /// Tunnels begin at the host's own address for `advertise`.
+    /// Tunnels begin at the host's own address for [`DataPlaneConfig::advertise`].
     #[must_use]
-    pub fn new(links: Links, advertise: IpAddr) -> Overlay {
+    pub fn new(links: Links, config: &DataPlaneConfig) -> Overlay {
         Overlay {
             links,
-            advertise,
+            advertise: config.advertise,
+            engine: config.engine.as_ref().map(UnixEndpoint::new),
             ensured: BTreeMap::new(),
             segments: None,
             doubted: None,
@@ -176,8 +185,13 @@ impl Overlay {
                     // `sysctl --system` and the like know nothing of it.
                     sysctl::prepare_bridge(&segment.bridge);
                 }
-                let kernel = self.links.read().await?;
-                self.has_obsolete = overlay::obsolete(&segments, &kernel).next().is_some();
+                let mut kernel = self.links.read().await?;
+                let obsolete = overlay::obsolete(&segments, &kernel).map(|it| it.0.clone());
+                let obsolete = BTreeSet::from_iter(obsolete);
+                self.has_obsolete = !obsolete.is_empty();
+                if self.has_obsolete && self.may_be_restoring_bridges().await {
+                    kernel.retain(|id, _| !obsolete.contains(id));
+                }
                 overlay::diff(&segments, &kernel, &underlay)
             }
         };
@@ -276,6 +290,13 @@ impl Overlay {
         let kernel = self.links.read().await?;
         self.links.perform(&overlay::delete_all(&kernel)).await?;
         self.links.remove_policy().await
+    }
+
+    /// An engine that starts sets up the bridges of its networks before it answers. If one vanishes
+    /// meanwhile, a record stays that nobody can remove, and that blocks its subnet from the next start on.
+    async fn may_be_restoring_bridges(&self) -> bool {
+        let Some(engine) = &self.engine else { return false };
+        engine.call(Method::GET, "/_ping", None, PING_TIMEOUT).await.is_err()
     }
 
     /// Comes before anything is sent to an address of the mesh.

@@ -151,7 +151,7 @@ impl Reconciler {
         let namespaces = Namespaces::new(directories, directory.clone(), ingress.shared(), dns)?;
         let reconciler = Reconciler {
             mesh: Mesh::start(Links::open()?, config.mesh_directory(), mesh_there),
-            overlay: Overlay::new(Links::open()?, config.advertise),
+            overlay: Overlay::new(Links::open()?, &config),
             config,
             namespaces,
             guard: FirewallWatch::new()?,

@@ -14,7 +14,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use agent::dataplane::{Networking, probe};
+use agent::dataplane::{DataPlaneConfig, Networking, probe};
 use agent_core::net::probe::Probes;
 use dns::{lookup, try_lookup};
 use hosts::{
@@ -393,6 +393,33 @@ fn a_network_that_has_left_the_orders_is_deleted_with_its_last_container() {
     assert!(has_bridge(&world));
     world.unplug_containers(1);
     wait_until("the bridge is deleted", || !has_bridge(&world));
+}
+
+#[test]
+fn bridge_of_a_former_network_stays_while_the_engine_does_not_answer() {
+    if !possible() {
+        return;
+    }
+    let runtime = runtime();
+    let _inside = runtime.enter();
+    let mut world = TestNetwork::new(1);
+    let config =
+        DataPlaneConfig { engine: Some(world.data_dir(1).join("none")), ..world.config(1) };
+    world.hosts[&1].data_plane.start(config);
+    let old = &mut world.hosts.get_mut(&1).expect("the host").process;
+    wait_until("the old process ends", || old.try_wait().expect("a child").is_some());
+    world.container(1, 11);
+    world.unplug_containers(1);
+    let mut orders = world.orders_of(1);
+    orders.tasks.clear();
+    orders.services.clear();
+    orders.networks.clear();
+    orders.fence.revision.0 += 1;
+    let revision = orders.fence.revision;
+    world.hosts[&1].data_plane.apply(orders.into(), Vec::new());
+    world.wait_applied(revision);
+    let bridge = agent_core::net::overlay::bridge_name(hosts::NET);
+    assert!(world.output("h1", "ip", &["link"]).contains(&bridge));
 }
 
 /// The rules for routing tables of ours are there from the start, before any order.

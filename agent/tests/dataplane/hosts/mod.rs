@@ -117,6 +117,7 @@ impl TestNetwork {
             resolv_conf: self.directory.path().join("resolv.conf"),
             no_offload: false,
             data_dir: Some(self.data_dir(host)),
+            engine: None,
         }
     }
 

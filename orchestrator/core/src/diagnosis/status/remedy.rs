@@ -37,8 +37,8 @@ pub(super) fn for_failure(service: &Service, failed: Option<&Task>) -> String {
              If it passes only after a set-up in the browser, do that with `healthcheck: {{disable: true}}`."
         )
     } else if mentions(&["overlapping ipv4", "pool overlaps"]) {
-        "A Docker network of that host has the same addresses. Remove it, or run `swarmctl stack rm` \
-         and deploy with another `subnet`."
+        "A Docker network of that host has the same addresses. Remove it there, or remove the stack \
+         and deploy it with another `subnet`."
             .to_owned()
     } else if mentions(&["bind source path"]) {
         "Create that path on the hosts, or use a volume.".to_owned()
