@@ -65,7 +65,11 @@ pub(crate) fn update(
 
 /// Whether a service has had it as its data, here or where it was copied from.
 pub(crate) fn is_stamped(path: &Path) -> bool {
-    matches!(open(path).and_then(|it| read(&it)), Ok(Some(_)))
+    stamp_of(path).is_some()
+}
+
+pub(crate) fn stamp_of(path: &Path) -> Option<Stamp> {
+    open(path).and_then(|it| read(&it)).ok()?
 }
 
 /// The stamp of a file. Without one it gets that of its `former` version, which an editor has replaced.
@@ -74,7 +78,7 @@ pub(crate) fn inherit(path: &Path, former: Option<Stamp>) -> Option<Stamp> {
         let former = former.filter(|_| found.stamp.is_none())?;
         Some(Stamp { directory: found.directory.clone(), ..former })
     });
-    open(path).and_then(|it| read(&it)).ok()?
+    stamp_of(path)
 }
 
 /// Gives the directory a generation that was not written in it, such as a snapshot's, or none.

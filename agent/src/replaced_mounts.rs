@@ -5,11 +5,13 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use agent_core::generations::{FoundCopy, Host};
 use model::Timestamp;
 use model::spec::Mount;
+use model::wire::inventory::CopyOrder;
 
 use crate::generations;
-use crate::inventory::has_changed;
+use crate::inventory::{has_changed, has_content};
 use crate::mount_table::MountTable;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,9 +46,21 @@ pub(crate) fn detachment(host: &Path, pid: u64, target: &str) -> io::Result<Deta
     Ok(if is_written { Detachment::Written } else { Detachment::Idle })
 }
 
-/// For data at `place` that was replaced under its writer. A copy with the generation lacks the later
-/// writes all the same. Without that, the managers let no database start there until the user chooses it.
-pub(crate) fn disown(place: &Path) -> io::Result<()> {
-    let is_copied = generations::update(place, |_| None)?.is_some_and(|it| it.is_copied);
-    if is_copied { generations::replace(place, None) } else { Ok(()) }
+/// Marks the files at `place` as stale unless their writer has started on them. It has run until
+/// `end`, so files that have changed since may have been put there afterwards.
+pub(crate) fn mark_stale(place: &Path, order: &CopyOrder, host: Host, end: Option<Timestamp>) {
+    let stale = |found: &FoundCopy| found.stale(order, host);
+    let (mut is_replaced, mut is_stamped) = (false, false);
+    // A file system without generations has none to mark.
+    let _ = generations::update(place, |found| {
+        (is_replaced, is_stamped) = (stale(found).is_some(), found.stamp.is_some());
+        None
+    });
+    // An edited file gets its former stamp, and an emptied directory must not pass for data.
+    if is_replaced
+        && (is_stamped || has_content(place).unwrap_or(false))
+        && end.is_none_or(|end| has_changed(place, end) != Some(true))
+    {
+        let _ = generations::update(place, stale);
+    }
 }

@@ -26,7 +26,7 @@ pub struct Stamp {
     /// Identifies the directory that it was written to. `cp -a` copies a stamp, but not this.
     /// Empty for the stamp of a snapshot.
     pub directory: String,
-    /// Files that have changed since then need another mark.
+    /// Files that have changed since then need another mark. For an old copy, when it was retired.
     #[serde(default)]
     pub marked_at: Timestamp,
 }
@@ -103,7 +103,9 @@ impl FoundCopy {
         };
         let is_expected = match (self.generation(), known) {
             (Some(found), _) if found.is_retired => *is_chosen && *known == Some(found.timeline),
-            (Some(found), _) if found.dropped_at.is_some() => *known == Some(found.timeline),
+            (Some(found), _) if found.dropped_at.is_some() || found.is_stale => {
+                *known == Some(found.timeline)
+            }
             (Some(found), Some(known)) => found.has_reached(*known),
             (_, known) => known.is_none(),
         };
@@ -153,10 +155,26 @@ impl FoundCopy {
                     .clone()
                     .unwrap_or_else(|| self.written_by(&Replica::default(), host));
                 stamp.generation.is_retired = true;
-                Some(stamp)
+                Some(Stamp { marked_at: self.now, ..stamp })
             }
             _ => None,
         }
+    }
+
+    /// The stamp for files that were in this place while a writer ran, unless that started on them.
+    /// A container keeps the directory of its start.
+    #[must_use]
+    pub fn stale(&self, order: &CopyOrder, host: Host) -> Option<Stamp> {
+        let CopyOrder::Keep { owner, known: Some(_), .. } = order else { return None };
+        let mut stamp = match &self.stamp {
+            Some(it) if it.directory == self.directory || it.generation.is_stale => return None,
+            Some(copied) => copied.clone(),
+            None => self.written_by(owner, host),
+        };
+        // So that managers who have accepted the copy earlier do not seem to know of this.
+        stamp.generation.timeline.marks += u64::from(self.stamp.is_some());
+        stamp.generation.is_stale = true;
+        Some(stamp)
     }
 
     /// The time of the last mark, if changes since then would get another one now.
@@ -213,7 +231,7 @@ impl FoundCopy {
             None => Generation { data: id, timeline: Timeline::new(id), ..Default::default() },
         };
         generation.timeline.runs += 1;
-        generation.dropped_at = None;
+        (generation.dropped_at, generation.is_stale) = (None, false);
         generation.writer = DataWriter {
             owner: owner.clone(),
             cluster: host.0,
@@ -293,6 +311,30 @@ mod tests {
         assert_eq!(start(&copy, &earlier), Err(StartObstacle::Unreported));
         let resumed = start(&copy, &keep(Some(&dropped), false)).expect("accepted");
         assert_eq!(resumed.generation.dropped_at, None);
+    }
+
+    #[test]
+    fn start_on_what_replaced_a_writers_directory_waits_until_the_managers_know_of_that() {
+        let (host, live) = (Host::default(), start(&found(None, "a", 1), &keep(None, false)));
+        let live = live.expect("new data");
+        let order = keep(Some(&live), false);
+        assert_eq!(found(Some(&live), "a", 2).stale(&order, host), None);
+        assert_eq!(found(None, "a", 2).stale(&keep(None, false), host), None);
+        let reported = |copy: &FoundCopy| {
+            let generation = copy.generation()?;
+            Some(Stamp { generation, ..live.clone() })
+        };
+        for stamp in [Some(&live), None] {
+            let swapped = found(stamp, "b", 2);
+            let stale = found(swapped.stale(&order, host).as_ref(), "b", 3);
+            assert_eq!(stale.stale(&order, host), None);
+            let earlier = keep(reported(&swapped).as_ref(), false);
+            for order in [&order, &earlier] {
+                assert_eq!(start(&stale, order), Err(StartObstacle::Unreported));
+            }
+            let resumed = start(&stale, &keep(reported(&stale).as_ref(), false)).expect("accepted");
+            assert!(!resumed.generation.is_stale);
+        }
     }
 
     fn later(stamp: &Stamp, seconds: u64) -> FoundCopy {

@@ -29,6 +29,8 @@ pub struct ContainerState {
     /// False if it was renamed, or is a copy that has inherited the task's labels.
     pub has_task_name: bool,
     pub container: ObservedContainer,
+    /// By the host's clock. `None` if it has never ended, or a power loss has left no record.
+    pub ended_at: Option<model::Timestamp>,
     /// Its addresses on the engine's networks.
     pub addresses: BTreeSet<Ipv4Addr>,
     /// The details that the data plane needs.
@@ -85,6 +87,9 @@ impl ContainerState {
             node: label(labels::NODE).and_then(|id| id.parse().ok()),
             has_task_name,
             container,
+            ended_at: text("/State/FinishedAt").parse().ok().and_then(|it: Timestamp| {
+                it.as_millisecond().try_into().ok().map(model::Timestamp)
+            }),
             addresses,
             local,
             stop_signal: text("/Config/StopSignal").to_owned(),

@@ -260,7 +260,13 @@ async fn scan(
     });
     noted.await;
     let paths = written.iter().map(|it| it.0.clone()).collect();
-    let (generations, mut unwritten) = update_generations(prober, places, written, orders).await;
+    let (generations, mut unwritten) =
+        update_generations(prober, places.clone(), written, orders).await;
+    places.retain(|_, name| matches!(generations.get(name), Some(Some(it)) if it.is_retired));
+    let retired = places.keys().cloned().collect();
+    for (path, at) in prober.visit(retired, |_, path| Ok(write_since_retirement(path))).await {
+        volumes.entry(places[&path].clone()).and_modify(|it| it.modified = at.flatten());
+    }
     unwritten.extend(empty);
     // Their list has to have the stamps that the managers hear of.
     single_files(prober, paths, orders, data_dir).await.for_each(drop);
@@ -279,6 +285,12 @@ async fn scan(
         Inventory { scan: order.scan, engine_id, volumes, files, missing_paths, generations },
         unwritten,
     )
+}
+
+/// The managers could take a write just before a move for a later one, because clocks differ.
+fn write_since_retirement(path: &str) -> Option<Timestamp> {
+    let retired_at = crate::generations::stamp_of(path.as_ref())?.marked_at;
+    probe::last_write(path.as_ref()).filter(|it| *it > retired_at)
 }
 
 /// Reports those of the paths that are regular files.

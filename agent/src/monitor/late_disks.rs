@@ -16,7 +16,7 @@ use crate::data_disks::{guarded_data, mounted, note, place_of};
 use crate::engine::http::UnixEndpoint;
 use crate::inventory::Prober;
 use crate::mount_table::{MountEntry, MountTable};
-use crate::replaced_mounts::{Detachment, detachment, disown, source_of};
+use crate::replaced_mounts::{Detachment, detachment, mark_stale, source_of};
 
 /// They are part of the node's description.
 const MAX_ALERTS: usize = 10;
@@ -76,7 +76,7 @@ impl LateDiskCheck {
                     |it: &&MountEntry| mount.r#type != "volume" || it.point != Path::new(&path);
                 used.extend(disks.iter().filter(is_lasting).cloned());
                 if may_be_replaced {
-                    alerts.extend(self.replaced(task, pid, path.into(), mount).await);
+                    alerts.extend(self.replaced(orders, task, pid, path.into(), mount).await);
                 }
             }
         }
@@ -88,17 +88,21 @@ impl LateDiskCheck {
 
     async fn replaced(
         &mut self,
+        orders: &Orders,
         task: &TaskOrder,
         pid: u64,
         place: PathBuf,
         mount: &Mount,
     ) -> Option<HostAlert> {
         let (path, target) = (source_of(mount, &place).display().to_string(), &mount.target);
-        let inner = target.clone();
+        let (inner, host) = (target.clone(), (orders.cluster.id, orders.node.id));
+        let order = guarded_data(mount).and_then(|it| orders.node.copies.get(&it)).cloned();
         let look = move |_: &_, path: &str| {
             let found = detachment(path.as_ref(), pid, &inner)?;
-            // Now, because the task may crash. A file system without generations has none to drop.
-            let _ = (found == Detachment::Written).then(|| disown(&place));
+            // Now, because another task may start there before this one ends.
+            if let Some(order) = order.as_ref().filter(|_| found == Detachment::Written) {
+                mark_stale(&place, order, host, None);
+            }
             Ok(found)
         };
         let (_, found) = self.prober.visit(vec![path.clone()], look).await.pop_first()?;

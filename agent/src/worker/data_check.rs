@@ -1,10 +1,11 @@
 //! Checks the disks and generations of a container's data before it starts, and counts the start.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_core::generations::{StartObstacle, must_exist, start_order};
-use model::exclusive::exclusive_mounts;
+use agent_core::worker::WritableMount;
 use model::storage::VolumeName;
 use model::wire::inventory::CopyOrder;
 use model::wire::orders::{Orders, TaskOrder};
@@ -14,7 +15,7 @@ use tokio::sync::oneshot;
 use super::WorkerTools;
 use super::steps::StepError;
 use crate::mount_table::MountTable;
-use crate::replaced_mounts::{Detachment, detachment, disown, source_of};
+use crate::replaced_mounts::mark_stale;
 use crate::volumes::journal;
 use crate::{data_disks, generations, inventory};
 
@@ -146,22 +147,29 @@ async fn check(
     .await
 }
 
-/// For a task that is about to stop. The monitor may not have seen the replacement yet.
-pub(super) async fn disown_replacements(tools: &WorkerTools, task: &TaskOrder, pid: u64) {
-    for mount in Vec::from_iter(task.spec.mounts().filter(|it| it.is_writable_data())) {
-        let (name, target) = (data_disks::name_of(&mount.source), mount.target.clone());
-        let Ok(Some(path)) = inventory::directory_of(&tools.engine, &name).await else { continue };
-        // A database may write only as it stops.
-        let is_database = exclusive_mounts(&task.spec).any(|it| it == mount);
-        let tolerated = if is_database { Detachment::None } else { Detachment::Idle };
-        let source = source_of(mount, &path);
-        let check = move || match detachment(&source, pid, &target) {
-            Ok(found) if found > tolerated => disown(&path),
-            _ => Ok(()),
-        };
-        // Nothing may keep it from stopping.
-        let _ = on_thread(&name, check).await;
+/// Marks what has replaced the mounts of a container that has ended. The monitor may have missed it.
+pub(super) async fn mark_replacements(
+    tools: &WorkerTools,
+    orders: &Orders,
+    task: Option<&TaskOrder>,
+    container: &str,
+) -> Result<(), StepError> {
+    let Some(state) = tools.engine.inspect(container).await? else { return Ok(()) };
+    let mounted = state.container.writable_mounts.iter().map(|mount| match mount {
+        WritableMount::Volume(name) => VolumeName(name.clone()),
+        WritableMount::Bind(path) => data_disks::name_of(&path.to_string_lossy()),
+    });
+    // The directory behind a volume has the generation.
+    let own = task.into_iter().flat_map(|it| it.spec.mounts()).filter(|it| !it.read_only);
+    let names = BTreeSet::from_iter(mounted.chain(own.filter_map(data_disks::guarded_data)));
+    let (host, end) = ((orders.cluster.id, orders.node.id), state.ended_at.unwrap_or_default());
+    for name in names {
+        let Some(order) = orders.node.copies.get(&name).cloned() else { continue };
+        let Some(path) = inventory::directory_of(&tools.engine, &name).await? else { continue };
+        // A disk that hangs must not keep the end from being reported.
+        let _ = on_thread(&name, move || mark_stale(&path, &order, host, Some(end))).await;
     }
+    Ok(())
 }
 
 /// Notes the task's data that gets no generation. A full disk must not keep it from starting.

@@ -7,7 +7,7 @@ use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, Tas
 use model::NetworkId;
 use model::exclusive::exclusive_mounts;
 use model::spec::DIALECT_LABEL;
-use model::spec::{Hook, Mount, NetworkAttachmentConfig};
+use model::spec::{Hook, NetworkAttachmentConfig};
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::volumes::JobError;
 use tokio::time::timeout;
@@ -147,16 +147,11 @@ async fn act(
             Ok(After::NotLooked)
         }
         TaskStep::Stop { container, grace } => {
-            let is_database = |it: &TaskOrder| exclusive_mounts(&it.spec).next().is_some();
-            if let Ok(order) = order()
-                && (order.spec.mounts().any(Mount::is_writable_data) || is_database(order))
+            if order().is_ok_and(|it| exclusive_mounts(&it.spec).next().is_some())
                 && let Some(state) = engine.inspect(container).await?
                 && let ContainerPhase::Running { pid, .. } = state.container.phase
             {
-                super::data_check::disown_replacements(tools, order, pid.cast_unsigned()).await;
-                if is_database(order) {
-                    stop_signal::pass_shell(container, pid);
-                }
+                stop_signal::pass_shell(container, pid);
             }
             engine.stop(container, *grace).await?;
             Ok(After::Inspected(engine.inspect(container).await?))
@@ -166,6 +161,7 @@ async fn act(
             Ok(After::Inspected(engine.inspect(container).await?))
         }
         TaskStep::KeepData { container } => {
+            super::data_check::mark_replacements(tools, orders, order().ok(), container).await?;
             sqlite_journals::keep(engine, container).await?;
             if let Ok(order) = order() {
                 SlotVolumes::of(engine, order).keep(container).await?;

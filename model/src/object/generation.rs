@@ -32,6 +32,9 @@ pub struct Generation {
     /// writer ran there. So that run does not count.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub is_copied: bool,
+    /// It was put in the place of a directory that a writer still had, so it lacks the last writes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub is_stale: bool,
     /// When its service stopped mounting it, by the managers' clock. Later writes are elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped_at: Option<Timestamp>,
@@ -124,7 +127,13 @@ impl Generation {
     pub fn branched(mut self, id: Id) -> Generation {
         self.ancestors.push(std::mem::replace(&mut self.timeline, Timeline::new(id)));
         self.ancestors.drain(..self.ancestors.len().saturating_sub(MAX_ANCESTORS));
-        Generation { is_retired: false, is_copied: false, dropped_at: None, ..self }
+        Generation {
+            is_retired: false,
+            is_copied: false,
+            is_stale: false,
+            dropped_at: None,
+            ..self
+        }
     }
 
     /// Counts as descending from timelines that a user has given up for this copy, as after

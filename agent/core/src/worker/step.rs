@@ -31,7 +31,7 @@ pub enum TaskStep {
     /// Kill at once: stopping has not helped.
     Kill { container: String },
     /// Move the data of a database from the anonymous volumes of its ended container to named ones,
-    /// and the journals of SQLite files to the host.
+    /// and the journals of SQLite files to the host. Mark what has replaced its mounts as stale.
     KeepData { container: String },
     /// Remove the container, its anonymous volumes and its secret and config files.
     Remove { container: Option<String> },

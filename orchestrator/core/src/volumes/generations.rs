@@ -31,11 +31,11 @@ pub(crate) fn rivals<'a>(state: &'a State, own: &Volume) -> Vec<&'a Volume> {
         let is_current = it.generation.is_some() && !it.is_retired();
         it.is_spare() || it.content == VolumeContent::Data && !it.forgotten && is_current
     };
-    let others = state
-        .volumes_named(&own.name)
-        .map(AsRef::as_ref)
-        .filter(|it| it.node != own.node && has_data(it) && is_unused(it));
-    Vec::from_iter(others.filter(|it| is_rival(state, own, it)))
+    let others = state.volumes_named(&own.name).map(AsRef::as_ref).filter(|it| it.node != own.node);
+    Vec::from_iter(others.filter(|it| {
+        is_written_since(state, own, it, it.modified) && needs_choice(state, own, it)
+            || has_data(it) && is_unused(it) && is_rival(state, own, it)
+    }))
 }
 
 /// Like [`Volume::is_spare`], but without content.
@@ -49,33 +49,32 @@ fn is_unused(copy: &Volume) -> bool {
         && copy.claims.iter().all(|it| !it.writes && copy.generation.is_none())
 }
 
-/// Whether something outside of the cluster has written to `other` at that time, since the last task on
-/// `own` has ended. No generation counts such writes. The date chooses no copy, but makes the user do so.
+/// Whether something outside of the cluster has filled `other`, or written to it at that time, since
+/// the last task on `own` has ended. No generation counts such writes. The date chooses no copy, but
+/// makes the user do so.
 pub(crate) fn is_written_since(
     state: &State,
     own: &Volume,
     other: &Volume,
     modified: Option<Timestamp>,
 ) -> bool {
-    own.last_written.is_some()
-        && own.generation.is_some()
-        && modified > own.last_written.max(own.modified).max(other.last_used)
-        && own.claims.iter().all(|it| !it.in_use)
+    let is_spare = other.is_spare()
         && is_unused(other)
-        && other.generation.as_ref().is_none_or(|it| it.is_copied)
+        && other.generation.as_ref().is_none_or(|it| it.is_copied);
+    let is_old = other.superseded && other.is_retired() && other.content == VolumeContent::Data;
+    let written = modified.filter(|_| own.generation.is_some() && modified > own.modified);
+    let filled = other.copied_at.filter(|_| other.generation.is_none());
+    (is_spare || is_old)
+        && own.last_written.is_some()
+        && written.max(filled) > own.last_written.max(other.last_used)
+        && own.claims.iter().all(|it| !it.in_use)
         && users(state, other).is_empty()
 }
 
 fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
-    if is_written_since(state, own, other, other.modified) && needs_choice(state, own, other) {
-        return true;
-    }
     let is_unused = is_unused(own);
     let Some(theirs) = &other.generation else {
-        // Someone has filled it since the last writer ended, perhaps to replace that one's data.
-        let is_later = other.copied_at.zip(own.last_written).is_some_and(|(it, own)| it > own)
-            && own.claims.iter().all(|it| !it.in_use);
-        return (is_unused || is_later) && needs_choice(state, own, other);
+        return is_unused && needs_choice(state, own, other);
     };
     let was_given_up = state.is_written_here(theirs)
         && state.cluster().is_some_and(|it| it.given_up_nodes.contains(&theirs.writer.node));
@@ -108,8 +107,9 @@ fn needs_choice(state: &State, one: &Volume, other: &Volume) -> bool {
         let is_state = !one.name.is_directory()
             || exclusive_mounts(service.task()).any(|it| is_its_data(&it.source));
         let is_equal = one.digest.is_some() && one.digest == other.digest;
-        let copies =
-            state.volumes_named(&one.name).filter(|it| it.node == one.node || it.is_spare());
+        let copies = state
+            .volumes_named(&one.name)
+            .filter(|it| [one.node, other.node].contains(&it.node) || it.is_spare());
         let takers = takers(service, &one.name);
         let may_be_newer = match one.generation {
             Some(_) => (is_state || state.is_precious(one) || other.has_sqlite) && takers == 1,
@@ -188,6 +188,9 @@ pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)>
                 return Some((summary(what), remedy));
             }
             (what, "Let that host join")
+        }
+        Some(found) if found.is_stale => {
+            ("was replaced while a task ran, and lacks its last writes", "Put the original back")
         }
         Some(Generation { dropped_at: Some(at), writer, .. }) => {
             let (service, at) = (&writer.owner.service, Moment(*at).for_people());

@@ -11,7 +11,6 @@ use model::wire::session::TaskReport;
 use model::{Millis, TaskId, Timestamp};
 
 use super::files::{MissingFile, missing_file};
-use super::mount::WritableMount;
 use super::one_writer::Writer;
 use super::record::{StopReason, TaskRecord};
 use super::step::{HookPoint, TaskStep};
@@ -228,10 +227,8 @@ impl TaskProgress {
                 // Before the end is reported, which lets successors, backups and removal go ahead.
                 let database =
                     container.anonymous_volumes.iter().find_map(|it| order?.database_volume(it));
-                // Any path of the host may be an SQLite file, whose journal is in the container.
-                let mut mounts = container.writable_mounts.iter();
-                let may_have_journal = mounts.any(|it| matches!(it, WritableMount::Bind(_)));
-                if !ended && !self.has_kept_data && (database.is_some() || may_have_journal) {
+                let has_data = database.is_some() || !container.writable_mounts.is_empty();
+                if !ended && !self.has_kept_data && has_data {
                     return NextAction::Step(TaskStep::KeepData { container: id });
                 }
                 self.has_exited = true;

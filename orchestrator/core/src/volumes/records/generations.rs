@@ -82,6 +82,7 @@ impl State {
             known.content == VolumeContent::Empty && (known.is_file || expected.timeline.marks > 0);
         let is_accepted = match found {
             _ if leaves_data(self, known) => true,
+            Some(found) if found.is_stale && !expected.is_stale && is_precious => false,
             Some(found) if found.continues(expected) => {
                 found.dropped_at == expected.dropped_at || !self.has_missed_drop(known, found)
             }
