@@ -69,7 +69,7 @@ check: ## format, lints and the tests of the cores; needs no root
 	$(CARGO) test --tests --quiet $(UNOPTIMISED) $(addprefix -p ,model compose templates orchestrator-core agent-core simulator)
 
 .PHONY: test
-test: ## what CI runs, with short forms of the long suites (as root; EXERCISES=all: the whole demo on every engine, and more seeds)
+test: ## what CI runs, with short forms of the long suites (as root; EXERCISES=all: every test on real hosts, the demo on every engine, and more seeds)
 	@scripts/install-deps.sh
 	@scripts/test.sh
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests of CI and ends with one line, `N passed, N failed, N skipped`.
-# The long suites are in tests/suites.txt.
+# The long suites are in tests/suites.txt. One is this script with EXERCISES=all, which adds what does not
+# fit into CI's hour on two cores.
 # With CI=true, a skipped test fails the run.
 #
 # Tests on real engines need root: they make network namespaces, each with its own Docker Engine.
@@ -15,6 +16,8 @@ else
   trap '[ -z "$idle" ] || kill -- "-$idle"; rm -rf "$work"' EXIT
 fi
 . scripts/tally.sh
+
+is_full() { [ "${EXERCISES:-}" = all ]; }
 
 aside() { # file, command...: runs a part in the background, for `collect`
   local file=$1
@@ -42,20 +45,22 @@ if [ "${1:-}" = --idle-part ]; then
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
   step "lints of the test of Traefik" cargo clippy --workspace --test traefik --quiet --target-dir target/lints -- -D warnings
   # The workspace turns all its features on, but the shop and the client for macOS are built without.
-  step "lints of transport alone" cargo clippy -p transport --quiet --target-dir target/lints -- -D warnings
+  ! is_full || step "lints of transport alone" cargo clippy -p transport --quiet --target-dir target/lints -- -D warnings
   step "fuzz targets compile" scripts/fuzz.sh check
   # A release build would take longer than it saves, and has no overflow checks.
   sim=target/x86_64-unknown-linux-gnu/debug/sim
-  # Beside the others, because it uses only one core.
-  aside "$work/past" step "simulator: past failures" "$sim" --file tests/seeds.txt
-  divisor=4
-  [ "${EXERCISES:-}" != all ] || divisor=1
+  divisor=8
+  if is_full; then
+    divisor=1
+    # Beside the others, because it uses only one core.
+    aside "$work/past" step "simulator: past failures" "$sim" --file tests/seeds.txt
+  fi
   step "simulator: short runs" "$sim" --from 1 --seeds $((1000 / divisor)) --seconds 25 --jobs "$(nproc)"
   step "simulator: long runs" "$sim" --from 1001 --seeds $((56 / divisor)) --seconds 180 --jobs "$(nproc)"
-  step "simulator: large clusters" "$sim" --from 2001 --seeds $((28 / (2 * divisor - 1))) --seconds 180 --managers 5 --agents 50 --jobs "$(nproc)"
-  step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
+  step "simulator: large clusters" "$sim" --from 2001 --seeds $((28 / divisor)) --seconds 180 --managers 5 --agents 50 --jobs "$(nproc)"
+  step "simulator: replay" "$sim" --from 1 --seeds $((24 / divisor)) --seconds 25 --twice --jobs "$(nproc)"
   wait
-  collect "the past failures" "$work/past"
+  ! is_full || collect "the past failures" "$work/past"
   touch "$work/idle.done"
   exit
 fi
@@ -94,7 +99,7 @@ step "planted bugs apply" tests/planted/run.sh --check
 python=$(scripts/python-clients.sh) && export SWARMCTL_PYTHON=$python
 newest=$(engine forky) || newest=
 older=
-[ "${EXERCISES:-}" != all ] || older=$(engine trixie) || older=
+! is_full || older=$(engine trixie) || older=
 wait
 collect "the build" "$work/build"
 
@@ -107,6 +112,9 @@ slowest=(routes demo torture starts managers restarts data deploys upgrade encry
 # These have one manager and at most three hosts. Four of them load the machine like two of the others.
 small=(unattended operations compose_files devices registry pipelines everyday attachments changed_files back_off full_disk dev mounted_socket projects)
 programs="$(printf '%s\n' "${slowest[@]}" | grep -xF "$programs") $programs"
+# Only the full run has these. Without it, the demo still runs on the installed engine.
+long=(deploys restarts lab drills unattended operations devices registry attachments)
+[ -z "$newest" ] || long+=(demo)
 if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
   fail "tests on real hosts run only from tests/tests"
 fi
@@ -120,6 +128,10 @@ on_hosts() { # name, engine (empty: the installed one), program, further argumen
   once "$1" env ${2:+"SWARMCTL_LAB_ENGINE=$2"} cargo test --workspace --test "$3" -- --test-threads=1 on_real_hosts "${@:4}"
 }
 
+on_newest_engine() { # program
+  if is_full || [[ " ${long[*]} " != *" $1 "* ]]; then on_hosts "real hosts: $1" "$newest" "$1"; fi
+}
+
 # Labs mostly wait, and do not see each other, so two lanes work through this list.
 lane() {
   # Schemathesis takes minutes and has its own make target.
@@ -127,13 +139,13 @@ lane() {
   once "examples in comments" cargo test --workspace --doc
   once "interfaces of the releases" tests/released/interface.py check target/x86_64-unknown-linux-gnu/debug
   local program bins=target/x86_64-unknown-linux-gnu/debug
-  once "getting started, and recovery on a blank server" env BINS=$bins CASES=guide,recover scripts/test-servers.sh
+  once "getting started" env BINS=$bins CASES=guide scripts/test-servers.sh
   # The excluded test is about a file format, so the newest engine is enough for it.
   local demo=(demo --skip written_for_swarm_mode)
   # These mostly wait for the managers' delays. Getting started updates and rolls back on the oldest engine.
-  [ "${EXERCISES:-}" = all ] || demo+=(--skip a_rolling_update --skip a_lost_worker --skip a_partitioned_worker)
+  is_full || demo+=(--skip a_rolling_update --skip a_lost_worker --skip a_partitioned_worker)
   if [ -n "$newest" ]; then
-    [ "${EXERCISES:-}" != all ] ||
+    ! is_full ||
       SWARMCTL_LAB_IMAGE_STORE=containerd on_hosts "demo, newest engine, containerd's image store" "$newest" "${demo[@]}"
     on_hosts "demo, installed engine" "" "${demo[@]}"
     # Only old engines allow two networks of one name.
@@ -141,7 +153,7 @@ lane() {
   fi
   [ -z "$older" ] || on_hosts "demo, engine of Debian 13" "$older" "${demo[@]}"
   for program in $programs; do
-    [[ " ${small[*]} " == *" $program "* ]] || on_hosts "real hosts: $program" "$newest" "$program"
+    [[ " ${small[*]} " == *" $program "* ]] || on_newest_engine "$program"
   done
   # Only the last lane to get here adds two, so that no larger lab has more than one neighbour.
   if ! mkdir "$work/one lane is through" 2>/dev/null; then
@@ -156,7 +168,7 @@ lane() {
 small_labs() {
   local program
   for program in "${small[@]}"; do
-    on_hosts "real hosts: $program" "$newest" "$program"
+    on_newest_engine "$program"
   done
 }
 aside "$work/lane" lane

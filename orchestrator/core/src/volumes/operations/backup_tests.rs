@@ -204,7 +204,7 @@ fn verified_backup_says_that_it_waits_and_keeps_its_place() {
         let shown = describe::operation(&world.state, world.state.operation(1).expect("there"));
         assert!(shown.error.contains("has ended; operation 2 uses"), "{}", shown.error);
         assert_eq!(finish(&mut world, 2, 3), Verifying, "the first is before it too");
-        world.advance(Millis(DAY));
+        skip_a_day(&mut world);
         assert_eq!(finish(&mut world, 3, 1), third);
         assert_eq!(finish(&mut world, 1, 2), Done);
     }
@@ -239,8 +239,13 @@ fn of_two_dumps_that_end_at_once_one_gets_the_repository() {
         world.propose(VolumeChange::Step { number, step, result }.into()).is_ok()
     });
     assert_eq!(applied, [true, false]);
-    world.advance(Millis(DAY));
+    skip_a_day(&mut world);
     assert_eq!(finish(&mut world, 2, 1), Dumping, "waiting has no time limit");
+}
+
+fn skip_a_day(world: &mut TestCluster) {
+    world.now = world.now + Millis(DAY);
+    world.advance(Millis::from_secs(61));
 }
 
 fn job_at(world: &mut TestCluster, phase: OperationPhase) -> VolumeJob {
