@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, Service, Task};
-use model::spec::{Mount, Role, ServiceSpec};
+use model::spec::{EndpointSpec, Mount, Role, ServiceSpec};
 use model::takeover;
 
 use super::journal::{InSwarm, Journal, Member};
 use super::snapshot::{Snapshot, is_started, live};
 use super::steps::Direction;
 use super::{homes, specs};
+
+/// Its default, in nanoseconds.
+const SWARM_RESTART_DELAY: i64 = 5_000_000_000;
 
 #[derive(Debug, Default)]
 pub struct Findings {
@@ -346,8 +349,11 @@ fn has_changed(journal: &Journal, member: &Member, now: &ServiceSpec) -> bool {
         specs::drop_file_ids(&mut spec);
         spec.labels.remove(model::object::status_label::STATUS_LABEL);
         spec.labels.remove(takeover::FROM_SWARM_LABEL);
-        let networks =
-            BTreeSet::from_iter(spec.effective_networks().iter().map(|it| it.target.clone()));
+        let networks = spec.effective_networks().iter();
+        let networks = BTreeMap::from_iter(
+            networks.map(|it| (it.target.clone(), BTreeSet::from_iter(it.aliases.clone()))),
+        );
+        let networks = (networks, spec.endpoint_spec.as_ref().is_some_and(EndpointSpec::is_dnsrr));
         let constraints = takeover::constraints(&mut spec).iter();
         let constraints = constraints.filter(|it| !it.starts_with(takeover::PIN)).map(|text| {
             let ids = journal.hosts.iter().filter_map(|(old, it)| Some((old, it.node.as_ref()?)));
@@ -357,7 +363,8 @@ fn has_changed(journal: &Journal, member: &Member, now: &ServiceSpec) -> bool {
         let task = spec.task_template;
         let policy = task.restart_policy.unwrap_or_default();
         let condition = Some(policy.condition).filter(|it| !matches!(&**it, "" | "any"));
-        let restart = (condition, policy.max_attempts.unwrap_or(0));
+        let times = (policy.delay.unwrap_or(SWARM_RESTART_DELAY), policy.window.unwrap_or(0));
+        let restart = (condition, policy.max_attempts.unwrap_or(0), times);
         let placement = (placement, task.placement.map_or(0, |it| it.max_replicas));
         let log = task.log_driver.filter(|it| !it.name.is_empty());
         let resources = task.resources.unwrap_or_default();
